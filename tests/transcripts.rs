@@ -354,6 +354,7 @@ impl Cluster {
                     self.server(id).writes.push_back(output);
                 }
                 Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.say(&format!("  {id} has diverged: {has_diverged}")),
+                Output::Storage(StorageOp::StoreLoss(_)) => self.say(&format!("  {id} updates its loss record")),
                 Output::Storage(StorageOp::KeepFiles(_)) => self.say(&format!("  {id} keeps its old files")),
                 write @ Output::Storage(_) => self.server(id).writes.push_back(write),
                 Output::Deliver { zxid, .. } => self.say(&format!("  {id} delivers {}", z(zxid))),

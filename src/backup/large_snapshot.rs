@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::state::{self, SnapshotSections, StateSummary};
-use crate::ids::{SessionId, Zxid};
+use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
-use crate::session::{LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS};
 use crate::storage::{
-    Compression, RealFileSystem, RecoveryOptions, Sections, SnapshotVisitor, SnapshotWriter, StorageError, copy_snapshot_with_sessions,
-    read_snapshot, snapshot_name,
+    Compression, RealFileSystem, RecoveryOptions, Sections, SnapshotVisitor, SnapshotWriter, StorageError, copy_snapshot, read_snapshot,
+    snapshot_name,
 };
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
 use crate::tree::path::is_excluded_from_digest;
@@ -21,7 +20,6 @@ pub(super) const LARGE_BYTES: u64 = 256 << 20;
 /// A backup's snapshot file, which holds the exact state at one zxid.
 pub(super) struct LargeSnapshot {
     path: PathBuf,
-    added_sessions: Vec<(SessionId, i32)>,
     pub(super) bytes: u64,
     pub(super) summary: StateSummary,
 }
@@ -34,7 +32,7 @@ impl LargeSnapshot {
         // A server counts the root twice.
         let mut summary = StateSummary { last, znodes: 1, sessions: 0, digest: 0 };
         read_snapshot(&RealFileSystem, &path, Compression::None, &mut summary)?;
-        Ok(Some(Self { path, added_sessions: Vec::new(), bytes, summary }))
+        Ok(Some(Self { path, bytes, summary }))
     }
 
     /// The same znodes and sessions under a later zxid.
@@ -43,21 +41,12 @@ impl LargeSnapshot {
         self
     }
 
-    /// Makes the first leader that serves this snapshot end all of its sessions.
-    pub(super) fn end_sessions(&mut self) {
-        if self.summary.sessions > 0 {
-            self.added_sessions.push((LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS));
-            self.summary.sessions += 1;
-        }
-    }
-
     pub(super) fn write(&self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
-        let StateSummary { last, digest, sessions, .. } = self.summary;
+        let StateSummary { last, digest, .. } = self.summary;
         let writer = SnapshotWriter::new(Arc::new(RealFileSystem), snap_dir, last, Compression::None)?;
         let digest = form.with_digest.then_some((last, DIGEST_VERSION, digest as i64));
         let last_zxid = form.with_last_zxid.then_some(last);
-        let sections = Sections { digest, last_zxid };
-        copy_snapshot_with_sessions(&RealFileSystem, &self.path, writer, sections, &self.added_sessions, sessions as i32).map(drop)
+        copy_snapshot(&RealFileSystem, &self.path, Compression::None, writer, |_| Sections { digest, last_zxid }).map(drop)
     }
 }
 

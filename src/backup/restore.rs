@@ -5,7 +5,7 @@
 //!
 //! The server continues in a much later epoch (`new_epoch.rs`). An ensemble member stores it as `acceptedEpoch`, which the next leader must
 //! exceed but which does not affect the election. A standalone server reads no epoch file, so its snapshot gets that epoch's first zxid.
-//! The snapshot also gets a marker that makes the first leader end all sessions (`replica/leader/data_loss.rs`).
+//! A loss record makes the first leader end all sessions, if it continues from this snapshot (`zab/eligibility/data_loss.rs`).
 
 use std::fs;
 use std::io;
@@ -28,7 +28,7 @@ use crate::history::records::quoted;
 use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, WAITING_NAME};
-use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError};
+use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError, loss_record};
 use crate::times;
 
 /// The folder in the data directory in which the new database is prepared.
@@ -74,21 +74,18 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     };
     let target = arguments.target()?;
     check_empty(&target)?;
-    let RestoreOrigin { backup, mut state, epochs, of_backup, remarks } = match Archive::open(source)? {
+    let RestoreOrigin { backup, state, epochs, of_backup, remarks } = match Archive::open(source)? {
         Some(archive) => from_archive(source, &archive, limit)?,
         None => from_backups(source, limit)?,
     };
     let summary = state.summary();
     let new = (!arguments.keep_sessions).then(|| NewEpoch::choose(&backup, of_backup, &target, now_ms()));
     let epoch = new.as_ref().map_or(of_backup, |new| new.epoch);
-    if !arguments.keep_sessions {
-        state.end_sessions();
-    }
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
     console::status(format_args!("writing {}", target.data_dir.display()));
     match is_member {
-        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, &target)?,
-        false => write(state, epoch.zxid().max(summary.last), &epochs, &target)?,
+        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, arguments.keep_sessions, &target)?,
+        false => write(state, epoch.zxid().max(summary.last), &epochs, arguments.keep_sessions, &target)?,
     }
     let mut notes = notes(&target, summary.last, arguments.keep_sessions);
     notes.extend(new.map(|new| epoch_note(new.epoch, new.record())));
@@ -190,13 +187,6 @@ impl Chosen {
         }
     }
 
-    fn end_sessions(&mut self) {
-        match self {
-            Self::Loaded(state) => state.end_sessions(),
-            Self::Large(large) => large.end_sessions(),
-        }
-    }
-
     fn snapshot_bytes(&self) -> u64 {
         match self {
             Self::Loaded(state) => state.snapshot_bytes(),
@@ -289,20 +279,26 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 }
 
 /// Writes the database, reads it back as a start of the server would, and puts it in its place.
-fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, target: &DataPaths) -> Result<()> {
+fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, target: &DataPaths) -> Result<()> {
     let final_dir = target.options().snap_dir;
     let temporary = target.data_dir.join(TEMPORARY);
     let prepared = options(&temporary);
     let create = |dir: &Path| fs::create_dir_all(dir).map_err(|error| BackupError::io("create", dir, &error));
     create(&target.data_dir)?;
-    create(&target.options().log_dir)?;
+    let log_dir = target.options().log_dir;
+    if !log_dir.exists() {
+        create(&log_dir)?;
+        keep_private(&target.data_log_dir, &log_dir)?;
+    }
     remove(&temporary)?;
     create(&prepared.snap_dir)?;
+    keep_private(&target.data_dir, &prepared.snap_dir)?;
     let expected = StateSummary { last: at, ..state.summary() };
     let form = target.form;
     let written = check_room(&target.data_dir, state.snapshot_bytes()).and_then(|()| {
         state.write(at, &prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;
+        loss_record::store(&RealFileSystem, &prepared.snap_dir, (!keeps_sessions).then_some(at))?;
         let found = summarize(&prepared, expected.last)?;
         if found != expected {
             return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
@@ -318,6 +314,17 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, target: &DataPaths) -> R
     remove(&temporary)?;
     written?;
     RealFileSystem.sync_dir(&target.data_dir).map_err(|error| BackupError::io("sync", &target.data_dir, &error))
+}
+
+/// Denies the group and other users any access to `dir` that they did not have to the replaced `version-2` in `parent`.
+fn keep_private(parent: &Path, dir: &Path) -> Result<()> {
+    use std::os::unix::fs::PermissionsExt;
+    let mode = |path: &Path| fs::metadata(path).ok().filter(fs::Metadata::is_dir).map(|found| found.permissions().mode());
+    let replaced = names(parent)?.into_iter().filter(|name| name.starts_with("version-2")).filter_map(|name| mode(&parent.join(name)));
+    let denied = replaced.fold(0, |denied, mode| denied | (!mode & 0o077));
+    let Some(own) = mode(dir).filter(|own| own & denied != 0) else { return Ok(()) };
+    fs::set_permissions(dir, fs::Permissions::from_mode(own & !denied))
+        .map_err(|error| BackupError::io("set the permissions of", dir, &error))
 }
 
 /// Gives the files to the owner of the data directory, as far as this process may.

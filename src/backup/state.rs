@@ -7,7 +7,6 @@ use std::sync::Arc;
 use crate::database::{self, DatabaseSettings, Extent, RestoredDatabase};
 use crate::ids::{SessionId, Zxid};
 use crate::replica::Restored;
-use crate::session::{LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS};
 use crate::storage::{
     self, Compression, FileSystem, RealFileSystem, RecoveryOptions, Restore, Sections, SnapshotWriter, StorageError, TxnLogOptions,
     read_snapshot,
@@ -113,14 +112,6 @@ impl LoadedState {
     pub(super) fn at(mut self, zxid: Zxid) -> Self {
         self.tree.set_last_zxid(zxid);
         self
-    }
-
-    /// Makes the first leader that serves this state end all of its sessions.
-    pub(super) fn end_sessions(&mut self) {
-        self.sessions.retain(|(session, _)| *session != LOSS_MARKER);
-        if !self.sessions.is_empty() {
-            self.sessions.push((LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS));
-        }
     }
 
     pub(super) fn summary(&self) -> StateSummary {

@@ -78,7 +78,6 @@ impl Place {
             to_zxid: to_zxid.map(str::to_owned),
             before_zxid: None,
             to_time: to_time.map(str::to_owned),
-            keep_sessions: false,
             subtree: Default::default(),
             json: false,
         })
@@ -286,29 +285,22 @@ fn a_snapshot_that_is_not_loaded_is_summed_up_and_copied_all_the_same() {
 }
 
 #[test]
-fn loaded_and_streamed_snapshots_get_the_marker_that_ends_their_sessions() {
-    use crate::ids::SessionId;
-    use crate::session::{LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS};
+fn a_restore_records_the_loss_at_its_last_txn() {
+    let place = Place::new(3);
+    place.join();
+    place.back_up(None).expect("a sound source");
+    place.restore(&place.path("backups"), "target", Some("2"), None).expect("restored");
+    let dir = place.options("target").snap_dir;
+    assert_eq!(crate::storage::loss_record::read(&RealFileSystem, &dir).expect("readable"), Some(Zxid(2)));
+}
 
-    let place = Place::new(0);
-    let form = state::SnapshotSections::default();
-    let mut restored = state::LoadedState::begin();
-    restored.session(SessionId(7), 4000);
-    restored.txn(&create(1)).expect("a txn");
-    state::LoadedState::finish(restored).expect("intact").write(&place.options("data").snap_dir, &form).expect("writable");
-    let mut loaded = state::load(&place.options("data")).expect("a database");
-    let mut large =
-        super::large_snapshot::LargeSnapshot::read(&place.options("data").snap_dir, Zxid(1), 0).expect("intact").expect("there");
-    loaded.end_sessions();
-    large.end_sessions();
-    let copies = ["loaded", "large"].map(|name| place.options(name));
-    copies.iter().for_each(|copy| fs::create_dir_all(&copy.snap_dir).expect("writable"));
-    loaded.write(&copies[0].snap_dir, &form).expect("writable");
-    large.write(&copies[1].snap_dir, &form).expect("writable");
-    for copy in copies {
-        assert_eq!(state::load(&copy).expect("a database").summary(), large.summary);
-        let mut found = state::LoadedState::begin();
-        crate::storage::rebuild(&RealFileSystem, &copy, Zxid(1), &mut found).expect("a database");
-        assert_eq!(found.finish().1, [(SessionId(7), 4000), (LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS)]);
-    }
+#[test]
+fn a_restored_directory_is_as_private_as_the_replaced_one() {
+    use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+
+    let place = Place::new(3);
+    place.back_up(None).expect("a sound source");
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(place.path("target/version-2.before")).expect("writable");
+    place.restore(&place.path("backups"), "target", None, None).expect("restored");
+    assert_eq!(place.path("target/version-2").metadata().expect("there").permissions().mode() & 0o777, 0o700);
 }

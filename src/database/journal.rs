@@ -19,7 +19,7 @@ use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH, SOLE_EPOCH
 use crate::storage::kept_files::Keeping;
 use crate::storage::{
     Checkpoint, Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog,
-    kept_files, rebuild, remove_if_there, truncate, truncate_and_rebuild,
+    kept_files, loss_record, rebuild, remove_if_there, truncate, truncate_and_rebuild,
 };
 
 /// With a disk store, snapshots up to this size are scheduled by `snapCount` alone.
@@ -241,6 +241,11 @@ impl Journal {
         divergence::store(self.fs.as_ref(), &self.options.snap_dir, own, has_diverged)
     }
 
+    /// Replaces or removes the record of possible data loss.
+    pub(crate) fn store_loss(&self, record: Option<Zxid>) -> Result<(), StorageError> {
+        loss_record::store(self.fs.as_ref(), &self.options.snap_dir, record)
+    }
+
     /// Records the epoch in which this server is the only voter. `None` removes the record.
     pub(crate) fn store_sole_epoch(&self, epoch: Option<Epoch>) -> Result<(), StorageError> {
         let fs = self.fs.as_ref();
@@ -335,7 +340,11 @@ impl Journal {
             if self.accepted_epoch.is_some_and(|accepted| accepted < epoch.0) {
                 self.store_accepted_epoch(epoch)?;
             }
+            self.store_loss(Some(zxid))?;
             self.replace(restored, generation)?;
+            if !self.options.is_member {
+                self.store_sole_epoch(Some(zxid.epoch()))?;
+            }
         }
         Ok(kept)
     }

@@ -7,7 +7,7 @@ use super::settings::DatabaseSettings;
 use super::store::DiskStore;
 use super::store::dir::Generation;
 use super::store::load::write_through;
-use crate::ids::Zxid;
+use crate::ids::{SessionId, Zxid};
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{
     Directories, EachStat, FileSystem, ReceiveError, ReceivedSnapshot, SnapshotReceiver, StorageError, compression_of, put_signature,
@@ -16,9 +16,10 @@ use crate::storage::{
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::Walked;
 
-/// The tree of a snapshot, without its sessions.
+/// The tree and sessions of a snapshot.
 pub(crate) struct Upload {
     pub(crate) tree: DataTree,
+    pub(crate) sessions: Vec<(SessionId, i32)>,
     /// The highest zxid found in the snapshot.
     pub(crate) last_zxid: Zxid,
     /// The disk store generation that holds the tree, or `None` for the memory store.
@@ -45,7 +46,7 @@ impl Upload {
         let mut note_newest = EachStat(|stat: StatPersisted| newest = newest.max(stat.czxid).max(stat.mzxid).max(stat.pzxid));
         let sections = read_snapshot(fs.as_ref(), path, compression, &mut note_newest).map_err(explain)?;
         let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest));
-        let (generation, (mut tree, _)) = if let Some(store) = store {
+        let (generation, (mut tree, sessions)) = if let Some(store) = store {
             store.load_upload(path, compression, last_zxid).map(|(generation, state)| (Some(generation), state)).map_err(explain)?
         } else {
             let mut target = settings.empty_state(seed);
@@ -56,7 +57,7 @@ impl Upload {
         };
         tree.set_fuzzy(false);
         tree.get("/").ok_or("the snapshot has no root znode")?;
-        Ok(Self { tree, last_zxid, generation })
+        Ok(Self { tree, sessions, last_zxid, generation })
     }
 
     /// Writes the tree through the code that receives a leader's snapshot, so that the followers' field size limit is enforced.
@@ -69,7 +70,7 @@ impl Upload {
     ) -> Result<ReceivedSnapshot, String> {
         write_through(&mut self.tree);
         let mut slice = Vec::new();
-        let start = self.tree.begin_snapshot(&[], &mut slice);
+        let start = self.tree.begin_snapshot(&self.sessions, &mut slice);
         let mut receiver = SnapshotReceiver::new(Arc::clone(fs), directories.snap_dir(), start.zxid, settings.compression, field_bytes_max)
             .map_err(|error| error.to_string())?;
         let mut has_more = true;

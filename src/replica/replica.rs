@@ -85,12 +85,30 @@ impl Replica {
     /// Creates a standalone server from the recovered tree and sessions. Each session's timeout starts again.
     #[must_use]
     pub fn standalone(settings: ReplicaSettings, shared: Arc<Shared>, sessions: &[(SessionId, i32)], now: Now) -> Self {
+        Self::standalone_after_loss(settings, shared, sessions, None, now)
+    }
+
+    /// Like [`Self::standalone`], with the stored record of possible data loss.
+    pub(crate) fn standalone_after_loss(
+        settings: ReplicaSettings,
+        shared: Arc<Shared>,
+        sessions: &[(SessionId, i32)],
+        loss: Option<Zxid>,
+        now: Now,
+    ) -> Self {
         let (last_zxid, digest) = {
             let mut tree = shared.tree.write();
+            // The data may come from an ensemble, and Curator would connect to its members.
+            if configuration::of_tree(&tree).is_some() {
+                tree.put_config(&[], Zxid::ZERO, now.wall_ms);
+            }
             tree.set_committed(true);
             (tree.last_zxid(), tree.digest())
         };
-        let zab = standalone(&settings, last_zxid, now);
+        let mut zab = standalone(&settings, last_zxid, now);
+        if let Some(record) = loss {
+            zab.note_loss(record);
+        }
         let role = Role::Leading(Box::new(Leading::new(settings.seed, digest)));
         let mut replica = Self::new(Common::new(settings, zab, Vec::new(), sessions, now), role, shared);
         replica.end_sessions_after_loss(now);
@@ -232,9 +250,20 @@ impl Replica {
     /// Switches to a restored tree, ends all sessions, and returns the old tree. The new tree must be durable and all clients disconnected.
     /// An ensemble leader steps down ([`Zab::restored`]). `accepted` is the new accepted epoch, or `None` when standalone.
     pub fn restored(&mut self, tree: DataTree, accepted: Option<Epoch>, now: Now) -> DataTree {
+        self.restored_with_sessions(tree, &[], accepted, now)
+    }
+
+    /// Like [`Self::restored`], but the ephemerals of `sessions` remain until their clients reconnect or time out.
+    pub(crate) fn restored_with_sessions(
+        &mut self,
+        tree: DataTree,
+        sessions: &[(SessionId, i32)],
+        accepted: Option<Epoch>,
+        now: Now,
+    ) -> DataTree {
         // Flag the sessions as closing, so that any of their requests that are still queued will be rejected.
         self.common.sessions.cells().for_each(|cell| cell.set_closing());
-        self.common.sessions.clear();
+        self.common.sessions.reload(sessions, now.monotonic_ms);
         self.kept.is_state_replaced = true;
         let zxid = tree.last_zxid();
         self.common.note_loaded(&tree);
@@ -246,7 +275,7 @@ impl Replica {
             }
             None => {
                 let ceiling = self.common.zab.own_ceiling();
-                *self = Self::standalone(self.common.settings.clone(), Arc::clone(&self.shared), &[], now);
+                *self = Self::standalone_after_loss(self.common.settings.clone(), Arc::clone(&self.shared), sessions, Some(zxid), now);
                 self.set_ceiling(ceiling);
             }
         }
@@ -286,6 +315,11 @@ impl Replica {
     /// Tells Zab the condition in which startup found the data files. Call it on an ensemble member before the first input.
     pub fn note_findings(&mut self, findings: &StartFindings, now: Now) {
         self.common.zab.note_findings(findings, now.monotonic_ms, &mut self.common.outputs);
+    }
+
+    /// Passes the stored record of possible data loss to Zab. Call it on an ensemble member before the first input.
+    pub fn note_loss(&mut self, record: Zxid) {
+        self.common.zab.note_loss(record);
     }
 
     /// The global sessions, which are replicated to every server.

@@ -139,7 +139,7 @@ fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<(ClientPorts<Reser
 
 fn assemble(
     data: Data,
-    RecoveredData { database, store, member, findings, seed }: RecoveredData,
+    RecoveredData { database, store, member, findings, loss, seed }: RecoveredData,
     settings: &Settings,
     runtime: &Handle,
     started: Instant,
@@ -154,7 +154,7 @@ fn assemble(
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
     });
     let is_tree_suspect = database.differs_at.is_some();
-    let node = new_node(settings, &data, seed, database, member.map(|member| (member, findings)), ensemble)?;
+    let node = new_node(settings, &data, seed, database, member.map(|member| (member, findings)), loss, ensemble)?;
     if is_tree_suspect {
         node.stats.count_digest_mismatch();
     }
@@ -196,6 +196,7 @@ fn new_node(
     seed: u64,
     database: RestoredDatabase,
     member: Option<(zab::Recovered, zab::StartFindings)>,
+    loss: Option<crate::ids::Zxid>,
     ensemble: Option<Ensemble>,
 ) -> Result<Arc<Node>, StartError> {
     let RestoredDatabase { tree, sessions, succeeded, .. } = database;
@@ -209,9 +210,12 @@ fn new_node(
             let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), member);
             let mut replica = Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now());
             replica.note_findings(&findings, clock.now());
+            if let Some(record) = loss {
+                replica.note_loss(record);
+            }
             replica
         }
-        None => Replica::standalone(replica_settings, Arc::clone(&shared), &sessions, clock.now()),
+        None => Replica::standalone_after_loss(replica_settings, Arc::clone(&shared), &sessions, loss, clock.now()),
     };
     if ensemble.is_some() && settings.ensemble.keeps_connections {
         replica.keep_connections();

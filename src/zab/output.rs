@@ -211,6 +211,8 @@ pub enum StorageOp {
     KeepFiles(Option<Doubt>),
     /// Record durably, for the next startup, whether this server's history has diverged from the ensemble's. No input answers this.
     StoreDiverged(bool),
+    /// Durably replace or remove the record of possible data loss, which startup passes to `Zab::note_loss`. No input answers this.
+    StoreLoss(Option<Zxid>),
 }
 
 /// Operations on the connections to other servers and on the listening ports. The caller does not report their completion.

@@ -318,6 +318,32 @@ impl Zab {
         self.core.history.replace(zxid);
         self.core.persisted = zxid;
         self.core.accepted_epoch = self.core.accepted_epoch.max(accepted);
+        self.note_loss(zxid);
+    }
+
+    /// Takes over the stored record of possible data loss ([`StorageOp::StoreLoss`]). Call before the first input.
+    pub fn note_loss(&mut self, record: Zxid) {
+        self.core.eligibility.loss_record = Some(record);
+        if !self.has_pending_loss() {
+            return;
+        }
+        self.core.epoch_floor = self.core.epoch_floor.max(record.epoch());
+        if let ZabRole::Leading(leader) = &mut self.role
+            && self.core.is_standalone
+        {
+            leader.epoch = record.epoch();
+            leader.last_proposed = record;
+        }
+    }
+
+    /// Whether acknowledged txns may have been lost after the last logged txn.
+    pub(crate) fn has_pending_loss(&self) -> bool {
+        self.core.pending_loss().is_some()
+    }
+
+    /// Whether startup found that this server was the only voter, or standalone, in `epoch`.
+    pub(crate) fn was_only_voter_in(&self, epoch: Epoch) -> bool {
+        self.core.eligibility.sole_in == Some(epoch)
     }
 
     #[cold]
@@ -510,6 +536,8 @@ impl Zab {
             }
             ZabRole::Leading(_) | ZabRole::Learning(_) => {
                 if asks {
+                    let loss = core.pending_loss().map(|record| Signal::new(SignalKind::Loss(record), Epoch(0)));
+                    outputs.extend(loss.map(|signal| Output::Failover(FailoverOp::Signal { to: from, signal })));
                     outputs.push(Output::Network(NetworkOp::Notify { to: from, notification: core.settled_notification() }));
                 }
                 let result = match &mut self.role {
@@ -535,11 +563,11 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use SignalKind::{Check, Checked, Differs, Holds, OtherHistory, Pulse, Resigns, SkippedEpochs, SoleVoter, Upheld};
+        use SignalKind::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, SoleVoter, Upheld};
         if let Pulse(_) | Resigns | Check { .. } | Checked(_) = signal.kind {
             return self.health_signal(from, signal, now_ms, outputs);
         }
-        if let Holds(_) | SoleVoter | SkippedEpochs | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
+        if let Holds(_) | SoleVoter | Loss(_) | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, signal, now_ms, outputs) } else { Ok(()) };
         }
         if let SignalKind::PreVote(leader) = signal.kind {
@@ -729,6 +757,7 @@ impl Zab {
             if may_lose_txns {
                 // Store the raised epoch now, because this server may restart and then form a quorum with voters unaware of the loss.
                 let epoch = self.core.eligibility.skip_epochs(self.stake().own, accepted);
+                self.core.store_loss(epoch.zxid(), outputs);
                 if epoch > accepted {
                     self.core.store_accepted_epoch(epoch, outputs);
                 }
@@ -745,6 +774,9 @@ impl Zab {
         if backs_best && may_lose_txns {
             let epoch = self.core.eligibility.skip_epochs(elected.vote.zxid.max(Zxid::ZERO), accepted.max(elected.vote.peer_epoch));
             self.core.epoch_floor = self.core.epoch_floor.max(epoch);
+            self.core.store_loss(epoch.zxid(), outputs);
+        } else if leader_has_quorum && !election.has_heard_of_loss() {
+            self.core.withdraw_loss(outputs);
         }
         if backs_best && elected.state == ServerState::Leading && elected.vote.zxid == EMPTY {
             // This empty server won, so all voters are empty and there is no data to recover.

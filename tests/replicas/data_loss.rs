@@ -137,7 +137,8 @@ fn no_session_survives_the_loss_of_a_quorum() {
             let leader = run.await_leader();
             run.resume(&sessions);
             run.pass(wait_ms);
-            interrupted += usize::from((1..SESSION_COUNT).contains(&run.world.sessions(leader).0.len()));
+            let left = run.world.sessions(leader).0.iter().filter(|session| sessions.contains(session)).count();
+            interrupted += usize::from((1..SESSION_COUNT).contains(&left));
             run.world.crash(leader);
             run.start_all();
         }
@@ -188,4 +189,45 @@ fn many_elections_without_a_write_end_no_session() {
     }
     run.settle();
     assert_eq!(run.world.sessions(0).0, sessions);
+}
+
+#[test]
+fn a_restart_during_the_revocation_ends_only_the_old_sessions() {
+    let (mut run, old) = Run::start(0);
+    run.wipe(run.quorum());
+    run.settle();
+    run.connect(|connection| Input::OpenSession { connection, timeout_ms: TIMEOUT_MS, takes_read_only: false });
+    run.settle();
+    let new = Vec::from_iter(std::mem::take(&mut run.opened));
+    (0..run.world.nodes.len()).for_each(|node| run.world.crash(node));
+    run.start_all();
+    run.settle();
+    assert_eq!((new.len(), run.world.sessions(0).1.len()), (1, SESSION_COUNT / 2));
+    run.resume(&old);
+    run.resume(&new);
+    run.settle();
+    assert_eq!(run.world.sessions(0).0, new);
+    assert_eq!(Vec::from_iter(run.opened), new);
+}
+
+/// The backup ends with the ensemble's last txn, so only the serving quorum shows that nothing is lost.
+#[test]
+fn a_restore_ends_the_sessions_only_if_no_quorum_serves_without_it() {
+    for seed in 0..8 {
+        let (mut run, sessions) = Run::start(seed / 2);
+        let is_of_all = seed % 2 == 0;
+        for node in 0..if is_of_all { run.world.nodes.len() } else { 1 } {
+            run.world.crash(node);
+            let disk = &mut run.world.nodes[node].disk;
+            disk.accepted_epoch = Some(Epoch(5000 + 500 * node as i64));
+            disk.loss = Some(disk.end);
+        }
+        run.pass(5000);
+        run.start_all();
+        run.settle();
+        run.resume(&sessions);
+        run.settle();
+        assert!(run.world.epoch > Epoch(5000), "seed {seed}");
+        assert_eq!(run.opened.len(), if is_of_all { 0 } else { SESSION_COUNT }, "seed {seed}");
+    }
 }

@@ -31,14 +31,15 @@ pub enum Write {
 
 #[derive(Default)]
 pub struct Disk {
-    accepted_epoch: Option<Epoch>,
+    pub accepted_epoch: Option<Epoch>,
     current_epoch: Option<Epoch>,
     history: History,
     /// The history's last zxid. It exceeds the last txn's zxid after installing a snapshot taken at the start of an epoch.
-    end: Zxid,
+    pub end: Zxid,
     queue: VecDeque<Write>,
     install_count: u32,
     pub has_diverged: bool,
+    pub loss: Option<Zxid>,
     /// Corruption prevents the server from loading its files.
     is_damaged: bool,
     /// The tree has a wrong value after this txn, which no checksum on this disk shows.

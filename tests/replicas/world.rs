@@ -435,6 +435,7 @@ impl World {
         self.say(|| format!("{node} starts at {}", recovered.last_zxid));
         let mut replica = Replica::member(settings, (ensemble, recovered), Arc::clone(&shared), &sessions, self.clock());
         replica.note_findings(&zab::StartFindings { has_diverged: disk.has_diverged, ..Default::default() }, self.clock());
+        disk.loss.into_iter().for_each(|record| replica.note_loss(record));
         if node > 0 {
             replica.close_sessions_one_by_one();
         }
@@ -617,6 +618,7 @@ impl World {
                 self.write(node, Write::Install(zxid, snapshot));
             }
             Output::Storage(StorageOp::KeepFiles(doubt)) => assert!(self.has_harm || doubt.is_none(), "no server doubts its data"),
+            Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].disk.loss = record,
             Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.nodes[node].disk.has_diverged = has_diverged,
             Output::Failover(FailoverOp::Signal { to, signal }) => {
                 if !self.cut.contains(&(node, to.0 as usize - 1)) {

@@ -42,10 +42,12 @@ impl Checkers {
         self.acknowledged = self.acknowledged.min(kept);
     }
 
-    /// A quorum has received intact older files, or has started as a new ensemble. No server can notice that, so epochs repeat.
+    /// A quorum has received intact older files, or has started as a new ensemble. Its disks are then identical to those of a quorum
+    /// that never saw the later epochs, so no algorithm can avoid reusing them. The epochs of the remaining txns must still not repeat.
     pub fn start_unnoticed_history(&mut self, histories: &[State]) {
         self.forget_all_but(histories);
-        self.leaders.clear();
+        let last_kept = self.committed.last().map(|(zxid, _)| zxid.epoch());
+        self.leaders.retain(|&epoch, _| Some(epoch) <= last_kept);
         self.newest = None;
     }
 

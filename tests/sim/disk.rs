@@ -91,6 +91,7 @@ pub struct Disk {
     /// The epoch in which its server was the only voter.
     pub sole_in: Option<Epoch>,
     pub has_diverged: bool,
+    pub loss: Option<Zxid>,
 }
 
 impl Disk {

@@ -659,6 +659,7 @@ fn a_second_winner_also_skips_epochs() {
         world.stop_all_after(500);
         [world.nodes[0].disk, world.nodes[1].disk] = older;
         world.nodes[0].disk.accepted_epoch = Some(Epoch(101));
+        world.nodes[0].disk.loss = Some(Epoch(101).zxid());
         // The rule needs the signal to arrive before the vote, as on one TCP connection. Simulated latency would reorder the two.
         world.network.latency_max_ms = 0;
         world.nodes[2].disk.is_damaged = true;

@@ -161,7 +161,7 @@ impl Follower {
                 Output::Storage(StorageOp::KeepFiles(Some(Doubt::OtherHistory))) if self.shown.epoch() < self.known.epoch => {
                     self.shown = Zxid::ZERO;
                 }
-                Output::FromLeader(_) | Output::Role(_) | Output::Storage(StorageOp::KeepFiles(_)) => {}
+                Output::FromLeader(_) | Output::Role(_) | Output::Storage(StorageOp::KeepFiles(_) | StorageOp::StoreLoss(_)) => {}
                 Output::Failover(FailoverOp::Signal { .. }) => {}
                 other => panic!("a learner does not ask for this: {other:?}"),
             }

@@ -383,6 +383,7 @@ impl World {
         let now_ms = self.nodes[node].local(self.now);
         let mut zab = Zab::start(settings, recovered, now_ms, &mut outputs);
         zab.note_findings(&findings, now_ms, &mut outputs);
+        self.nodes[node].disk.loss.into_iter().for_each(|record| zab.note_loss(record));
         let old = &mut self.nodes[node];
         let (disk, file, keeps_file) = (std::mem::take(&mut old.disk), old.file.take(), old.keeps_file);
         let tree = trees::Tree::of(&disk);
@@ -498,6 +499,7 @@ impl World {
                 self.nodes[node].disk.push(if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) });
             }
             Output::Storage(StorageOp::KeepFiles(doubt)) => self.nodes[node].disk.keep_files(doubt),
+            Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].disk.loss = record,
             Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.nodes[node].disk.push(Write::Diverged(has_diverged)),
             Output::Deliver { zxid, payload } => self.apply(node, zxid, id_of(&payload)),
             Output::LeaderDigest(digest) => self.compare_with_leader(node, digest),

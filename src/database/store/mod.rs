@@ -223,11 +223,10 @@ impl DiskStore {
         load.finish_build(read).map(|(generation, loaded)| (generation, (loaded.tree, loaded.sessions)))
     }
 
-    /// Like [`Self::load`], but for a snapshot that an operator has uploaded. Its sessions are skipped.
+    /// Like [`Self::load`], but for a snapshot that an operator has uploaded.
     pub(super) fn load_upload(&self, path: &Path, compression: Compression, zxid: Zxid) -> Result<(Generation, State), StorageError> {
         let mut load = StoreLoad::new(&self.dir);
         load.reset(true);
-        load.skips_sessions = true;
         read_snapshot(self.dir.fs.as_ref(), path, compression, &mut load)?;
         load.snapshot_loaded(zxid, Sections { digest: None, last_zxid: None });
         load.finish_build(Ok(RecoveryReport::default())).map(|(generation, loaded)| (generation, (loaded.tree, loaded.sessions)))

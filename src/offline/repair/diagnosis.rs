@@ -38,6 +38,18 @@ pub(super) struct RepairStep {
     pub(super) action: FileAction,
 }
 
+impl RepairStep {
+    /// Whether this step may remove acknowledged txns, as opposed to an epoch or some bytes of a value.
+    pub(super) fn discards_txns(&self) -> bool {
+        let shortens = match &self.action {
+            FileAction::SetAside(paths) => !paths.iter().any(|path| path.ends_with(ACCEPTED_EPOCH) || path.ends_with(CURRENT_EPOCH)),
+            FileAction::SetStoreAside(_) | FileAction::Create(_) | FileAction::Cut { .. } => true,
+            FileAction::AcceptTree | FileAction::Write { .. } | FileAction::Recover | FileAction::WriteEpoch { .. } => false,
+        };
+        shortens && self.loss.is_some()
+    }
+}
+
 /// A change of the files.
 pub(super) enum FileAction {
     /// Moves files away.

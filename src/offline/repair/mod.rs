@@ -11,6 +11,7 @@ mod wrong_tree;
 
 use std::fs;
 use std::io::{self, IsTerminal};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,7 +27,7 @@ use crate::storage::directory::{check_log_dir, is_of_member};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{
     Directories, FileSystem, IDENTITY_NAME, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, STORE_LINK_NAME,
-    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, kept_files, list_logs, list_snapshots, lost_members,
+    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, kept_files, list_logs, list_snapshots, loss_record, lost_members,
     replacement_marker, snapshot_name,
 };
 
@@ -161,11 +162,17 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     if arguments.refetch {
         return refetch(fs, arguments, &mut change, &mut report);
     }
+    let mut has_discarded = false;
     let mut before = (String::new(), String::new());
     loop {
         let step = match diagnosis::diagnose(fs, &place)? {
             Diagnosis::Sound(found) => {
                 let last = found.report.last_zxid;
+                if has_discarded {
+                    loss_record::store(fs, &place.options.snap_dir, Some(last))?;
+                    change.keep_access(fs)?;
+                    report.say("All sessions end if a server continues from this data. A member that rejoins a quorum ends none.")?;
+                }
                 let znodes = found.tree.node_count();
                 let digests = match found.digest_mismatches {
                     0 => String::new(),
@@ -198,6 +205,10 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
             let can_start = if step.is_optional { " A Paddock server can start on these files without this repair." } else { "" };
             report.finish(step.is_optional, &format!("{refusal}{can_start}"), change.copies.as_deref())?;
             return Ok(if step.is_optional { OK } else { DAMAGED });
+        }
+        if step.discards_txns() {
+            has_discarded = true;
+            loss_record::store(fs, &place.options.snap_dir, Some(loss_record::UNKNOWN_END))?;
         }
         change.apply(fs, &step.action)?;
         report.done();
@@ -413,7 +424,8 @@ impl FileEditor<'_> {
             let is_old = |name: &String| ["snapshot.", "log."].iter().any(|begin| name.starts_with(begin));
             let old_in = |dir: &Path| fs.list(dir).ok()?.into_iter().find(is_old).map(|name| dir.join(name));
             let Some(like) = old_in(dir).or_else(|| self.copies.as_deref().and_then(old_in)) else { continue };
-            let new = [LOCK_NAME, MARK_NAME, WITNESS_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH, lost_members::NAME].map(|name| dir.join(name));
+            let new = [LOCK_NAME, MARK_NAME, WITNESS_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH, lost_members::NAME, loss_record::NAME]
+                .map(|name| dir.join(name));
             for path in new.iter().filter(|path| path.exists()) {
                 fs.copy_access(&like, path).context("set the permissions of", path)?;
             }
@@ -461,12 +473,12 @@ impl FileEditor<'_> {
     }
 }
 
-/// Creates the first free `repair-N` in a directory.
+/// Creates the first free `repair-N` in a directory. Only its owner may enter it, because the originals may be in private directories.
 fn new_folder(parent: &Path) -> Result<PathBuf, StorageError> {
     let mut number = 1;
     loop {
         let dir = parent.join(format!("repair-{number}"));
-        match fs::create_dir(&dir) {
+        match fs::DirBuilder::new().mode(0o700).create(&dir) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => number += 1,
             made => return made.map(|()| dir.clone()).context("create", &dir),
         }

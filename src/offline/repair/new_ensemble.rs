@@ -1,7 +1,7 @@
 //! `paddock repair --force-new-ensemble`: makes a stopped survivor the only member after most hosts are permanently lost.
 //!
-//! The command raises `acceptedEpoch` like any other recovery from data loss (`zab/eligibility/data_loss.rs`), and rewrites the server
-//! lines. The epoch must be durable first, so that an interrupted command cannot leave a sole voter that reuses zxids.
+//! The command raises `acceptedEpoch` and stores a loss record like any other recovery (`zab/eligibility/data_loss.rs`), and rewrites the
+//! server lines. It does that last, so that an interrupted command cannot leave a sole voter that reuses zxids.
 
 use std::collections::BTreeSet;
 use std::net::{TcpStream, ToSocketAddrs};
@@ -15,7 +15,7 @@ use crate::ids::{Epoch, ServerId, Zxid};
 use crate::offline::args::RepairArguments;
 use crate::offline::failure::{DAMAGED, OK, ToolError};
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
-use crate::storage::{FileSystem, IoContext, StorageError, lost_members, restored_epoch, whole_file};
+use crate::storage::{FileSystem, IoContext, StorageError, loss_record, lost_members, restored_epoch, whole_file};
 use crate::tree::path::CONFIG;
 use crate::zab::data_loss::epoch_after_loss;
 
@@ -85,6 +85,7 @@ pub(super) fn run(
         change.apply(fs, &FileAction::WriteEpoch { name: CURRENT_EPOCH, epoch: last.epoch().0 })?;
     }
     lost_members::store(fs, snap_dir, &(&others | &lost_members::read(fs, snap_dir)))?;
+    loss_record::store(fs, snap_dir, Some(epoch.zxid().max(last)))?;
     change.apply(fs, &step.action)?;
     let alone = Members { servers: [(own, Member { role: Role::Participant, ..member.clone() })].into(), ..Members::default() };
     write_members(fs, &file, &text, &alone, ensemble.reconfig_enabled.then_some(epoch))?;

@@ -25,7 +25,7 @@ use crate::replica::shared::Shared;
 use crate::replica::step::Step;
 use crate::session::SessionCell;
 use crate::tree::apply::Applied;
-use crate::zab::data_loss::has_loss_between;
+use crate::zab::data_loss::has_gap_between;
 use crate::zab::{Reason, ServerState};
 
 /// How long a suspended connection waits for an election, in the cases where ZooKeeper would have closed the connection at once.
@@ -249,7 +249,7 @@ impl Replica {
             let common = &mut self.common;
             match &mut self.role {
                 // The leader ends the global sessions after data loss, but does not know the local ones.
-                _ if has_loss_between(last_epoch, epoch) => self.close_kept(session, CloseCause::SessionEnded, step.effects),
+                _ if has_gap_between(last_epoch, epoch) => self.close_kept(session, CloseCause::SessionEnded, step.effects),
                 // The client has already reconnected. The leader looks only for reconnects after zxid `seen`, and would miss this one.
                 _ if common.sessions.has_moved_on(session) => self.close_kept(session, CloseCause::SessionMoved, step.effects),
                 Role::Leading(leading) if is_recorded && common.settings.leader_serves => {

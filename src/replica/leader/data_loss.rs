@@ -1,12 +1,16 @@
-//! Ends all sessions after a restore, or after a recovery that may have lost acknowledged txns. A client that resumed its session would
+//! Ends all sessions after a restore, repair or recovery that may have lost acknowledged txns. A client that resumed its session would
 //! otherwise still rely on locks and watches that no longer exist.
-//!
-//! A leader recognizes the loss by the gap between its epoch and the last txn (`zab/eligibility/data_loss.rs`). Its first txn hides that
-//! gap from the next leader, so the first txn creates the session [`LOSS_MARKER`], which is closed last. If the leader fails in between,
-//! its successor finds the marker and starts over. All of these txns are ordinary ones, which ZooKeeper learners can apply.
 //!
 //! A disconnected client may rely on its locks until its session timeout. A session with ephemerals is therefore only *revoked* at first:
 //! it cannot be resumed, and is closed when its client reconnects or its timeout has passed.
+//!
+//! The leader's first txn makes the loss record obsolete (`zab/eligibility/data_loss.rs`), so the log must tell a successor what remains to
+//! be done. It does so with *markers*: sessions without a client, which ZooKeeper learners can apply and every snapshot includes.
+//!
+//! ```text
+//! open the marker of ALL ─► for each session: close it, or open its marker ─► close the marker of ALL ─► new sessions
+//! ```
+//! These txns are proposed together, so that no new session can precede the last one. None of them deletes a znode.
 
 use super::LeaderTurn;
 use super::closes::Cause;
@@ -15,49 +19,65 @@ use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::txn::CreateSessionTxn;
 use crate::proto::txn::Body;
-use crate::session::{LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS};
-use crate::zab::data_loss::{SKIPPED_EPOCHS, has_loss_between};
 
-/// A leader logs an empty txn after this many epochs without a txn, so that the elections of an idle ensemble never add up to a gap.
-const IDLE_EPOCHS_MAX: i64 = SKIPPED_EPOCHS / 10;
+/// The marker of this id revokes every session.
+const ALL: SessionId = SessionId::NONE;
+/// Distinguishes a marker from its session. A leader that does not know markers removes them after this time.
+const MARKER_TIMEOUT_MS: i32 = 1;
+
+/// Maps a session's id to its marker's id, and back. The result lies years away from the time in the id, so no server allocates it.
+fn counterpart(session: SessionId) -> SessionId {
+    SessionId(session.0 ^ i64::from_be_bytes(*b"\0DISCARD"))
+}
 
 impl<E> LeaderTurn<'_, '_, E> {
     /// Must be called before a new leader proposes anything else.
     pub(in crate::replica) fn end_sessions_after_loss(&mut self) {
-        if !self.common.zab.can_propose() || self.common.sessions.is_empty() {
+        if !self.common.zab.can_propose() {
             return;
         }
-        let last_zxid = self.step.tree.last_zxid();
-        let epoch = self.common.zab.next_zxid().epoch();
-        if self.common.sessions.get(LOSS_MARKER).is_some() {
+        if self.common.zab.has_pending_loss() || self.has_marker(ALL) {
             self.revoke_all();
-        } else if has_loss_between(last_zxid.epoch(), epoch) {
-            self.common.sessions.track(LOSS_MARKER, LOSS_MARKER_TIMEOUT_MS, self.step.now.monotonic_ms);
-            let body = Body::CreateSession(CreateSessionTxn { time_out: LOSS_MARKER_TIMEOUT_MS });
-            self.propose(RequestId::of_server(LOSS_MARKER), OpCode::CREATE_SESSION, &body);
-            self.revoke_all();
-        } else if epoch.0 - last_zxid.epoch().0 > IDLE_EPOCHS_MAX {
-            let unused = self.common.sessions.allocate();
-            self.request_close(RequestId::of_server(unused));
+        }
+        let sessions = &self.common.sessions;
+        for marker in sessions.cells().filter(|cell| cell.created_timeout_ms() == MARKER_TIMEOUT_MS) {
+            if let Some(cell) = sessions.get(counterpart(marker.id())).filter(|cell| !cell.is_closing()) {
+                // A closing session cannot be resumed, and does not expire.
+                cell.set_closing();
+                marker.set_closing();
+                self.leading.revoked.insert(cell.id(), cell.deadline_ms());
+            }
         }
     }
 
     fn revoke_all(&mut self) {
-        let sessions = &self.common.sessions;
+        let of_clients = self.common.sessions.iter().filter(|(_, timeout_ms)| *timeout_ms != MARKER_TIMEOUT_MS);
+        let sessions: Vec<SessionId> = of_clients.map(|(session, _)| session).collect();
         tracing::warn!(
-            sessions = sessions.len() - 1,
+            sessions = sessions.len(),
             "ending all sessions, because a restore or recovery may have lost acknowledged writes: clients must take their locks again"
         );
-        for cell in sessions.cells() {
-            cell.set_closing();
-            if self.step.tree.ephemeral_count_of(cell.id()) > 0 {
-                self.leading.revoked.insert(cell.id(), cell.deadline_ms());
-            } else if cell.id() != LOSS_MARKER {
-                self.leading.closes.push(cell.id(), Cause::Expiry);
+        self.open_marker(ALL);
+        for session in sessions {
+            if self.step.tree.ephemeral_count_of(session) > 0 {
+                self.open_marker(session);
+            } else {
+                self.request_close(RequestId::of_server(session));
             }
         }
-        if self.leading.revoked.is_empty() {
-            self.queue_expiry(LOSS_MARKER);
+        self.request_close(RequestId::of_server(counterpart(ALL)));
+    }
+
+    fn has_marker(&self, session: SessionId) -> bool {
+        self.common.sessions.get(counterpart(session)).is_some()
+    }
+
+    fn open_marker(&mut self, session: SessionId) {
+        if !self.has_marker(session) {
+            let marker = counterpart(session);
+            self.common.sessions.track(marker, MARKER_TIMEOUT_MS, self.step.now.monotonic_ms);
+            let body = Body::CreateSession(CreateSessionTxn { time_out: MARKER_TIMEOUT_MS });
+            self.propose(RequestId::of_server(marker), OpCode::CREATE_SESSION, &body);
         }
     }
 
@@ -73,9 +93,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     pub(super) fn close_if_revoked(&mut self, session: SessionId) {
         if self.leading.revoked.remove(&session).is_some() {
             self.queue_expiry(session);
-            if self.leading.revoked.is_empty() {
-                self.queue_expiry(LOSS_MARKER);
-            }
+            self.queue_expiry(counterpart(session));
         }
     }
 

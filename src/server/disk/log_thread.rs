@@ -26,6 +26,7 @@ use crate::server::process::fatal::fatal;
 use crate::server::queues::log_queue::LogBatch;
 use crate::server::repair::rewrite::RepairState;
 use crate::storage::StorageError;
+use crate::storage::directory::WAITING_NAME;
 use crate::storage::kept_files::Keeping;
 use crate::storage::scrub::is_gone;
 use crate::zab::{self, ConfigurationChange, Doubt, StorageOp};
@@ -143,12 +144,20 @@ impl LogThread {
             }
             Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
                 self.write_epoch(|journal| journal.store_current_epoch(*epoch))?;
-                let sole_in = self.node.view_replica(|replica| replica.ordering().is_only_voter()).then_some(*epoch);
+                let is_sole = |replica: &Replica| replica.ordering().is_only_voter() || replica.ordering().was_only_voter_in(*epoch);
+                let sole_in = self.node.view_replica(is_sole).then_some(*epoch);
                 self.write_epoch(|journal| journal.store_sole_epoch(sole_in))?;
+                if self.node.view_replica(Replica::waiting).is_none() {
+                    self.remove_waiting_note();
+                }
                 self.tell(zab::Input::CurrentEpochStored(*epoch));
             }
             Command::Storage(StorageOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
-            Command::Storage(StorageOp::InstallSnapshot(zxid)) => self.replace_history(|this| this.install(*zxid))?,
+            Command::Storage(StorageOp::InstallSnapshot(zxid)) => {
+                self.replace_history(|this| this.install(*zxid))?;
+                self.remove_waiting_note();
+            }
+            Command::Storage(StorageOp::StoreLoss(record)) => self.write_epoch(|journal| journal.store_loss(*record))?,
             Command::Storage(StorageOp::KeepFiles(doubt)) => {
                 doubt.iter().for_each(|doubt| self.node.repairs.replace_data(*doubt));
                 self.journal.keep_files_as(match doubt {
@@ -169,6 +178,12 @@ impl LogThread {
             Command::Wake => {}
         }
         Ok(())
+    }
+
+    /// Removes `paddock.waiting` before the recovered server logs a txn, because tools believe the file even after a crash. The thread that
+    /// maintains the file only polls, and writes it again if the server is still waiting.
+    fn remove_waiting_note(&self) {
+        let _ = std::fs::remove_file(self.snapshots.directories.snap_dir().with_file_name(WAITING_NAME));
     }
 
     fn write_epoch(&mut self, write: impl Fn(&mut Journal) -> Result<(), StorageError>) -> Result<(), StorageError> {

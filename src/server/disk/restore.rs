@@ -10,7 +10,7 @@
 //! The leader first raises its accepted epoch far above the snapshot's epoch. New zxids must exceed those in the restored znodes, and
 //! also those that the snapshot's original ensemble may have issued after the snapshot was taken.
 //!
-//! All sessions must end. Otherwise a client would not notice that the data was rolled back, and would still rely on its watches and locks.
+//! Like any other recovery from data loss, the restore stores a loss record, which ends all sessions (`zab/eligibility/data_loss.rs`).
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::SeqCst;
@@ -24,11 +24,11 @@ use crate::config::Settings;
 use crate::database::{Journal, Upload};
 use crate::ids::Zxid;
 use crate::net::peers;
-use crate::replica::Input;
 use crate::server::node::Node;
 use crate::server::process::fatal::fatal;
-use crate::storage::restored_epoch::{RAISED_MAX, beyond_lost_history};
+use crate::storage::restored_epoch::{RAISED_MAX, of_clock};
 use crate::zab::RestorePoint;
+use crate::zab::data_loss::epoch_after_loss;
 
 const CONFIRM_POLL: Duration = Duration::from_millis(20);
 
@@ -53,7 +53,7 @@ pub(in crate::server) fn run(
     }
     // Keep the current membership, because the snapshot may come from another ensemble.
     upload.tree.put_config(&point.configuration.text, Zxid(point.configuration.version), node.clock.now().wall_ms);
-    let epoch = beyond_lost_history(last.epoch(), node.clock.now().wall_ms);
+    let epoch = epoch_after_loss(last.epoch().max(point.epoch), of_clock(node.clock.now().wall_ms));
     let zxid = point.zxid(epoch);
     upload.tree.set_last_zxid(zxid);
     let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
@@ -64,7 +64,8 @@ pub(in crate::server) fn run(
         taken.ok_or(RestoreError::Refused("the leader changed meanwhile; try again"))?;
     }
     let (done, result) = channel();
-    *node.pending_restore.lock() = Some(Box::new(Prepared { point, epoch, file, tree: upload.tree, generation: upload.generation, done }));
+    let state = (upload.tree, upload.sessions);
+    *node.pending_restore.lock() = Some(Box::new(Prepared { point, epoch, file, state, generation: upload.generation, done }));
     node.queue_for_log(vec![Command::Wake], node.clock.monotonic().now_ms());
     let ReplacedData { kept, reload_count, .. } =
         result.recv().map_err(|_| RestoreError::Failed("the server is stopping".to_owned()))??;
@@ -79,19 +80,12 @@ fn is_confirmed(node: &Node, settings: &Settings, zxid: Zxid, reload_count: u64)
     let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
     let started = Instant::now();
     let limit = Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks;
-    let wait_until = |is_reached: &dyn Fn() -> bool| {
-        while !is_reached() && started.elapsed() < limit {
-            std::thread::sleep(CONFIRM_POLL);
-        }
-        is_reached()
-    };
-    if !wait_until(&|| node.with_replica(|replica| replica.is_serving())) {
-        return false;
+    // The next leader commits txns at once, to end the sessions.
+    let has_committed = || node.with_replica(|replica| replica.is_serving()) && node.shared.tree.read().last_zxid() != zxid;
+    while !has_committed() && started.elapsed() < limit {
+        std::thread::sleep(CONFIRM_POLL);
     }
-    // Commit an empty txn in the new epoch. Without it, a backup taken now could have a last zxid below the zxids in its znodes.
-    node.with_replica(|replica| replica.write_empty_txn(node.clock.now()));
-    node.submit(vec![Input::Tick]);
-    wait_until(&|| node.shared.tree.read().last_zxid() != zxid) && node.reload_count.load(SeqCst) == reload_count
+    has_committed() && node.reload_count.load(SeqCst) == reload_count
 }
 
 impl Prepared {
@@ -100,7 +94,7 @@ impl Prepared {
     ///
     /// A disk that fails during the installation ends the process here, before the replica can acknowledge more of the old history.
     pub(in crate::server) fn replace(self: Box<Self>, node: &Node, journal: &mut Journal) {
-        let Self { point, epoch, file, tree, generation, done } = *self;
+        let Self { point, epoch, file, state, generation, done } = *self;
         let zxid = file.zxid();
         if check(node).ok() != Some(point) {
             let _ = done.send(Err(RestoreError::Refused("the leader or the members changed meanwhile; try again")));
@@ -109,7 +103,7 @@ impl Prepared {
         let installed = journal.restore(file, generation, epoch).unwrap_or_else(|error| fatal(&error));
         let replaced = installed.map(|kept| {
             tracing::warn!(%zxid, kept = %kept.display(), "a snapshot has replaced all data, and all sessions have ended");
-            let old_tree = node.with_replica(|replica| node.restore(replica, tree, epoch));
+            let old_tree = node.with_replica(|replica| node.restore(replica, state, epoch));
             ReplacedData { kept, _old_tree: old_tree, reload_count: node.reload_count.load(SeqCst) }
         });
         let _ = done.send(replaced.map_err(|error| RestoreError::Failed(format!("cannot back up the old data: {error}"))));

@@ -5,7 +5,7 @@ use std::sync::mpsc::Sender;
 
 use thiserror::Error;
 
-use crate::database::Generation;
+use crate::database::{Generation, State};
 use crate::ids::Epoch;
 use crate::storage::ReceivedSnapshot;
 use crate::tree::data_tree::DataTree;
@@ -30,7 +30,7 @@ pub(in crate::server) struct Prepared {
     /// After the restore, leaders must use a higher epoch than this.
     pub(in crate::server) epoch: Epoch,
     pub(in crate::server) file: ReceivedSnapshot,
-    pub(in crate::server) tree: DataTree,
+    pub(in crate::server) state: State,
     pub(super) generation: Option<Generation>,
     pub(in crate::server) done: Sender<Result<ReplacedData, RestoreError>>,
 }

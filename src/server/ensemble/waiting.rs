@@ -10,7 +10,8 @@ use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
-use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, WAITING_NAME};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, VERSION_DIR, WAITING_NAME};
+use crate::storage::epoch_file::SOLE_EPOCH;
 use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
@@ -99,7 +100,10 @@ fn watch(node: &Node, data_dir: &Path) {
     let note = data_dir.join(WAITING_NAME);
     let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
     let _ = std::fs::remove_file(&note);
+    let sole = data_dir.join(VERSION_DIR).join(SOLE_EPOCH);
+    let mut was_sole = sole.exists();
     let mut told = None;
+    let mut was_missing = false;
     let mut decided = None;
     while !node.is_stopping() {
         let (waiting, is_serving) = node.view_replica(|replica| (view(replica, &repair_command), replica.is_serving()));
@@ -108,12 +112,16 @@ fn watch(node: &Node, data_dir: &Path) {
             node.repairs.start_with_copy(data_dir, last);
         }
         let text = waiting.as_ref().map(|waiting| waiting.text.clone());
-        if text != told {
+        if text != told || was_missing {
             // Ignore write errors: recovery must continue on a read-only disk, and the text is also logged.
             let _ = match &text {
                 Some(text) => std::fs::write(&note, format!("{text}\n")),
                 None => std::fs::remove_file(&note),
             };
+        }
+        // The log thread removes the file when a recovery seems complete, so wait for one more poll before writing it again.
+        was_missing = text.is_some() && !note.exists();
+        if text != told {
             match &waiting {
                 // Every new member is empty for a moment. If that lasts, the finding `not-voting` warns.
                 Some(WaitingView { reason: "empty", text }) => tracing::info!("{text}"),
@@ -124,6 +132,10 @@ fn watch(node: &Node, data_dir: &Path) {
         if is_serving {
             // Forget any forced recovery, so that the operator's consent to data loss does not carry over to a later incident.
             decided = None;
+            // A member that has run standalone can rejoin its old epoch, in which case no new epoch invalidates this file.
+            if std::mem::take(&mut was_sole) && !node.view_replica(|replica| replica.ordering().is_only_voter()) {
+                let _ = std::fs::remove_file(&sole);
+            }
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {
                 let _ = std::fs::remove_file(&accept_loss);

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::loss::LoadedFiles;
 use super::{Repairs, is_on, now_s};
 use crate::config::Settings;
 use crate::database::{self, DatabaseSettings, DiskStore, Readable, RestoredDatabase, Salvage, StoreStart};
@@ -16,7 +17,7 @@ use crate::server::ensemble::join::{self, Emptiness};
 use crate::server::{disk_store, settings};
 use crate::storage::salvage::Survey;
 use crate::storage::{
-    Directories, FileSystem, RealFileSystem, StorageError, directory, divergence, epoch_file, kept_files, restored_epoch,
+    Directories, FileSystem, RealFileSystem, StorageError, directory, divergence, epoch_file, kept_files, loss_record, restored_epoch,
 };
 use crate::zab::{self, ReadableCopy, StartFindings};
 
@@ -60,6 +61,8 @@ pub(in crate::server) struct RecoveredData {
     /// Epochs and history of a member of an ensemble.
     pub(in crate::server) member: Option<zab::Recovered>,
     pub(in crate::server) findings: StartFindings,
+    /// The stored record of possible data loss.
+    pub(in crate::server) loss: Option<Zxid>,
     /// The random seed of the hash tables, which prevents clients from causing hash collisions on purpose.
     pub(in crate::server) seed: u64,
 }
@@ -155,6 +158,9 @@ impl Recovery<'_> {
             return Err(refusal(damage, &self.data.repairs));
         }
         tracing::warn!(%damage, "the data files are incomplete, and no other server can supply the missing transactions");
+        if readable.survey.expected > last {
+            loss_record::store(self.data.fs.as_ref(), self.data.directories.snap_dir(), Some(loss_record::UNKNOWN_END))?;
+        }
         self.accept_readable_part(&readable)
     }
 
@@ -228,23 +234,30 @@ impl Recovery<'_> {
             tracing::warn!(%error, "no database found: this server does not vote until it has copied the leader's data");
         }
         report_recovery(&database, directories, self.started);
+        let files = LoadedFiles { fs: fs.as_ref(), snap_dir, last: database.report.last_zxid, clock_epoch: clock_epoch() };
         if !settings.ensemble.is_member {
-            return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), seed });
+            let loss = files.start_standalone()?;
+            return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), loss, seed });
         }
-        let member = Some(join::recovered(fs.as_ref(), directories, &mut database, emptiness)?);
+        let mut member = join::recovered(fs.as_ref(), directories, &mut database, emptiness)?;
+        let loss = files.start_member(join::is_only_voter(settings))?;
+        if let Some(record) = loss.filter(|_| join::is_only_voter(settings)) {
+            // A sole voter chooses its epoch as soon as Zab starts, before Zab is given the record.
+            member.accepted_epoch = member.accepted_epoch.map(|accepted| accepted.max(record.epoch()));
+        }
         let findings = StartFindings {
             is_tree_suspect: database.differs_at.is_some(),
             origin: database::origin(fs.as_ref(), directories.log_dir(), database_settings),
             sole_in: sole_in(fs.as_ref(), snap_dir),
             ..self.findings()?
         };
-        Ok(RecoveredData { database, store, member, findings, seed })
+        Ok(RecoveredData { database, store, member: Some(member), findings, loss, seed })
     }
 
     /// Collects what Zab needs whether or not the data is corrupt: any recorded divergence, and an epoch derived from the wall clock.
     fn findings(&self) -> Result<StartFindings, StorageError> {
         let has_diverged = divergence::is_stored(self.data.fs.as_ref(), self.data.directories.snap_dir(), join::server_id(self.settings))?;
-        Ok(StartFindings { has_diverged, clock_epoch: restored_epoch::of_clock(now_s() as i64 * 1000), ..StartFindings::default() })
+        Ok(StartFindings { has_diverged, clock_epoch: clock_epoch(), ..StartFindings::default() })
     }
 
     fn stand_in(&self, copy: ReadableCopy) -> Result<RecoveredData, StorageError> {
@@ -258,8 +271,17 @@ impl Recovery<'_> {
         };
         let current_epoch = epoch_file::read(fs.as_ref(), directories.snap_dir(), epoch_file::CURRENT_EPOCH).ok().flatten().map(Epoch);
         let findings = StartFindings { copy: Some(copy.with_current_epoch(current_epoch)), ..self.findings()? };
-        Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, seed })
+        let loss = loss_record::read(fs.as_ref(), directories.snap_dir())?;
+        if loss == Some(loss_record::UNKNOWN_END) {
+            // A repair was abandoned. The voters now compare their data, which determines whether anything is lost.
+            loss_record::store(fs.as_ref(), directories.snap_dir(), None)?;
+        }
+        Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, loss, seed })
     }
+}
+
+fn clock_epoch() -> Epoch {
+    restored_epoch::of_clock(now_s() as i64 * 1000)
 }
 
 /// The epoch in which this server was the only voter, if recorded. Ignoring an unreadable file is safe: the server then merely waits for

@@ -62,6 +62,9 @@ impl Learner {
                 core.eligibility.meets_other_history(self.leader, is_established, &core.membership);
                 return Err(Reason::OtherHistory);
             }
+            SignalKind::Loss(record) if self.phase == LearnerPhase::Promised && record.epoch() <= self.epoch => {
+                core.store_loss(record, outputs);
+            }
             SignalKind::Counts => self.leader_counts = true,
             SignalKind::Tree(digest) => {
                 self.leader_tree = Some(digest);

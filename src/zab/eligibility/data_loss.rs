@@ -1,11 +1,17 @@
 //! Decides when a recovery may have lost acknowledged txns, and in which epoch the ensemble then continues.
 //!
-//! Such a recovery skips epochs, so that no zxid of a lost txn is used again. The gap is also the durable record of the loss. It tells a
-//! leader to end all sessions (`replica/leader/data_loss.rs`), and a returning server to keep its files (`comparison.rs`).
+//! Such a recovery skips epochs, so that no zxid of a lost txn is used again. It also stores a *loss record*, which makes the next leader
+//! end all sessions (`replica/leader/data_loss.rs`). Restores and repairs store the same record. A gap in the epochs cannot replace the
+//! record, because one server with a high `acceptedEpoch` also causes a gap.
+//!
+//! A voter sends its record before ACKEPOCH, and a leader sends its record before it synchronizes a learner. A server therefore stores the
+//! record before it loses its own evidence of the loss.
 
 use std::collections::BTreeSet;
 
+use super::super::core::Core;
 use super::super::membership::Membership;
+use super::super::output::{Output, StorageOp};
 use super::super::wire::signal::SignalKind;
 use super::Candidacy;
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -19,14 +25,45 @@ pub(crate) fn epoch_after_loss(known: Epoch, of_clock: Epoch) -> Epoch {
     Epoch(known.0.saturating_add(SKIPPED_EPOCHS)).max(of_clock).min(Epoch(Epoch::LAST.0 / 2))
 }
 
-/// Whether a recovery that may have lost txns lies between these epochs.
-pub(crate) fn has_loss_between(earlier: Epoch, later: Epoch) -> bool {
+/// Whether a loss record applies to the history that ends at `last`.
+///
+/// A record with the counter 0 comes from a recovery that skips to that epoch, and applies to any earlier history that wins. Any other
+/// record is the end of one restored or repaired history, and means nothing if the ensemble continues with other data.
+pub(crate) fn applies(record: Zxid, last: Zxid) -> bool {
+    last == record || (record.counter() == 0 && last < record)
+}
+
+impl Core {
+    /// The loss record, unless a later txn has made it obsolete.
+    pub(in crate::zab) fn pending_loss(&self) -> Option<Zxid> {
+        self.eligibility.pending_loss(self.history.last())
+    }
+
+    /// Stores a loss record, unless a later one is pending.
+    pub(in crate::zab) fn store_loss(&mut self, record: Zxid, outputs: &mut Vec<Output>) {
+        if self.pending_loss() < Some(record) {
+            self.eligibility.loss_record = Some(record);
+            outputs.push(Output::Storage(StorageOp::StoreLoss(Some(record))));
+        }
+    }
+
+    /// Removes a pending loss record, because a quorum of other servers has lost nothing.
+    pub(in crate::zab) fn withdraw_loss(&mut self, outputs: &mut Vec<Output>) {
+        if self.pending_loss().is_some() {
+            self.eligibility.loss_record = None;
+            outputs.push(Output::Storage(StorageOp::StoreLoss(None)));
+        }
+    }
+}
+
+/// Whether these epochs are so far apart that a recovery from data loss may lie between them.
+pub(crate) fn has_gap_between(earlier: Epoch, later: Epoch) -> bool {
     later.0 - earlier.0 > SKIPPED_EPOCHS
 }
 
 /// Whether a voter that sends this signal before its vote may lack txns that it has acknowledged.
 pub(in crate::zab) fn reveals_loss(signal: SignalKind) -> bool {
-    matches!(signal, SignalKind::Holds(_) | SignalKind::SkippedEpochs)
+    matches!(signal, SignalKind::Holds(_) | SignalKind::Loss(_))
 }
 
 /// Whether an acknowledged txn may be missing from all of the `claims`. That is possible if the voters outside `intact` could have

@@ -116,7 +116,7 @@ pub(super) struct VoteEligibility {
     /// This server's ACKEPOCH may count despite possible data loss, because the leader was found to have the newest data of all voters.
     backs_best: bool,
     /// The epoch in which this server was the only voter.
-    sole_in: Option<Epoch>,
+    pub(super) sole_in: Option<Epoch>,
     /// The voters found to have a different history since this server last synchronized.
     diverged_peers: BTreeSet<ServerId>,
     /// Whether the disk records that this server has diverged.
@@ -124,6 +124,8 @@ pub(super) struct VoteEligibility {
     clock_epoch: Epoch,
     /// After possible data loss: the last surviving txn, and the epoch that the next leader must exceed. Repeated elections reuse it.
     skipped_to: Option<(Zxid, Epoch)>,
+    /// The stored record of possible data loss, which may be obsolete (`data_loss.rs`).
+    pub(super) loss_record: Option<Zxid>,
 }
 
 impl VoteEligibility {
@@ -216,6 +218,7 @@ impl VoteEligibility {
         self.has_given_up = false;
         self.backs_best = false;
         self.skipped_to = None;
+        self.sole_in = None;
         self.diverged_peers.clear();
         self.enter(Eligibility::Eligible);
     }
@@ -339,13 +342,16 @@ impl VoteEligibility {
         self.copy().map_or(last_logged, |copy| copy.last)
     }
 
+    pub(super) fn pending_loss(&self, last_logged: Zxid) -> Option<Zxid> {
+        self.loss_record.filter(|&record| data_loss::applies(record, self.last_readable(last_logged)))
+    }
+
     /// Returns the messages sent before each vote to tell peers that this server has lost data, has diverged, or was the only voter.
     pub(super) fn signals(&self, accepted_epoch: Epoch, last_logged: Zxid) -> impl Iterator<Item = Signal> {
         let holds = self.report(last_logged).map(|report| Signal::new(SignalKind::Holds(report.holding), report.current_epoch));
         let is_sole = self.state == Eligibility::Eligible && self.sole_in == Some(accepted_epoch);
         let other_history = self.is_diverged().then_some(SignalKind::OtherHistory { is_established: false });
-        let has_skipped = last_logged > Zxid::ZERO && data_loss::has_loss_between(last_logged.epoch(), accepted_epoch.next());
-        let flags = [other_history, is_sole.then_some(SignalKind::SoleVoter), has_skipped.then_some(SignalKind::SkippedEpochs)];
+        let flags = [other_history, is_sole.then_some(SignalKind::SoleVoter), self.pending_loss(last_logged).map(SignalKind::Loss)];
         holds.into_iter().chain(flags.into_iter().flatten().map(|kind| Signal::new(kind, Epoch(0))))
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::data_loss::{has_loss_between, may_have_lost_txns, reveals_loss};
+use super::data_loss::{has_gap_between, may_have_lost_txns, reveals_loss};
 use super::{Candidacy, ReadableCopy, StartFindings, VoteEligibility, Winner, judge};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::{Membership, Recovered, Vote, fixture};
@@ -48,6 +48,8 @@ struct Server {
     hidden: Set,
     disk: Disk,
     has_diverged: bool,
+    /// Whether a loss record applies to the log.
+    has_loss: bool,
     role: Role,
     /// The number of the election that gave this server its role. Unlike an epoch, it cannot repeat.
     election: u8,
@@ -59,7 +61,7 @@ impl Server {
     }
 
     fn key(self) -> u64 {
-        let flags = self.disk as u64 | (self.role as u64) << 2 | u64::from(self.has_diverged) << 5;
+        let flags = self.disk as u64 | (self.role as u64) << 2 | u64::from(self.has_diverged) << 5 | u64::from(self.has_loss) << 6;
         let epochs = u64::from(self.accepted) << 16 | u64::from(self.current);
         epochs << 32 | u64::from(self.log) << 24 | u64::from(self.hidden) << 16 | u64::from(self.election) << 8 | flags
     }
@@ -75,6 +77,8 @@ struct Past {
     /// The txns whose loss an operator has accepted.
     waived: Set,
     was_forced: bool,
+    /// The last epoch that was established without an acknowledged txn. A txn of this or a later epoch ends the sessions.
+    lost_in: u16,
     /// The clock is assumed to advance between two recoveries. It stays at 0 for the first, so that it cannot hide a missing margin.
     clock_epoch: u16,
     writes: u8,
@@ -132,8 +136,15 @@ impl State {
             clock_epoch: Epoch(self.past.clock_epoch.into()),
             ..StartFindings::default()
         });
+        eligibility.loss_record = server.has_loss.then_some(last_zxid);
         eligibility.hears_of_history();
         eligibility
+    }
+
+    /// Whether the loss record of server `index` applies to the log of `leader`. The record lies in a gap after the server's last txn.
+    fn passes_loss(&self, index: usize, leader: usize) -> bool {
+        let [own, leaders] = [index, leader].map(|index| self.last(self.servers[index].log).epoch());
+        self.servers[index].has_loss && !has_gap_between(own, leaders)
     }
 
     fn reports_loss(&self, index: usize) -> bool {
@@ -154,8 +165,10 @@ enum Violation {
     MinorityLosesWrite,
     /// A write was lost without an operator's consent, although a voter has both the write and the epoch that committed it.
     SurvivingWriteIsLost,
-    /// A write was lost, but no gap in the epochs protects its zxid and ends the sessions.
+    /// A write was lost, but no gap in the epochs protects its zxid.
     LossWithoutGap,
+    /// A write was lost, but a leader lets the sessions continue.
+    SessionsSurviveLoss,
     /// Sessions end without an operator, although fewer disks failed than make a quorum.
     MinorityEndsSessions,
 }
@@ -171,6 +184,7 @@ enum Mistake {
     RanksDivergedById,
     SkipsOnlyIfForced,
     AlwaysSkips,
+    LearnerIgnoresLoss,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -253,7 +267,7 @@ impl Model {
         }
         if damaged.log != 0 {
             add("loses acceptedEpoch", Server { accepted: 0, ..damaged });
-            add("loses both epoch files", Server { accepted: 0, current: 0, ..damaged });
+            add("loses both epoch files", Server { accepted: 0, current: 0, has_loss: false, ..damaged });
         }
         for first_lost in elements(damaged.log).skip(1) {
             let log = damaged.log & ((1 << first_lost) - 1);
@@ -288,10 +302,12 @@ impl Model {
             next.past.writes += 1;
             next.past.zxids[usize::from(next.past.writes)] = state.last(leader.log).max(Epoch(leader.current.into()).zxid()).next();
             next.servers[index].log |= 1 << next.past.writes;
+            next.servers[index].has_loss = false;
             steps.push(("logs a write", index, Ok(next)));
         }
         let has_quorum = self.is_quorum(self.followers(state, index, 0));
-        let synchronized = Server { role: Role::Following, ..leader };
+        let synchronized =
+            Server { role: Role::Following, has_loss: leader.has_loss && !self.makes(Mistake::LearnerIgnoresLoss), ..leader };
         for other in (0..self.bounds.voters).filter(|&other| other != index && state.servers[other] != synchronized) {
             let learner = state.servers[other];
             let may_join = leader.role == Role::Leading
@@ -309,11 +325,14 @@ impl Model {
         let leader = state.servers[index];
         if leader.role == Role::Elected && self.is_quorum(self.followers(&state, index, 0)) {
             state.servers[index].role = Role::Leading;
+            if state.past.acknowledged & !leader.log != 0 {
+                state.past.lost_in = leader.current;
+            }
             state.past.acknowledged &= leader.log;
         }
         for txn in elements(leader.log & !state.past.acknowledged) {
             // A txn from before a gap gets no reply, because its session ends.
-            let has_client = !has_loss_between(state.past.zxids[txn].epoch(), Epoch(leader.current.into()));
+            let has_client = !has_gap_between(state.past.zxids[txn].epoch(), Epoch(leader.current.into()));
             if has_client && self.is_quorum(self.followers(&state, index, 1 << txn)) {
                 state.past.acknowledged |= 1 << txn;
                 state.past.committed_in[txn] = leader.current;
@@ -330,6 +349,7 @@ impl Model {
         for index in elements(quorum) {
             next.servers[index] = Server { accepted, role: Role::Promised, election: next.past.elections, ..state.servers[index] };
         }
+        next.servers[leader].has_loss = floor > 0 || elements(quorum).any(|index| state.passes_loss(index, leader));
         next.servers[leader].current = accepted;
         next.servers[leader].role = Role::Elected;
         self.check(&next, &next.servers[leader]).map(|()| next)
@@ -339,7 +359,7 @@ impl Model {
     fn check(&self, state: &State, leader: &Server) -> Result<(), Violation> {
         let past = &state.past;
         let is_minority = u32::from(past.faults) < self.quorum() && !past.was_forced;
-        let has_gap = has_loss_between(state.last(leader.log).epoch(), Epoch(leader.current.into()));
+        let has_gap = has_gap_between(state.last(leader.log).epoch(), Epoch(leader.current.into()));
         for lost in elements(past.acknowledged & !leader.log) {
             let has_write = |server: &Server| {
                 let epoch = state.last(server.log | server.hidden).epoch().0.max(server.current.into());
@@ -353,7 +373,11 @@ impl Model {
                 return Err(Violation::LossWithoutGap);
             }
         }
-        if has_gap && is_minority { Err(Violation::MinorityEndsSessions) } else { Ok(()) }
+        let must_end_sessions = past.acknowledged & !leader.log != 0 || state.last(leader.log).epoch() < Epoch(past.lost_in.into());
+        if must_end_sessions && !leader.has_loss {
+            return Err(Violation::SessionsSurviveLoss);
+        }
+        if leader.has_loss && is_minority { Err(Violation::MinorityEndsSessions) } else { Ok(()) }
     }
 
     fn claim(&self, state: &State, index: usize, sid: ServerId) -> Candidacy {
@@ -408,9 +432,15 @@ impl Model {
                 steps.push(("wins the ranking, and is elected", index, self.elect(&next, index, quorum, floor(quorum & !eligible))));
             }
         } else {
-            let Server { accepted, current, log, .. } = state.servers[index];
+            let Server { accepted, current, log, has_loss, .. } = state.servers[index];
             let current = current.max(state.last(log).epoch().0 as u16);
-            let repaired = Server { accepted: accepted.max(current).max(floor(1 << index)), current, log, ..Server::default() };
+            let repaired = Server {
+                accepted: accepted.max(current).max(floor(1 << index)),
+                current,
+                log,
+                has_loss: has_loss || skips,
+                ..Server::default()
+            };
             steps.push(("wins the ranking, and votes again", index, Ok(next.with(index, repaired))));
         }
     }
@@ -504,6 +534,7 @@ fn wrong_rules_are_rejected() {
         (Mistake::IgnoresHiddenTxns, SMALL, Violation::SurvivingWriteIsLost),
         (Mistake::RanksDivergedById, Bounds { voters: 5, faults: 3, elections: 2, writes: 1 }, Violation::SurvivingWriteIsLost),
         (Mistake::SkipsOnlyIfForced, SMALL, Violation::LossWithoutGap),
+        (Mistake::LearnerIgnoresLoss, SMALL, Violation::SessionsSurviveLoss),
         (Mistake::AlwaysSkips, one_fault, Violation::MinorityEndsSessions),
     ] {
         let (violation, path) = Model::new(bounds, Some(mistake)).explore().expect_err(&format!("{mistake:?} must be rejected"));

@@ -46,6 +46,11 @@ impl Election {
         }
     }
 
+    /// Whether any other voter has reported possible data loss during this election.
+    pub(in crate::zab) fn has_heard_of_loss(&self) -> bool {
+        !self.not_intact.is_empty()
+    }
+
     fn present(&self, sid: ServerId) -> Option<Present> {
         let (first_round, ballot) = *self.heard.get(&sid).filter(|(_, ballot)| ballot.state == ServerState::Looking)?;
         let claim = match ballot.vote.zxid {

@@ -10,7 +10,7 @@ const COUNTER: u32 = 0xffff_0000;
 /// The leader's epoch and configuration, which must not change between preparing a snapshot restore and carrying it out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestorePoint {
-    epoch: Epoch,
+    pub(crate) epoch: Epoch,
     is_standalone: bool,
     /// The members.
     pub configuration: Configuration,

@@ -125,6 +125,9 @@ impl Learner {
         };
         self.needs_snapshot = last_zxid != core.history.last();
         self.tell_end(core, outputs);
+        if let Some(record) = core.pending_loss().filter(|_| self.is_paddock) {
+            self.send(Signal::new(SignalKind::Loss(record), self.epoch).packet(), outputs);
+        }
         self.ask_for_count(core, outputs);
         self.tell_own_ceiling(core, outputs);
         self.say_hello(core, outputs);

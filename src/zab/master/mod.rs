@@ -82,7 +82,15 @@ pub(super) trait LearnerMaster {
 
     /// Handles the Paddock-specific learner messages that a leader and an observer master treat alike, such as history comparison.
     fn compared(&mut self, link: LinkId, kind: SignalKind, core: &mut Core, outputs: &mut Vec<Output>) {
+        let starting_epoch = (!self.is_established()).then(|| self.epoch());
         match (kind, self.learners().get_mut(&link)) {
+            // An established leader has a quorum without this learner, so the learner's loss is not the ensemble's.
+            (SignalKind::Loss(record), Some(handler)) if starting_epoch >= Some(record.epoch()) => {
+                let is_voter = handler.sid.is_some_and(|sid| core.membership.counts(sid));
+                if is_voter && super::data_loss::applies(record, core.history.last()) {
+                    core.store_loss(record, outputs);
+                }
+            }
             (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
             (SignalKind::Counts, Some(_)) => core.digest_vote.note_report(),
             (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
@@ -106,8 +114,19 @@ pub(super) trait LearnerMaster {
         }
     }
 
+    /// Passes on a pending loss record, in case this leader fails before it ends the sessions.
+    fn tell_loss(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
+        let epoch = self.epoch();
+        // A synchronization can be interrupted after the last delivered txn, so proposals do not make the record obsolete.
+        let record = core.eligibility.pending_loss(core.history.delivered());
+        if let Some((handler, record)) = self.learners().get(&link).zip(record) {
+            handler.signal(SignalKind::Loss(record), epoch, outputs);
+        }
+    }
+
     /// Chooses DIFF, TRUNC or SNAP for a learner, and starts the synchronization.
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
+        self.tell_loss(link, core, outputs);
         let is_held_back = self.holds_back(link, core);
         let is_established = self.is_established();
         let Some(handler) = self.learners().get_mut(&link) else { return };

@@ -106,8 +106,8 @@ pub enum SignalKind {
     },
     /// The reply to `Check`: the follower has written the test packet, and its quorum connection has been silent for this many ms.
     Checked(u32),
-    /// The sender votes, but has skipped epochs for a recovery from data loss that has not finished.
-    SkippedEpochs,
+    /// The sender has this record of possible data loss, and no leader has ended the sessions yet.
+    Loss(Zxid),
 }
 
 /// Set in a message's value field if the low 32 bits hold a txn checksum.
@@ -168,7 +168,7 @@ impl Signal {
             28 => SignalKind::Resigns,
             29 => SignalKind::Check { is_large: value != 0 },
             30 => SignalKind::Checked(value.try_into().ok()?),
-            31 => SignalKind::SkippedEpochs,
+            31 => SignalKind::Loss(zxid),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -208,7 +208,7 @@ impl Signal {
             SignalKind::Resigns => (28, 0, Zxid::ZERO),
             SignalKind::Check { is_large } => (29, is_large.into(), Zxid::ZERO),
             SignalKind::Checked(silence_ms) => (30, silence_ms.into(), Zxid::ZERO),
-            SignalKind::SkippedEpochs => (31, 0, Zxid::ZERO),
+            SignalKind::Loss(record) => (31, 0, record),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -220,7 +220,7 @@ impl Signal {
 
     /// Whether this signal describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
     pub(crate) fn precedes_vote(&self) -> bool {
-        matches!(self.kind, SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::SkippedEpochs)
+        matches!(self.kind, SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::Loss(_))
     }
 
     /// Wraps the signal in a packet for the quorum port.
@@ -271,7 +271,7 @@ mod tests {
         let flagged = [false, true].into_iter().flat_map(|flag| {
             [Holds(Holding { last: Zxid(-2), hidden: zxid, has_given_up: flag }), Objects(Objection { digest, is_suspect: flag })]
         });
-        let of_disputes = flagged.chain([Tree(digest), Differs(difference), Upheld(difference), Counts, SoleVoter, SkippedEpochs]);
+        let of_disputes = flagged.chain([Tree(digest), Differs(difference), Upheld(difference), Counts, SoleVoter, Loss(zxid)]);
         let of_transfers = [Willing(true), Willing(false), Transfer(None), Transfer(Some(ServerId(0))), HandOver(ServerId(2))];
         let refusals = (0..=TransferRefusal::Behind as i64).map(|number| Refused(TransferRefusal::of_number(number).expect("no gaps")));
         for kind in of_failover.into_iter().chain(of_histories).chain(of_disputes).chain(of_transfers).chain(refusals) {
