@@ -146,6 +146,11 @@ impl Journal {
         self.log.on_full_disk(make_room);
     }
 
+    /// Turns off the zeroing of the log's preallocated space.
+    pub(crate) fn disable_zeroing(&mut self) {
+        self.log.disable_zeroing();
+    }
+
     /// Requests a disk store flush if the current log file exceeds `bytes`, so that older log files can be purged.
     pub(crate) fn flush_beyond(&mut self, bytes: u64) -> Result<(), StorageError> {
         if let Some((store, _)) = self.store.as_ref().filter(|_| self.log.size_bytes() > bytes) {

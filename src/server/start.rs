@@ -161,6 +161,9 @@ fn assemble(
     node.stats.add_start(started.elapsed().as_millis() as u64, report.txn_count);
     take_first_snapshot(&node, &data, &snapshots, settings, &report, is_missing)?;
     let mut journal = Journal::new(node.disk.over(&data.fs), &data.directories, &data.settings, report.last_zxid, seed);
+    if !settings.storage.zero_fill_log {
+        journal.disable_zeroing();
+    }
     if let Some(store) = store {
         if report.snapshot.is_none() {
             store.flush()?;

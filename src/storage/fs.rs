@@ -9,6 +9,7 @@
 use std::cell::Cell;
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -23,6 +24,11 @@ use rustix::io::{Errno, pwritev, retry_on_intr};
 const FUSE_MAGIC: u64 = 0x6573_5546;
 /// `f_type` of a directory that is shared over 9P.
 const V9FS_MAGIC: u64 = 0x0102_1997;
+/// `f_type` of ext4 and XFS, which overwrite blocks in place. On a copy-on-write, log-structured or network file system, an overwrite is
+/// no cheaper than a first write.
+const IN_PLACE_MAGICS: [u64; 2] = [0xef53, 0x5846_5342];
+/// The usual size of both a file system block and a page.
+const BLOCK_BYTES: usize = 4096;
 
 /// File and directory operations. Errors from the operating system are returned as `io::Error`.
 pub trait FileSystem: Send + Sync {
@@ -152,6 +158,19 @@ pub trait File: Send + Sync {
     /// # Errors
     /// Any I/O error.
     fn allocate(&mut self, len: u64) -> io::Result<()>;
+
+    /// Returns the block size if [`Self::write_zeros`] makes later writes cheaper, and needs no more disk space than the file has reserved.
+    fn zeroing_block_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// Writes zeros to a range of the file, which must not be empty.
+    ///
+    /// # Errors
+    /// Any I/O error. Some of the bytes may have been written.
+    fn write_zeros(&mut self, range: Range<u64>) -> io::Result<()> {
+        self.write_all_at(&vec![0; (range.end - range.start) as usize], range.start)
+    }
 
     /// Makes the file's data and length durable (`fdatasync`).
     ///
@@ -464,6 +483,21 @@ impl File for RealFile {
             }
             Err(errno) => Err(errno.into()),
         }
+    }
+
+    fn zeroing_block_bytes(&self) -> Option<u64> {
+        let overwrites_in_place = fstatfs(&self.0).is_ok_and(|info| IN_PLACE_MAGICS.contains(&(info.f_type as u64)));
+        // The file is sparse if `allocate` found the disk nearly full.
+        let is_reserved = self.0.metadata().is_ok_and(|own| own.blocks() * 512 >= own.len());
+        (overwrites_in_place && is_reserved).then_some(BLOCK_BYTES as u64)
+    }
+
+    fn write_zeros(&mut self, range: Range<u64>) -> io::Result<()> {
+        // One large write would create large folios in the page cache, and every later append would make a whole folio dirty.
+        for offset in range.clone().step_by(BLOCK_BYTES) {
+            self.write_all_at(&[0; BLOCK_BYTES][..BLOCK_BYTES.min((range.end - offset) as usize)], offset)?;
+        }
+        Ok(())
     }
 
     fn sync_data(&mut self) -> io::Result<()> {

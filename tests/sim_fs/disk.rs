@@ -267,8 +267,11 @@ fn survive_write(bytes: &mut Vec<u8>, offset: u64, new: &[u8], choose: Choose<'_
     while start < end {
         let stop = ((start / SECTOR_BYTES + 1) * SECTOR_BYTES).min(end);
         let part = &new[(start - offset) as usize..(stop - offset) as usize];
-        let survivors = choose(Choice::BytesOf(part.len() as u64)) as usize;
-        write(bytes, start, &part[..survivors]);
+        // A write that changes nothing, such as zeros over zeros, would only produce duplicate images.
+        if bytes.get(start as usize..stop as usize) != Some(part) {
+            let survivors = choose(Choice::BytesOf(part.len() as u64)) as usize;
+            write(bytes, start, &part[..survivors]);
+        }
         start = stop;
     }
     if (bytes.len() as u64) < end && choose(Choice::OneOf(2)) == 1 {

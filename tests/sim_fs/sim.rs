@@ -330,6 +330,11 @@ impl File for SimFile {
         Ok(())
     }
 
+    /// The blocks are small, so that the short logs of the simulations are zeroed too.
+    fn zeroing_block_bytes(&self) -> Option<u64> {
+        Some(64)
+    }
+
     fn sync_data(&mut self) -> io::Result<()> {
         let mut state = self.state.lock();
         match self.change(&mut state, Kind::Sync) {

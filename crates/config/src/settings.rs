@@ -101,6 +101,9 @@ pub struct StorageSettings {
     /// `preAllocSize` (KB), default 65536 KB: the block by which a log file grows. 0 is no padding.
     #[default(65_536 * 1024)]
     pub prealloc_size_bytes: u64,
+    /// `paddock.zeroFillLog`, default true: write zeros ahead of the log's end, where that makes fsyncs cheaper.
+    #[default(true)]
+    pub zero_fill_log: bool,
     /// `forceSync`, default true ("yes"; only "no" turns it off): fsync the log before acknowledging.
     #[default(true)]
     pub force_sync: bool,

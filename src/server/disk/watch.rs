@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -190,6 +191,10 @@ impl File for Timed<Box<dyn File>> {
         self.watch.call(self.caller, || self.inner.allocate(len))
     }
 
+    fn write_zeros(&mut self, range: Range<u64>) -> io::Result<()> {
+        self.watch.call(self.caller, || self.inner.write_zeros(range))
+    }
+
     fn sync_data(&mut self) -> io::Result<()> {
         self.watch.sync(self.caller, || self.inner.sync_data())
     }
@@ -202,6 +207,7 @@ impl File for Timed<Box<dyn File>> {
         fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize>;
         fn len(&self) -> io::Result<u64>;
         fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
+        fn zeroing_block_bytes(&self) -> Option<u64>;
         fn facts(&self) -> io::Result<FileFacts>;
         fn is_at(&self, path: &Path) -> bool;
         fn drop_cached(&self, len: u64) -> ();

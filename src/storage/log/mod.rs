@@ -7,3 +7,4 @@ pub(super) mod mark;
 pub(super) mod reader;
 pub(super) mod scanner;
 pub(super) mod writer;
+mod zeroing;

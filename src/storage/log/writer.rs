@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mark::{Checkpoint, MarkFile, read_mark, replace_mark};
+use super::zeroing::{Zeroing, Zeros};
 use crate::ids::Zxid;
 use crate::spliced::Spliced;
 use crate::storage::error::{IoContext, StorageError};
@@ -77,6 +78,8 @@ pub struct TxnLog {
     closed: Option<PathBuf>,
     mark: Option<MarkFile>,
     make_room: Option<MakeRoom>,
+    may_zero: bool,
+    zeroing: Zeroing,
     batch: Spliced,
     batch_first: Option<Zxid>,
     batch_count: u64,
@@ -95,6 +98,8 @@ impl TxnLog {
         Self {
             fs,
             dir,
+            may_zero: options.force_sync,
+            zeroing: Zeroing::default(),
             options,
             open: None,
             closed: None,
@@ -114,12 +119,18 @@ impl TxnLog {
         self.make_room = Some(make_room);
     }
 
+    /// Turns off the zeroing of preallocated space (`paddock.zeroFillLog=false`). Must be called before the first commit.
+    pub(crate) fn disable_zeroing(&mut self) {
+        self.may_zero = false;
+    }
+
     /// Discards the open file, the pending batch and any error, and continues after `last`. The caller must make the history up to `last`
     /// durable again.
     pub(crate) fn abandon(&mut self, last: Zxid) {
         // Try to release the preallocated space. This may fail if the file is no longer usable.
         let _ = self.close_file();
-        *self = Self { make_room: self.make_room.take(), ..Self::new(Arc::clone(&self.fs), self.dir.clone(), self.options.clone(), last) };
+        let fresh = Self::new(Arc::clone(&self.fs), self.dir.clone(), self.options.clone(), last);
+        *self = Self { make_room: self.make_room.take(), may_zero: self.may_zero, ..fresh };
     }
 
     /// Remembers the newest log file, so that [`Self::lost`] can detect its removal. Called after startup and after the log files change.
@@ -210,21 +221,37 @@ impl TxnLog {
             None => self.retry_if_full(|log| log.create(first))?,
         };
         self.closed = None;
-        let needed = open.position + self.batch.len() as u64;
-        let step = self.options.prealloc_size_bytes;
-        if step > 0 && needed + PADDING_MARGIN_BYTES > open.allocated {
-            open.allocated = (needed + PADDING_MARGIN_BYTES).div_ceil(step) * step + FILE_HEADER_BYTES as u64;
-            self.retry_if_full(|_| open.file.allocate(open.allocated).context("preallocate", &open.path))?;
-        }
-        self.retry_if_full(|log| open.write(&log.batch).context("write", &open.path))?;
-        open.position = needed;
-        debug_assert!(step == 0 || open.position <= open.allocated, "{} bytes of records in {} allocated", open.position, open.allocated);
+        self.write_records(&mut open)?;
         if self.options.force_sync {
             open.file.sync_data().context("sync", &open.path)?;
             self.durable = self.last;
             self.write_mark(&open)?;
         }
         self.open = Some(open);
+        Ok(())
+    }
+
+    /// Writes the batch without syncing it, and prepares the space for later batches.
+    fn write_records(&mut self, open: &mut Open) -> Result<(), StorageError> {
+        let needed = open.position + self.batch.len() as u64;
+        let step = self.options.prealloc_size_bytes;
+        if step > 0 && needed + PADDING_MARGIN_BYTES > open.allocated {
+            open.allocated = (needed + PADDING_MARGIN_BYTES).div_ceil(step) * step + FILE_HEADER_BYTES as u64;
+            self.retry_if_full(|_| open.file.allocate(open.allocated).context("preallocate", &open.path))?;
+            self.zeroing.block_bytes = if self.may_zero { open.file.zeroing_block_bytes() } else { None };
+        }
+        let Zeros { padding_bytes, ahead } = self.zeroing.plan(open.position..needed, open.allocated);
+        self.batch.copied.extend(std::iter::repeat_n(0, padding_bytes));
+        self.retry_if_full(|log| open.write(&log.batch).context("write", &open.path))?;
+        open.position = needed;
+        debug_assert!(step == 0 || open.position <= open.allocated, "{} bytes of records in {} allocated", open.position, open.allocated);
+        if !ahead.is_empty() {
+            match open.file.write_zeros(ahead).context("write", &open.path) {
+                // The batch does not need the zeros, so a lack of space for them must not stop the server.
+                Err(error) if error.is_full() => self.zeroing.block_bytes = None,
+                written => written?,
+            }
+        }
         Ok(())
     }
 
@@ -254,6 +281,7 @@ impl TxnLog {
             file.sync_data().context("sync", &temporary)?;
         }
         self.fs.rename(&temporary, &path).context("rename", &temporary)?;
+        self.zeroing.start_file();
         let open = Open { file, path, name: first, position: FILE_HEADER_BYTES as u64, allocated: 0 };
         if self.options.force_sync {
             self.mark = Some(MarkFile::create(self.fs.as_ref(), &self.dir, Mark { log: first, offset: 0, last: self.durable })?);

@@ -139,6 +139,8 @@ pub(super) const TABLE: &[Section] = sections! {
         "snapSizeLimitInKb": Is("4194304"), Restart, storage.snap_size_limit_bytes = |v| decode_u64_or_off(v).map(|kb| kb.map(kilobytes));
         /// The preallocation step of log files in KiB, at most 262144.
         "preAllocSize": Is("65536"), Restart, storage.prealloc_size_bytes = |v| decode_u64(v).map(kilobytes);
+        /// Writes zeros ahead of the log's end on ext4 and XFS, which lowers write latency but writes each block twice.
+        "paddock.zeroFillLog": Is("true"), Restart, storage.zero_fill_log = units::is_on;
         /// The size at which the log rolls over; -1 means only at snapshots.
         "txnLogSizeLimitInKb": Is("-1"), Restart, storage.txn_log_size_limit_bytes = |v| decode_u64_or_off(v).map(|kb| kb.map(kilobytes));
         /// With `no`, writes are acknowledged without an fsync, so a power failure can lose them.
