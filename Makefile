@@ -131,6 +131,10 @@ side-by-side-tls: build ## compares a standalone server with ZooKeeper over mutu
 side-by-side-ensemble: build ## three servers with an observer, and with a follower that catches up; SIDE_BY_SIDE=--help
 	benches/ensemble $(SIDE_BY_SIDE)
 
+.PHONY: side-by-side-volumes
+side-by-side-volumes: build ## write latency on modelled cloud volumes; updates docs/performance.md; as root; SIDE_BY_SIDE=--help
+	benches/volumes $(SIDE_BY_SIDE)
+
 .PHONY: side-by-side-memory
 side-by-side-memory: build ## compares what ZooKeeper and Paddock can serve in 512 MiB, for nine workloads; as root; SIDE_BY_SIDE=--help
 	benches/memory $(SIDE_BY_SIDE)
@@ -199,6 +203,10 @@ compat: programs ## the integration tests, including cases that make gate omits;
 
 kills: build ## kills a server under load KILLS (300) times and checks every history; 20 minutes
 	compat-tests/chaos/run --kills $(KILLS)
+
+.PHONY: power-cuts-volumes
+power-cuts-volumes: build build-disk-store ## CUTS (30) power cuts each on ext4 and XFS, with both stores and one and three servers; as root
+	compat-tests/pytest compat-tests/volumes --long
 
 datadir-long: build ## data directories of three versions of ZooKeeper, in all combinations of codecs, digests and kills
 	compat-tests/datadir/run --long

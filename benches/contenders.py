@@ -10,6 +10,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import threading
 import urllib.request
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
@@ -104,14 +105,17 @@ class Store(Contender):
 class Keeper(Store):
     """Paddock or ZooKeeper. `kind` is that of `servers.Server`."""
 
-    def __init__(self, kind: str, folder: pathlib.Path, count: int, prefix: Sequence[str] = ()) -> None:
-        """`prefix` precedes each server's command."""
+    def __init__(self, kind: str, folder: pathlib.Path, count: int, data_dirs: Sequence[pathlib.Path] = (),
+                 settings: dict[str, str] | None = None) -> None:
         if count == 1:
             self.members = [servers.Server(kind, folder, jvm=measure.JAVA_FLAGS)]
         else:
             self.members = list(Ensemble(kind, folder, count, LIMITS, jvm=measure.JAVA_FLAGS).servers.values())
+        for member, data_dir in zip(self.members, data_dirs, strict=False):
+            shutil.copytree(member.data_dir, data_dir, dirs_exist_ok=True)
+            member.settings["dataDir"] = str(data_dir)
         for member in self.members:
-            member.prefix = list(prefix)
+            member.settings |= settings or {}
             member.launch()
         for member in self.members:
             member.wait_serving()
@@ -151,8 +155,9 @@ def etcd_programs() -> tuple[pathlib.Path, str]:
 class Etcd(Store):
     """etcd with its defaults, but for a quota that holds all revisions of a run."""
 
-    def __init__(self, folder: pathlib.Path, count: int) -> None:
+    def __init__(self, folder: pathlib.Path, count: int, data_dirs: Sequence[pathlib.Path] = ()) -> None:
         self.folder = folder
+        self.data_dirs = data_dirs or [folder / str(member) for member in range(count)]
         self.addresses = [f"{servers.HOST}:{servers.free_port()}" for _ in range(count)]
         self.peers = [f"http://{servers.HOST}:{servers.free_port()}" for _ in range(count)]
         self.processes = [self.launch(member) for member in range(count)]
@@ -163,7 +168,7 @@ class Etcd(Store):
     def launch(self, member: int) -> subprocess.Popen[bytes]:
         client, peer = f"http://{self.addresses[member]}", self.peers[member]
         flags = {
-            "name": member, "data-dir": self.folder / "data" / str(member), "listen-client-urls": client, "advertise-client-urls": client,
+            "name": member, "data-dir": self.data_dirs[member] / "data", "listen-client-urls": client, "advertise-client-urls": client,
             "listen-peer-urls": peer, "initial-advertise-peer-urls": peer, "quota-backend-bytes": 8 << 30,
             "initial-cluster": ",".join(f"{name}={url}" for name, url in enumerate(self.peers)),
         }
@@ -233,8 +238,19 @@ class SocketsOnly(Contender):
         self.process.wait()
 
 
+def kill_leader(store: Store) -> list[float]:
+    """Kills and restarts the leader. Returns the longest time without an acknowledged write, in ms."""
+    leader = store.leader()
+    killer = threading.Timer(1, store.kill, [leader])
+    killer.start()
+    gap_ms = store.longest_gap_ms([address for member, address in enumerate(store.addresses) if member != leader], 4)
+    killer.join()
+    store.start(leader)
+    return [gap_ms]
+
+
 @contextlib.contextmanager
-def running(name: str, folder: pathlib.Path, count: int = 1, prefix: Sequence[str] = ()) -> Iterator[Any]:
+def running(name: str, folder: pathlib.Path, count: int = 1) -> Iterator[Any]:
     """Starts a contender in a new folder, which is removed afterwards. `name` is paddock, released, java, etcd or sockets."""
     folder.mkdir(parents=True)
     contender: Contender
@@ -243,7 +259,7 @@ def running(name: str, folder: pathlib.Path, count: int = 1, prefix: Sequence[st
     elif name == "etcd":
         contender = Etcd(folder, count)
     else:
-        contender = Keeper(name, folder, count, prefix)
+        contender = Keeper(name, folder, count)
     try:
         yield contender
     finally:

@@ -174,13 +174,13 @@ def write_setup(path, peers):
     write(path, "setup", [f"All figures are of version {version()} at commit {commit()}, beside {peers}, on one machine:", f"{machine()}."])
 
 
-def write(path, name, lines):
+def write(path, name, lines, names_its_version=False):
     """Replaces the lines between the marks of this name in a file. Any file but the page gets missing marks at its end.
 
     A table begins with a line on how it was measured, and an empty one. The page says that once, and takes no table of another commit."""
     begin, end = f"<!-- {name}: begin -->", f"<!-- {name}: end -->"
     text = path.read_text(encoding="utf-8") if path.exists() else "# Results\n"
-    if path == PAGE and name != "setup":
+    if path == PAGE and name != "setup" and not names_its_version:
         if f"commit {commit()}," not in text:
             print("\n".join([*lines, f"not written: {path} is of another commit; run all of side-by-side first"]), flush=True)
             return

@@ -29,7 +29,7 @@ const putsPerTxn = 125
 // A write to a cluster without a leader waits for seconds. A client that wants to go on asks again after this time.
 const failoverTimeout = 100 * time.Millisecond
 
-var value = make([]byte, 100)
+var value []byte
 
 // field encodes a field of a Protocol Buffers message that has a length.
 func field(number byte, content []byte) []byte {
@@ -98,7 +98,10 @@ func main() {
 	outstanding := flag.Int("o", 16, "requests in flight on each")
 	keys := flag.Int("k", 1000, "keys; the workload fill creates them")
 	duration := flag.Duration("d", time.Second, "time of the measurement")
+	size := flag.Int("size", 100, "bytes of a value")
+	rate := flag.Int("rate", 0, "requests per second in total; 0 sends each request as soon as possible")
 	flag.Parse()
+	value = make([]byte, *size)
 	addresses := strings.Split(*servers, ",")
 	if *workload == "fill" {
 		fill(connect(addresses[0]), *keys)
@@ -121,13 +124,23 @@ func main() {
 	var longestGap time.Duration
 	began := time.Now()
 	acknowledged := began
+	var scheduled atomic.Int64
+	// With a rate, latency counts from the time at which the request was due, as in `paddock bench`.
+	awaitTurn := func() time.Time {
+		if *rate == 0 {
+			return time.Now()
+		}
+		due := began.Add(time.Duration(scheduled.Add(1)) * time.Second / time.Duration(*rate))
+		time.Sleep(time.Until(due))
+		return due
+	}
 	for index := range *connections {
 		c := connect(addresses[index%len(addresses)])
 		for range *outstanding {
 			workers.Add(1)
 			go func() {
 				defer workers.Done()
-				for sent := time.Now(); sent.Sub(began) < *duration; sent = time.Now() {
+				for sent := awaitTurn(); sent.Sub(began) < *duration; sent = awaitTurn() {
 					if err := operation(c); err != nil && *workload != "failover" {
 						log.Fatal(err)
 					} else if err == nil {
@@ -149,6 +162,7 @@ func main() {
 		"operations":            len(latencies),
 		"operations_per_second": float64(len(latencies)) / time.Since(began).Seconds(),
 		"p50_us":                latencies[len(latencies)/2].Microseconds(),
+		"p99_us":                latencies[len(latencies)*99/100].Microseconds(),
 		"longest_gap_ms":        max(longestGap, time.Since(acknowledged)).Milliseconds(),
 	})
 	if err != nil {
