@@ -16,7 +16,7 @@ pub const LOG_PREFIX: &str = "log";
 pub const TEMPORARY_PREFIX: &str = "paddock-snapshot";
 /// Last part of the names of files being written.
 pub const TEMPORARY_SUFFIX: &str = ".tmp";
-/// First part of the name of a log that has no header yet.
+/// First part of the name of a log whose first batch is not durable yet.
 pub const TEMPORARY_LOG_PREFIX: &str = "paddock-log";
 /// First part of the name of a received snapshot being installed.
 pub const INSTALL_PREFIX: &str = "paddock-install";

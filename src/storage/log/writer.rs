@@ -1,7 +1,8 @@
 //! Writes the transaction log in batches, each made durable by one fdatasync (docs/protocol/files.md §3).
 //!
-//! The writer also maintains `paddock.synced`, which records how much of the log is durable. A new log file is durably recorded there
-//! before its first batch is written. The recorded position is updated after each batch is synced, and before the batch is acknowledged.
+//! The writer also maintains `paddock.synced`, which records how much of the log is durable. Only the file named there can have a torn
+//! batch: a new log file gets its name when its first batch is durable, and is recorded before its second batch is written. The recorded
+//! position is updated after each batch is synced, and before the batch is acknowledged.
 //!
 //! Invariants: zxids increase, and `durable <= last`. The recorded position never moves backwards or past the written records. In a
 //! preallocated file, the records end within the allocated bytes.
@@ -216,6 +217,7 @@ impl TxnLog {
     }
 
     fn write_batch(&mut self, first: Zxid) -> Result<(), StorageError> {
+        let is_new_file = self.open.is_none();
         let mut open = match self.open.take() {
             Some(open) => open,
             None => self.retry_if_full(|log| log.create(first))?,
@@ -224,6 +226,11 @@ impl TxnLog {
         self.write_records(&mut open)?;
         if self.options.force_sync {
             open.file.sync_data().context("sync", &open.path)?;
+        }
+        if is_new_file {
+            self.publish(&mut open)?;
+        }
+        if self.options.force_sync {
             self.durable = self.last;
             self.write_mark(&open)?;
         }
@@ -267,8 +274,8 @@ impl TxnLog {
         }
     }
 
-    /// Creates an empty log file, makes its name durable, and records it in `paddock.synced`. The header is written under a temporary name,
-    /// because a crash could otherwise leave a zero-length log file, which prevents ZooKeeper from starting.
+    /// Creates a log file under a temporary name. A crash could otherwise leave a zero-length log file, which prevents ZooKeeper from
+    /// starting.
     fn create(&mut self, first: Zxid) -> Result<Open, StorageError> {
         let path = self.dir.join(log_name(first));
         if self.fs.exists(&path).context("look for", &path)? && self.fs.len(&path).context("stat", &path)? > FILE_HEADER_BYTES as u64 {
@@ -277,23 +284,28 @@ impl TxnLog {
         let temporary = self.dir.join(temporary_log_name(first));
         let mut file = self.fs.create(&temporary).context("create", &temporary)?;
         file.write_all_at(&log_header(), 0).context("write", &temporary)?;
-        if self.options.force_sync {
-            file.sync_data().context("sync", &temporary)?;
-        }
-        self.fs.rename(&temporary, &path).context("rename", &temporary)?;
         self.zeroing.start_file();
-        let open = Open { file, path, name: first, position: FILE_HEADER_BYTES as u64, allocated: 0 };
+        Ok(Open { file, path: temporary, name: first, position: FILE_HEADER_BYTES as u64, allocated: 0 })
+    }
+
+    /// Gives a new log file its final name, and durably records the file in `paddock.synced`.
+    fn publish(&mut self, open: &mut Open) -> Result<(), StorageError> {
+        let path = self.dir.join(log_name(open.name));
+        self.retry_if_full(|log| log.fs.rename(&open.path, &path).context("rename", &open.path))?;
+        open.path = path;
         if self.options.force_sync {
-            self.mark = Some(MarkFile::create(self.fs.as_ref(), &self.dir, Mark { log: first, offset: 0, last: self.durable })?);
+            // A power failure can keep the new `paddock.synced` but undo the rename, so this position must not include the batch.
+            let mark = Mark { log: open.name, offset: 0, last: self.durable };
+            self.mark = Some(self.retry_if_full(|log| MarkFile::create(log.fs.as_ref(), &log.dir, mark))?);
             self.fs.sync_dir(&self.dir).context("sync", &self.dir)?;
         }
-        Ok(open)
+        Ok(())
     }
 
     fn write_mark(&mut self, open: &Open) -> Result<(), StorageError> {
         debug_assert!(self.durable <= self.last, "{} is durable, but {} is the last txn", self.durable, self.last);
         let mark = Mark { log: open.name, offset: open.position, last: self.durable };
-        self.retry_if_full(|log| log.mark.as_mut().expect("a file is in the mark before it is written").write(mark))
+        self.retry_if_full(|log| log.mark.as_mut().expect("a new file is recorded in the mark").write(mark))
     }
 
     /// Syncs the file `paddock.synced`, so that the log position recorded there also survives a power failure.
