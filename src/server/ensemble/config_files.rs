@@ -35,7 +35,7 @@ impl ConfigFiles {
     pub fn forget_proposed(&self) {
         let next = self.beside("dynamic.next");
         if self.fs.exists(&next).unwrap_or(false) {
-            let _ = self.fs.remove(&next);
+            let _ = self.fs.remove(&next).and_then(|()| self.fs.sync_dir(next.parent().unwrap_or(&next)));
         }
     }
 

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use crate::ids::Zxid;
-use crate::storage::{FileSystem, whole_file};
+use crate::storage::{FileSystem, remove_if_there, whole_file};
 use crate::zab::Configuration;
 
 /// This file in the snapshot directory holds the CRC-32 of the `server.N` lines and the last zxid when they were first seen, in hex.
@@ -17,7 +17,7 @@ const BYTES_MAX: usize = 64;
 pub(crate) fn overridden(fs: &dyn FileSystem, snap_dir: &Path, lines: &Configuration, end: Zxid) -> Zxid {
     let path = snap_dir.join(NAME);
     if lines.version > 0 {
-        let _ = fs.remove(&path);
+        let _ = remove_if_there(fs, snap_dir, NAME);
         return Zxid::ZERO;
     }
     let prefix = format!("{:08x} ", crc32fast::hash(&lines.text));

@@ -12,6 +12,7 @@ use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, VERSION_DIR, WAITING_NAME};
 use crate::storage::epoch_file::SOLE_EPOCH;
+use crate::storage::{RealFileSystem, remove_if_there};
 use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
@@ -134,11 +135,11 @@ fn watch(node: &Node, data_dir: &Path) {
             decided = None;
             // A member that has run standalone can rejoin its old epoch, in which case no new epoch invalidates this file.
             if std::mem::take(&mut was_sole) && !node.view_replica(|replica| replica.ordering().is_only_voter()) {
-                let _ = std::fs::remove_file(&sole);
+                let _ = remove_if_there(&RealFileSystem, &data_dir.join(VERSION_DIR), SOLE_EPOCH);
             }
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {
-                let _ = std::fs::remove_file(&accept_loss);
+                let _ = remove_if_there(&RealFileSystem, data_dir, ACCEPT_LOSS_NAME);
             }
         } else if let Some(waiting) = waiting.filter(|waiting| is_recovery_forced(&accept_loss, waiting.reason)) {
             // Submit each `--give-up` only once. Zab then stops waiting for unreachable servers; a repeat could skip further servers.

@@ -7,6 +7,8 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::storage::{FileSystem, RealFileSystem};
+
 const NAME: &str = "paddock-copy-id";
 
 /// Returns the id that tells this data directory from its copies. Creates the id file if missing or truncated. Calls must not overlap.
@@ -21,6 +23,7 @@ pub(super) fn of(snap_dir: &Path) -> io::Result<String> {
         let mut file = File::create(&path)?;
         file.write_all(format!("{number:016x}\n").as_bytes())?;
         file.sync_all()?;
+        RealFileSystem.sync_dir(snap_dir)?;
     }
     Ok(format!("{number:016x}-{:x}", fs::metadata(&path)?.ino()))
 }
