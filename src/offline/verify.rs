@@ -16,6 +16,7 @@ use crate::proto::txn::Txn;
 use crate::storage::directory::{VERSION_DIR, log_dir_of_last_run};
 use crate::storage::{
     FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotVisitor, StorageError, compression_of, parse_snapshot_name, read_snapshot,
+    torn_batch,
 };
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
 use crate::tree::path::is_excluded_from_digest;
@@ -80,10 +81,19 @@ pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
             facts.faults.push(Fault { offset, reason });
             break;
         };
-        facts.faults.push(Fault { offset, reason: format!("{reason}; the next transaction is {zxid} at byte {next}") });
+        let mut reason = format!("{reason}; the next transaction is {zxid} at byte {next}");
+        if facts.faults.is_empty() && is_torn_at(fs, path, offset) {
+            reason += ". This part was not recorded as synced, so it may be an unfinished last write, which the next start truncates";
+        }
+        facts.faults.push(Fault { offset, reason });
         log.seek(next);
     }
     Ok(facts)
+}
+
+fn is_torn_at(fs: &dyn FileSystem, log: &Path, offset: u64) -> bool {
+    let torn = log.parent().and_then(|dir| torn_batch(fs, dir).ok().flatten());
+    torn.is_some_and(|(path, start)| path == log && start == offset)
 }
 
 /// The result of comparing a snapshot's stored digest with its tree.

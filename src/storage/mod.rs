@@ -37,7 +37,7 @@ pub use layout::{log_header, put_record};
 pub(crate) use log::cursor::{LogStep, walk_log};
 pub use log::for_learners::{HistoryReader, HistoryReaderSettings};
 pub(crate) use log::mark::Checkpoint;
-pub(crate) use log::mark::{WITNESS_NAME, is_of_other_files, last_marked};
+pub(crate) use log::mark::{WITNESS_NAME, is_of_other_files, last_marked, torn_batch};
 pub use log::reader::{LogEnd, LogEntry, LogHeader, LogReader, RawEntry, RawRecord};
 pub(crate) use log::scanner::read_txn;
 pub use log::scanner::{LogScanner, LogStart, ScanEnd, txn_time_ms, used_bytes};

@@ -25,7 +25,7 @@ use crate::storage::rewrite::translate_log;
 use crate::storage::{
     Compression, Directories, EachStat, FileSystem, IoContext, MARK_NAME, RealFileSystem, RecoveryOptions, Sections, SnapshotName,
     SnapshotWriter, StorageError, StoreLink, WITNESS_NAME, copy_snapshot_with_owners, list_logs, list_snapshots, read_snapshot,
-    remove_if_there,
+    remove_if_there, torn_batch,
 };
 use crate::tree::data_tree::DataTree;
 use crate::tree::stat::{CONTAINER_OWNER, is_ttl_owner};
@@ -93,6 +93,13 @@ fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, To
             let directories = Directories::open(&fs, &storage.data_dir, &storage.data_log_dir, false)?;
             refuse_running_server(&examined.settings.network)?;
             translate_all(&fs, &directories, &settings, *release)?
+        }
+        // ZooKeeper takes a batch whose blocks survived only in part for corruption. Paddock's startup recovery truncates that batch.
+        Target::Java if let Some((log, _)) = torn_batch(fs.as_ref(), &options.log_dir)? => {
+            let directories = Directories::open(&fs, &storage.data_dir, &storage.data_log_dir, false)?;
+            refuse_running_server(&examined.settings.network)?;
+            drop(database::restore(&fs, &directories, &settings, 0)?);
+            vec![log]
         }
         _ => Vec::new(),
     };

@@ -17,6 +17,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use super::reader::{LogEnd, LogEntry, LogReader};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::{File, FileFacts, FileSystem};
@@ -62,6 +63,26 @@ pub(in crate::storage) fn read_mark(fs: &dyn FileSystem, dir: &Path) -> Result<O
 /// When the file exists but cannot be read.
 pub(crate) fn last_marked(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Zxid>, StorageError> {
     Ok(read_mark(fs, dir)?.map(|mark| mark.last))
+}
+
+/// Returns the file and offset at which a crash has left an incomplete batch after the last synced position, if it has.
+///
+/// # Errors
+/// When a file exists but cannot be read.
+pub(crate) fn torn_batch(fs: &dyn FileSystem, dir: &Path) -> Result<Option<(PathBuf, u64)>, StorageError> {
+    let Some(mark) = read_mark(fs, dir)? else { return Ok(None) };
+    let path = dir.join(log_name(mark.log));
+    if !fs.exists(&path).context("look for", &path)? {
+        return Ok(None);
+    }
+    let mut log = LogReader::open(fs, &path)?;
+    loop {
+        match log.read_next()? {
+            LogEntry::Record { .. } => {}
+            LogEntry::End(LogEnd::Broken { offset, .. }) if offset >= mark.offset => return Ok(Some((path, offset))),
+            LogEntry::End(_) => return Ok(None),
+        }
+    }
 }
 
 /// Whether the log was closed when the position `mark` was written to this directory's `paddock.synced`.
