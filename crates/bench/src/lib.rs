@@ -6,6 +6,7 @@
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+mod addresses;
 mod args;
 mod connection;
 mod distribution;
@@ -68,8 +69,8 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 /// The result as text, and whether all replies were in order.
 fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     let plan = RunPlan::new(arguments, arguments.progress || io::stderr().is_terminal())?;
-    let servers = Servers::resolve(&arguments.servers()?)?;
-    let other = arguments.compare.as_deref().map(Servers::resolve).transpose()?;
+    let servers = addresses::without_dead(Servers::resolve(&arguments.servers()?)?);
+    let other = arguments.compare.as_deref().map(Servers::resolve).transpose()?.map(addresses::without_dead);
     allow_files(plan.connections as u64 + FILES_BESIDES)?;
     interrupt::watch().map_err(error::system("cannot install the signal handlers"))?;
     let Some(other) = other else {

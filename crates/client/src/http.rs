@@ -1,21 +1,18 @@
 //! The HTTP client of Paddock's commands. It wraps `ureq`, shares the ZooKeeper client's TLS setup, and explains errors to operators.
 
 use std::io::{self, Read, Write};
-use std::net::Ipv6Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use paddock_dial::http::{HttpDialer, host_of};
 use paddock_tls::rustls::{ClientConfig, ClientConnection};
-use ureq::config::Config;
-use ureq::http::{Method, Request, Response, Uri};
-use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
+use ureq::http::{Method, Request, Response};
 use ureq::unversioned::transport::{
-    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport as Link,
+    Buffers, ConnectProxyConnector, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport as Link,
 };
 use ureq::{Agent, BodyReader, Error, Proxy};
 
-use super::servers::Host;
 use super::socket::late;
 use super::transport::{CLOSED_IN_HANDSHAKE, Transport, refusal};
 
@@ -23,8 +20,6 @@ use super::transport::{CLOSED_IN_HANDSHAKE, Transport, refusal};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connection pool size, which exceeds the number of concurrent requests of any command.
 const KEPT_CONNECTIONS_MAX: usize = 16;
-/// The capacity of `ResolvedSocketAddrs`.
-const ADDRESSES_MAX: usize = 16;
 const BUFFER_BYTES: usize = 64 << 10;
 /// The maximum payload of a TLS record.
 const RECORD_BYTES: usize = 16 << 10;
@@ -56,8 +51,8 @@ impl HttpClient {
             .timeout_global(time_max);
         let has_connected = Arc::<AtomicBool>::default();
         let last = TlsConnector { config: transport.tls.clone(), has_connected: Arc::clone(&has_connected) };
-        let connector = ().chain(ConnectProxyConnector::default()).chain(TcpConnector::default()).chain(last);
-        Self { agent: Agent::with_parts(config.build(), connector, HostResolver), has_connected }
+        let connector = ().chain(ConnectProxyConnector::default()).chain(HttpDialer::default()).chain(last);
+        Self { agent: Agent::with_parts(config.build(), connector, HttpDialer::default()), has_connected }
     }
 
     /// Sends `request`, and returns as soon as the response headers have arrived.
@@ -65,6 +60,10 @@ impl HttpClient {
     /// # Errors
     /// When no response arrives. The error kind is `InvalidData` if TLS failed.
     pub fn send(&self, request: Request<&[u8]>) -> io::Result<Response<BodyReader<'static>>> {
+        // `ureq` would count the lookup of a proxy toward the connect timeout.
+        if let Some(proxy) = self.agent.config().proxy() {
+            paddock_dial::wait_for_any(&[host_of(proxy.uri())], Instant::now() + paddock_dial::LOOKUP_LIMIT);
+        }
         let has_body = !request.body().is_empty() || [Method::PUT, Method::POST].contains(request.method());
         let answer = if has_body { self.agent.run(request) } else { self.agent.run(request.map(|_| ())) };
         answer.map(|answer| answer.map(ureq::Body::into_reader)).map_err(explained)
@@ -99,28 +98,6 @@ pub(crate) fn explained(error: Error) -> io::Error {
         Error::BadUri(_) => io::Error::other("the URL is not valid"),
         error => error.into_io(),
     }
-}
-
-/// Resolves host names on the calling thread. The default resolver of `ureq` starts a thread for each request.
-#[derive(Debug)]
-struct HostResolver;
-
-impl Resolver for HostResolver {
-    fn resolve(&self, uri: &Uri, _: &Config, _: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
-        let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
-        let mut found = Host { name: host_of(uri).to_owned(), port }.resolve().map_err(io::Error::other)?;
-        // /etc/hosts often maps localhost only to 127.0.0.1, even on a host without IPv4.
-        if host_of(uri) == "localhost" && found.iter().all(|address| address.is_ipv4()) {
-            found.push((Ipv6Addr::LOCALHOST, port).into());
-        }
-        let mut addresses = self.empty();
-        found.into_iter().take(ADDRESSES_MAX).for_each(|address| addresses.push(address));
-        Ok(addresses)
-    }
-}
-
-fn host_of(uri: &Uri) -> &str {
-    uri.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
 #[derive(Debug)]

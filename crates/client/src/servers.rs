@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The client port that is used if a host has no explicit port.
@@ -42,13 +42,12 @@ impl Host {
         Self { name: if is_ipv6 { "::1" } else { "127.0.0.1" }.to_owned(), port }
     }
 
-    /// The addresses of the name.
+    /// The addresses of the name, or its last known addresses while DNS is slow or down.
     ///
     /// # Errors
     /// When the name cannot be resolved.
     pub fn resolve(&self) -> Result<Vec<SocketAddr>, String> {
-        let found = (self.name.as_str(), self.port).to_socket_addrs().map_err(|error| format!("cannot resolve {}: {error}", self.name))?;
-        Ok(found.collect())
+        paddock_dial::resolve(&self.name, self.port).map_err(|error| error.to_string())
     }
 }
 
@@ -93,6 +92,7 @@ impl Servers {
         let (hosts, chroot) = parse(text)?;
         let mut addresses = Vec::new();
         let mut names = Vec::new();
+        hosts.iter().for_each(|host| paddock_dial::prefetch(&host.name));
         for host in &hosts {
             let local = (host.name == "localhost").then(|| Host::loopback(host.port));
             addresses.extend(local.as_ref().unwrap_or(host).resolve().map_err(|why| bad(text, &why))?);

@@ -71,7 +71,7 @@ pub struct Options {
     /// Session timeout asked for, in ms; the server answers with one within its limits.
     #[default(30_000)]
     pub session_timeout_ms: i32,
-    /// The time limit for connecting to any of the servers.
+    /// The time limit for connecting to any of the servers. It starts once DNS has returned an address.
     #[default(Duration::from_secs(30))]
     pub connect_timeout: Duration,
     /// The time limit for the reply to one request.
@@ -197,7 +197,7 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    /// Opens a session. Each server is tried once, in the order given.
+    /// Opens a session. Each server is tried once, in the order given, but a host that does not respond delays the next only briefly.
     ///
     /// # Errors
     /// When no server establishes a session. The most informative of their errors is returned.
@@ -221,6 +221,11 @@ impl Session {
             events: Events::default(),
             options,
         };
+        let names: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+        if let Some(sasl) = session.options.transport.sasl() {
+            names.iter().for_each(|name| sasl.prefetch(name));
+        }
+        paddock_dial::wait_for_any(&names, session.options.deadline(paddock_dial::LOOKUP_LIMIT));
         let deadline = session.options.deadline(session.options.connect_timeout);
         session.connection = Some(session.connect(deadline)?);
         Ok(session)
@@ -550,12 +555,24 @@ impl Session {
             return Err(SessionError::Expired(session));
         }
         let mut failure = None;
-        for remaining in (1..=self.hosts.len() as u32).rev() {
-            let host = self.hosts[self.next_host].clone();
-            self.next_host = (self.next_host + 1) % self.hosts.len();
+        let count = self.hosts.len();
+        let mut untried: Vec<usize> = (0..count).map(|offset| (self.next_host + offset) % count).collect();
+        while !untried.is_empty() {
             // Divide the remaining time among the servers, so that an unresponsive one cannot use it all.
-            let share = deadline.saturating_duration_since(Instant::now()) / remaining;
-            match self.attempt(&host, Instant::now() + share, deadline) {
+            let share = |servers: usize| deadline.saturating_duration_since(Instant::now()) / servers as u32;
+            let limit = share(count).min(ACCEPT_TIMEOUT) * untried.len() as u32;
+            let targets: Vec<_> = untried.iter().map(|&index| (self.hosts[index].name.as_str(), self.hosts[index].port)).collect();
+            let (position, stream) = match paddock_dial::connect_to_any(&targets, limit) {
+                Ok(connected) => connected,
+                Err(source) => return Err(failure.unwrap_or_else(|| self.unreachable(&self.hosts[untried[0]].to_string(), source))),
+            };
+            let handshake_deadline = Instant::now() + share(untried.len() - position);
+            // The servers that were overtaken are probably down, so they go last.
+            untried.rotate_left(position);
+            let index = untried.remove(0);
+            self.next_host = (index + 1) % count;
+            let host = self.hosts[index].clone();
+            match self.attempt(&host, stream, handshake_deadline, deadline) {
                 Err(error @ (SessionError::Expired(_) | SessionError::AuthFailed { .. })) => return Err(error),
                 // Keep the earlier error: a failure after connecting is more informative than an unreachable server.
                 Err(SessionError::CannotConnect { source, .. }) if failure.is_some() && !is_of_tls(&source) => {}
@@ -566,11 +583,10 @@ impl Session {
         Err(failure.unwrap_or_else(|| self.unreachable("none", io::Error::other("the list of servers is empty"))))
     }
 
-    /// Connects to one server, opens or resumes the session, and authenticates. Time spent waiting for a KDC counts only against the
+    /// Opens or resumes the session on a new connection, and authenticates. Time spent waiting for a KDC counts only against the
     /// overall `last_deadline`, not against this server's `deadline`.
-    fn attempt(&mut self, host: &Host, deadline: Instant, last_deadline: Instant) -> Result<Connection, SessionError> {
-        let accepts_until = deadline.min(Instant::now() + ACCEPT_TIMEOUT);
-        let socket = Socket::open(host, &self.options.transport, accepts_until);
+    fn attempt(&mut self, host: &Host, stream: TcpStream, deadline: Instant, last_deadline: Instant) -> Result<Connection, SessionError> {
+        let socket = Socket::over(stream, &host.name, &self.options.transport);
         let mut socket = socket.map_err(|source| self.unreachable(&host.to_string(), source))?;
         if let Some(interrupted) = &self.options.interrupted {
             socket.end_when(Arc::clone(interrupted));

@@ -1,7 +1,7 @@
 //! A blocking TCP or TLS connection to a server. Every call has a deadline, and every read has a size limit.
 
 use std::io::{self, Read, Write};
-use std::net::{Ipv6Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -28,36 +28,24 @@ impl Socket {
     /// Connects to the first address that accepts.
     ///
     /// # Errors
-    /// When `addresses` is empty, or no address accepts the connection. The last error is returned.
+    /// When `addresses` is empty, or no address accepts the connection.
     pub fn connect(addresses: &[SocketAddr], deadline: Instant) -> io::Result<Self> {
-        Self::connect_as(addresses, "", &Transport::default(), deadline)
+        Self::over(paddock_dial::connect_to_addresses(addresses, left(deadline)?)?, "", &Transport::default())
     }
 
     /// Connects to the first address of `host` that accepts. The name is looked up each time: a server that moved has a new address.
+    /// If no address is known yet, `deadline` is postponed by the duration of the lookup.
     ///
     /// # Errors
     /// As for `connect`. A failed TLS handshake is reported by the first `receive`.
     pub fn open(host: &Host, transport: &Transport, deadline: Instant) -> io::Result<Self> {
-        let connect = |addresses: &[SocketAddr]| Self::connect_as(addresses, &host.name, transport, deadline);
-        match host.resolve().map_err(io::Error::other).and_then(|addresses| connect(&addresses)) {
-            // /etc/hosts often maps localhost only to 127.0.0.1, even on a host without IPv4.
-            Err(error) if host.name == "localhost" => connect(&[(Ipv6Addr::LOCALHOST, host.port).into()]).map_err(|_| error),
-            outcome => outcome,
-        }
+        Self::over(paddock_dial::connect(&host.name, host.port, left(deadline)?)?, &host.name, transport)
     }
 
-    fn connect_as(addresses: &[SocketAddr], name: &str, transport: &Transport, deadline: Instant) -> io::Result<Self> {
-        let mut failure = io::Error::other("the host name does not resolve to an address");
-        for address in addresses {
-            match TcpStream::connect_timeout(address, left(deadline)?) {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    return Ok(Self { stream: transport.stream(stream, name)?, peer: *address, interrupted: None });
-                }
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+    /// Wraps a connection to the server whose certificate must have `name`.
+    pub(crate) fn over(stream: TcpStream, name: &str, transport: &Transport) -> io::Result<Self> {
+        let peer = stream.peer_addr()?;
+        Ok(Self { stream: transport.stream(stream, name)?, peer, interrupted: None })
     }
 
     /// The address of the server.

@@ -35,6 +35,7 @@ pub fn ask(addresses: &[SocketAddr], word: &str) -> Answer {
 /// Like [`ask`], but takes a host name and supports TLS.
 #[must_use]
 pub fn ask_host(host: &Host, transport: &Transport, word: &str) -> Answer {
+    paddock_dial::wait_for_any(&[host.name.as_str()], Instant::now() + paddock_dial::LOOKUP_LIMIT);
     answer(word, &|deadline| Socket::open(host, transport, deadline))
 }
 

@@ -4,7 +4,7 @@
 //! first answer wins. A dead KDC therefore costs one second, while a slow KDC still gets the full `kdc_timeout`.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -109,6 +109,7 @@ impl Requests {
 
     fn ask_all(&mut self, kdcs: &[String]) -> Option<Answer> {
         let mut udp_routes = Vec::new();
+        kdcs.iter().take(ADDRESSES_MAX).flat_map(|kdc| host_and_port(kdc)).for_each(|(host, _)| paddock_dial::prefetch(host));
         for kdc in kdcs.iter().take(ADDRESSES_MAX) {
             let addresses = resolve(kdc).map_err(|error| self.failures.push(format!("{kdc}: {error}")));
             for address in addresses.into_iter().flatten().take(ADDRESSES_MAX - udp_routes.len()) {
@@ -151,7 +152,16 @@ impl Requests {
     }
 }
 
-fn resolve(kdc: &str) -> io::Result<impl Iterator<Item = SocketAddr> + use<>> {
+fn resolve(kdc: &str) -> io::Result<Vec<SocketAddr>> {
+    let (host, port) = host_and_port(kdc)?;
+    paddock_dial::resolve(host, port)
+}
+
+fn host_and_port(kdc: &str) -> io::Result<(&str, u16)> {
     let has_port = kdc.contains("]:") || kdc.matches(':').count() == 1;
-    if has_port { kdc.to_socket_addrs() } else { (kdc.trim_matches(['[', ']']), PORT).to_socket_addrs() }
+    let (host, port) = match kdc.rsplit_once(':').filter(|_| has_port) {
+        Some((host, port)) => (host, port.parse::<u16>().map_err(|_| io::Error::other("invalid port value"))?),
+        None => (kdc, PORT),
+    };
+    Ok((host.trim_matches(['[', ']']), port))
 }

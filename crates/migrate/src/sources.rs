@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -126,7 +126,7 @@ impl Links<'_> {
 }
 
 fn resolve(host: &str, port: u16) -> Vec<SocketAddr> {
-    (host, port).to_socket_addrs().map(Iterator::collect).unwrap_or_default()
+    paddock_dial::resolve(host, port).unwrap_or_default()
 }
 
 /// The address from which this host reaches `target`. Connecting a UDP socket only looks up the route.
@@ -139,11 +139,7 @@ fn source_for(target: SocketAddr) -> Option<IpAddr> {
 
 /// Performs a handshake and returns the server's verified certificate. If either side rejects it, the error kind is `InvalidData`.
 fn handshake(client: &Arc<ClientConfig>, host: &str, port: u16) -> io::Result<Vec<u8>> {
-    let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in (host, port).to_socket_addrs()? {
-        connected = connected.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT));
-    }
-    let mut tcp = connected?;
+    let mut tcp = paddock_dial::connect(host, port, TIMEOUT)?;
     tcp.set_read_timeout(Some(TIMEOUT))?;
     tcp.set_write_timeout(Some(TIMEOUT))?;
     let deadline = Instant::now() + TIMEOUT;

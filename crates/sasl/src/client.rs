@@ -94,6 +94,13 @@ impl Client {
         self.start_before(port, host, None)
     }
 
+    /// Starts the DNS lookups that authenticating to `host` needs, so that their results are known if DNS is slow later.
+    pub fn prefetch(&self, host: &str) {
+        if matches!(&self.0, Credentials::Kerberos(_, service) if service.canonicalizes && service.pattern.contains("/_HOST")) {
+            names::prefetch(host);
+        }
+    }
+
     /// Like `start`, but waits for the KDC only until `deadline`. A ticket that arrives later is kept for the next call.
     ///
     /// # Errors

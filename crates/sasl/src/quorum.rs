@@ -110,6 +110,7 @@ impl QuorumLogin {
     /// is not enough, because the KDC issues one to every user in the realm.
     pub fn authorize(&self, user: &User, hosts: &[String]) -> Result<(), Error> {
         let is_member = |host: &str| {
+            hosts.iter().filter(|_| self.canonicalizes).for_each(|member| names::prefetch(member));
             let canonical = hosts.iter().filter(|_| self.canonicalizes).filter_map(|member| names::canonical_host(member));
             hosts.iter().cloned().chain(canonical).any(|member| member.eq_ignore_ascii_case(host))
         };

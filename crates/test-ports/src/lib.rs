@@ -2,7 +2,7 @@
 //!
 //! Binding port 0 does not work for this: once the port is released, the kernel may assign it to another test or an outgoing connection.
 
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
@@ -23,6 +23,15 @@ pub fn free_port() -> u16 {
             None => *claimed = claim_block(),
         }
     }
+}
+
+/// Makes `address` ignore connection attempts, like a firewall, until the result is dropped. Linux does that while the accept queue is full.
+pub fn dead_address(address: SocketAddr) -> (TcpListener, TcpStream) {
+    let listener = Socket::new(Domain::for_address(address), Type::STREAM, None).expect("a socket");
+    listener.set_reuse_address(true).expect("an option of every socket");
+    listener.bind(&address.into()).expect("the address is free");
+    listener.listen(0).expect("the address is free");
+    (listener.into(), TcpStream::connect(address).expect("the queue has space for one connection"))
 }
 
 /// Claims a block by binding a UDP socket to its first port. The kernel makes the claim exclusive, and releases it when the process exits.

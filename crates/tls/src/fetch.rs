@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use paddock_dial::http::HttpDialer;
 use ureq::Agent;
 
 use crate::asn1::from_hex;
@@ -76,7 +77,8 @@ fn unescaped(path: &str) -> Option<String> {
 /// Creates an HTTP client that does not follow redirects, and ignores proxy settings in the environment.
 fn agent(deadline: Instant) -> Agent {
     let config = Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).timeout_connect(Some(CONNECT_TIME_MAX));
-    config.timeout_global(Some(deadline.saturating_duration_since(Instant::now()))).build().into()
+    let config = config.timeout_global(Some(deadline.saturating_duration_since(Instant::now())));
+    Agent::with_parts(config.build(), HttpDialer::default(), HttpDialer::default())
 }
 
 fn explained(error: ureq::Error) -> io::Error {

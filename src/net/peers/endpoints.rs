@@ -9,10 +9,10 @@ use std::time::Duration;
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use super::limits::DIALED_ADDRESSES_MAX;
-use super::names::{Names, Resolved};
+use super::limits::{DIALED_ADDRESSES_MAX, REFUSED_ADDRESS_PAUSE, SILENT_ADDRESS_WAIT};
+use super::names::{Names, Resolved, lookup_error};
 use crate::config::HostPort;
 use crate::net::listener::bind;
 use crate::net::socket::{Connected, Socket};
@@ -21,54 +21,136 @@ use crate::net::tls::TlsEndpoint;
 /// Connects to all addresses of a server in parallel and returns the first established connection. Addresses that DNS returns in the
 /// meantime are tried too. With `tls`, a connection counts as established only after its handshake.
 ///
+/// It fails as soon as every address has failed once. Until then, an address that refuses is tried again, because a dead address would
+/// otherwise hide a port that opens a moment later.
+///
 /// # Errors
-/// The last failure, when all known addresses failed; or a timeout.
+/// The most informative failure of any address: TLS, then `ConnectionRefused`, then `TimedOut`, then others such as a missing route. The
+/// kind is `NotFound` if DNS returned no address in time.
 pub(super) async fn dial(
     names: &Arc<Names>,
     addresses: &[HostPort],
     tls: Option<&Arc<TlsEndpoint>>,
     limit: Duration,
 ) -> io::Result<Connected> {
-    let connected = timeout(limit, connect_to_any(names, &addresses[..addresses.len().min(DIALED_ADDRESSES_MAX)], tls)).await;
-    connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-}
-
-async fn connect_to_any(names: &Arc<Names>, addresses: &[HostPort], tls: Option<&Arc<TlsEndpoint>>) -> io::Result<Connected> {
+    let deadline = Instant::now() + limit;
+    let addresses = &addresses[..addresses.len().min(DIALED_ADDRESSES_MAX)];
+    let Some(first) = addresses.first() else { return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is configured")) };
     let mut search = names.search(addresses);
-    let mut attempts = JoinSet::new();
-    let mut tried = BTreeSet::new();
-    let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is configured");
+    let mut attempts = DialAttempts::default();
     loop {
         let found = search.found();
         for (HostPort { host, .. }, addresses) in found.addresses {
-            // With TLS, try an address once per host name, because the certificate may match only one of the names.
-            for address in addresses.into_iter().filter(|address| tried.insert((*address, tls.map(|_| host.clone())))) {
-                attempts.spawn(connect(address, host.clone(), tls.cloned()));
+            addresses.into_iter().for_each(|address| attempts.start((address, tls.map(|_| host.clone()))));
+        }
+        let give_up_at = attempts.give_up_at().map_or(deadline, |time| time.min(deadline));
+        // Once all known addresses have failed, do not wait for a slow DNS lookup: that would delay the caller's next attempt.
+        let awaits_lookup = if attempts.tried.is_empty() { found.is_pending } else { found.is_early };
+        if awaits_lookup || !attempts.silent.is_empty() || !attempts.handshakes.is_empty() {
+            tokio::select! {
+                biased;
+                connected = attempts.advance(tls) => match connected {
+                    Some(connected) => return Ok(connected),
+                    None => continue,
+                },
+                () = sleep_until(give_up_at) => {}
+                () = search.more(), if found.is_pending => continue,
             }
         }
-        // Once all known addresses have failed, do not wait for a slow DNS lookup: that would delay the caller's next attempt.
-        let is_over = if tried.is_empty() { !found.is_pending } else { !found.is_early };
-        if attempts.is_empty() && is_over {
-            return Err(if tried.is_empty() { found.failure.unwrap_or(failure) } else { failure });
-        }
-        tokio::select! {
-            Some(attempt) = attempts.join_next() => match attempt.unwrap_or_else(|error| Err(io::Error::other(error))) {
-                Ok(connected) => return Ok(connected),
-                Err(error) => failure = error,
-            },
-            () = search.more(), if found.is_pending => {}
-        }
+        return Err(attempts.into_error().or(found.failure).unwrap_or_else(|| lookup_error(&first.host, "the DNS lookup timed out")));
     }
 }
 
-async fn connect(address: SocketAddr, host: String, tls: Option<Arc<TlsEndpoint>>) -> io::Result<Connected> {
+/// An address, and the host name for TLS. With TLS, an address is tried once per name, because the certificate may match only one name.
+type DialTarget = (SocketAddr, Option<String>);
+
+/// The connection attempts of one call of [`dial`].
+#[derive(Default)]
+struct DialAttempts {
+    tried: BTreeSet<DialTarget>,
+    /// The targets whose first TCP attempt has not ended.
+    silent: BTreeSet<DialTarget>,
+    connects: JoinSet<(DialTarget, io::Result<TcpStream>)>,
+    handshakes: JoinSet<io::Result<Connected>>,
+    /// A refusal or TLS failure, which shows that the host is up, and the time of the first such failure.
+    rejection: Option<(Instant, io::Error)>,
+    other_failure: Option<io::Error>,
+}
+
+impl DialAttempts {
+    fn start(&mut self, target: DialTarget) {
+        if self.tried.insert(target.clone()) {
+            self.silent.insert(target.clone());
+            self.connects.spawn(connect_after(None, target));
+        }
+    }
+
+    /// When to stop waiting for silent addresses, so that the caller learns promptly that the server is not running.
+    fn give_up_at(&self) -> Option<Instant> {
+        self.rejection.as_ref().filter(|_| self.handshakes.is_empty()).map(|(since, _)| *since + SILENT_ADDRESS_WAIT)
+    }
+
+    /// Waits until a TCP attempt or a TLS handshake ends, and returns the connection if that established one. Cancelling it loses nothing.
+    async fn advance(&mut self, tls: Option<&Arc<TlsEndpoint>>) -> Option<Connected> {
+        tokio::select! {
+            Some(Ok((target, result))) = self.connects.join_next() => self.connect_ended(target, result, tls),
+            Some(Ok(result)) = self.handshakes.join_next() => match result {
+                Ok(connected) => Some(connected),
+                Err(error) => {
+                    let since = self.rejection.take().map_or_else(Instant::now, |(since, _)| since);
+                    self.rejection = Some((since, error));
+                    None
+                }
+            },
+            else => std::future::pending().await,
+        }
+    }
+
+    fn connect_ended(&mut self, target: DialTarget, result: io::Result<TcpStream>, tls: Option<&Arc<TlsEndpoint>>) -> Option<Connected> {
+        self.silent.remove(&target);
+        match result {
+            Ok(stream) => {
+                let Some((endpoint, host)) = tls.cloned().zip(target.1) else { return Some((stream, None)) };
+                self.handshakes.spawn(shake_hands(stream, target.0, host, endpoint));
+            }
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                self.rejection.get_or_insert((Instant::now(), error));
+                self.connects.spawn(connect_after(Some(REFUSED_ADDRESS_PAUSE), target));
+            }
+            Err(error) => self.other_failure = Some(error),
+        }
+        None
+    }
+
+    /// Returns `None` if no address was tried.
+    fn into_error(self) -> Option<io::Error> {
+        // An unfinished handshake shows that the port is open, so another address's refusal would be misleading.
+        if !self.handshakes.is_empty() || (self.rejection.is_none() && !self.silent.is_empty()) {
+            return Some(io::ErrorKind::TimedOut.into());
+        }
+        self.rejection.map(|(_, error)| error).or(self.other_failure)
+    }
+}
+
+async fn connect_after(pause: Option<Duration>, target: DialTarget) -> (DialTarget, io::Result<TcpStream>) {
+    if let Some(pause) = pause {
+        sleep(pause).await;
+    }
+    let result = connect(target.0).await;
+    (target, result)
+}
+
+async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
     // TCP self-connection: when dialing a closed local port, the kernel may pick that same port as the source port.
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
     stream.set_nodelay(true)?;
-    let Some(endpoint) = tls else { return Ok((stream, None)) };
+    Ok(stream)
+}
+
+async fn shake_hands(stream: TcpStream, address: SocketAddr, host: String, endpoint: Arc<TlsEndpoint>) -> io::Result<Connected> {
     let decrypter = endpoint.connect(&stream, &host).await.map_err(|error| io::Error::other(endpoint.describe(address, &error)))?;
     Ok((stream, Some(decrypter)))
 }
@@ -168,6 +250,43 @@ mod tests {
         let error = dial(&names(), &[at("127.0.0.1", 1)], None, LIMIT).await.expect_err("nobody listens there");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         assert_eq!(dial(&names(), &[], None, LIMIT).await.expect_err("no address").kind(), io::ErrorKind::AddrNotAvailable);
+    }
+
+    #[tokio::test]
+    async fn a_dead_address_hides_neither_a_refusal_nor_a_port_that_opens_later() {
+        let port = paddock_test_ports::free_port();
+        let _dead = paddock_test_ports::dead_address(([127, 0, 0, 2], port).into());
+        let addresses = [at("127.0.0.2", port), at("127.0.0.1", port)];
+        let names = names();
+        let silent = dial(&names, &addresses[..1], None, Duration::from_millis(50)).await;
+        assert_eq!(silent.expect_err("it is dead").kind(), io::ErrorKind::TimedOut);
+        let refused = tokio::time::timeout(6 * LIMIT, dial(&names, &addresses, None, 60 * LIMIT)).await.expect("it ends before its limit");
+        assert_eq!(refused.expect_err("the port is closed").kind(), io::ErrorKind::ConnectionRefused);
+
+        let mut attempts = DialAttempts::default();
+        attempts.start((([127, 0, 0, 2], port).into(), None));
+        attempts.start((([127, 0, 0, 1], port).into(), None));
+        assert!(attempts.advance(None).await.is_none());
+        let _listener = std::net::TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
+        assert!(attempts.advance(None).await.is_some());
+    }
+
+    #[tokio::test]
+    async fn a_slow_lookup_is_not_reported_as_a_connection_timeout() {
+        #[derive(Debug)]
+        struct Hanging;
+
+        impl super::super::names::Resolver for Hanging {
+            fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
+                loop {
+                    std::thread::park();
+                }
+            }
+        }
+
+        let error = dial(&Names::new(Arc::new(Hanging)), &[at("a", 1)], None, Duration::from_millis(100)).await.expect_err("no address");
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
+        assert!(error.to_string().starts_with("cannot look up a: the DNS lookup timed out"), "{error}");
     }
 
     #[tokio::test]

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::decoder::PacketDecoder;
 use super::endpoints::dial;
 use super::history_steps::HistorySteps;
-use super::limits::{LEADER_DIAL_PAUSE, LEADER_DIALS, RESOURCE_PAUSE};
+use super::limits::{LEADER_DIAL_PAUSE, LEADER_DIALS, RESOURCE_PAUSE, SILENT_ADDRESS_WAIT};
 use super::packet_reader::{PacketReader, ReadStop};
 use super::quorum_link::Link;
 use super::quorum_links::QuorumLinks;
@@ -59,8 +59,12 @@ async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPo
     let deadline = Instant::now() + Duration::from_millis(settings.leader_connect_timeout_ms);
     let mut pause = LEADER_DIAL_PAUSE;
     for _ in 1..LEADER_DIALS {
+        let began = Instant::now();
         let result = dial(&quorum.election.names, addresses, settings.outgoing_tls(), deadline - Instant::now()).await;
-        if result.is_ok() || quorum.election.is_unreachable(leader) || Instant::now() + pause >= deadline {
+        // While it waited for a dead address, `dial` has already retried the address that refuses.
+        let has_retried =
+            began.elapsed() >= SILENT_ADDRESS_WAIT && result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
+        if result.is_ok() || has_retried || quorum.election.is_unreachable(leader) || Instant::now() + pause >= deadline {
             return result;
         }
         sleep(pause).await;

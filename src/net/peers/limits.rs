@@ -11,6 +11,12 @@ pub const GREETING_ADDRESS_BYTES_MAX: usize = 2048;
 /// Maximum number of one server's addresses that are dialed in parallel.
 pub const DIALED_ADDRESSES_MAX: usize = 16;
 
+/// Once one address of a server has answered with a failure, its other addresses have this long to accept a TCP connection.
+pub(super) const SILENT_ADDRESS_WAIT: Duration = Duration::from_secs(1);
+
+/// Pause before an address that refused a connection is tried again, while another address of the same server has not answered.
+pub(super) const REFUSED_ADDRESS_PAUSE: Duration = Duration::from_millis(50);
+
 /// Maximum number of concurrent DNS lookups for configured members. Each blocks a thread, for up to 30 seconds if DNS is down.
 pub const MEMBER_LOOK_UPS_MAX: usize = 32;
 
@@ -24,7 +30,7 @@ pub const OTHER_NAMES_MAX: usize = 64;
 pub const LOOK_UP_HEAD_START: Duration = Duration::from_millis(50);
 
 /// Minimum interval between two DNS lookups of the same name, whether the first succeeded or failed.
-pub const LOOK_UP_PAUSE: Duration = Duration::from_millis(250);
+pub const LOOK_UP_PAUSE: Duration = paddock_dial::cache::LOOKUP_PAUSE;
 
 /// Age at which a member's cached addresses are refreshed in the background.
 pub const LOOK_UP_REFRESH: Duration = Duration::from_secs(60);

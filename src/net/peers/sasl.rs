@@ -55,7 +55,11 @@ impl PeerSasl {
 
     /// Sets the hosts whose Kerberos principals are authorized. The list must include observers (ZOOKEEPER-4886).
     pub(super) fn set_members<'a>(&self, hosts: impl Iterator<Item = &'a str>) {
-        *self.member_hosts.lock() = hosts.map(str::to_owned).collect();
+        let hosts: Vec<String> = hosts.map(str::to_owned).collect();
+        if let Some(learner) = &self.login.learner {
+            hosts.iter().for_each(|host| learner.prefetch(host));
+        }
+        *self.member_hosts.lock() = hosts;
     }
 
     async fn check(&self, channel: &mut Channel<'_>) -> Result<(), Error> {

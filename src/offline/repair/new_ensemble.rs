@@ -4,7 +4,6 @@
 //! server lines. It does that last, so that an interrupted command cannot leave a sole voter that reuses zxids.
 
 use std::collections::BTreeSet;
-use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +18,7 @@ use crate::storage::{FileSystem, IoContext, StorageError, loss_record, lost_memb
 use crate::tree::path::CONFIG;
 use crate::zab::data_loss::epoch_after_loss;
 
-/// How long each IP address of a member may take to accept a connection. This allows for one lost packet.
+/// How long a member may take to accept a connection. This allows for one lost packet.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 const CONFIG_BYTES_MAX: usize = 1 << 20;
 
@@ -118,10 +117,7 @@ fn names(servers: &BTreeSet<ServerId>) -> String {
 
 /// Returns the other members whose election port accepts no connection, or fails if the remaining members are a quorum.
 fn absent_members(members: &Members, own: ServerId) -> Result<BTreeSet<ServerId>, ToolError> {
-    let accepts = |address: &MemberAddress| {
-        let mut resolved = (address.host.as_str(), address.election_port).to_socket_addrs().into_iter().flatten();
-        resolved.any(|target| TcpStream::connect_timeout(&target, CONNECT_LIMIT).is_ok())
-    };
+    let accepts = |address: &MemberAddress| paddock_dial::connect(&address.host, address.election_port, CONNECT_LIMIT).is_ok();
     let is_available = |sid: &ServerId| *sid == own || members.servers[sid].addresses.iter().any(accepts);
     let (available, absent): (BTreeSet<ServerId>, BTreeSet<ServerId>) = members.servers.keys().copied().partition(is_available);
     if crate::replica::configuration(members, 0).verifier.contains_quorum(&available) {

@@ -11,7 +11,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
@@ -104,9 +104,7 @@ impl OutgoingCopy {
         backup: Command,
         log_file: &Path,
     ) -> io::Result<Result<(), String>> {
-        let mut addresses = receiver.to_socket_addrs()?;
-        let mut stream =
-            addresses.find_map(|address| TcpStream::connect_timeout(&address, CONNECT_LIMIT).ok()).ok_or(ErrorKind::HostUnreachable)?;
+        let mut stream = paddock_dial::connect(receiver.0, receiver.1, CONNECT_LIMIT)?;
         stream.set_write_timeout(Some(SILENCE_MAX))?;
         stream.write_all(secret.as_bytes())?;
         let result = self

@@ -1,13 +1,14 @@
 //! Reads the other databases for `setup`, `adopt` and `check`, without changing them. A peer that cannot be read stays unknown: callers
 //! must not assume that it is empty or read-only.
 
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use super::Database;
 use super::client::{Client, QueryError, Row};
 use super::events::from_hex;
+use crate::config::role::Verify;
 use crate::records::names::Address;
 
 /// A locked database account that `paddock agent setup` creates. If a peer rejects the replication user, the agent tries this account: an
@@ -44,7 +45,7 @@ impl Answer {
 }
 
 pub(super) fn resolve(host: &str) -> Vec<IpAddr> {
-    (host, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
+    paddock_dial::resolve(host, 0).into_iter().flatten().map(|address| address.ip().to_canonical()).collect()
 }
 
 /// Existing replication may use a host name where `peers` has an IP address, or the reverse.
@@ -62,6 +63,18 @@ pub(super) fn is_replica(own: &Row, peer: &Address) -> bool {
 }
 
 impl Database {
+    /// Connects for a query whose time limit is shorter than a slow DNS lookup. While DNS is slow, the database client gets the peer's last
+    /// known address, unless it needs the name to verify a certificate.
+    pub(super) fn connect_promptly(&self, peer: &Address) -> Result<Client, String> {
+        let mut peer = peer.clone();
+        if self.tls().is_none_or(|tls| tls.verify != Verify::Name)
+            && let Some(ip) = paddock_dial::fallback_address(&peer.host)
+        {
+            peer.host = ip.to_string();
+        }
+        self.connect_to(&peer)
+    }
+
     /// Tries the replication credentials on every peer. The most relevant answer is first.
     pub(super) fn ask_peers(&self, limit: Duration) -> Vec<Answer> {
         let mut answers: Vec<_> = self.role.peers.iter().map(|peer| self.ask_peer(peer, limit).unwrap_or_else(Answer::Failed)).collect();
