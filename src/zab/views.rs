@@ -59,6 +59,12 @@ impl Zab {
         }
     }
 
+    /// When this learner sent the last list of active sessions that has a receipt. A receipt arrives half a tick before the PING that
+    /// advances [`Self::heard_of_ms`].
+    pub(crate) fn receipt_ms(&self) -> Option<i64> {
+        if let ZabRole::Learning(learner) = &self.role { learner.receipt_ms() } else { None }
+    }
+
     /// The monotonic time until which this leader may answer reads, as no other leader can exist. `i64::MAX` if no such limit applies.
     #[must_use]
     pub fn lease_until_ms(&self) -> i64 {

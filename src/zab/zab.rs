@@ -259,6 +259,13 @@ impl Zab {
         }
     }
 
+    /// Asks the leader to confirm this learner's last PING reply now, instead of with its next PING.
+    pub(crate) fn request_receipt(&self, outputs: &mut Vec<Output>) {
+        if let ZabRole::Learning(learner) = &self.role {
+            learner.request_receipt(outputs);
+        }
+    }
+
     /// Makes this observer try `master` next, and returns the current link for the caller to close. `None` if `master` cannot serve it.
     pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
         let ZabRole::Learning(learner) = &self.role else { return None };

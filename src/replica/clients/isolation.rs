@@ -14,6 +14,7 @@ use crate::replica::input::Now;
 use crate::replica::replica::Replica;
 use crate::replica::role::Role;
 use crate::session::SessionCell;
+use crate::zab::Timing;
 
 /// The result of the last scan for sessions that may have expired during a partition.
 struct SessionCheck {
@@ -124,7 +125,8 @@ impl Replica {
     pub(in crate::replica) fn disconnect_isolated(&mut self, now: Now, effects: &mut impl Effects) {
         self.check_lease(now, effects);
         let Some(heard_of_ms) = self.common.zab.heard_of_ms() else { return };
-        self.isolation.heard_of_ms = heard_of_ms;
+        // A receipt postpones the sessions' deadlines, but not the first scan, which would then be too late for timeouts below two ticks.
+        self.isolation.heard_of_ms = self.common.zab.receipt_ms().map_or(heard_of_ms, |receipt_ms| receipt_ms.max(heard_of_ms));
         if self.session_check_at_ms().is_none_or(|at_ms| now.monotonic_ms < at_ms) {
             return;
         }
@@ -132,7 +134,7 @@ impl Replica {
         let mut next_ms = now.monotonic_ms + self.common.settings.tick_time_ms;
         let mut count = 0;
         for cell in sessions.connected() {
-            let expires_ms = heard_of_ms + self.safe_ms(cell);
+            let expires_ms = self.safe_until_ms(cell);
             if expires_ms > now.monotonic_ms {
                 next_ms = next_ms.min(expires_ms);
             } else if let Some(connection) = sessions.connection(cell.id()) {
@@ -142,7 +144,7 @@ impl Replica {
         }
         self.isolation.last_check = Some(SessionCheck { heard_of_ms, next_ms });
         if count > 0 {
-            let silence_ms = now.monotonic_ms - heard_of_ms;
+            let silence_ms = now.monotonic_ms - self.isolation.heard_of_ms;
             tracing::warn!(silence_ms, clients = count, "isolated: disconnected clients whose sessions may have expired");
         }
     }
@@ -152,6 +154,15 @@ impl Replica {
     /// every third of its timeout, so only two thirds are certain.
     fn safe_ms(&self, cell: &SessionCell) -> i64 {
         let timeout_ms = i64::from(cell.timeout_ms());
-        if matches!(self.role, Role::Leading(_)) { timeout_ms } else { timeout_ms - timeout_ms / 3 }
+        if matches!(self.role, Role::Leading(_)) { timeout_ms } else { safe_on_learner_ms(timeout_ms) }
     }
+}
+
+fn safe_on_learner_ms(timeout_ms: i64) -> i64 {
+    timeout_ms - timeout_ms / 3
+}
+
+/// Whether a learner could disconnect a session with this timeout before syncLimit. Only such a session gains from a receipt.
+pub(in crate::replica) fn needs_receipts(timeout_ms: i32, timing: &Timing) -> bool {
+    safe_on_learner_ms(timeout_ms.into()) < timing.sync_limit_ms().saturating_add(timing.tick_ms)
 }

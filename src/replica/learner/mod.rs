@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use jute::{Decode, Encode, Reader};
 
+use super::clients::isolation::needs_receipts;
 use super::clients::kept::Verdict;
 use super::clients::syncs::SyncFor;
 use super::clients::unanswered::{Awaits, Unanswered};
@@ -222,9 +223,17 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         }
         let mut active = std::mem::take(&mut learning.active);
         let since_ms = std::mem::replace(&mut learning.pinged_ms, now.monotonic_ms);
-        let touched = self.common.sessions.connected().filter(|cell| cell.touched_ms() >= since_ms && !cell.is_closing());
-        active.extend(touched.map(|cell| (cell.id(), cell.timeout_ms())));
+        let mut shortest_ms = i32::MAX;
+        for cell in self.common.sessions.connected() {
+            shortest_ms = shortest_ms.min(cell.timeout_ms());
+            if cell.touched_ms() >= since_ms && !cell.is_closing() {
+                active.insert(cell.id(), cell.timeout_ms());
+            }
+        }
         self.common.tell_leader(answer_ping(ping, Some(session_packets::touches(active.into_iter()))), now);
+        if needs_receipts(shortest_ms, self.common.zab.timing()) {
+            self.common.zab.request_receipt(&mut self.common.outputs);
+        }
     }
 
     /// Handles the leader's REVALIDATE reply, which says whether a session is alive.

@@ -4,6 +4,7 @@ mod close_tests;
 mod defect_tests;
 mod ensemble_tests;
 mod hostile_tests;
+mod isolation_tests;
 mod kept_tests;
 mod local_session_tests;
 mod observer_master_tests;

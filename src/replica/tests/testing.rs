@@ -167,6 +167,9 @@ pub(super) struct Ensemble {
     /// These servers send election notifications and LEADERINFO packets as ZooKeeper 3.4 does.
     pub(super) java_34: BTreeSet<usize>,
     pub(super) last_proposal: Vec<u8>,
+    /// The leader ignores requests for receipts, as release 0.5.0 does.
+    pub(super) ignores_receipts: bool,
+    pub(super) receipt_requests: usize,
     /// These servers are partitioned from all others, in both directions.
     pub(super) isolated: BTreeSet<usize>,
     /// These servers are paused.
@@ -217,6 +220,8 @@ impl Ensemble {
             java: BTreeSet::new(),
             java_34: BTreeSet::new(),
             last_proposal: Vec::new(),
+            ignores_receipts: false,
+            receipt_requests: 0,
             isolated: BTreeSet::new(),
             stopped: BTreeSet::new(),
             waiting: VecDeque::new(),
@@ -477,6 +482,14 @@ impl Ensemble {
             Output::Network(NetworkOp::ConnectLeader { link, leader }) => self.connect((index, link), leader, |node| node.port_is_open),
             Output::Network(NetworkOp::ConnectMaster { link, master }) => self.connect((index, link), master, |node| node.serves_observers),
             Output::Network(NetworkOp::ToLeader(link, mut packet)) => {
+                if let Packet::Unknown { data: Some(data), .. } = &packet
+                    && zab::Signal::decode(data).is_some_and(|signal| matches!(signal.kind, zab::SignalKind::Receipt(_)))
+                {
+                    self.receipt_requests += 1;
+                    if self.ignores_receipts {
+                        return;
+                    }
+                }
                 if let Packet::FollowerInfo(info) = &mut packet {
                     info.is_paddock &= !self.java.contains(&index);
                 }

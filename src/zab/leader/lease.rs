@@ -204,13 +204,17 @@ impl Leader {
         }
     }
 
-    /// Handles a learner's heartbeat reply, or its announcement that it supports fast failover or leadership transfers.
+    /// Handles a learner's heartbeat reply, its request for a receipt, or its announcement that it supports fast failover or transfers.
     #[cold]
     pub(in crate::zab) fn signalled(&mut self, link: LinkId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) {
         let Some(handler) = self.learners.get_mut(&link).filter(|_| signal.epoch == self.epoch) else { return };
         match (signal.kind, &mut handler.heartbeats) {
             (SignalKind::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),
             (SignalKind::Willing(is_willing), _) => handler.is_willing = Some(is_willing),
+            // Without the lease, a new leader may already be expiring the learner's sessions.
+            (SignalKind::Receipt(_), _) if self.now_ms <= self.lease.until_ms => {
+                handler.signal(SignalKind::Receipt(handler.pong_count), self.epoch, outputs);
+            }
             (SignalKind::Grant(window_ms), Some(heartbeats)) if self.phase == LeaderPhase::Broadcasting => {
                 heartbeats.granted(signal.stamp_ms, window_ms, self.now_ms);
                 self.count_grants(core, outputs);

@@ -183,6 +183,17 @@ impl Learner {
         self.is_serving().then(|| self.ping_answers.heard_of_ms().unwrap_or(self.began_ms))
     }
 
+    pub(super) fn receipt_ms(&self) -> Option<i64> {
+        self.ping_answers.receipt_ms
+    }
+
+    /// An observer master is not asked, because it forwards the active sessions only with its own next PING reply.
+    pub(super) fn request_receipt(&self, outputs: &mut Vec<Output>) {
+        if self.is_serving() && self.is_paddock && self.master.is_none() {
+            self.send(Signal::new(SignalKind::Receipt(0), self.epoch).packet(), outputs);
+        }
+    }
+
     pub(super) fn wake_ms(&self, core: &Core) -> i64 {
         match self.phase {
             LearnerPhase::Connecting { retry_at_ms: Some(retry_at_ms) } => retry_at_ms,
@@ -358,6 +369,9 @@ impl Learner {
                 // Ignore packets of unknown types, which a later release may send.
                 let Some(signal) = Signal::of_packet(type_code, data) else { return Ok(()) };
                 core.ceiling_from_leader(signal.kind);
+                if let SignalKind::Receipt(count) = signal.kind {
+                    self.ping_answers.receipt(count);
+                }
                 if let SignalKind::HandOver(successor) = signal.kind {
                     self.move_cause = MoveCause::of_number(signal.stamp_ms);
                     return Err(Reason::HandedOver { successor });

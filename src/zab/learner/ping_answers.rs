@@ -1,6 +1,7 @@
 //! Tracks which of a learner's PING replies the leader has received, to bound the staleness of the learner's data. The arrival of a packet
 //! proves nothing, because retransmissions or a slow link may have delayed it. A Paddock leader therefore puts the number of replies that
-//! it has received into each PING, which proves that the PING was sent after those replies.
+//! it has received into each PING, which proves that the PING was sent after those replies. A learner that cannot wait for the
+//! next PING asks for a receipt, which carries the same number.
 
 use std::collections::VecDeque;
 
@@ -24,6 +25,8 @@ pub(super) struct PingAnswers {
     unconfirmed: VecDeque<PingAnswer>,
     confirmed_ms: Option<i64>,
     told_ms: Option<i64>,
+    /// The send time of the last list of active sessions for which the leader sent a receipt.
+    pub(super) receipt_ms: Option<i64>,
     /// A ZooKeeper leader confirms no PING replies, so a reply is presumed received when the next PING arrives. This field holds the send
     /// time of the last such reply.
     presumed_ms: Option<i64>,
@@ -53,6 +56,12 @@ impl PingAnswers {
         }
     }
 
+    /// Handles the leader's receipt for the first `count` replies.
+    pub(super) fn receipt(&mut self, count: u64) {
+        let last = self.unconfirmed.iter().rfind(|answer| answer.tells && answer.number <= count);
+        self.receipt_ms = self.receipt_ms.max(last.map(|answer| answer.sent_ms));
+    }
+
     /// The send time of the last PING reply that the leader confirmed. Local data is at least that fresh. `None` under a ZooKeeper leader.
     pub(super) fn confirmed_ms(&self) -> Option<i64> {
         self.confirmed_ms
@@ -78,6 +87,16 @@ mod tests {
         };
         assert_eq!([0, 1, 2, 3, 3, 9].map(&mut told), [None, Some(100), Some(100), Some(200), Some(200), Some(300)]);
         assert_eq!(answers.heard_of_ms(), Some(200), "the last one told nothing of the sessions");
+    }
+
+    #[test]
+    fn a_late_receipt_covers_only_the_session_lists_that_it_counts() {
+        let mut answers = PingAnswers::default();
+        [100, 200, 300].into_iter().for_each(|now_ms| answers.answered(now_ms, now_ms != 200));
+        for (count, expected_ms) in [(0, None), (2, Some(100)), (3, Some(300))] {
+            answers.receipt(count);
+            assert_eq!(answers.receipt_ms, expected_ms);
+        }
     }
 
     #[test]

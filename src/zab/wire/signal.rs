@@ -108,6 +108,8 @@ pub enum SignalKind {
     Checked(u32),
     /// The sender has this record of possible data loss, and no leader has ended the sessions yet.
     Loss(Zxid),
+    /// A learner asks how many of its PING replies the leader has received. The leader answers with that number.
+    Receipt(u64),
 }
 
 /// Set in a message's value field if the low 32 bits hold a txn checksum.
@@ -169,6 +171,7 @@ impl Signal {
             29 => SignalKind::Check { is_large: value != 0 },
             30 => SignalKind::Checked(value.try_into().ok()?),
             31 => SignalKind::Loss(zxid),
+            34 => SignalKind::Receipt(value.try_into().ok()?),
             _ => return None,
         };
         Some(Self { kind, epoch, stamp_ms })
@@ -209,6 +212,7 @@ impl Signal {
             SignalKind::Check { is_large } => (29, is_large.into(), Zxid::ZERO),
             SignalKind::Checked(silence_ms) => (30, silence_ms.into(), Zxid::ZERO),
             SignalKind::Loss(record) => (31, 0, record),
+            SignalKind::Receipt(count) => (34, count as i64, Zxid::ZERO),
         };
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();
@@ -259,8 +263,17 @@ mod tests {
     #[test]
     fn a_signal_comes_back_and_is_no_notification() {
         let (zxid, digest) = (Zxid(0x2_0000_0009), TreeDigest { zxid: Zxid(5), value: u64::MAX });
-        let of_failover =
-            [Hello, Heartbeat(400), Grant(u32::MAX), PreVote(ServerId(3)), Agree, Resigns, Check { is_large: true }, Checked(9)];
+        let of_failover = [
+            Hello,
+            Heartbeat(400),
+            Grant(u32::MAX),
+            PreVote(ServerId(3)),
+            Agree,
+            Resigns,
+            Check { is_large: true },
+            Checked(9),
+            Receipt(8),
+        ];
         let of_histories = [
             Ends { floor: zxid, fingerprint: Some(0) },
             Common { zxid, fingerprint: Some(u32::MAX), is_established: false },
