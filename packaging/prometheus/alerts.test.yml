@@ -9,6 +9,9 @@ tests:
       - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1'}
       - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1'}
       - {series: 'up{job="other",instance="good"}', values: '0x30'}
+      - {series: 'up{job="zk",instance="zookeeper"}', values: '0x30'}
+      - {series: 'paddock_build_info{job="zk",instance="reused",pod="paddock-0"}', values: '1'}
+      - {series: 'up{job="zk",instance="reused",pod="shop-0"}', values: '0x30'}
     alert_rule_test:
       - alertname: PaddockDown
         eval_time: 20m
@@ -41,6 +44,11 @@ tests:
       - {series: 'synced_non_voting_followers{job="zk",instance="good"}', values: '0x30'}
       - {series: 'quorum_size{job="zk",instance="bad"}', values: '3x30'}
       - {series: 'quorum_size{job="zk",instance="good"}', values: '3x30'}
+      - {series: 'synced_followers{job="zk",instance="zookeeper"}', values: '2x30'}
+      - {series: 'synced_non_voting_followers{job="zk",instance="zookeeper"}', values: '1x30'}
+      - {series: 'quorum_size{job="zk",instance="zookeeper"}', values: '3x30'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockVoterMissing
         eval_time: 20m
@@ -54,6 +62,9 @@ tests:
     input_series:
       - {series: 'zk_looking_count{job="zk",instance="bad"}', values: '0+1x30'}
       - {series: 'zk_looking_count{job="zk",instance="good"}', values: '0x14 1x15'}
+      - {series: 'zk_looking_count{job="zk",instance="zookeeper"}', values: '0+1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockFrequentElections
         eval_time: 20m
@@ -177,6 +188,10 @@ tests:
       - {series: 'updatelatency_sum{job="zk",instance="good"}', values: '0+50x30'}
       - {series: 'updatelatency_count{job="zk",instance="bad"}', values: '0+10x30'}
       - {series: 'updatelatency_count{job="zk",instance="good"}', values: '0+10x30'}
+      - {series: 'updatelatency_sum{job="zk",instance="zookeeper"}', values: '0+2000x30'}
+      - {series: 'updatelatency_count{job="zk",instance="zookeeper"}', values: '0+10x30'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockSlowWrites
         eval_time: 20m
@@ -205,6 +220,11 @@ tests:
     input_series:
       - {series: 'connection_rejected{job="zk",instance="bad"}', values: '0+1x30'}
       - {series: 'connection_rejected{job="zk",instance="good"}', values: '0x14 1x15'}
+      - {series: 'connection_rejected{job="zk",instance="zookeeper"}', values: '0+1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
+      - {series: 'http_connection_rejected{job="zk",instance="proxy"}', values: '0+1x30'}
+      - {series: 'tcp_connection_rejected{job="zk",instance="proxy"}', values: '0+1x30'}
     alert_rule_test:
       - alertname: PaddockConnectionsRejected
         eval_time: 20m
@@ -235,6 +255,9 @@ tests:
     input_series:
       - {series: 'digest_mismatches_count{job="zk",instance="bad"}', values: '0x14 1x15'}
       - {series: 'digest_mismatches_count{job="zk",instance="good"}', values: '1x30'}
+      - {series: 'digest_mismatches_count{job="zk",instance="zookeeper"}', values: '0x14 1x15'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockDigestMismatch
         eval_time: 20m
@@ -346,6 +369,9 @@ tests:
     input_series:
       - {series: 'snapshot_error_count{job="zk",instance="bad"}', values: '0x14 1x15'}
       - {series: 'snapshot_error_count{job="zk",instance="good"}', values: '1x30'}
+      - {series: 'snapshot_error_count{job="zk",instance="zookeeper"}', values: '0x14 1x15'}
+      - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="zk",instance="good"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockSnapshotFailed
         eval_time: 20m
@@ -359,6 +385,7 @@ tests:
     input_series:
       - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="bad",store="key"}', values: '1000000x30'}
       - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="good",store="key"}', values: '2000000x30'}
+      - {series: 'paddock_certificate_expiry_seconds{job="zk",instance="good",store="client_crl"}', values: '80000x30'}
     alert_rule_test:
       - alertname: PaddockCertificateExpiresSoon
         eval_time: 20m
@@ -479,6 +506,7 @@ tests:
       - {series: 'paddock_archive_lag_seconds{job="bad",instance="a"}', values: '5x5 stale'}
       - {series: 'paddock_archive_lag_seconds{job="good",instance="replaced"}', values: '5x5 stale'}
       - {series: 'paddock_archive_lag_seconds{job="good",instance="b"}', values: '_x6 5x30'}
+      - {series: 'paddock_archive_lag_seconds{job="bad",namespace="good",instance="c"}', values: '5x30'}
     alert_rule_test:
       - alertname: PaddockArchiverAbsent
         eval_time: 20m
@@ -536,6 +564,7 @@ tests:
       - {series: 'paddock_findings{code="no_quorum",job="zk",instance="bad"}', values: '0x14 1x15'}
       - {series: 'paddock_findings{code="slow_fsync",job="zk",instance="bad"}', values: '0x30'}
       - {series: 'paddock_findings{code="no_quorum",job="zk",instance="good"}', values: '0x15 1x14'}
+      - {series: 'paddock_findings{job="zk",instance="good",code="tenant_throttled"}', values: '1x30'}
     alert_rule_test:
       - alertname: PaddockFinding
         eval_time: 20m
@@ -545,3 +574,43 @@ tests:
               summary: bad reports the problem no_quorum.
               description: Run paddock status --config on its host for the cause, and look up the code in the troubleshooting guide.
               runbook: docs/operating/troubleshooting.md#findings
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pods",namespace="bad",instance="evicted"}', values: '1x5 stale'}
+      - {series: 'paddock_build_info{job="pods",namespace="bad",instance="evicted"}', values: '1x5 stale'}
+      - {series: 'up{job="pods",namespace="bad",instance="shop"}', values: '1x30'}
+      - {series: 'up{job="pods",namespace="bad",app_kubernetes_io_instance="good",instance="a"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="pods",namespace="bad",app_kubernetes_io_instance="good",instance="a"}', values: '1x30'}
+      - {series: 'up{job="pods",namespace="good",instance="replaced"}', values: '1x5 stale'}
+      - {series: 'paddock_build_info{job="pods",namespace="good",instance="replaced"}', values: '1x5 stale'}
+      - {series: 'up{job="pods",namespace="good",instance="b"}', values: '_x6 1x30'}
+      - {series: 'paddock_build_info{job="pods",namespace="good",instance="b"}', values: '_x6 1x30'}
+      - {series: 'up{job="pods",namespace="rolled-back",instance="zookeeper"}', values: '1x30'}
+      - {series: 'paddock_build_info{job="pods",namespace="rolled-back",instance="zookeeper"}', values: '1x5 stale'}
+      - {series: 'up{job="pods",namespace="shop",instance="c"}', values: '1x5 stale'}
+    alert_rule_test:
+      - alertname: PaddockEnsembleAbsent
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pods, namespace: bad}
+            exp_annotations:
+              summary: 'No server of the job pods is responding to scrapes.'
+              description: The ensemble is probably down. Check for evicted or pending pods. If you removed it, silence this alert for a day.
+              runbook: docs/operating/troubleshooting.md#no-quorum
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_failure_tolerance{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_failure_tolerance_configured{job="zk",instance="bad"}', values: '2x30'}
+      - {series: 'paddock_failure_tolerance{job="zk",instance="good"}', values: '1x17 0x3'}
+      - {series: 'paddock_failure_tolerance_configured{job="zk",instance="good"}', values: '1x30'}
+      - {series: 'paddock_failure_tolerance{job="zk",instance="single"}', values: '0x30'}
+      - {series: 'paddock_failure_tolerance_configured{job="zk",instance="single"}', values: '0x30'}
+    alert_rule_test:
+      - alertname: PaddockFailureToleranceReduced
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: 'The ensemble of bad tolerates fewer failures than it should: 1.'
+              description: Run paddock status --ensemble for the cause. Do not restart another server until it is fixed.
+              runbook: docs/operating/inspecting.md#check-all-members

@@ -1,19 +1,41 @@
 # Alert rules for Paddock. Name this file in rule_files of prometheus.yml.
 # ZooKeeper's metrics are selected by the end of their names, so that the rules hold with any metricsProvider.prefix.
+# They are joined with paddock_build_info first, because ZooKeeper and other applications export such names too.
 # Each runbook annotation is a path in Paddock's repository.
 groups:
   - name: paddock
     rules:
       - alert: PaddockDown
-        expr: 'up == 0 and on (job) max_over_time(paddock_build_info[1d])'
+        expr: 'up == 0 and on (job, instance, namespace, pod) max_over_time(paddock_build_info[1d])'
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} is not responding to scrapes.'
           description: Run paddock status --config on its host. The ensemble stops without a majority of its voters.
           runbook: docs/operating/troubleshooting.md#the-server-does-not-start
+      # Prometheus drops a pod that has no address, so `up` disappears instead of becoming 0. The third label is the Helm release.
+      - alert: PaddockEnsembleAbsent
+        expr: >-
+          count by (job, namespace, app_kubernetes_io_instance) (max_over_time(paddock_build_info[1d]))
+          unless count by (job, namespace, app_kubernetes_io_instance)
+          (up == 1 and on (job, instance, namespace, pod) max_over_time(paddock_build_info[1d]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No server of the job {{ $labels.job }} is responding to scrapes.'
+          description: The ensemble is probably down. Check for evicted or pending pods. If you removed it, silence this alert for a day.
+          runbook: docs/operating/troubleshooting.md#no-quorum
+      - alert: PaddockFailureToleranceReduced
+        expr: 'paddock_failure_tolerance < paddock_failure_tolerance_configured'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The ensemble of {{ $labels.instance }} tolerates fewer failures than it should: {{ $value }}.'
+          description: Run paddock status --ensemble for the cause. Do not restart another server until it is fixed.
+          runbook: docs/operating/inspecting.md#check-all-members
+      # A tenant's rate limit is usually meant to throttle.
       - alert: PaddockFinding
-        expr: 'paddock_findings > 0'
+        expr: 'paddock_findings{code!="tenant_throttled"} > 0'
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -29,7 +51,10 @@ groups:
           description: Check that a majority of the voters are running and can reach each other's quorum and election ports.
           runbook: docs/operating/troubleshooting.md#no-quorum
       - alert: PaddockVoterMissing
-        expr: '{__name__=~"(.+_)?synced_followers"} - {__name__=~"(.+_)?synced_non_voting_followers"} + 1 < {__name__=~"(.+_)?quorum_size"}'
+        expr: >-
+          ({__name__=~"(.+_)?synced_followers"} and on (job, instance) paddock_build_info)
+          - ({__name__=~"(.+_)?synced_non_voting_followers"} and on (job, instance) paddock_build_info) + 1
+          < ({__name__=~"(.+_)?quorum_size"} and on (job, instance) paddock_build_info)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -37,7 +62,7 @@ groups:
           description: Run paddock status --config on the leader. Do not restart another server until the missing voter is back.
           runbook: docs/operating/troubleshooting.md#peer-unreachable
       - alert: PaddockFrequentElections
-        expr: 'increase({__name__=~"(.+_)?looking_count"}[15m]) > 4'
+        expr: 'increase(({__name__=~"(.+_)?looking_count"} and on (job, instance) paddock_build_info)[15m:]) > 4'
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} lost its leader more than four times in 15 minutes.'
@@ -105,7 +130,9 @@ groups:
           description: Every write waits for an fsync. Move dataLogDir to a dedicated disk.
           runbook: docs/operating/troubleshooting.md#slow-fsync
       - alert: PaddockSlowWrites
-        expr: 'rate({__name__=~"(.+_)?updatelatency_sum"}[5m]) / rate({__name__=~"(.+_)?updatelatency_count"}[5m]) > 100'
+        expr: >-
+          rate(({__name__=~"(.+_)?updatelatency_sum"} and on (job, instance) paddock_build_info)[5m:])
+          / rate(({__name__=~"(.+_)?updatelatency_count"} and on (job, instance) paddock_build_info)[5m:]) > 100
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -121,7 +148,7 @@ groups:
           description: When the queue is full, senders are throttled or disconnected. Reduce the load, or find the bottleneck.
           runbook: docs/operating/troubleshooting.md#high-latency-slow-fsync-or-a-hung-disk
       - alert: PaddockConnectionsRejected
-        expr: 'increase({__name__=~"(.+_)?connection_rejected"}[5m]) > 0'
+        expr: 'increase(({__name__=~"(.+_)?connection_rejected"} and on (job, instance) paddock_build_info)[5m:]) > 0'
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -137,7 +164,7 @@ groups:
           description: Raise the hard limit on open files, or set maxCnxns.
           runbook: docs/operating/troubleshooting.md#open-files
       - alert: PaddockDigestMismatch
-        expr: 'increase({__name__=~"(.+_)?digest_mismatches_count"}[1h]) > 0'
+        expr: 'increase(({__name__=~"(.+_)?digest_mismatches_count"} and on (job, instance) paddock_build_info)[1h:]) > 0'
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} detected a digest mismatch with its leader.'
@@ -213,14 +240,14 @@ groups:
           description: The server cannot run on a full disk. Free space with paddock purge, or enlarge the volume.
           runbook: docs/operating/troubleshooting.md#disk-space-low
       - alert: PaddockSnapshotFailed
-        expr: 'increase({__name__=~"(.+_)?snapshot_error_count"}[1h]) > 0'
+        expr: 'increase(({__name__=~"(.+_)?snapshot_error_count"} and on (job, instance) paddock_build_info)[1h:]) > 0'
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} could not write a snapshot.'
           description: Check the free space in dataDir. The server's log gives the error.
           runbook: docs/operating/troubleshooting.md#snapshot-failed
       - alert: PaddockCertificateExpiresSoon
-        expr: 'paddock_certificate_expiry_seconds < 14 * 86400 > 0'
+        expr: 'paddock_certificate_expiry_seconds{store!~".*_crl"} < 14 * 86400 > 0'
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -291,7 +318,9 @@ groups:
           description: The archiver may be in a restart loop. Its log gives the cause.
           runbook: docs/operating/troubleshooting.md#the-archive-is-behind-or-incomplete
       - alert: PaddockArchiverAbsent
-        expr: 'count by (job) (max_over_time(paddock_archive_lag_seconds[1d])) unless count by (job) (paddock_archive_lag_seconds)'
+        expr: >-
+          count by (job, namespace) (max_over_time(paddock_archive_lag_seconds[1d]))
+          unless count by (job, namespace) (paddock_archive_lag_seconds)
         for: 2m
         labels: {severity: critical}
         annotations:
