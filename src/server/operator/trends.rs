@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn only_a_wait_for_the_rate_limit_counts_as_throttling() {
-        let is_reported = |rate, cost, held_ms, is_heavy| {
+        let is_reported = |rate, cost, held_ms: u64, is_heavy| {
             let tenant = |cost, held_ms| TenantView { name: "shop".to_owned(), requests: 0, cost, held_ms, is_heavy, rate, watches: None };
             let mut trends = Trends::default();
             assert!(trends.throttled(vec![tenant(0, 9000)]).is_empty(), "earlier waits");
