@@ -6,11 +6,10 @@ import subprocess
 
 import pytest
 from testkit import debian, kdc, mock_dns, stage
+from testkit.namespaces import INSIDE
 from testkit.script_helpers import NAMESPACE
 
 from .logins import Site
-
-OUTER_NAMESPACE = os.environ.get("SASL_OUTER_NAMESPACE")
 
 
 def encoded(name):
@@ -41,9 +40,8 @@ def site(tmp_path):
 
 @pytest.fixture
 def name_server(site):
-    if not OUTER_NAMESPACE:
-        return None
-    assert os.readlink("/proc/self/ns/mnt") != OUTER_NAMESPACE
+    assert os.environ.get(INSIDE)
+    stage.need("ip", "mount")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     # A name service other than DNS could forward a query through a Unix socket.
     for path, text in (("/etc/resolv.conf", "nameserver 127.0.0.1\n"), ("/etc/nsswitch.conf", "hosts: files dns\n")):
@@ -53,18 +51,6 @@ def name_server(site):
     return server
 
 
-def pytest_pyfunc_call(pyfuncitem):
-    """Delegates a test that uses `name_server` to a second pytest process in new namespaces."""
-    if OUTER_NAMESPACE or "name_server" not in pyfuncitem.fixturenames:
-        return None
-    stage.need("unshare", "ip", "mount")
-    if subprocess.run([*NAMESPACE, "true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
-        pytest.skip("this user cannot create a network namespace")
-    # Nothing can be downloaded inside.
-    debian.unpacked("kerberos", *kdc.PACKAGES)
-    command = [*NAMESPACE, stage.TESTS / "pytest", pyfuncitem.nodeid, f"--basetemp={pyfuncitem.funcargs['tmp_path']}/isolated"]
-    environment = os.environ | {"SASL_OUTER_NAMESPACE": os.readlink("/proc/self/ns/mnt"), "CI": "true"}
-    done = subprocess.run(command, cwd=stage.ROOT, env=environment, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode != 0:
-        pytest.fail(done.stdout, pytrace=False)
-    return True
+def pytest_itemcollected(item):
+    if "name_server" in item.fixturenames:
+        item.add_marker(pytest.mark.isolated(*NAMESPACE, prepare=[lambda: debian.unpacked("kerberos", *kdc.PACKAGES)]))

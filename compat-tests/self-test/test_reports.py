@@ -68,6 +68,20 @@ def test_each_fault_fails_only_its_own_test(tmp_path):
     assert len(list(tmp_path.glob(".tmp/test[0-9]*"))) == len(FAULTS), "only failed tests keep their files"
 
 
+@pytest.mark.parametrize(("marker", "jobs"), [("", 2), pytest.param("pytestmark = pytest.mark.isolated('env')", 0, marks=pytest.mark.slow)])
+def test_faults_in_other_pytest_processes_are_reported(tmp_path, marker, jobs):
+    tests = [f"def test_{name}(tmp_path): {body}" for name, (body, _) in FAULTS.items()]
+    done = run_pytest(tmp_path, "\n".join([marker, *tests, "def test_prints(): print(1111 * 5)"]), f"-n{jobs}")
+    for explanation in ["5555", *(text for _, text in FAULTS.values())]:
+        assert explanation in done.stdout
+    assert done.stdout.splitlines()[-1] == f"1 passed, {len(FAULTS)} failed, 0 skipped"
+
+
+def test_an_isolated_test_that_exits_early_fails(tmp_path):
+    done = run_pytest(tmp_path, "@pytest.mark.isolated()\ndef test_exits(): import os; os._exit(0)")
+    assert done.stdout.splitlines()[-1] == "0 passed, 1 failed, 0 skipped"
+
+
 @pytest.mark.parametrize(("body", "explanation"), FAULTS.values(), ids=FAULTS)
 def test_a_fault_fails_only_its_own_case_in_a_script(tmp_path, body, explanation):
     done = run(write_script(tmp_path, stage_with(body)))

@@ -18,23 +18,25 @@ import kdc
 import languages
 import mock_dns
 import monitoring
+import released
 import servers
 import zkwire as zk
 from admin_http import admin_settings, digest, fetch, url
 from checking import run_paddock, same
 from custom_ensemble import CustomEnsemble
-from fences import code_blocks
+from fences import code_blocks, labelled_blocks
 from kdc import Kdc
-from members import Ensemble, sync
+from members import Ensemble, digests, sync
 from memory_limit import memory_limit
 from monitoring import mntr
-from servers import HOST, Server, four_letter, free_port
+from servers import HOST, Server, ServerError, four_letter, free_port
 from waiting import eventually, retry, wait_for
 
 from .writer import Writer
 
 __all__ = [
-    "HOST", "CustomEnsemble", "Ensemble", "Kdc", "Server", "Writer", "admin_http", "admin_settings", "certificates", "code_blocks",
-    "debian", "deps", "digest", "eventually", "fences", "fetch", "four_letter", "free_port", "kdc", "languages", "memory_limit", "mntr",
-    "mock_dns", "monitoring", "retry", "run_paddock", "same", "servers", "stage", "sync", "url", "wait_for", "zk",
+    "HOST", "CustomEnsemble", "Ensemble", "Kdc", "Server", "ServerError", "Writer", "admin_http", "admin_settings", "certificates",
+    "code_blocks", "debian", "deps", "digest", "digests", "eventually", "fences", "fetch", "four_letter", "free_port", "kdc",
+    "labelled_blocks", "languages", "memory_limit", "mntr", "mock_dns", "monitoring", "released", "retry", "run_paddock", "same", "servers",
+    "stage", "sync", "url", "wait_for", "zk",
 ]

@@ -5,6 +5,7 @@ import pathlib
 import random
 import shutil
 import signal
+import sys
 import time
 from collections.abc import Generator, Iterator
 
@@ -25,18 +26,26 @@ pytest.register_assert_rewrite("compat-tests")
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--long", action="store_true", help="also run the tests that are marked as long")
     parser.addoption("--keep", action="store_true", help="keep the files of tests that passed")
-    parser.addoption("--kind", choices=("paddock", "java"), default="paddock", help="the server of the stages `terminal` and `hosts`")
+    parser.addoption("--kind", choices=("paddock", "java"), default="paddock", help="the server under test, in stages that support both")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     # A terminated run must still stop its servers.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if config.getoption("numprocesses"):
+        os.environ["SEED"] = str(SEED)
     if not config.option.basetemp:
         # pytest empties this directory, so stages that run in parallel need one each.
         first = pathlib.Path(config.args[0].partition("::")[0]).resolve()
         config.option.basetemp = stage.WORK / "pytest" / (first if first.is_dir() else first.parent).name
         config.option.basetemp.parent.mkdir(parents=True, exist_ok=True)
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    # pytest-xdist discards the standard output of its workers, where tests print their measurements.
+    if hasattr(session.config, "workerinput"):
+        sys.stdout = sys.stderr
 
 
 def is_selected(item: pytest.Item) -> bool:
@@ -52,7 +61,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     config.hook.pytest_deselected(items=[item for item in items if not is_selected(item)])
     items[:] = filter(is_selected, items)
     for item in items:
-        if item.get_closest_marker("long") and not item.get_closest_marker("timeout"):
+        # Some tests of the gate use larger sizes with --long.
+        if (config.getoption("long") or item.get_closest_marker("long")) and not item.get_closest_marker("timeout"):
             item.add_marker(pytest.mark.timeout(LONG_SECONDS))
 
 

@@ -1,0 +1,12 @@
+"""Exports the applications of the `products` script."""
+from .script_helpers import modules_of
+
+with modules_of("products"), modules_of("packages"):
+    import clickhouse
+    import faults
+    import hadoop
+    import isolation
+    import jvm
+    import keeper_map
+
+__all__ = ["clickhouse", "faults", "hadoop", "isolation", "jvm", "keeper_map"]
