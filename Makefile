@@ -310,7 +310,7 @@ archive-long: build ## four object stores and a mount, 100 restores after kills,
 
 .PHONY: incidents
 incidents: build ## 32 incidents whose cause the log and `paddock status` must name, and false alarms; as root, with nft, 4 minutes
-	compat-tests/incidents/run --long
+	compat-tests/pytest compat-tests/incidents --long -n 14
 
 .PHONY: environments-long
 environments-long: build ## about 200 sets of JVM flags and environment files through ZooKeeper's zkServer.sh and Paddock's

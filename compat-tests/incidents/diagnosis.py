@@ -5,10 +5,9 @@ import re
 import time
 from collections.abc import Callable, Sequence
 
-import servers
-import stage
-from testbed import Host, Testbed
-from waiting import eventually
+from testkit import eventually, servers, stage
+
+from .testbed import Host, Testbed
 
 # An overloaded machine really causes these findings.
 OVERLOAD = ("cpu-starvation", "slow-fsync", "disk-stalled", "leader-distant")

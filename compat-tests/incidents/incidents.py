@@ -12,11 +12,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
-import certificates
-import debian
-import zkwire
-from diagnosis import Incident
-from testbed import CLIENT, CLIENT_ERRORS, HOSTS, SERVER_LINES, SETUP_SECONDS, Settings, Testbed, repeating
+from testkit import certificates, debian, zk
+
+from .diagnosis import Incident
+from .testbed import CLIENT, CLIENT_ERRORS, HOSTS, SERVER_LINES, SETUP_SECONDS, Settings, Testbed, repeating
 
 SASL = 102
 MIB = 1 << 20
@@ -186,8 +185,8 @@ def disk_full(bed: Testbed) -> Iterator[None]:
 def tree_memory_full(bed: Testbed) -> Iterator[None]:
     with bed.a.session() as client:
         client.create("/app")
-        grow = partial(client.create, "/app/n", bytes(100_000), flags=zkwire.SEQUENTIAL)
-        with contextlib.suppress(zkwire.Refused):
+        grow = partial(client.create, "/app/n", bytes(100_000), flags=zk.SEQUENTIAL)
+        with contextlib.suppress(zk.Refused):
             for _ in range(200):
                 grow()
         with repeating(grow):
@@ -198,14 +197,14 @@ def tree_memory_full(bed: Testbed) -> Iterator[None]:
 
 @contextmanager
 def leaked_connections(bed: Testbed, count: int) -> Iterator[None]:
-    clients: list[zkwire.Client] = []
+    clients: list[zk.Client] = []
 
     def connect() -> None:
         for client in clients:
-            client.submit(zkwire.PING)
+            client.submit(zk.PING)
             client.receive()
         while len(clients) < count:
-            clients.append(zkwire.Client(bed.a.host, 2181, seconds=3))
+            clients.append(zk.Client(bed.a.host, 2181, seconds=3))
 
     with repeating(connect):
         yield
@@ -227,7 +226,7 @@ def large_request(bed: Testbed) -> None:
     with contextlib.suppress(*CLIENT_ERRORS):
         client.set_data("/", bytes(1_500_000))
     # A real client reconnects, so its session does not expire.
-    zkwire.Client(bed.a.host, 2181, session=client.session).close()
+    zk.Client(bed.a.host, 2181, session=client.session).close()
 
 
 @contextmanager
@@ -244,8 +243,8 @@ def tls_handshake(bed: Testbed) -> None:
 
 def wrong_password(bed: Testbed, user: str = "kafka") -> None:
     with bed.a.session() as client:
-        nonce = re.findall(r'nonce="[^"]+"', client.call(SASL, zkwire.buffer("")).body.text())[0]
-        client.call(SASL, zkwire.buffer(f'charset=utf-8,username="{user}",realm="zk-sasl-md5",{nonce},nc=00000001,cnonce="abc",'
+        nonce = re.findall(r'nonce="[^"]+"', client.call(SASL, zk.buffer("")).body.text())[0]
+        client.call(SASL, zk.buffer(f'charset=utf-8,username="{user}",realm="zk-sasl-md5",{nonce},nc=00000001,cnonce="abc",'
                                         f'digest-uri="zookeeper/zk-sasl-md5",response={"0" * 32},qop=auth'))
 
 
@@ -260,8 +259,8 @@ INCIDENTS = {
     "too_many_connections": Incident(partial(leaked_connections, count=70), [CLIENT, "maxClientCnxns", r"\b60\b"], quiet_seconds=60),
     "request_too_large": client_incident(large_request, ["jute.maxbuffer", "1,?048,?575"]),
     "sessions_expire": Incident(silent_clients, [CLIENT, "session", "expired", r"4,?000 ms|\b4 s"], quiet_seconds=66),
-    "client_zxid_ahead": client_incident(lambda bed: zkwire.Client(bed.a.host, 2181, seen=0x3528), ["zxid", "0x3528"], standalone),
-    "plaintext_on_tls_port": client_incident(lambda bed: zkwire.Client(bed.a.host, 2281),
+    "client_zxid_ahead": client_incident(lambda bed: zk.Client(bed.a.host, 2181, seen=0x3528), ["zxid", "0x3528"], standalone),
+    "plaintext_on_tls_port": client_incident(lambda bed: zk.Client(bed.a.host, 2281),
                                              ["2281|secureClientPort", r"plain|(not|without)( \w+)? TLS"], standalone, client_tls),
     "tls_on_plaintext_port": client_incident(tls_handshake, ["2181|clientPort", "TLS"], standalone),
     "sasl_required": client_incident(lambda bed: bed.a.session().children("/"), ["SASL", "require"], standalone, sasl),

@@ -10,16 +10,12 @@ import subprocess
 import threading
 from collections.abc import Callable, Iterator, Mapping
 
-import certificates
-import servers
-import stage
-import zkwire
-from waiting import eventually, wait_for
+from testkit import certificates, eventually, servers, stage, wait_for, zk
 
 CLIENT = "10.7.0.99"
 HOSTS = "127.0.0.1 localhost\n10.7.0.1 zk-a\n10.7.0.2 zk-b\n10.7.0.3 zk-c\n"
 SERVER_LINES = {"server.171": "zk-a:2888:3888", "server.172": "zk-b:2888:3888", "server.173": "zk-c:2888:3888"}
-CLIENT_ERRORS = (OSError, zkwire.Closed, zkwire.Refused)
+CLIENT_ERRORS = (OSError, zk.Closed, zk.Refused)
 SETUP_SECONDS = 120
 
 Settings = Mapping[str, str | None]
@@ -61,8 +57,8 @@ class Host(servers.Server):
         self.stop(SETUP_SECONDS)
         self.launch()
 
-    def session(self, timeout_ms: int = 30000) -> zkwire.Client:
-        return eventually(lambda: zkwire.Client(self.host, self.port, timeout_ms), SETUP_SECONDS, 0.5, CLIENT_ERRORS)
+    def session(self, timeout_ms: int = 30000) -> zk.Client:
+        return eventually(lambda: zk.Client(self.host, self.port, timeout_ms), SETUP_SECONDS, 0.5, CLIENT_ERRORS)
 
     def leads(self) -> bool:
         return "Mode: leader" in servers.four_letter(self, "srvr", SETUP_SECONDS)

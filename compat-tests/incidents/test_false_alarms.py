@@ -4,14 +4,12 @@ import re
 import socket
 import struct
 import time
-from collections.abc import Callable
-from functools import partial
 
-import diagnosis
-import incidents
-import zkwire
-from testbed import CLIENT, CLIENT_ERRORS, SETUP_SECONDS, Testbed, repeating
-from waiting import eventually, wait_for
+import pytest
+from testkit import eventually, wait_for, zk
+
+from . import diagnosis, incidents
+from .testbed import CLIENT, CLIENT_ERRORS, SETUP_SECONDS, Testbed, repeating
 
 PORTS = (2181, 2281, 2888, 3888, 7000, 8080)
 ALL_LISTENERS = {"admin.serverAddress": "0.0.0.0",
@@ -31,7 +29,8 @@ def stays_clean(bed: Testbed) -> None:
         diagnosis.report(bed)
 
 
-def first_start(bed: Testbed) -> None:
+@pytest.mark.long
+def test_a_first_start_causes_no_finding(bed: Testbed) -> None:
     for host in bed.hosts:
         host.launch()
         time.sleep(2)
@@ -39,7 +38,8 @@ def first_start(bed: Testbed) -> None:
     stays_clean(bed)
 
 
-def rolling_restart(bed: Testbed) -> None:
+@pytest.mark.long
+def test_a_rolling_restart_causes_no_finding(bed: Testbed) -> None:
     """Clients connect throughout, so a server rejects some of them while it stops or has no leader."""
     bed.start()
     with contextlib.ExitStack() as clients:
@@ -53,7 +53,8 @@ def rolling_restart(bed: Testbed) -> None:
     stays_clean(bed)
 
 
-def leadership_transfer(bed: Testbed) -> None:
+@pytest.mark.long
+def test_a_leadership_transfer_causes_no_finding(bed: Testbed) -> None:
     bed.start()
     for number, host in enumerate(bed.hosts, 171):
         done = host.paddock("transfer-leader", str(number))
@@ -63,17 +64,21 @@ def leadership_transfer(bed: Testbed) -> None:
     stays_clean(bed)
 
 
-def crashed_client(bed: Testbed) -> None:
+@pytest.mark.long
+def test_a_crashed_client_causes_no_finding(bed: Testbed) -> None:
     bed.start()
     client = bed.a.session(4000)
-    client.create("/lock", flags=zkwire.EPHEMERAL)
+    client.create("/lock", flags=zk.EPHEMERAL)
     client.abandon()
     with bed.b.session() as other:
         wait_for(lambda: "lock" not in other.children("/"), "the session's expiry", bed.seconds, 1)
     stays_clean(bed)
 
 
-def probes(bed: Testbed, payloads: tuple[bytes, ...], tls: bool = False) -> None:
+@pytest.mark.long
+@pytest.mark.parametrize(("payloads", "tls"), [((b"",), False), (HTTP_PROBES, False), ((b"", HTTP_PROBES[0]), True)],
+                         ids=["tcp", "http", "quorum_tls"])
+def test_probes_cause_no_finding(bed: Testbed, payloads: tuple[bytes, ...], tls: bool) -> None:
     def probe() -> None:
         for address, payload in [((host.host, port), payload) for host in bed.hosts for port in PORTS for payload in payloads]:
             # HAProxy ends a probe with a reset, and Kubernetes with a normal close.
@@ -93,7 +98,9 @@ def probes(bed: Testbed, payloads: tuple[bytes, ...], tls: bool = False) -> None
         stays_clean(bed)
 
 
-def warning_rate(bed: Testbed, name: str) -> None:
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["follower_killed", "quorum_tls_off", "too_many_connections"])
+def test_the_warning_rate_is_limited(bed: Testbed, name: str) -> None:
     """In two minutes, a server must log each finding about twice, and little else."""
     incident = incidents.INCIDENTS[name]
     diagnosis.prepare(incident, bed)
@@ -111,10 +118,11 @@ def warning_rate(bed: Testbed, name: str) -> None:
                 assert count <= len(host.warnings()) <= 3 * max(count, 1)
 
 
-def many_bad_connections(bed: Testbed) -> None:
+@pytest.mark.long
+def test_many_bad_connections_cause_few_findings(bed: Testbed) -> None:
     """Ten thousand addresses must cause no more findings than the first few hundred."""
-    ahead = zkwire.buffer(struct.pack(">iqiq", 0, 1 << 40, 4000, 0) + zkwire.buffer(bytes(16)))
-    payloads = (ahead, b"\x16\x03\x01\x02\x00", b"\x7f\xff\xff\xff", zkwire.buffer("short"))
+    ahead = zk.buffer(struct.pack(">iqiq", 0, 1 << 40, 4000, 0) + zk.buffer(bytes(16)))
+    payloads = (ahead, b"\x16\x03\x01\x02\x00", b"\x7f\xff\xff\xff", zk.buffer("short"))
 
     def connect(numbers: range) -> list[diagnosis.Finding]:
         for number in numbers:
@@ -137,7 +145,7 @@ def many_bad_connections(bed: Testbed) -> None:
     assert len(bed.a.warnings()) < 50, f"{len(bed.a.warnings())} warnings"
 
 
-def client_text_is_escaped(bed: Testbed) -> None:
+def test_client_text_is_escaped(bed: Testbed) -> None:
     text = "marker\nFORGED\x1b[2J\rFORGED\x9b"
 
     def send() -> None:
@@ -159,13 +167,3 @@ def client_text_is_escaped(bed: Testbed) -> None:
     print(status)
     for line in (status + bed.a.log_text()).split("\n"):
         assert line.isprintable() and not line.startswith("FORGED"), repr(line)
-
-
-CASES: dict[str, Callable[[Testbed], None]] = {
-    **{f"warning_rate_{name}": partial(warning_rate, name=name) for name in ("follower_killed", "quorum_tls_off", "too_many_connections")},
-    **{case.__name__: case for case in (first_start, rolling_restart, leadership_transfer, crashed_client)},
-    **{case.__name__: case for case in (many_bad_connections, client_text_is_escaped)},
-    "tcp_probes": partial(probes, payloads=(b"",)),
-    "http_probes": partial(probes, payloads=HTTP_PROBES),
-    "probes_with_quorum_tls": partial(probes, payloads=(b"", HTTP_PROBES[0]), tls=True),
-}
