@@ -227,7 +227,7 @@ compositions: build ## faults in every three-server mix of ZooKeeper and Paddock
 	compat-tests/chaos/compositions --rounds $(COMPOSITIONS)
 
 leader-changes: build ## CHANGES (100) kills, stops and transfers of the leader under CLIENTS (1000); Curator and ClickHouse; as root, 15 minutes
-	compat-tests/leader-change/run --long
+	compat-tests/pytest compat-tests/leader-change --long
 
 self-repair-rounds: build build-disk-store ## wiped and corrupt members under load: REPAIR_ROUNDS (300); mixed ensembles: MIXED_ROUNDS (50)
 	compat-tests/self-repair/rounds --rounds $(REPAIR_ROUNDS)

@@ -7,38 +7,17 @@ import statistics
 import subprocess
 import time
 
-import languages
-import servers
-import stage
-from members import Ensemble, wait_for
-from waiting import retry
+from testkit import Ensemble, languages, retry, servers, stage, wait_for
 
 HERE = pathlib.Path(__file__).resolve().parent
 # ZooKeeper's usual time limits. Frequent snapshots keep a restart short.
 SETTINGS = {"tickTime": "2000", "initLimit": "10", "syncLimit": "5", "snapCount": "50000", "preAllocSize": "4096"}
 COMMAND_SECONDS = 60
-REPEATS = 3
+WAYS = ("killed", "stopped", "transferred")
 
 
 class TooSlow(AssertionError):
     """A change has taken more than the second for which members keep connections."""
-
-
-def patient(case):
-    """Repeats a case whose only fault may be that of a busy machine. The summary counts it."""
-    def run(folder):
-        for attempt in range(REPEATS + 1):
-            try:
-                case(folder / str(attempt))
-            except TooSlow as slow:
-                if attempt == REPEATS:
-                    raise
-                stage.report_retry(f"{folder.name}: {str(slow).splitlines()[0]}")
-                servers.kill_all()
-            else:
-                break
-
-    return run
 
 
 def with_admin_servers(ensemble):
@@ -179,3 +158,8 @@ def figures(values):
 
 def metric_sum(ensemble, sids, prefix):
     return sum(int(value) for sid in sids for name, value in ensemble.numbers(sid).items() if name.startswith(f"zk_paddock_{prefix}"))
+
+
+def cut_off(ensemble, sid):
+    ensemble.cut([(sid, other) for other in ensemble.servers if other != sid])
+    return time.monotonic()

@@ -12,15 +12,13 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 
-import jvm
-import network
-import rig
-import servers
-import stage
-import zkwire as zk
-from applications import cut_off
-from members import sync, wait_for
-from mesh import HostMesh, Mesh, ProxyMesh
+import pytest
+from testkit import servers, stage, sync, wait_for, zk
+from testkit.chaos import HostMesh, Mesh, ProxyMesh, network
+from testkit.products import jvm
+
+from . import rig
+from .rig import cut_off
 
 SECONDS = 60
 SYNC_LIMIT_SECONDS = 10
@@ -32,6 +30,8 @@ LOCK_SESSION_SECONDS = 12
 LOCK_LOST = 76
 
 Fault = Callable[[Mesh, int], None]
+
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 def has_fast_failover(ensemble: Mesh) -> bool:
@@ -83,8 +83,12 @@ def slow_fsync(ensemble: Mesh, leader: int) -> None:
     hung.unlink()
 
 
-def no_client_is_disconnected(folder: pathlib.Path, fault: Fault, settings: dict[str, str] | None = None) -> None:
-    with started(folder, settings) as (ensemble, leader):
+@pytest.mark.parametrize(("fault", "sessions"), [
+    (network_outage, "global"), (paused_followers, "global"), (slow_fsync, "global"), (slow_fsync, "local"),
+    *(pytest.param(fault, "local", marks=pytest.mark.long) for fault in (network_outage, paused_followers)),
+])
+def test_no_client_is_disconnected(tmp_path: pathlib.Path, fault: Fault, sessions: str) -> None:
+    with started(tmp_path, LOCAL_SESSIONS if sessions == "local" else None) as (ensemble, leader):
         load = rig.Load(ensemble, list(ensemble.servers), 9)
         # The busy clients create ephemeral znodes, which makes their sessions global. This session can stay local.
         idle = ensemble.client(leader, 40_000)
@@ -95,10 +99,11 @@ def no_client_is_disconnected(folder: pathlib.Path, fault: Fault, settings: dict
         sync(idle)
 
 
-def a_latch_keeps_its_leadership(folder: pathlib.Path, fault: Fault) -> None:
+@pytest.mark.parametrize("fault", [network_outage, *(pytest.param(one, marks=pytest.mark.long) for one in (paused_followers, slow_fsync))])
+def test_a_latch_keeps_its_leadership(tmp_path: pathlib.Path, fault: Fault) -> None:
     """Curator is connected to the leader. Its LeaderLatch gives up the leadership at any lost connection."""
-    with started(folder) as (ensemble, leader):
-        curator = jvm.Product("curator", folder / "curator", ensemble)
+    with started(tmp_path) as (ensemble, leader):
+        curator = jvm.Product("curator", tmp_path / "curator", ensemble)
         user = curator.start_user("CuratorUser", ensemble.servers[leader].address)
         user.lead()
         rig.transfer(ensemble, leader)
@@ -122,8 +127,8 @@ def readiness(server: servers.Server) -> int:
         return link.getresponse().status
 
 
-def a_server_that_holds_requests_answers_none(folder: pathlib.Path) -> None:
-    with started(folder, settings=LONG_LIMITS) as (ensemble, old):
+def test_a_server_that_holds_requests_answers_none(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path, settings=LONG_LIMITS) as (ensemble, old):
         reader, pinger = (ensemble.client(old, LONG_SESSION_MS, seconds=SECONDS) for _ in range(2))
         cut_off(ensemble, old)
         # The old leader's lease has ended before another server leads.
@@ -165,9 +170,10 @@ def move_when_closed(ensemble: Mesh, old: int, client: zk.Client) -> float:
     return closed
 
 
-def sessions_outlive_a_partition(folder: pathlib.Path, timeouts: tuple[int, ...] = (4, 10)) -> None:
+@pytest.mark.parametrize("timeouts", [(4, 10), pytest.param((4, 6, 10, 20, 30, 40), marks=pytest.mark.long)], ids=["short", "all"])
+def test_sessions_outlive_a_partition(tmp_path: pathlib.Path, timeouts: tuple[int, ...]) -> None:
     """Each client owns an ephemeral znode, as a lock holder does, and relies on the server to close the connection."""
-    with concurrent.futures.ThreadPoolExecutor(len(timeouts)) as pool, started(folder) as (ensemble, old):
+    with concurrent.futures.ThreadPoolExecutor(len(timeouts)) as pool, started(tmp_path) as (ensemble, old):
         moves = {}
         for timeout in timeouts:
             client = ensemble.client(old, timeout * 1000, seconds=SECONDS)
@@ -186,8 +192,8 @@ def sessions_outlive_a_partition(folder: pathlib.Path, timeouts: tuple[int, ...]
                 raise rig.TooSlow(report)
 
 
-def without_holding_clients_are_disconnected_early(folder: pathlib.Path) -> None:
-    with started(folder, settings=LONG_LIMITS | {"paddock.holdConnections": "false"}) as (ensemble, old):
+def test_without_holding_clients_are_disconnected_early(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path, settings=LONG_LIMITS | {"paddock.holdConnections": "false"}) as (ensemble, old):
         client = ensemble.client(old, LONG_SESSION_MS, seconds=SECONDS)
         began = cut_off(ensemble, old)
         waited = ping_until_closed(client) - began
@@ -202,14 +208,14 @@ def launch_lock(folder: pathlib.Path, address: str, name: str) -> subprocess.Pop
     return servers.launch([stage.paddock_binary(), "lock", *options, "/lock", "--", *program], folder, folder / f"{name}.log")
 
 
-def a_partitioned_lock_ends_before_its_session(folder: pathlib.Path) -> None:
-    with started(folder) as (ensemble, old):
-        holder = launch_lock(folder, ensemble.servers[old].address, "holder")
-        wait_for((folder / "holder").exists, "the first holder")
-        successor = launch_lock(folder, ensemble.servers[ensemble.followers()[0]].address, "successor")
+def test_a_partitioned_lock_ends_before_its_session(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path) as (ensemble, old):
+        holder = launch_lock(tmp_path, ensemble.servers[old].address, "holder")
+        wait_for((tmp_path / "holder").exists, "the first holder")
+        successor = launch_lock(tmp_path, ensemble.servers[ensemble.followers()[0]].address, "successor")
         cut_off(ensemble, old)
-        wait_for(lambda: (folder / "successor").exists() or successor.poll() is not None, "the next holder", SECONDS)
-        assert (folder / "successor").exists(), "the lock was granted while the first holder's program still ran"
+        wait_for(lambda: (tmp_path / "successor").exists() or successor.poll() is not None, "the next holder", SECONDS)
+        assert (tmp_path / "successor").exists(), "the lock was granted while the first holder's program still ran"
         assert holder.wait(SECONDS) == LOCK_LOST
 
 
@@ -222,21 +228,22 @@ def partition_the_server_in_use(ensemble: Mesh) -> None:
     time.sleep(LOCK_SESSION_SECONDS)
 
 
-def a_lock_moves_to_another_server(folder: pathlib.Path) -> None:
+def test_a_lock_moves_to_another_server(tmp_path: pathlib.Path) -> None:
     """The lease lasts half the session timeout, so `paddock lock` must not wait until the server closes the connection."""
-    with started(folder) as (ensemble, _):
-        holder = launch_lock(folder, ensemble.address, "holder")
-        wait_for((folder / "holder").exists, "the holder")
+    with started(tmp_path) as (ensemble, _):
+        holder = launch_lock(tmp_path, ensemble.address, "holder")
+        wait_for((tmp_path / "holder").exists, "the holder")
         partition_the_server_in_use(ensemble)
         if holder.poll() is not None:
-            raise rig.TooSlow(f"the lock ended: {(folder / 'holder.log').read_text()}")
+            raise rig.TooSlow(f"the lock ended: {(tmp_path / 'holder.log').read_text()}")
 
 
-def a_master_agent_moves_to_another_server(folder: pathlib.Path) -> None:
-    with started(folder) as (ensemble, _):
-        hooks = folder / "hooks"
+@pytest.mark.long
+def test_a_master_agent_moves_to_another_server(tmp_path: pathlib.Path) -> None:
+    with started(tmp_path) as (ensemble, _):
+        hooks = tmp_path / "hooks"
         hooks.touch()
-        (folder / "agent.toml").write_text(f"""
+        (tmp_path / "agent.toml").write_text(f"""
             name = "one"
             servers = "{ensemble.address}"
             listen = "{servers.HOST}:{servers.free_port()}"
@@ -248,12 +255,12 @@ def a_master_agent_moves_to_another_server(folder: pathlib.Path) -> None:
             # The guard repeats a failing hook for ever, and may run it after the case's folder has been deleted.
             demote = "echo demote >> '{hooks}' || true"
         """)
-        agent = servers.launch([stage.paddock_binary(), "agent", "--config", "agent.toml"], folder, folder / "agent.log")
+        agent = servers.launch([stage.paddock_binary(), "agent", "--config", "agent.toml"], tmp_path, tmp_path / "agent.log")
         try:
             wait_for(lambda: "promote" in hooks.read_text(), "the promotion", SECONDS)
             partition_the_server_in_use(ensemble)
             assert agent.poll() is None
-            assert "demote" not in hooks.read_text().partition("promote")[2], (folder / "agent.log").read_text()
+            assert "demote" not in hooks.read_text().partition("promote")[2], (tmp_path / "agent.log").read_text()
         finally:
             # After SIGKILL the agent's guard process would outlive the case.
             agent.terminate()

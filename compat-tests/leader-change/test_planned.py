@@ -6,13 +6,16 @@ import signal
 import urllib.error
 import urllib.request
 
-import rig
-import servers
-from members import wait_for
-from rig import Load
+import pytest
+from testkit import servers, wait_for
+
+from . import rig
+from .rig import Load
 
 OBSERVER, WEIGHTLESS = 4, 1
 ZXIDS_OF_AN_EPOCH = 2**32 - 2
+
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 def http(server, path, method="GET", headers=None):
@@ -24,9 +27,9 @@ def http(server, path, method="GET", headers=None):
         return error.code, error.read().decode()
 
 
-def the_command_says_what_happened(folder):
+def test_the_command_says_what_happened(tmp_path):
     """Voters 1 to 3, of which 1 has no weight, a voter 5, and the observer 4."""
-    ensemble = rig.new_ensemble(folder, ["paddock"] * 5, {"group.1": "1:2:3:5", f"weight.{WEIGHTLESS}": "0"})
+    ensemble = rig.new_ensemble(tmp_path, ["paddock"] * 5, {"group.1": "1:2:3:5", f"weight.{WEIGHTLESS}": "0"})
     for server in ensemble.servers.values():
         server.settings[f"server.{OBSERVER}"] += ":observer"
     ensemble.servers[OBSERVER].settings["peerType"] = "observer"
@@ -51,8 +54,8 @@ def the_command_says_what_happened(folder):
     load.end()
 
 
-def the_admin_server_guards_the_command(folder):
-    ensemble = rig.new_ensemble(folder).start()
+def test_the_admin_server_guards_the_command(tmp_path):
+    ensemble = rig.new_ensemble(tmp_path).start()
     leader = rig.settle(ensemble)
     server, path, local = ensemble.servers[leader], "/commands/transfer_leader", {"Authorization": "ip"}
     assert http(server, path, "GET", local)[0] == 405
@@ -72,13 +75,13 @@ def the_admin_server_guards_the_command(folder):
         ensemble.servers[sid].kill()
     wait_for(lambda: not server.serves(), "the end of the quorum")
     rig.expect_refusal(server, "has no leader")
-    alone = servers.Server("paddock", folder / "alone")
+    alone = servers.Server("paddock", tmp_path / "alone")
     alone.settings |= {"admin.enableServer": "true", "admin.serverAddress": alone.host, "admin.serverPort": servers.free_port()}
     rig.expect_refusal(alone.start(), "standalone")
 
 
-def a_leader_that_stops_drains(folder):
-    ensemble = rig.new_ensemble(folder).start()
+def test_a_leader_that_stops_drains(tmp_path):
+    ensemble = rig.new_ensemble(tmp_path).start()
     leader, count = rig.settle(ensemble), 400
     server = ensemble.servers[leader]
     staying = Load(ensemble, ensemble.followers(), 10, name="staying")
@@ -100,7 +103,7 @@ def a_leader_that_stops_drains(folder):
     assert "leadership was transferred" in server.log_text()
 
 
-def nothing_else_delays_a_stop(folder):
+def test_nothing_else_delays_a_stop(tmp_path):
     """The log tells whether a drain has begun and ended."""
     def stop(sid, signals=1):
         server = ensemble.servers[sid]
@@ -110,7 +113,7 @@ def nothing_else_delays_a_stop(folder):
         assert server.stop() == 0
         return "closing client connections" in server.log_text(), "client connections are closed" in server.log_text()
 
-    ensemble = rig.new_ensemble(folder, ["paddock"] * 5)
+    ensemble = rig.new_ensemble(tmp_path, ["paddock"] * 5)
     ensemble.servers[2].settings["paddock.drainTimeMs"] = "0"
     ensemble.start()
     rig.transfer(ensemble, 5)

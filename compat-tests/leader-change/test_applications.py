@@ -1,24 +1,17 @@
 """Clients of other projects, which suffer from a closed connection: Curator's LeaderLatch and ClickHouse."""
-import multiprocessing
 import re
 import time
 import types
 
-import clickhouse
-import faults
-import isolation
-import jvm
-import keeper_map
-import network
-import rig
-import servers
-import stage
-import zkwire as zk
-from members import wait_for
-from mesh import HostMesh
+import pytest
+from testkit import servers, stage, wait_for, zk
+from testkit.chaos import HostMesh, network
+from testkit.products import clickhouse, faults, isolation, jvm, keeper_map
+
+from . import rig
+from .rig import WAYS, cut_off
 
 SPARE, CHANGES = 1, 20
-WAYS = ("killed", "stopped", "transferred")
 
 
 def survivors(ensemble):
@@ -39,9 +32,10 @@ def changes(ensemble):
         yield
 
 
-def a_curator_latch_is_never_lost(folder):
-    ensemble = rig.new_ensemble(folder / "ensemble").start()
-    curator = jvm.Product("curator", folder / "curator", survivors(ensemble))
+@pytest.mark.long
+def test_a_curator_latch_is_never_lost(tmp_path):
+    ensemble = rig.new_ensemble(tmp_path / "ensemble").start()
+    curator = jvm.Product("curator", tmp_path / "curator", survivors(ensemble))
     user = curator.start_user("CuratorUser", curator.quorum)
     user.lead()
     for _ in changes(ensemble):
@@ -53,36 +47,19 @@ def a_curator_latch_is_never_lost(folder):
     wait_for(lambda: "follower" in user.history(), "the loss of the latch")
 
 
-def keeps_its_sessions(folder, product):
+@pytest.mark.long
+@pytest.mark.parametrize("product", [pytest.param(one, marks=pytest.mark.isolated(prepare=[one.install]))
+                                     for one in (clickhouse, keeper_map)])
+def test_clickhouse_keeps_its_sessions(tmp_path, product):
     isolation.enter()
-    try:
-        ensemble = rig.new_ensemble(folder / "ensemble").start()
-        house = product.START(folder / "product", survivors(ensemble))
-        with faults.load(house) as proceed:
+    ensemble = rig.new_ensemble(tmp_path / "ensemble").start()
+    house = product.START(tmp_path / "product", survivors(ensemble))
+    with faults.load(house) as proceed:
+        proceed()
+        before = connections(ensemble)
+        for _ in changes(ensemble):
             proceed()
-            before = connections(ensemble)
-            for _ in changes(ensemble):
-                proceed()
-            assert before and connections(ensemble) == before, f"{before} became {connections(ensemble)}"
-    finally:
-        servers.kill_all()
-
-
-def in_a_process(folder, product):
-    """The product gets a network with nothing but loopback, which a process cannot leave again."""
-    product.install()
-    child = multiprocessing.get_context("fork").Process(target=keeps_its_sessions, args=(folder, product))
-    child.start()
-    child.join()
-    assert child.exitcode == 0, "see above"
-
-
-def clickhouse_keeps_its_sessions(folder):
-    in_a_process(folder, clickhouse)
-
-
-def clickhouse_as_a_library_keeps_its_session(folder):
-    in_a_process(folder, keeper_map)
+        assert before and connections(ensemble) == before, f"{before} became {connections(ensemble)}"
 
 
 def on_hosts(folder, case, settings):
@@ -95,12 +72,8 @@ def on_hosts(folder, case, settings):
         ensemble.end()
 
 
-def cut_off(ensemble, sid):
-    ensemble.cut([(sid, other) for other in ensemble.servers if other != sid])
-    return time.monotonic()
-
-
-def a_leader_that_is_cut_off_lets_its_clients_go(folder):
+@pytest.mark.long
+def test_a_partitioned_leader_disconnects_its_clients(tmp_path):
     """Measures the timing of paddock.holdConnections=false. The case ends long before syncLimit, and the client reconnects at once."""
     def case(ensemble):
         leader, follower = rig.settle(ensemble), ensemble.followers()[0]
@@ -114,13 +87,14 @@ def a_leader_that_is_cut_off_lets_its_clients_go(folder):
         ensemble.client(follower, 10**6, client.session).set_data("/", b"new")
         print(f"       closed after {closed - began:.2f} s, next write acknowledged after {time.monotonic() - began:.2f} s")
 
-    on_hosts(folder, case, {"syncLimit": 1000, "maxSessionTimeout": 10**6, "paddock.holdConnections": "false"})
+    on_hosts(tmp_path, case, {"syncLimit": 1000, "maxSessionTimeout": 10**6, "paddock.holdConnections": "false"})
 
 
-def a_java_client_leaves_a_leader_that_is_cut_off(folder):
+@pytest.mark.long
+def test_a_java_client_leaves_a_partitioned_leader(tmp_path):
     """With default settings. The Java client pauses for up to a second before it connects again."""
     def case(ensemble):
-        curator = jvm.Product("curator", folder / "curator", ensemble)
+        curator = jvm.Product("curator", tmp_path / "curator", ensemble)
         user = curator.start_user("CuratorUser", curator.quorum)
         waits = []
         for _ in range(10):
@@ -137,4 +111,4 @@ def a_java_client_leaves_a_leader_that_is_cut_off(folder):
             rig.settle(ensemble)
         print(f"       until the next acknowledged write: {rig.figures(waits)}")
 
-    on_hosts(folder, case, {})
+    on_hosts(tmp_path, case, {})

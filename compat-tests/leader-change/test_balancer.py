@@ -4,10 +4,8 @@ import pathlib
 import selectors
 import threading
 
-import debian
-import servers
-import zkwire as zk
-from members import Ensemble, wait_for
+import pytest
+from testkit import Ensemble, debian, servers, wait_for, zk
 
 CLIENTS = 600
 SESSION_MS = 600_000
@@ -25,6 +23,8 @@ listen zookeeper
     timeout client 10m
     timeout server 10m
 """
+
+pytestmark = pytest.mark.usefixtures("patient")
 
 
 class Clients:
@@ -77,13 +77,14 @@ def is_open(port: int) -> bool:
     return False
 
 
-def a_rolling_restart_behind_haproxy_fails_no_session(folder: pathlib.Path) -> None:
+def test_a_rolling_restart_behind_haproxy_fails_no_session(tmp_path: pathlib.Path) -> None:
     root = debian.unpacked("haproxy", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1")
-    ensemble = Ensemble("paddock", folder, settings={"tickTime": "2000", "maxSessionTimeout": str(SESSION_MS)}).start()
+    ensemble = Ensemble("paddock", tmp_path, settings={"tickTime": "2000", "maxSessionTimeout": str(SESSION_MS)}).start()
     port = servers.free_port()
     members = "".join(f"    server member{sid} {server.address} check\n" for sid, server in ensemble.servers.items())
-    (folder / "haproxy.cfg").write_text(CONFIGURATION.format(host=servers.HOST, port=port) + members)
-    servers.launch([root / "usr/sbin/haproxy", "-db", "-f", "haproxy.cfg"], folder, folder / "haproxy.log", env=debian.environment(root))
+    (tmp_path / "haproxy.cfg").write_text(CONFIGURATION.format(host=servers.HOST, port=port) + members)
+    servers.launch([root / "usr/sbin/haproxy", "-db", "-f", "haproxy.cfg"], tmp_path, tmp_path / "haproxy.log",
+                   env=debian.environment(root))
     wait_for(lambda: is_open(port), "HAProxy")
     clients = Clients(port)
     for server in ensemble.servers.values():

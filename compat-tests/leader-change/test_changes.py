@@ -2,16 +2,26 @@
 import os
 import pathlib
 
-import released
-import rig
-from rig import Load
+import pytest
+from testkit import released
+
+from . import rig
+from .rig import Load
 
 # The member that is killed and stopped. It has no clients, and gets the leadership back by a transfer.
 SPARE = 1
+CHANGES = int(os.environ.get("CHANGES", "100"))
+CLIENTS = int(os.environ.get("CLIENTS", "1000"))
+
+pytestmark = pytest.mark.usefixtures("patient")
 
 
-def rounds(folder, way, members, count, clients):
-    ensemble = rig.new_ensemble(folder, ["paddock"] * members).start()
+@pytest.mark.parametrize(("way", "members", "count", "clients"), [
+    ("killed", 3, 4, 60), ("killed", 5, 4, 60), ("stopped", 3, 4, 60), ("transferred", 5, 4, 60),
+    *(pytest.param(way, members, CHANGES, CLIENTS, marks=pytest.mark.long) for members in (3, 5) for way in rig.WAYS),
+])
+def test_busy_clients_keep_their_connections(tmp_path, way, members, count, clients):
+    ensemble = rig.new_ensemble(tmp_path, ["paddock"] * members).start()
     rig.transfer(ensemble, SPARE)
     # A transfer closes no connection of the old leader either.
     with_clients = [sid for sid in ensemble.servers if sid != SPARE or way == "transferred"]
@@ -25,7 +35,7 @@ def rounds(folder, way, members, count, clients):
         else:
             rig.change_leader(ensemble, way, SPARE)
         waits.append(load.longest_wait_ms())
-        control.append(rig.epoch_fsyncs_ms(folder))
+        control.append(rig.epoch_fsyncs_ms(tmp_path))
         if way != "transferred":
             rig.give_back(ensemble, SPARE)
     kept, closed = (rig.metric_sum(ensemble, with_clients, f"connections_{name}") for name in ("kept", "closed"))
@@ -38,8 +48,8 @@ def rounds(folder, way, members, count, clients):
         assert ensemble.servers[SPARE].log_text().count("leadership was transferred") > count, "the leader hands over before it stops"
 
 
-def with_the_key_off_connections_close(folder):
-    ensemble = rig.new_ensemble(folder, settings={"paddock.keepConnections": "false"}).start()
+def test_with_the_key_off_connections_close(tmp_path):
+    ensemble = rig.new_ensemble(tmp_path, settings={"paddock.keepConnections": "false"}).start()
     rig.transfer(ensemble, SPARE)
     for way in ("transferred", "killed"):
         load = Load(ensemble, [2, 3], 6, name=way, pause="20ms")
@@ -62,9 +72,9 @@ def start_under(ensemble, leader):
     assert rig.settle(ensemble) == leader
 
 
-def beside_a_java_member(folder):
+def test_a_mixed_ensemble_keeps_connections_unless_java_leads(tmp_path):
     """It is member 3. It leads first, and then follows."""
-    ensemble = rig.new_ensemble(folder, ["paddock", "paddock", "java"])
+    ensemble = rig.new_ensemble(tmp_path, ["paddock", "paddock", "java"])
     ensemble.servers[3].settings["admin.enableServer"] = "false"
     refusal_as_leader = "the leader is a ZooKeeper server"
     start_under(ensemble, 3)
@@ -90,9 +100,10 @@ def beside_a_java_member(folder):
     rig.expect_refusal(ensemble.servers[2], "no follower can take over" if rig.settle(ensemble) == 2 else refusal_as_leader)
 
 
-def beside_a_released_member(folder):
+@pytest.mark.long
+def test_a_released_member_keeps_connections(tmp_path):
     """A leader of either version ends in each way, and no connection of another member closes."""
-    ensemble = rig.new_ensemble(folder)
+    ensemble = rig.new_ensemble(tmp_path)
     chosen = os.environ.get("RELEASED")
     ensemble.servers[3].program = pathlib.Path(chosen).resolve() if chosen else released.program()
     ensemble.start()
