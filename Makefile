@@ -230,9 +230,7 @@ leader-changes: build ## CHANGES (100) kills, stops and transfers of the leader 
 	compat-tests/pytest compat-tests/leader-change --long
 
 self-repair-rounds: build build-disk-store ## wiped and corrupt members under load: REPAIR_ROUNDS (300); mixed ensembles: MIXED_ROUNDS (50)
-	compat-tests/self-repair/rounds --rounds $(REPAIR_ROUNDS)
-	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside java
-	compat-tests/self-repair/rounds --rounds $(MIXED_ROUNDS) --beside released $(if $(RELEASED),--released $(RELEASED))
+	REPAIR_ROUNDS=$(REPAIR_ROUNDS) MIXED_ROUNDS=$(MIXED_ROUNDS) compat-tests/pytest compat-tests/self-repair --long -m long -n 2
 
 .PHONY: procedures
 procedures: build build-disk-store ## SEQUENCES (500) of operators' procedures, with ZooKeeper as the control; PROCEDURES=--help

@@ -1,6 +1,5 @@
 """Busy clients through changes of the leader: among Paddock members, with keeping off, and beside other servers."""
 import os
-import pathlib
 
 import pytest
 from testkit import released
@@ -104,8 +103,7 @@ def test_a_mixed_ensemble_keeps_connections_unless_java_leads(tmp_path):
 def test_a_released_member_keeps_connections(tmp_path):
     """A leader of either version ends in each way, and no connection of another member closes."""
     ensemble = rig.new_ensemble(tmp_path)
-    chosen = os.environ.get("RELEASED")
-    ensemble.servers[3].program = pathlib.Path(chosen).resolve() if chosen else released.program()
+    ensemble.servers[3].program = released.program()
     ensemble.start()
     for spare in (3, 1):
         rig.transfer(ensemble, spare)

@@ -1,5 +1,6 @@
 """The released program, for ensembles that have members of both releases."""
 import os
+import pathlib
 import shutil
 import subprocess
 
@@ -10,7 +11,7 @@ COMMIT = "4c90948f"
 
 
 def program():
-    """The released program with the disk store, built once from the history of this repository."""
+    """The released program with the disk store: RELEASED, or one that is built once from the history of this repository."""
     def build(folder):
         stage.need("git", "tar", "cargo")
         archive = subprocess.run(["git", "archive", COMMIT], cwd=stage.ROOT, stdout=subprocess.PIPE)
@@ -22,4 +23,6 @@ def program():
         environment = os.environ | {"CARGO_TARGET_DIR": str(source / "target")}
         subprocess.run([source / "tools" / "build-disk-store", "release", folder], env=environment, check=True)
         shutil.rmtree(source)
+    if chosen := os.environ.get("RELEASED"):
+        return pathlib.Path(chosen).resolve()
     return languages.once("released", COMMIT, build) / "paddock"

@@ -5,12 +5,11 @@ import shutil
 import subprocess
 import time
 
-import cluster
 import debian
 import deps
-import disks
 import writes
 from machines import JVM
+from testkit import cluster, disks
 from waiting import wait_for
 
 OLD_SECONDS = 10 * 24 * 3600

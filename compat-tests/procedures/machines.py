@@ -5,12 +5,12 @@ import pathlib
 import re
 import signal
 
-import cluster
 import deps
 import servers
 import stage
 from members import Ensemble, wait_for
 from sequences import SNAP_COUNT
+from testkit import cluster
 
 TICK_MS, INIT_LIMIT = 100, 15
 # A JVM on a busy machine needs longer.

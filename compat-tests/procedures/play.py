@@ -3,7 +3,6 @@ import contextlib
 import signal
 import time
 
-import cluster
 import directories
 import machines
 import reconfig
@@ -13,6 +12,7 @@ import writes
 import zkwire as zk
 from checks import Watcher
 from members import sync, wait_for
+from testkit import cluster
 
 
 class Player:

@@ -3,8 +3,8 @@ import collections
 import re
 import shlex
 
-import cluster
 import directories
+from testkit import cluster
 
 REFUSED = 3
 BEGINNING = "this member has no vote:"

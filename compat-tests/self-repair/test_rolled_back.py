@@ -5,12 +5,10 @@ import shutil
 import signal
 import time
 
-import cluster as c
-import disks
-import servers
-from cluster import Cluster
-from servers import Server
-from waiting import retry
+import pytest
+from testkit import Server, disks, retry, servers
+from testkit import cluster as c
+from testkit.cluster import Cluster
 
 # Long enough for two rounds of a loop in which empty voters elect a leader and then step down for the survivor.
 STABLE_SECONDS = 10
@@ -77,8 +75,9 @@ def force_recovery(cluster: Cluster, absence: signal.Signals, elections: int) ->
     return written | c.create(restored, c.values("new", 30)), lost, last_lost
 
 
-def restart_does_not_reverse_a_forced_recovery(folder: pathlib.Path, store: str) -> None:
-    with Cluster(folder, store) as cluster:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_restart_does_not_reverse_a_forced_recovery(tmp_path: pathlib.Path, store: str) -> None:
+    with Cluster(tmp_path, store) as cluster:
         written, lost, last_lost = force_recovery(cluster, signal.SIGKILL, elections=4)
         first, second, absent = cluster.all
         absent.launch()
@@ -95,8 +94,8 @@ def restart_does_not_reverse_a_forced_recovery(folder: pathlib.Path, store: str)
         expect_replaced(absent, lost)
 
 
-def running_voter_rejoins_after_a_forced_recovery(folder: pathlib.Path) -> None:
-    with Cluster(folder) as cluster:
+def test_running_voter_rejoins_after_a_forced_recovery(tmp_path: pathlib.Path) -> None:
+    with Cluster(tmp_path) as cluster:
         written, lost, _ = force_recovery(cluster, signal.SIGSTOP, elections=0)
         absent = cluster.servers[3]
         absent.process.send_signal(signal.SIGCONT)
@@ -108,8 +107,9 @@ def running_voter_rejoins_after_a_forced_recovery(folder: pathlib.Path) -> None:
         c.expect_vote(cluster, absent)
 
 
-def running_observer_rejoins_after_a_rollback(folder: pathlib.Path, store: str) -> None:
-    with Cluster(folder, store, ["paddock"] * 4, observers=1) as cluster:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_running_observer_rejoins_after_a_rollback(tmp_path: pathlib.Path, store: str) -> None:
+    with Cluster(tmp_path, store, ["paddock"] * 4, observers=1) as cluster:
         *voters, observer = cluster.started()
         written = c.create(observer, c.values("saved", 20))
         c.await_logged(written, *voters)
@@ -141,10 +141,11 @@ def expect_stable_service(voters: list[Server]) -> None:
     retry(is_stable, "uninterrupted service by the voters", c.SECONDS)
 
 
-def survivor_that_cannot_lead_is_copied_to_the_voters(folder: pathlib.Path, role: str) -> None:
+@pytest.mark.parametrize("role", ["weightless", "observer"])
+def test_survivor_that_cannot_lead_is_copied_to_the_voters(tmp_path: pathlib.Path, role: str) -> None:
     weights = {"group.1": "1:2:3:4", "weight.1": "1", "weight.2": "1", "weight.3": "1", "weight.4": "0"}
     is_observer = role == "observer"
-    with Cluster(folder, kinds=["paddock"] * 4, settings=None if is_observer else weights, observers=int(is_observer)) as cluster:
+    with Cluster(tmp_path, kinds=["paddock"] * 4, settings=None if is_observer else weights, observers=int(is_observer)) as cluster:
         *voters, survivor = cluster.all
         c.start(*cluster.all)
         written = c.create(survivor, c.values("old", 50))
@@ -167,9 +168,10 @@ def survivor_that_cannot_lead_is_copied_to_the_voters(folder: pathlib.Path, role
         c.expect_values(written, *cluster.all)
 
 
-def routine_snapshots_leave_at_most_one_copy(folder: pathlib.Path, store: str) -> None:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_routine_snapshots_leave_at_most_one_copy(tmp_path: pathlib.Path, store: str) -> None:
     """The leader does not read its log, so it cannot confirm the last transaction of a follower that is far behind."""
-    with Cluster(folder, store, settings={"snapshotSizeFactor": "-1"}) as cluster:
+    with Cluster(tmp_path, store, settings={"snapshotSizeFactor": "-1"}) as cluster:
         members = cluster.started()
         follower = next(server for server in members if "Mode: follower" in servers.four_letter(server, "srvr"))
         writer = next(server for server in members if server is not follower)
@@ -186,12 +188,3 @@ def routine_snapshots_leave_at_most_one_copy(folder: pathlib.Path, store: str) -
                 copy.unlink()
             else:
                 assert (copy / log).exists() and list(follower.data_dir.glob("version-2.*")) == [copy], follower.log_tail()
-
-
-CASES = [
-    *((routine_snapshots_leave_at_most_one_copy, store) for store in ("memory", "disk")),
-    *((restart_does_not_reverse_a_forced_recovery, store) for store in ("memory", "disk")),
-    *((running_observer_rejoins_after_a_rollback, store) for store in ("memory", "disk")),
-    (running_voter_rejoins_after_a_forced_recovery,),
-    *((survivor_that_cannot_lead_is_copied_to_the_voters, role) for role in ("weightless", "observer")),
-]

@@ -6,12 +6,7 @@ import shlex
 import subprocess
 import time
 
-import disks
-import servers
-import stage
-import zkwire as zk
-from members import Ensemble, sync, wait_for
-from waiting import retry
+from . import Ensemble, disks, retry, servers, stage, sync, wait_for, zk
 
 SECONDS = 60
 # Several elections long: a member that has a vote it should not have shows it in this time.

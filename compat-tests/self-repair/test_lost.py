@@ -3,15 +3,17 @@ import contextlib
 import os
 import socket
 
-import cluster as c
-import disks
-import servers
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks, servers
+from testkit.cluster import Cluster
 
 
-def wiped_member(folder, store, voters):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+@pytest.mark.parametrize("voters", [3, 5])
+def test_a_wiped_member_does_not_vote_until_it_has_caught_up(tmp_path, store, voters):
     """Only a bare quorum has the writes. One of it is wiped, the rest of it is down, and those that missed the writes return."""
-    with Cluster(folder, store, ["paddock"] * voters) as cluster:
+    with Cluster(tmp_path, store, ["paddock"] * voters) as cluster:
         members = cluster.started()
         *holders, wiped = members[:voters // 2 + 1]
         behind = members[voters // 2 + 1:]
@@ -29,9 +31,9 @@ def wiped_member(folder, store, voters):
         c.expect_vote(cluster, wiped)
 
 
-def one_of_two_voters_is_wiped(folder):
+def test_wiping_one_of_two_voters_loses_no_write(tmp_path):
     """No quorum is left without it, and nobody else can have more than the other one."""
-    with Cluster(folder, kinds=["paddock"] * 2) as cluster:
+    with Cluster(tmp_path, kinds=["paddock"] * 2) as cluster:
         written = c.create(cluster.started()[0], c.values("acknowledged", 20))
         for wiped in cluster.all:
             wiped.kill()
@@ -40,8 +42,8 @@ def one_of_two_voters_is_wiped(folder):
             c.expect_values(written, *cluster.all)
 
 
-def two_of_three_are_wiped_beside_the_third(folder):
-    with Cluster(folder) as cluster:
+def test_wiping_two_of_three_voters_loses_no_write(tmp_path):
+    with Cluster(tmp_path) as cluster:
         cluster.started()
         survivor, *wiped = cluster.all
         written = c.create(survivor, c.values("acknowledged", 20))
@@ -65,9 +67,9 @@ def silent_host(port):
         yield
 
 
-def long_init_limit_does_not_delay_a_wiped_member(folder):
+def test_long_init_limit_does_not_delay_a_wiped_member(tmp_path):
     """The host of another member is off. The limit is that of many installations of ClickHouse: 100 minutes with these ticks."""
-    with Cluster(folder, kinds=["paddock"] * 5, settings={"initLimit": "30000"}) as cluster:
+    with Cluster(tmp_path, kinds=["paddock"] * 5, settings={"initLimit": "30000"}) as cluster:
         leader, other, spare, wiped, off = cluster.started()
         written = c.create(leader, c.values("acknowledged", 20))
         c.kill(wiped, off)
@@ -87,9 +89,10 @@ SHORTFALLS = {
 }
 
 
-def moved_member(folder, shortfall):
+@pytest.mark.parametrize("shortfall", SHORTFALLS)
+def test_an_incomplete_copy_does_not_vote(tmp_path, shortfall):
     """The copy of a stopped member's directory lacks writes that only the leader has too, and the leader is down."""
-    with Cluster(folder) as cluster:
+    with Cluster(tmp_path) as cluster:
         leader, moved, behind = cluster.started()
         c.in_step(moved, behind)
         # It begins a log file.
@@ -107,21 +110,12 @@ def moved_member(folder, shortfall):
         c.expect_vote(cluster, moved)
 
 
-def whole_copy_keeps_its_vote(folder, store):
-    with Cluster(folder, store) as cluster:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_whole_copy_keeps_its_vote(tmp_path, store):
+    with Cluster(tmp_path, store) as cluster:
         leader, moved, other = cluster.started()
         written = c.create(moved, c.values("acknowledged", 20))
         c.stop(moved, other, leader)
         disks.move(moved)
         c.start(moved, other)
         c.expect_values(written, moved, other)
-
-
-CASES = [
-    *((wiped_member, store, voters) for store in ("memory", "disk") for voters in (3, 5)),
-    (one_of_two_voters_is_wiped,),
-    (two_of_three_are_wiped_beside_the_third,),
-    (long_init_limit_does_not_delay_a_wiped_member,),
-    *((moved_member, shortfall) for shortfall in SHORTFALLS),
-    *((whole_copy_keeps_its_vote, store) for store in ("memory", "disk")),
-]

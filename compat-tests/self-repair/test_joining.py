@@ -2,18 +2,17 @@
 import gzip
 import json
 
-import cluster as c
-import disks
-import reconfig
-import stage
-import zkwire as zk
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks, stage, zk
+from testkit.cluster import Cluster
+from testkit.script_helpers import reconfig
 
 RECONFIG = {"reconfigEnabled": "true", "skipACL": "yes", "standaloneEnabled": "false"}
 
 
-def first_start_with_one_member_missing(folder):
-    with Cluster(folder) as cluster:
+def test_the_first_start_needs_only_a_quorum(tmp_path):
+    with Cluster(tmp_path) as cluster:
         *first, late = cluster.all
         c.start(*first)
         written = c.create(first[0], c.values("early", 20))
@@ -33,9 +32,10 @@ def leave_out(members, new):
     return {key: new.settings[key]}
 
 
-def member_is_added_by_reconfig(folder, voters):
+@pytest.mark.parametrize("voters", [1, 3])
+def test_member_is_added_by_reconfig(tmp_path, voters):
     """With one voter before, the new configuration has no quorum without the new member."""
-    with Cluster(folder, kinds=["paddock"] * (voters + 1), settings=RECONFIG) as cluster:
+    with Cluster(tmp_path, kinds=["paddock"] * (voters + 1), settings=RECONFIG) as cluster:
         for server in cluster.all:
             server.keeps_config = True
             for other in cluster.all:
@@ -53,8 +53,9 @@ def member_is_added_by_reconfig(folder, voters):
         c.expect_vote(cluster, new)
 
 
-def member_is_added_by_rolling_restarts(folder, when):
-    with Cluster(folder, kinds=["paddock"] * 4) as cluster:
+@pytest.mark.parametrize("when", ["first", "last"])
+def test_member_is_added_by_rolling_restarts(tmp_path, when):
+    with Cluster(tmp_path, kinds=["paddock"] * 4) as cluster:
         *old, new = cluster.all
         line = leave_out(old, new)
         c.start(*old)
@@ -75,8 +76,9 @@ def member_is_added_by_rolling_restarts(folder, when):
         c.expect_vote(cluster, new)
 
 
-def standalone_server_grows_into_an_ensemble(folder, store):
-    with Cluster(folder, store) as cluster:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_standalone_server_grows_into_an_ensemble(tmp_path, store):
+    with Cluster(tmp_path, store) as cluster:
         old, second, third = cluster.all
         lines = cluster.lines(old.sid)
         old.settings.update(dict.fromkeys(lines))
@@ -89,9 +91,10 @@ def standalone_server_grows_into_an_ensemble(folder, store):
         c.expect_vote(cluster, third)
 
 
-def members_start_one_at_a_time(folder, store):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_members_start_one_at_a_time(tmp_path, store):
     """As tools do that wait for the probe of each: an ensemble of one grows to three, and then each member gets a new volume."""
-    with Cluster(folder, store, settings={"standaloneEnabled": "false"}) as cluster:
+    with Cluster(tmp_path, store, settings={"standaloneEnabled": "false"}) as cluster:
         old, *new = cluster.all
         lines = leave_out([old], new[0]) | leave_out([old], new[1])
         written = c.create(old.start(), c.values("early", 20))
@@ -110,13 +113,13 @@ def members_start_one_at_a_time(folder, store):
         c.expect_values(written, *cluster.all)
 
 
-def released_members_with_the_disk_store_go_on(folder):
+def test_released_members_with_the_disk_store_go_on(tmp_path):
     """Two members start on what one left, and the third is new. The test `released` does that for the memory store."""
     recorded = sorted((stage.ROOT / "tests" / "released").glob("*/disk-member"))
     assert recorded
     for release in recorded:
         settings = {"extendedTypesEnabled": "true", "znode.container.checkIntervalMs": "3600000"}
-        with Cluster(folder, "disk", settings=settings) as cluster:
+        with Cluster(tmp_path, "disk", settings=settings) as cluster:
             owner = cluster.servers[int(unpacked(release / "data" / "myid.gz.gz"))]
             other, new = (server for server in cluster.all if server is not owner)
             for packed in (release / "data").glob("*/**/*.gz.gz"):
@@ -144,13 +147,3 @@ def stats_of(client):
 def lasting(stats):
     """Without what changes when the recorded sessions expire, and without the list of members."""
     return {path: stat for path, stat in stats.items() if path not in ("/", "/zookeeper/config") and not path.startswith("/owned-")}
-
-
-CASES = [
-    (first_start_with_one_member_missing,),
-    *((member_is_added_by_reconfig, voters) for voters in (1, 3)),
-    *((member_is_added_by_rolling_restarts, when) for when in ("first", "last")),
-    *((standalone_server_grows_into_an_ensemble, store) for store in ("memory", "disk")),
-    *((members_start_one_at_a_time, store) for store in ("memory", "disk")),
-    (released_members_with_the_disk_store_go_on,),
-]

@@ -2,10 +2,10 @@
 import struct
 import zlib
 
-import cluster as c
-import disks
-import zkwire as zk
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks, zk
+from testkit.cluster import Cluster
 
 EPOCH = 1 << 32
 ALARM = "digest mismatch"
@@ -20,9 +20,10 @@ def leave_files_of_zookeeper(server):
         path.unlink()
 
 
-def trees_that_differ_become_one(folder, store, pzxids):
+@pytest.mark.parametrize(("store", "pzxids"), [("memory", "012"), ("disk", "012"), ("memory", "01-"), ("memory", "00012")])
+def test_trees_that_differ_become_one(tmp_path, store, pzxids):
     """Old releases leave different pzxids behind (ZOOKEEPER-3125). Each digit is that of one member; one with "-" is down."""
-    with Cluster(folder, store, ["paddock"] * len(pzxids)) as cluster:
+    with Cluster(tmp_path, store, ["paddock"] * len(pzxids)) as cluster:
         own = {server: EPOCH + 20 + int(digit) for server, digit in zip(cluster.all, pzxids, strict=True) if digit != "-"}
         for server, pzxid in own.items():
             (files := server.data_dir / "version-2").mkdir()
@@ -50,9 +51,10 @@ def spoil_last_digest(log):
     disks.overwrite(log, start, struct.pack(">qi", zlib.adler32(txn), len(txn)) + txn)
 
 
-def wrong_digest_in_the_log_of_zookeeper(folder, store, voters):
+@pytest.mark.parametrize(("store", "voters"), [("memory", 1), ("disk", 1), ("memory", 3)])
+def test_a_wrong_digest_in_zookeepers_log_only_raises_an_alarm(tmp_path, store, voters):
     """ZooKeeper logs one when a write to "/" and a create below it are in flight together. Here it is that of the last txn."""
-    with Cluster(folder, store, ["paddock"] * voters) as cluster:
+    with Cluster(tmp_path, store, ["paddock"] * voters) as cluster:
         c.start(*cluster.all)
         written = c.create(cluster.all[0], c.values("item", 5))
         c.await_logged(written, *cluster.all)
@@ -68,12 +70,14 @@ def wrong_digest_in_the_log_of_zookeeper(folder, store, voters):
         c.expect_values(written, *cluster.all)
 
 
-def snapshot_lacks_the_parent_of_a_logged_create(folder, store, digest):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+@pytest.mark.parametrize("digest", ["agrees", "differs"])
+def test_a_server_starts_if_its_snapshot_lacks_the_parent_of_a_logged_create(tmp_path, store, digest):
     """As in ZooKeeper's LoadFromLogTest: the snapshot is named after the creation of /a, and shows the tree after its deletion.
 
     If the root shows no trace of /a either, the tree contradicts the last digest of the log.
     """
-    with Cluster(folder, "disk", ["paddock"]) as cluster:
+    with Cluster(tmp_path, "disk", ["paddock"]) as cluster:
         server, = cluster.all
         client = zk.Client(server.start().host, server.port)
         created = client.get_data(client.create("/a"))[1].czxid
@@ -92,13 +96,3 @@ def snapshot_lacks_the_parent_of_a_logged_create(folder, store, digest):
         assert (ALARM in server.log_text()) == (digest == "differs"), server.log_tail()
         written = c.create(server, c.values("later", 5))
         c.expect_values(written, server.restart(kill=True))
-
-
-CASES = [
-    (trees_that_differ_become_one, "memory", "012"),
-    (trees_that_differ_become_one, "disk", "012"),
-    (trees_that_differ_become_one, "memory", "01-"),
-    (trees_that_differ_become_one, "memory", "00012"),
-    *((wrong_digest_in_the_log_of_zookeeper, store, voters) for store, voters in (("memory", 1), ("disk", 1), ("memory", 3))),
-    *((snapshot_lacks_the_parent_of_a_logged_create, store, digest) for store in ("memory", "disk") for digest in ("agrees", "differs")),
-]

@@ -3,9 +3,10 @@ import contextlib
 import re
 import shutil
 
-import cluster as c
-import disks
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks
+from testkit.cluster import Cluster
 
 PAGE = 4096
 
@@ -35,8 +36,10 @@ def expect_service(cluster, written, warning=c.MAY_BE_MISSING):
         c.expect_ready(server)
 
 
-def copies_of_running_servers_serve(folder, store, voters):
-    with Cluster(folder, store, ["paddock"] * voters) as cluster:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+@pytest.mark.parametrize("voters", [1, 3])
+def test_copies_of_running_servers_serve(tmp_path, store, voters):
+    with Cluster(tmp_path, store, ["paddock"] * voters) as cluster:
         c.start(*cluster.all)
         written = c.create(cluster.all[0], c.values("item", 100))
         copies = [copy_at_work(server) for server in cluster.all]
@@ -50,9 +53,10 @@ def copies_of_running_servers_serve(folder, store, voters):
         expect_service(cluster, written, c.MAY_BE_MISSING if voters > 1 else "the copy ends with the transaction")
 
 
-def one_copy_leads_two_empty_members(folder, store, third):
+@pytest.mark.parametrize(("store", "third"), [("memory", "stays away"), ("disk", "comes")])
+def test_one_copy_leads_two_empty_members(tmp_path, store, third):
     """If the third member stays away, the printed command gives up only what that one may have."""
-    with Cluster(folder, store) as cluster:
+    with Cluster(tmp_path, store) as cluster:
         holder, empty, last = cluster.started()
         written = c.create(holder, c.values("item", 100))
         copy = copy_at_work(holder)
@@ -71,9 +75,11 @@ def one_copy_leads_two_empty_members(folder, store, third):
         expect_service(cluster, written)
 
 
-def older_files_are_put_back(folder, store, voters):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+@pytest.mark.parametrize("voters", [1, 3])
+def test_older_files_that_are_put_back_are_served(tmp_path, store, voters):
     """Only logs and snapshots, as a runbook for ZooKeeper has it. The other files are of the later state."""
-    with Cluster(folder, store, ["paddock"] * voters) as cluster:
+    with Cluster(tmp_path, store, ["paddock"] * voters) as cluster:
         c.start(*cluster.all)
         written = c.create(cluster.all[0], c.values("saved", 50))
         c.await_logged(written, *cluster.all)
@@ -90,9 +96,11 @@ def older_files_are_put_back(folder, store, voters):
         expect_service(cluster, written)
 
 
-def power_cut_without_force_sync(folder, store, voters):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+@pytest.mark.parametrize("voters", [1, 3])
+def test_the_longest_log_is_served_after_a_power_cut_without_force_sync(tmp_path, store, voters):
     """One page inside each log was not written. On the first member it is a later page than on the others."""
-    with Cluster(folder, store, ["paddock"] * voters, {"forceSync": "no"}) as cluster:
+    with Cluster(tmp_path, store, ["paddock"] * voters, {"forceSync": "no"}) as cluster:
         c.start(*cluster.all)
         written = c.create(cluster.all[0], c.values("item", 200))
         c.await_logged(written, *cluster.all)
@@ -103,11 +111,3 @@ def power_cut_without_force_sync(folder, store, voters):
         c.launch(*cluster.all)
         # The record of the last value may end on the lost page.
         expect_service(cluster, dict([item for item in written.items() if item[1] in best][:-1]))
-
-
-CASES = [
-    *((case, store, voters) for case in (copies_of_running_servers_serve, older_files_are_put_back, power_cut_without_force_sync)
-      for store in ("memory", "disk") for voters in (1, 3)),
-    (one_copy_leads_two_empty_members, "memory", "stays away"),
-    (one_copy_leads_two_empty_members, "disk", "comes"),
-]

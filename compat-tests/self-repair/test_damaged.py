@@ -3,10 +3,10 @@ import contextlib
 import json
 import re
 
-import cluster as c
-import disks
-import zkwire as zk
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks, zk
+from testkit.cluster import Cluster
 
 REFUSED = 3
 REPAIRS_AN_HOUR = 5
@@ -43,9 +43,10 @@ def read_corrupt_value(server, path, value):
         assert client.get_data(path)[0] == value
 
 
-def damaged_member(folder, file):
+@pytest.mark.parametrize("file", FILES)
+def test_a_corrupt_member_repairs_itself(tmp_path, file):
     store, find = FILES[file]
-    with Cluster(folder, store, settings={"forceSnapshotSync": "true"} if file == "only snapshot" else {}) as cluster:
+    with Cluster(tmp_path, store, settings={"forceSnapshotSync": "true"} if file == "only snapshot" else {}) as cluster:
         leader, _, damaged = cluster.started()
         written = c.create(leader, c.values("item", 1000))
         if file == "only snapshot":
@@ -68,9 +69,9 @@ def damaged_member(folder, file):
         c.expect_values(written, damaged)
 
 
-def damaged_store_is_built_again_without_a_leader(folder):
+def test_damaged_store_is_built_again_without_a_leader(tmp_path):
     """Snapshot and log have everything, so the member keeps its vote."""
-    with Cluster(folder, "disk") as cluster:
+    with Cluster(tmp_path, "disk") as cluster:
         leader, other, damaged = cluster.started()
         written = c.create(damaged, c.values("item", 1000))
         c.stop(damaged, other, leader)
@@ -79,9 +80,9 @@ def damaged_store_is_built_again_without_a_leader(folder):
         c.expect_values(written, damaged, other)
 
 
-def rotten_leader(folder):
+def test_a_corrupt_leader_loses_no_write(tmp_path):
     """The member that wins the election finds damage in its store only when it reads the tree for an empty member."""
-    with Cluster(folder, "disk", settings={"forceSnapshotSync": "true"}) as cluster:
+    with Cluster(tmp_path, "disk", settings={"forceSnapshotSync": "true"}) as cluster:
         cluster.started()
         empty, healthy, rotten = cluster.all
         written = c.create(rotten, c.values("cold", 2000, 300))
@@ -93,9 +94,9 @@ def rotten_leader(folder):
         c.expect_values(written, rotten, healthy, empty)
 
 
-def stop_that_meets_damage_ends_the_process(folder):
+def test_stop_that_meets_damage_ends_the_process(tmp_path):
     """The last flush of the store fails. A restart for the repair would forget the signal."""
-    with Cluster(folder, "disk") as cluster:
+    with Cluster(tmp_path, "disk") as cluster:
         wiped = cluster.started()[-1]
         written = c.create(wiped, c.values("item", 20))
         disks.wipe(wiped)
@@ -122,8 +123,9 @@ def damage_items(members, written):
     return [c.contents(server.data_dir / "version-2") for server in members], c.values("item", 20 * len(members))
 
 
-def two_damaged_members_wait_for_the_third(folder, store):
-    with Cluster(folder, store) as cluster:
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_two_damaged_members_wait_for_the_third(tmp_path, store):
+    with Cluster(tmp_path, store) as cluster:
         healthy, *damaged = cluster.started()
         written = c.create(healthy, c.values("item", 100))
         logs, _ = damage_items(damaged, written)
@@ -143,9 +145,10 @@ def two_damaged_members_wait_for_the_third(folder, store):
             c.expect_kept(old_files(server), files)
 
 
-def three_damaged_members_wait_until_one_gives_up(folder, store):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_three_damaged_members_wait_until_one_gives_up(tmp_path, store):
     """Acknowledged writes lie behind the damage. The command runs on the worst copy, and the best one leads."""
-    with Cluster(folder, store) as cluster:
+    with Cluster(tmp_path, store) as cluster:
         written = c.create(cluster.started()[0], c.values("item", 100))
         best, *others = cluster.all
         logs, readable = damage_items([*others, best], written)
@@ -175,24 +178,24 @@ def expect_refusal(server, files):
     c.expect_contents(server.data_dir / "version-2", files)
 
 
-def without_self_repair_damage_ends_the_start(folder):
-    with Cluster(folder, settings={"paddock.selfRepair": "false"}) as cluster:
+def test_without_self_repair_damage_ends_the_start(tmp_path):
+    with Cluster(tmp_path, settings={"paddock.selfRepair": "false"}) as cluster:
         damaged = cluster.started()[-1]
         c.create(damaged, c.values("item", 100))
         expect_refusal(damaged, damage_log(damaged))
 
 
-def damage_ends_the_start_of_a_standalone_server(folder):
-    with Cluster(folder, kinds=["paddock"]) as cluster:
+def test_damage_ends_the_start_of_a_standalone_server(tmp_path):
+    with Cluster(tmp_path, kinds=["paddock"]) as cluster:
         server, = cluster.all
         c.create(server.start(), c.values("item", 100))
         expect_refusal(server, damage_log(server))
         assert f"`paddock repair --config {server.config_path}`" in server.log_text(), server.log_tail()
 
 
-def damage_again_and_again_ends_the_process(folder):
+def test_damage_again_and_again_ends_the_process(tmp_path):
     """Only the files of the last repair are kept, since the leader had the last readable txn of each."""
-    with Cluster(folder) as cluster:
+    with Cluster(tmp_path) as cluster:
         damaged, written = cluster.started()[-1], {}
         for number in range(REPAIRS_AN_HOUR):
             written |= c.create(damaged, c.values(f"item-{number}", 50))
@@ -207,16 +210,3 @@ def damage_again_and_again_ends_the_process(folder):
         expect_refusal(damaged, damage_log(damaged))
         # The end is a signal, and a supervisor's next start goes on.
         c.expect_values(written, damaged.start())
-
-
-CASES = [
-    *((damaged_member, file) for file in FILES),
-    (damaged_store_is_built_again_without_a_leader,),
-    (rotten_leader,),
-    (stop_that_meets_damage_ends_the_process,),
-    *((two_damaged_members_wait_for_the_third, store) for store in ("memory", "disk")),
-    *((three_damaged_members_wait_until_one_gives_up, store) for store in ("memory", "disk")),
-    (without_self_repair_damage_ends_the_start,),
-    (damage_ends_the_start_of_a_standalone_server,),
-    (damage_again_and_again_ends_the_process,),
-]

@@ -4,7 +4,7 @@ import struct
 import subprocess
 import zlib
 
-import zkwire as zk
+from . import zk
 
 LOG_HEADER_BYTES = 16
 

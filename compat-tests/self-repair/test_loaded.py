@@ -10,16 +10,11 @@ import signal
 import subprocess
 import time
 
-import cluster as c
-import disks
-import languages
-import servers
-import stage
-import zkwire as zk
-from campaign import BOUND_SECONDS, TYPES
-from cluster import Cluster
-from rounds import HERE as CHAOS
-from rounds import Round
+import pytest
+from testkit import cluster as c
+from testkit import disks, languages, released, servers, stage, zk
+from testkit.chaos import BOUND_SECONDS, TYPES, Round
+from testkit.cluster import Cluster
 
 # A purge at each start, and snapshots within a round.
 SETTINGS = {"snapCount": "600", "autopurge.purgeInterval": "1", "paddock.historyAge": "0", **TYPES}
@@ -33,13 +28,17 @@ DUMPS_MAX = 5
 DISK_FAILURES = (1, 3)
 # Of one member within a round.
 RESTARTS_MAX = 3
+STORES = ("memory", "disk")
+ROUNDS_PER_ENSEMBLE = 10
+MIXED_ROUNDS = int(os.environ.get("MIXED_ROUNDS", "50"))
+ROUNDS = {"paddock": int(os.environ.get("REPAIR_ROUNDS", "300")), "java": MIXED_ROUNDS, "released": MIXED_ROUNDS}
 
 
 class Load(Round):
     """Only the clients of the Go tool, which take little CPU time."""
 
     def __init__(self, cluster, folder, seed):
-        (tool,), environment = languages.go(CHAOS / "tool", "chaos")
+        (tool,), environment = languages.go(stage.TESTS / "chaos/tool", "chaos")
         super().__init__(cluster, {"tool": (tool, environment), "kazoo": None}, folder, seed)
         self.java = [server.address for server in cluster.all if server.kind == "java"]
         # The longest pause of each server that had one.
@@ -289,21 +288,38 @@ def fault_rounds(folder, store, count, seed, others=0, other=None):
     return cluster.run(script)
 
 
-def upgrade_and_back(folder, store, seed, released):
+@pytest.mark.parametrize(("store", "seed"), [("memory", 1), pytest.param("disk", 2, marks=pytest.mark.slow)])
+def test_disk_faults_under_load_lose_no_write(tmp_path, store, seed):
+    fault_rounds(tmp_path, store, 4, seed)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("peer", "done"), [(peer, done) for peer in ROUNDS for done in range(0, ROUNDS[peer], ROUNDS_PER_ENSEMBLE)])
+def test_many_disk_faults_under_load_lose_no_write(tmp_path, seed, peer, done):
+    """The same SEED and test ID draw the same faults again. steps.log records them."""
+    seed += done // ROUNDS_PER_ENSEMBLE
+    others = 0 if peer == "paddock" else 1 + (seed + seed // 2) % 2
+    other = released.program() if peer == "released" else peer
+    print(dict(fault_rounds(tmp_path, STORES[seed % 2], min(ROUNDS_PER_ENSEMBLE, ROUNDS[peer] - done), seed, others, other)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("store", STORES)
+def test_the_release_runs_on_repaired_files(tmp_path, store, seed):
     """In between each member repairs itself, so the released program gets files that a repair has left."""
-    cluster = Loaded(folder, store, seed)
+    cluster = Loaded(tmp_path, store, seed)
     for server in cluster.all:
-        server.program = released
+        server.program = released.program()
 
     def script(_):
         cluster.roll(lambda server: setattr(server, "program", c.program(store)))
         for server in cluster.all:
             cluster.fault_round([server])
-        cluster.roll(lambda server: setattr(server, "program", released))
-    return cluster.run(script)
+        cluster.roll(lambda server: setattr(server, "program", released.program()))
+    cluster.run(script)
 
 
-def change_of_stores_and_back(folder, seed):
+def test_a_change_of_stores_is_not_taken_for_corruption(tmp_path):
     """On the way the cache changes, the log is purged, and the store moves. None of that may pass for damage."""
     def purge_and_move(server):
         c.succeed(server, "purge", "--config", server.config_path, "-n", "3")
@@ -320,4 +336,4 @@ def change_of_stores_and_back(folder, seed):
         for server in cluster.all:
             assert "digest mismatch" not in server.log_text() and not (server.data_dir / "paddock.repairs").exists(), server.log_path
     stage.disk_store_binary()
-    assert not Loaded(folder, "memory", seed).run(script)["restarts by the supervisor"]
+    assert not Loaded(tmp_path, "memory", seed=1).run(script)["restarts by the supervisor"]

@@ -1,8 +1,8 @@
 """The only copy of some writes outlasts empty members, repairs and cleaning jobs."""
-import cluster as c
-import disks
-import servers
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks, servers
+from testkit.cluster import Cluster
 
 
 def standalone_with(cluster, wanted):
@@ -15,9 +15,10 @@ def standalone_with(cluster, wanted):
     return old
 
 
-def new_members_start_before_the_standalone_server(folder, store):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_new_members_that_start_first_adopt_the_standalone_data(tmp_path, store):
     """They have begun a history, but with a session only."""
-    with Cluster(folder, store) as cluster:
+    with Cluster(tmp_path, store) as cluster:
         written, new = c.values("old", 100), cluster.all[1:]
         old = standalone_with(cluster, written)
         c.start(*new)
@@ -26,9 +27,9 @@ def new_members_start_before_the_standalone_server(folder, store):
         c.expect_values(written, *cluster.all)
 
 
-def wiped_members_elect_twice_before_the_survivor_starts(folder):
+def test_wiped_members_that_elected_twice_adopt_the_survivors_data(tmp_path):
     """So their history has no zxid in common with its own."""
-    with Cluster(folder) as cluster:
+    with Cluster(tmp_path) as cluster:
         survivor, *wiped = cluster.started()
         written = c.create(survivor, c.values("old", 100))
         c.kill(*cluster.all)
@@ -58,9 +59,9 @@ def join_by_command(cluster, old):
     return before
 
 
-def standalone_server_with_the_same_epoch_joins_by_command(folder):
+def test_standalone_server_with_the_same_epoch_joins_by_command(tmp_path):
     """As in ZooKeeper's TruncateTest, its zxids are those of the ensemble and go further. ZooKeeper cuts its log and mixes both trees."""
-    with Cluster(folder) as cluster:
+    with Cluster(tmp_path) as cluster:
         old = standalone_with(cluster, {})
         for path in (old.data_dir / "version-2").iterdir():
             path.unlink()
@@ -70,8 +71,8 @@ def standalone_server_with_the_same_epoch_joins_by_command(folder):
         join_by_command(cluster, old)
 
 
-def second_repair_keeps_the_only_copy(folder):
-    with Cluster(folder) as cluster:
+def test_second_repair_keeps_the_only_copy(tmp_path):
+    with Cluster(tmp_path) as cluster:
         old = standalone_with(cluster, c.values("old", 50))
         before = join_by_command(cluster, old)
         for number in range(2):
@@ -82,29 +83,21 @@ def second_repair_keeps_the_only_copy(folder):
             c.expect_kept(old.data_dir / "version-2.kept.1", before)
 
 
-def missing_lock_file_costs_no_history(folder, store):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_missing_lock_file_costs_no_history(tmp_path, store):
     """A job that deletes old files takes it from all members at once."""
-    with Cluster(folder, store, settings={"snapCount": "100"}) as cluster:
+    with Cluster(tmp_path, store, settings={"snapCount": "100"}) as cluster:
         written = c.create(cluster.started()[0], c.values("item", 300))
         c.in_step(*cluster.all)
         history = [path for server in cluster.all for path in disks.history(server)]
         locks = [server.data_dir / "version-2" / "paddock.lock" for server in cluster.all]
-        for lock in [*locks, *folder.glob("*/data/paddock-store/paddock.lock")]:
+        for lock in [*locks, *tmp_path.glob("*/data/paddock-store/paddock.lock")]:
             lock.unlink()
         c.wait_for(lambda: all(lock.exists() for lock in locks), "new lock files", c.SECONDS)
         written |= c.create(cluster.all[0], c.values("later", 5))
         c.expect_values(written, *cluster.all)
         assert not (gone := [path for path in history if not path.exists()]), gone
-        assert not (aside := list(folder.glob("*/data/version-2.*"))), aside
-        twin = servers.Server("paddock", folder / "twin", {"dataDir": cluster.all[0].data_dir})
+        assert not (aside := list(tmp_path.glob("*/data/version-2.*"))), aside
+        twin = servers.Server("paddock", tmp_path / "twin", {"dataDir": cluster.all[0].data_dir})
         twin.launch()
         assert twin.wait_end(c.SECONDS) and "in use" in twin.log_text(), twin.log_tail()
-
-
-CASES = [
-    *((new_members_start_before_the_standalone_server, store) for store in ("memory", "disk")),
-    (wiped_members_elect_twice_before_the_survivor_starts,),
-    (standalone_server_with_the_same_epoch_joins_by_command,),
-    (second_repair_keeps_the_only_copy,),
-    *((missing_lock_file_costs_no_history, store) for store in ("memory", "disk")),
-]

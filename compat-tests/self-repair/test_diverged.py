@@ -5,10 +5,10 @@ import socket
 import socketserver
 import threading
 
-import cluster as c
-import disks
-import servers
-from cluster import Cluster
+import pytest
+from testkit import cluster as c
+from testkit import disks, servers
+from testkit.cluster import Cluster
 
 VALUE = b"mmm is the value that was written"
 RETRY_SECONDS = 10
@@ -16,9 +16,11 @@ RETRY_SECONDS = 10
 CONNECTIONS_MAX = 15
 
 
-def wrong_value_with_right_checksums(folder, kind, others):
+@pytest.mark.parametrize("kind", ["log", "snapshot"])
+@pytest.mark.parametrize("others", ["serve", "are down"])
+def test_a_wrong_value_with_right_checksums_is_not_served(tmp_path, kind, others):
     """Member 3 has the wrong value, and wins an election among equals. `others` serve at its start, or are down."""
-    with Cluster(folder, settings={"snapCount": "100"} if kind == "snapshot" else {}) as cluster:
+    with Cluster(tmp_path, settings={"snapCount": "100"} if kind == "snapshot" else {}) as cluster:
         cluster.started()
         first, second, wrong = cluster.all
         written = c.create(wrong, {"/setting": VALUE})
@@ -48,14 +50,15 @@ def expect_outside(server, before):
     c.expect_kept(server.data_dir / "version-2", before)
 
 
-def member_that_missed_a_restore(folder, store, role):
+@pytest.mark.parametrize(("store", "role"), [("memory", "observer"), ("memory", "voter"), ("disk", "voter")])
+def test_a_member_that_missed_a_restore_serves_no_dropped_write(tmp_path, store, role):
     """It has writes of an epoch after the backup. The restored members must not give out their zxids again."""
     observers = int(role == "observer")
-    with Cluster(folder, store, ["paddock"] * (3 + observers), observers=observers) as cluster:
+    with Cluster(tmp_path, store, ["paddock"] * (3 + observers), observers=observers) as cluster:
         *restored, missed = cluster.started()
         leader = restored[0]
         written = c.create(leader, c.values("saved", 5))
-        c.succeed(leader, "backup", "--config", leader.config_path, folder / "backups")
+        c.succeed(leader, "backup", "--config", leader.config_path, tmp_path / "backups")
         leader.restart()
         dropped = c.create(missed, c.values("dropped", 5))
         seen = c.insist(missed, lambda client: client.get_data("/dropped-0")[1].czxid)
@@ -63,7 +66,7 @@ def member_that_missed_a_restore(folder, store, role):
         before = c.contents(missed.data_dir / "version-2")
         for server in restored:
             disks.wipe(server)
-            c.succeed(server, "restore", folder / "backups", "--config", server.config_path)
+            c.succeed(server, "restore", tmp_path / "backups", "--config", server.config_path)
         c.start(*restored)
         written |= c.create(leader, c.values("later", 30))
         missed.launch()
@@ -92,9 +95,10 @@ def new_ensemble_without(cluster, survivor):
     return cluster.leader_first(others)[0]
 
 
-def survivor_stays_out_of_a_new_ensemble(folder, store):
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_survivor_stays_out_of_a_new_ensemble(tmp_path, store):
     """The new ensemble has passed its last zxid."""
-    with Cluster(folder, store) as cluster:
+    with Cluster(tmp_path, store) as cluster:
         survivor = cluster.started()[0]
         leader = new_ensemble_without(cluster, survivor)
         before = c.contents(survivor.data_dir / "version-2")
@@ -129,9 +133,9 @@ class Counter(socketserver.ThreadingTCPServer):
         self.server_close()
 
 
-def member_ahead_of_the_leader_retries_slowly(folder):
+def test_member_ahead_of_the_leader_retries_slowly(tmp_path):
     """It also stays out when the leader has passed its last zxid."""
-    with Cluster(folder) as cluster:
+    with Cluster(tmp_path) as cluster:
         ahead = cluster.started()[0]
         leader = new_ensemble_without(cluster, ahead)
         before = c.contents(ahead.data_dir / "version-2")
@@ -147,13 +151,3 @@ def member_ahead_of_the_leader_retries_slowly(folder):
             ahead.kill()
             ahead.launch()
             expect_outside(ahead, before)
-
-
-CASES = [
-    (member_ahead_of_the_leader_retries_slowly,),
-    *((wrong_value_with_right_checksums, kind, others) for kind in ("log", "snapshot") for others in ("serve", "are down")),
-    (member_that_missed_a_restore, "memory", "observer"),
-    (member_that_missed_a_restore, "memory", "voter"),
-    (member_that_missed_a_restore, "disk", "voter"),
-    *((survivor_stays_out_of_a_new_ensemble, store) for store in ("memory", "disk")),
-]
