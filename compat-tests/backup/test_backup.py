@@ -1,31 +1,19 @@
-#!/usr/bin/env python3
 """`paddock backup` from every kind of source under load, and `paddock restore` for ZooKeeper and for Paddock.
 
-    run [--only TEXT] [--jobs N] [--keep]
-
-Each backup has everything that was acknowledged before it began, and both servers find the same tree in it. --keep keeps .work/backup.
+Each backup has everything that was acknowledged before it began, and both servers find the same tree in it.
 """
-import functools
+import contextlib
 import json
 import pathlib
 import shutil
 import signal
 import subprocess
-import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent / "ensemble"), str(HERE.parent / "datadir"), str(HERE.parent / "lib")]
-
-import runner  # noqa: E402
-import servers  # noqa: E402
-import stage  # noqa: E402
-import zkwire as zk  # noqa: E402
-from checking import run_paddock  # noqa: E402
-from copies import Writers  # noqa: E402
-from members import Ensemble, wait_for  # noqa: E402
-from servers import Server  # noqa: E402
+import pytest
+from testkit import Ensemble, Server, Writer, run_paddock, servers, stage, wait_for, zk
 
 KINDS = ("java", "paddock")
+SLOW_WITH_JAVA = (pytest.param("java", marks=pytest.mark.slow), "paddock")
 COMMAND_SECONDS = 120
 WRITES_BEFORE = 150
 # A snapshot is taken while the clients write, so that a backup has a history.
@@ -67,53 +55,56 @@ def restore_on_both(folder, backups, *limit):
 
 def under_load(server, folder, *source):
     """Backs the source up while clients write, and restores it. Returns what the backup says, and the tree."""
-    writers = Writers(server)
-    try:
-        wait_for(lambda: min(writers.counts) >= WRITES_BEFORE, "writes", COMMAND_SECONDS)
-        acknowledged = list(writers.counts)
+    def write(client):
+        return client.create("/written-", b"x" * 400, flags=zk.SEQUENTIAL)
+
+    with contextlib.ExitStack() as stack:
+        writers = [stack.enter_context(Writer([server], write, pause=0)) for _ in range(4)]
+        wait_for(lambda: all(len(writer.acknowledged) >= WRITES_BEFORE for writer in writers), "writes", COMMAND_SECONDS)
+        acknowledged = [path for writer in writers for path in writer.acknowledged]
         made = json.loads(paddock("backup", folder / "backups", "--json", *source))
-    finally:
-        writers.stop()
     tree = restore_on_both(folder, folder / "backups")
-    missing = [f"/{number}-{n}" for number, count in enumerate(acknowledged) for n in range(count) if f"/{number}-{n}" not in tree]
+    missing = [path for path in acknowledged if path not in tree]
     if missing:
         raise AssertionError(f"{len(missing)} acknowledged znodes are missing, as {missing[:3]}")
     return made, tree
 
 
-def data_directory(kind, folder):
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_data_directory_backup_restores_to_any_transaction(tmp_path, kind):
     """With a history: the backup is restored to the transaction before a mistake too."""
-    with Server(kind, folder / "source", {"snapCount": SNAP_COUNT}) as server:
-        made, tree = under_load(server, folder, "--config", server.config_path)
+    with Server(kind, tmp_path / "source", {"snapCount": SNAP_COUNT}) as server:
+        made, tree = under_load(server, tmp_path, "--config", server.config_path)
         server.stop()
-    served = folder / "served"
+    served = tmp_path / "served"
     shutil.copytree(made["path"], served)
-    expect_same(tree, tree_of("java", folder / "server-of-copy", served), "the folder of the backup holds another tree")
+    expect_same(tree, tree_of("java", tmp_path / "server-of-copy", served), "the folder of the backup holds another tree")
     if made["first_zxid"] == made["last_zxid"]:
         raise AssertionError("the backup has no history")
     middle = sorted(entry.stat.czxid for entry in tree.values())[len(tree) * 3 // 4]
     first = int(made["first_zxid"], 16)
     limit = max(middle, first)
-    earlier = restore_on_both(folder, folder / "backups", "--to-zxid", hex(limit))
+    earlier = restore_on_both(tmp_path, tmp_path / "backups", "--to-zxid", hex(limit))
     expected = {path for path, entry in tree.items() if entry.stat.czxid <= limit}
     if set(earlier) != expected:
         raise AssertionError(f"restored to {hex(limit)}: {len(earlier)} znodes instead of {len(expected)}")
 
 
-def ensemble(kind, folder):
+@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
+def test_an_ensemble_backup_has_all_acknowledged_writes(tmp_path, kind):
     """Over the quorum port of the leader, which must not lose its other learners by that."""
-    members = Ensemble(kind, folder / "members", settings={"snapCount": SNAP_COUNT})
+    members = Ensemble(kind, tmp_path / "members", settings={"snapCount": SNAP_COUNT})
     try:
         members.start()
         leader = members.leader()
         addresses = ",".join(server.address for server in members.servers.values())
-        _, tree = under_load(members.servers[leader], folder, "--server", addresses)
+        _, tree = under_load(members.servers[leader], tmp_path, "--server", addresses)
         if members.leader() != leader or len(members.modes()) != len(members.servers):
             raise AssertionError(f"the ensemble has changed: {members.modes()}")
     finally:
         members.stop()
     if kind == "java":
-        restored_ensemble(folder, tree)
+        restored_ensemble(tmp_path, tree)
 
 
 def restored_ensemble(folder, tree):
@@ -132,19 +123,20 @@ def restored_ensemble(folder, tree):
         members.stop()
 
 
-def member_directory(kind, folder):
+@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
+def test_only_a_member_in_sync_is_backed_up(tmp_path, kind):
     """A follower has all acknowledged writes in its backup. One that is cut off has none, also while it still serves."""
     # The follower keeps its role for longer than the backup's session lasts.
-    members = Ensemble(kind, folder / "members", settings={"syncLimit": "40"})
+    members = Ensemble(kind, tmp_path / "members", settings={"syncLimit": "40"})
     try:
         members.start()
         source = members.servers[members.followers()[0]]
         others = [server for server in members.servers.values() if server is not source]
-        made, _ = under_load(members.servers[members.leader()], folder, "--config", source.config_path)
+        made, _ = under_load(members.servers[members.leader()], tmp_path, "--config", source.config_path)
         for server in others:
             server.process.send_signal(signal.SIGSTOP)
         try:
-            refusal = paddock("backup", folder / "backups", "--config", source.config_path, "--keep", "1", code=1)
+            refusal = paddock("backup", tmp_path / "backups", "--config", source.config_path, "--keep", "1", code=1)
         finally:
             for server in others:
                 server.kill()
@@ -154,24 +146,25 @@ def member_directory(kind, folder):
         members.stop()
 
 
-def member_that_requires_sasl(kind: str, folder: pathlib.Path) -> None:
+@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
+def test_a_member_that_requires_sasl_is_backed_up(kind: str, tmp_path: pathlib.Path) -> None:
     """A member that rejects the backup's session for lack of credentials is not taken for a partitioned member."""
-    members = Ensemble(kind, folder / "members", 2, {
+    members = Ensemble(kind, tmp_path / "members", 2, {
         "sessionRequireClientSASLAuth": "true",
         "authProvider.sasl": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-    }, properties=[f"java.security.auth.login.config={folder / 'jaas.conf'}"])
-    (folder / "jaas.conf").write_text('Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="secret"; };')
+    }, properties=[f"java.security.auth.login.config={tmp_path / 'jaas.conf'}"])
+    (tmp_path / "jaas.conf").write_text('Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="secret"; };')
     try:
         members.start()
-        done = run_paddock("backup", folder / "backups", "--config", members.servers[1].config_path, seconds=COMMAND_SECONDS)
+        done = run_paddock("backup", tmp_path / "backups", "--config", members.servers[1].config_path, seconds=COMMAND_SECONDS)
         assert "may require the SASL options" in done.stderr, done.stderr
     finally:
         members.stop()
 
 
-def epochs_after_restores(folder):
+def test_restores_reuse_no_epoch(tmp_path):
     """No epoch comes twice: neither one that followed the backup, nor one that followed an earlier restore of it."""
-    members, epochs = Ensemble(["paddock", "paddock", "java"], folder / "members"), []
+    members, epochs = Ensemble(["paddock", "paddock", "java"], tmp_path / "members"), []
 
     def run_once():
         members.start()
@@ -183,13 +176,13 @@ def epochs_after_restores(folder):
 
     try:
         run_once()
-        paddock("backup", folder / "backups", "--config", members.servers[1].config_path)
+        paddock("backup", tmp_path / "backups", "--config", members.servers[1].config_path)
         run_once()
         for _ in range(2):
             for server in members.servers.values():
                 shutil.rmtree(server.data_dir / "version-2")
                 shutil.rmtree(server.data_dir / "paddock-store", ignore_errors=True)
-                paddock("restore", folder / "backups", "--data-dir", server.data_dir)
+                paddock("restore", tmp_path / "backups", "--data-dir", server.data_dir)
             run_once()
     finally:
         members.stop()
@@ -197,26 +190,27 @@ def epochs_after_restores(folder):
         raise AssertionError(f"the epochs were {epochs}")
 
 
-def admin_server(kind, folder):
+@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
+def test_an_admin_server_backup_has_all_acknowledged_writes(tmp_path, kind):
     port = servers.free_port()
     settings = {"admin.enableServer": "true", "admin.serverPort": str(port), "admin.serverAddress": servers.HOST}
-    with Server(kind, folder / "source", settings) as server:
+    with Server(kind, tmp_path / "source", settings) as server:
         url = f"http://{servers.HOST}:{port}"
-        under_load(server, folder, "--admin-server", url)
-        made = json.loads(paddock("backup", folder / "quiet", "--json", "--admin-server", url))
+        under_load(server, tmp_path, "--admin-server", url)
+        made = json.loads(paddock("backup", tmp_path / "quiet", "--json", "--admin-server", url))
         status = servers.four_letter(server, "srvr")
         if f"Node count: {made['znodes']}\n" not in status:
             raise AssertionError(f"{made['znodes']} znodes in the backup, and in the server:\n{status}")
-        refusal = paddock("backup", folder / "quiet", "--server", server.address, code=2)
+        refusal = paddock("backup", tmp_path / "quiet", "--server", server.address, code=2)
         if "standalone" not in refusal:
             raise AssertionError(refusal)
 
 
-def full_disk(folder):
+def test_a_full_disk_leaves_no_partial_backup(tmp_path):
     """A disk that is full leaves nothing under the name of a backup, and the next backup has room again."""
-    target = folder / "small"
+    target = tmp_path / "small"
     target.mkdir(parents=True)
-    with Server("paddock", folder / "source") as server, zk.Client(server.host, server.port) as client:
+    with Server("paddock", tmp_path / "source") as server, zk.Client(server.host, server.port) as client:
         for number in range(40):
             client.create(f"/{number}", b"x" * 100_000)
         script = 'mount -t tmpfs -o size=3m tmpfs "$1" || exit 77; "$2" backup "$1" --data-dir "$3"; code=$?; ls -A "$1"; exit $code'
@@ -227,24 +221,3 @@ def full_disk(folder):
         raise stage.Missing(f"no mount namespace: {done.stderr.strip()}")
     if done.returncode != 1 or "too full" not in done.stderr or done.stdout.split() != [".lock"]:
         raise AssertionError(f"ended with {done.returncode}: {done.stdout}{done.stderr}")
-
-
-CASES = {
-    "data directory of ZooKeeper": functools.partial(data_directory, "java"),
-    "data directory of Paddock": functools.partial(data_directory, "paddock"),
-    "ensemble of ZooKeeper": functools.partial(ensemble, "java"),
-    "ensemble of Paddock": functools.partial(ensemble, "paddock"),
-    "member of ZooKeeper": functools.partial(member_directory, "java"),
-    "member of Paddock": functools.partial(member_directory, "paddock"),
-    "ZooKeeper requires SASL": functools.partial(member_that_requires_sasl, "java"),
-    "Paddock requires SASL": functools.partial(member_that_requires_sasl, "paddock"),
-    "epochs after restores": epochs_after_restores,
-    "AdminServer of ZooKeeper": functools.partial(admin_server, "java"),
-    "AdminServer of Paddock": functools.partial(admin_server, "paddock"),
-    "full disk": full_disk,
-}
-
-
-parser = runner.command_line()
-parser.add_argument("--jobs", type=int, default=2, help="the number of cases that run in parallel")
-runner.main(CASES, parser=parser, substrings=True, managed=False, jobs=parser.parse_args().jobs)
