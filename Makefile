@@ -304,7 +304,7 @@ differential-long: build ## compares ZooKeeper's and Paddock's responses to a mi
 
 .PHONY: archive-long
 archive-long: build ## four object stores and a mount, 100 restores after kills, data loss in a disaster, load, 200 reconnects; 20 minutes
-	compat-tests/archive/run --long
+	compat-tests/pytest compat-tests/archive --long
 
 .PHONY: incidents
 incidents: build ## 32 incidents whose cause the log and `paddock status` must name, and false alarms; as root, with nft, 4 minutes

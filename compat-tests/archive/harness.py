@@ -7,16 +7,9 @@ import os
 import random
 import shutil
 import subprocess
-import threading
 import time
 
-import monitoring
-import servers
-import stage
-import zkwire as zk
-from admin_http import fetch
-from members import Ensemble, sync, wait_for
-from servers import Server
+from testkit import Ensemble, Server, Writer, fetch, monitoring, servers, stage, sync, wait_for, zk
 
 SECONDS = 120
 QUICKLY = ("--interval", "200ms")
@@ -139,36 +132,20 @@ class Archiver:
         return said
 
 
-class Writer(threading.Thread):
+class Writes(Writer):
     """Each write creates a znode in /w and sets /w, in one multi. So the znodes of the live tree tell when each write was made."""
 
     def __init__(self, members, pause=0.02):
-        super().__init__(daemon=True)
-        self.members, self.pause, self.count, self.ends = list(members), pause, 0, threading.Event()
+        self.members = list(members)
+        super().__init__(self.members, self.write, pause=pause, seconds=SECONDS)
         with zk.Client(self.members[0].host, self.members[0].port) as client:
             if "w" not in client.children("/"):
                 client.create("/w")
-        self.start()
+        self.__enter__()
 
-    def run(self):
-        while not self.ends.is_set():
-            member = random.choice(self.members)
-            try:
-                with zk.Client(member.host, member.port, 4000, seconds=5) as client:
-                    while not self.ends.wait(self.pause):
-                        create = zk.create_body("/w/n", random.randbytes(40), flags=zk.SEQUENTIAL)
-                        client.multi([(zk.CREATE, create), (zk.SET_DATA, zk.set_data_body("/w", b"x"))])
-                        self.count += 1
-            except (OSError, zk.Closed, zk.Refused):
-                time.sleep(0.05)
-
-    def wait(self, count):
-        wanted = self.count + count
-        wait_for(lambda: self.count >= wanted, "writes", SECONDS)
-
-    def stop(self):
-        self.ends.set()
-        self.join()
+    def write(self, client):
+        create = zk.create_body("/w/n", random.randbytes(40), flags=zk.SEQUENTIAL)
+        assert not client.multi([(zk.CREATE, create), (zk.SET_DATA, zk.set_data_body("/w", b"x"))])
 
     def finish(self):
         """The live tree."""

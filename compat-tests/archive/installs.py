@@ -6,10 +6,9 @@ import shutil
 import subprocess
 from collections.abc import Callable
 
-import debian
-import deps
-import isolation
-import stage
+from testkit import debian, deps, stage
+from testkit.namespaces import INSIDE
+from testkit.products import isolation
 
 # The emulator of Google's store is compiled.
 INSTALL_SECONDS = 1800
@@ -69,6 +68,7 @@ def debian_programs() -> pathlib.Path:
 @functools.cache
 def isolate() -> None:
     """Leaves a network with nothing but loopback. So no server is open to others, and no request can reach a cloud's metadata service."""
+    assert os.environ.get(INSIDE), "the test needs the marker `isolated`, because its process cannot leave this network"
     isolation.enter()
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         del os.environ[name]

@@ -7,10 +7,9 @@ import socket
 import subprocess
 import urllib.request
 
-import certificates
-import installs
-import servers
-from members import wait_for
+from testkit import certificates, servers, wait_for
+
+from . import installs
 
 START_SECONDS = 120
 BUCKET = "archives"

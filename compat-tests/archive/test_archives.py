@@ -1,42 +1,49 @@
 """The archive as an operator meets it: kills, retention, damage, an ensemble that goes back, and wrong settings."""
 import itertools
 import json
+import os
 import pathlib
 import random
 import shutil
 import signal
 import subprocess
 
-import stage
-import zkwire as zk
-from harness import PASSWORD, QUICKLY, SECONDS, Archiver, Writer, assert_exact, ensemble, milliseconds, moment, now_ms, standalone
-from members import wait_for
-from seaweed import BUCKET, Seaweed
+import pytest
+from testkit import deps, stage, wait_for, zk
+
+from . import installs
+from .harness import PASSWORD, QUICKLY, SECONDS, Archiver, Writes, assert_exact, ensemble, milliseconds, moment, now_ms, standalone
+from .seaweed import BUCKET, Seaweed
+
+RESTORES = int(os.environ.get("RESTORES") or 100)
 
 
-def restores_from_s3_after_kills(folder, kills=2, restores=1):
+@pytest.mark.slow
+@pytest.mark.isolated(prepare=[installs.seaweed, deps.java_server])
+@pytest.mark.parametrize(("kills", "restores"), [(2, 1), pytest.param(3 * max(1, RESTORES // 20), RESTORES, marks=pytest.mark.long)])
+def test_restores_from_s3_after_kills_are_exact(tmp_path, kills, restores):
     """The third kill is that of the S3 server, whose start takes too long for `make gate`."""
-    s3 = Seaweed(folder / "s3")
-    members = ensemble(folder / "members")
+    s3 = Seaweed(tmp_path / "s3")
+    members = ensemble(tmp_path / "members")
     with members.client(1) as client:
         # More than a TLS connection takes before its handshake has ended.
         client.create("/large", random.randbytes(500_000))
-    writer = Writer(members.servers.values())
+    writer = Writes(members.servers.values())
     s3.make_bucket()
     options = (*QUICKLY, "--base-interval", "8s")
-    archiver = Archiver(folder, members.servers.values(), f"s3://{BUCKET}/a b/zk", *options, variables=s3.variables)
+    archiver = Archiver(tmp_path, members.servers.values(), f"s3://{BUCKET}/a b/zk", *options, variables=s3.variables)
     archiver.start().wait_for_log("stored a base")
 
     def kill_archiver():
         archiver.kill()
-        writer.wait(5)
+        writer.wait_for_writes(5)
         archiver.start()
 
     def kill_leader():
         members.servers[members.leader()].restart(kill=True)
 
     for kill in itertools.islice(itertools.cycle([kill_archiver, kill_leader, s3.restart]), kills):
-        writer.wait(random.randint(10, 60))
+        writer.wait_for_writes(random.randint(10, 60))
         kill()
     live, ended_ms = writer.finish(), now_ms()
     archiver.wait_restorable(ended_ms)
@@ -55,27 +62,27 @@ def restores_from_s3_after_kills(folder, kills=2, restores=1):
     wrong = archiver.run(*archiver.arguments, code=1, AWS_SECRET_ACCESS_KEY=s3.secret[1:])
     assert "Check the access key" in wrong, wrong
     assert "Create the bucket" in archiver.run("archive", "list", "s3://no-such-bucket", code=1)
-    assert "is not an archive" in archiver.run("restore", f"s3://{BUCKET}/typo", "--data-dir", folder / "none", code=1)
+    assert "is not an archive" in archiver.run("restore", f"s3://{BUCKET}/typo", "--data-dir", tmp_path / "none", code=1)
     assert not any(secret in archiver.log() + wrong for secret in (s3.secret[1:], PASSWORD, "X-Amz"))
-    return len(live) - 1, line
+    print(f"       {restores} restores on ZooKeeper were exact; {kills} kills, {len(live) - 1} writes, {line['bases']} bases, no gap")
 
 
-def two_archivers_retention_and_damage(folder):
-    server, target = standalone(folder / "server"), folder / "archive"
-    writer = Writer([server])
+def test_two_archivers_keep_the_retention_and_corruption_is_found(tmp_path):
+    server, target = standalone(tmp_path / "server"), tmp_path / "archive"
+    writer = Writes([server])
     options = (*QUICKLY, "--base-interval", "1s", "--keep", "3s")
-    first, second = (Archiver(folder / name, [server], target, *options).start() for name in ("first", "second"))
+    first, second = (Archiver(tmp_path / name, [server], target, *options).start() for name in ("first", "second"))
     first.wait_for_log("stored a base")
     began_ms = now_ms()
     wait_for(lambda: milliseconds(first.lines()[0]["from"] or moment(0)) > began_ms, "the removal of the first base", SECONDS)
     first.stop()
     second.stop()
-    first = Archiver(folder / "third", [server], target, *QUICKLY, "--keep", "1d", "--base-interval", "1s").start()
+    first = Archiver(tmp_path / "third", [server], target, *QUICKLY, "--keep", "1d", "--base-interval", "1s").start()
     first.wait_for_log("stored a base", 2)
     first.stop()
     first.arguments[-2] = "1d"
     first.start()
-    writer.wait(60)
+    writer.wait_for_writes(60)
     live, ended_ms = writer.finish(), now_ms()
     wait_for(lambda: now_ms() > ended_ms, "a later millisecond")
     with zk.Client(server.host, server.port) as client:
@@ -88,7 +95,7 @@ def two_archivers_retention_and_damage(folder):
     for ms in (began_ms, now_ms() + 60_000):
         assert "line-000001 covers" in first.refusal("--to-time", moment(ms))
     assert "delete" in first.run("history", max(live), "--from", target)
-    first.run("restore", target, "--path", "/w", "--to-time", moment(ended_ms), "--server", server.address, "--save", folder / "saved")
+    first.run("restore", target, "--path", "/w", "--to-time", moment(ended_ms), "--server", server.address, "--save", tmp_path / "saved")
     with zk.Client(server.host, server.port) as client:
         assert client.get_data(max(live))[0] == live[max(live)].data
 
@@ -102,19 +109,19 @@ def two_archivers_retention_and_damage(folder):
         assert set(first.restore("--to-zxid", last)) == {path for path, entry in live.items() if entry.stat.czxid <= int(last, 16)}
 
 
-def an_ensemble_that_goes_back(folder):
+def test_a_rolled_back_ensemble_gets_a_new_timeline(tmp_path):
     """First to an older copy of its files, with which it gives out the same zxids again. Then it loses everything."""
-    server = standalone(folder / "server")
-    writer = Writer([server])
-    writer.wait(5)
+    server = standalone(tmp_path / "server")
+    writer = Writes([server])
+    writer.wait_for_writes(5)
     writer.stop()
     server.stop()
-    shutil.copytree(server.data_dir, folder / "copy")
-    archiver = Archiver(folder, [server.start()], folder / "archive", *QUICKLY).start()
+    shutil.copytree(server.data_dir, tmp_path / "copy")
+    archiver = Archiver(tmp_path, [server.start()], tmp_path / "archive", *QUICKLY).start()
     states = []
     for number, count in enumerate((20, 60)):
-        writer = Writer([server], pause=0.002)
-        writer.wait(count)
+        writer = Writes([server], pause=0.002)
+        writer.wait_for_writes(count)
         live = writer.finish()
         if number:
             # The member's copy is known, as that of a clone of its disk would be.
@@ -131,7 +138,7 @@ def an_ensemble_that_goes_back(folder):
         for file in server.data_dir.glob("version-2/[ls]*.*"):
             file.unlink()
         if not number:
-            shutil.copytree(folder / "copy", server.data_dir, dirs_exist_ok=True)
+            shutil.copytree(tmp_path / "copy", server.data_dir, dirs_exist_ok=True)
         else:
             shutil.rmtree(server.data_dir)
         server.start()
@@ -144,9 +151,10 @@ def an_ensemble_that_goes_back(folder):
     assert "verified" in archiver.run("archive", "verify", archiver.target)
 
 
-def wrong_settings_and_a_full_target(folder):
-    server = standalone(folder / "server")
-    archiver = Archiver(folder, [server], folder / "archive", *QUICKLY)
+@pytest.mark.isolated
+def test_wrong_settings_and_a_full_target_are_explained(tmp_path):
+    server = standalone(tmp_path / "server")
+    archiver = Archiver(tmp_path, [server], tmp_path / "archive", *QUICKLY)
     said = archiver.run(*archiver.arguments, code=1, PADDOCK_ADMIN_AUTHORIZATION="digest archiver:a-wrong-one")
     assert "PADDOCK_ADMIN_AUTHORIZATION" in said and "a-wrong-one" not in said, said
     assert "is not an archive, and already holds" in archiver.run(*archiver.arguments[:-1], server.data_dir, code=1)
@@ -158,13 +166,13 @@ def wrong_settings_and_a_full_target(folder):
     archiver.prefix = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, str(archiver.target)]
     if subprocess.run([*archiver.prefix, "true"], check=False).returncode:
         raise stage.Missing("the right to mount a file system")
-    writer = Writer([server])
+    writer = Writes([server])
     archiver.start().wait_for_log("stored a base")
     archiver.target = pathlib.Path(f"/proc/{archiver.process.pid}/root{archiver.target}")
     while "Free up disk space" not in archiver.log():
         subprocess.run(["sh", "-c", 'cat /dev/zero >>"$0" 2>/dev/null', archiver.target / ".filler"], check=False)
-        writer.wait(5)
-    writer.wait(20)
+        writer.wait_for_writes(5)
+    writer.wait_for_writes(20)
     assert archiver.metric('failures_total{task="write"}') > 0
     assert "verified" in archiver.run("archive", "verify", archiver.target)
     (archiver.target / ".filler").unlink()
@@ -174,16 +182,17 @@ def wrong_settings_and_a_full_target(folder):
     assert not list(archiver.target.glob(".partial*"))[1:], "a failed write leaves nothing"
 
 
-def a_lost_ensemble_is_restored(folder):
+@pytest.mark.long
+def test_a_lost_ensemble_is_restored(tmp_path):
     """By the steps of the manual. Before that a member freezes, and after it the archiver goes on and refuses another ensemble."""
-    members = ensemble(folder / "members")
+    members = ensemble(tmp_path / "members")
     everyone = list(members.servers.values())
-    archiver = Archiver(folder, everyone, folder / "archive", *QUICKLY).start()
+    archiver = Archiver(tmp_path, everyone, tmp_path / "archive", *QUICKLY).start()
     archiver.wait_for_log("stored a base")
     everyone[0].process.send_signal(signal.SIGSTOP)
     members.leader()
-    writer = Writer(everyone[1:])
-    writer.wait(20)
+    writer = Writes(everyone[1:])
+    writer.wait_for_writes(20)
     live, ended_ms = writer.finish(), now_ms()
     archiver.wait_restorable(ended_ms)
     archiver.stop()
@@ -204,6 +213,6 @@ def a_lost_ensemble_is_restored(folder):
     archiver.stop()
     assert len(archiver.lines()) == 2 and archiver.restore()["/w"].data == b"later"
     assert_exact(archiver.restore("--to-time", moment(ended_ms)), live, ended_ms)
-    stranger = Archiver(folder / "stranger", [standalone(folder / "other")], archiver.target)
+    stranger = Archiver(tmp_path / "stranger", [standalone(tmp_path / "other")], archiver.target)
     assert "Give this ensemble another target" in stranger.run(*stranger.arguments, code=1)
     assert len(archiver.lines()) == 2

@@ -6,10 +6,12 @@ import re
 import subprocess
 import time
 
-import archives
-import stage
-from harness import Archiver, Writer, ensemble, now_ms, standalone
-from seaweed import BUCKET, Seaweed
+import pytest
+from testkit import stage
+
+from . import installs
+from .harness import Archiver, Writes, ensemble, now_ms, standalone
+from .seaweed import BUCKET, Seaweed
 
 LOSS_SECONDS_MAX = 15
 MEMORY_MIB_MAX = 100
@@ -19,19 +21,14 @@ def size(name, default):
     return int(os.environ.get(name) or default)
 
 
-def many_restores(folder):
-    restores = size("RESTORES", 100)
-    kills = 3 * max(1, restores // 20)
-    writes, line = archives.restores_from_s3_after_kills(folder, kills, restores)
-    print(f"       {restores} restores on ZooKeeper were exact; {kills} kills, {writes} writes, {line['bases']} bases, no gap")
-
-
-def total_loss(folder):
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.seaweed])
+def test_a_total_loss_costs_only_the_last_seconds(tmp_path):
     """With the default interval. Members and archiver die just before the archiver's next write."""
-    s3 = Seaweed(folder / "s3").make_bucket()
-    members = ensemble(folder / "members")
-    writer = Writer(members.servers.values())
-    archiver = Archiver(folder, members.servers.values(), f"s3://{BUCKET}/zk", variables=s3.variables).start()
+    s3 = Seaweed(tmp_path / "s3").make_bucket()
+    members = ensemble(tmp_path / "members")
+    writer = Writes(members.servers.values())
+    archiver = Archiver(tmp_path, members.servers.values(), f"s3://{BUCKET}/zk", variables=s3.variables).start()
     archiver.wait_for_log("stored a base")
     lags, written, written_at = [], 0, time.monotonic()
     began = time.monotonic()
@@ -59,11 +56,13 @@ def rate_of(load):
     return json.loads(load.communicate()[0])["operations_per_second"]
 
 
-def keeps_up(folder):
-    s3 = Seaweed(folder / "s3").make_bucket()
-    members = list(ensemble(folder / "members").servers.values())
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.seaweed])
+def test_the_archiver_keeps_up(tmp_path):
+    s3 = Seaweed(tmp_path / "s3").make_bucket()
+    members = list(ensemble(tmp_path / "members").servers.values())
     top = rate_of(bench(members, "--duration", "5s"))
-    archiver = Archiver(folder, members, f"s3://{BUCKET}/zk", variables=s3.variables).start()
+    archiver = Archiver(tmp_path, members, f"s3://{BUCKET}/zk", variables=s3.variables).start()
     archiver.wait_for_log("stored a base")
     load, lags = bench(members, "--duration", f"{size('LOAD_SECONDS', 60)}s", "--rate", int(top / 2)), []
     while load.poll() is None:
@@ -78,18 +77,19 @@ def keeps_up(folder):
     assert rate > 0.45 * top and max(lags) <= LOSS_SECONDS_MAX and mib <= MEMORY_MIB_MAX and len(archiver.lines()) == 1
 
 
-def ten_times_the_history(folder):
+@pytest.mark.long
+def test_the_restore_time_is_linear_in_the_history(tmp_path):
     """With one base, so that all of the log is replayed."""
     usual = size("USUAL_TXNS", 200_000)
-    server = standalone(folder / "server", forceSync="no")
-    archiver = Archiver(folder, [server], folder / "archive", "--interval", "100ms").start()
+    server = standalone(tmp_path / "server", forceSync="no")
+    archiver = Archiver(tmp_path, [server], tmp_path / "archive", "--interval", "100ms").start()
     archiver.wait_for_log("stored a base")
     seconds = []
     for txns in (usual, 9 * usual):
         rate_of(bench([server], "--operations", txns, "--duration", "1h", "--warm-up", "0"))
         archiver.wait_restorable(now_ms())
         began = time.monotonic()
-        archiver.run("restore", archiver.target, "--data-dir", folder / f"restored-{txns}")
+        archiver.run("restore", archiver.target, "--data-dir", tmp_path / f"restored-{txns}")
         seconds.append(time.monotonic() - began)
     (line,) = archiver.lines()
     print(f"       {usual:,} txns are restored in {seconds[0]:.2f} s, ten times as many in {seconds[1]:.2f} s: "

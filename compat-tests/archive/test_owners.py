@@ -7,14 +7,10 @@ import shutil
 import socket
 import subprocess
 
-import installs
-import servers
-import stage
-import zkwire as zk
-from fences import code_blocks
-from harness import QUICKLY, SECONDS, Archiver, get, now_ms, standalone
-from members import wait_for
-from servers import Server
+import pytest
+from testkit import Server, code_blocks, servers, stage, wait_for, zk
+
+from .harness import QUICKLY, SECONDS, Archiver, get, now_ms, standalone
 
 PAGE = stage.TESTS.parent / "docs/operating/archive.md"
 ROUTES = (
@@ -32,22 +28,22 @@ def contents(folder: pathlib.Path) -> dict[pathlib.Path, bytes]:
     return {file: hashlib.sha256(file.read_bytes()).digest() for file in folder.rglob("*") if file.is_file()}
 
 
-def drills_and_strangers_change_nothing(folder: pathlib.Path) -> None:
+def test_drills_and_strangers_change_nothing(tmp_path: pathlib.Path) -> None:
     """All ensembles have the same address, one after the other."""
-    production, target = standalone(folder / "production"), folder / "archive"
+    production, target = standalone(tmp_path / "production"), tmp_path / "archive"
     write(production, b"production")
-    archiver = Archiver(folder, [production], target, *QUICKLY, "--keep", "30d").start()
+    archiver = Archiver(tmp_path, [production], target, *QUICKLY, "--keep", "30d").start()
     archiver.wait_restorable(now_ms())
-    drill = Server("paddock", folder / "drill")
+    drill = Server("paddock", tmp_path / "drill")
     restore = [stage.paddock_binary(), "restore", target, "--data-dir", drill.data_dir]
     said = subprocess.run(restore, capture_output=True, text=True, check=True)
     assert "--take-over line-000001" in said.stderr, said.stderr
-    elsewhere = Archiver(folder / "elsewhere", [standalone(folder / "stranger")], target, "--take-over", "line-000001")
+    elsewhere = Archiver(tmp_path / "elsewhere", [standalone(tmp_path / "stranger")], target, "--take-over", "line-000001")
     assert "another archiver still writes line-000001" in elsewhere.run(*elsewhere.arguments, code=1)
     archiver.stop()
     production.stop()
 
-    before, copy = contents(target), Server("paddock", folder / "copy")
+    before, copy = contents(target), Server("paddock", tmp_path / "copy")
     shutil.copytree(production.data_dir, copy.data_dir)
     for other in (copy, drill):
         other.settings = {**production.settings, "dataDir": str(other.data_dir), "clientPort": other.port}
@@ -59,7 +55,7 @@ def drills_and_strangers_change_nothing(folder: pathlib.Path) -> None:
 
     # The disaster has come, and the option stays in the settings, from which the next drill takes it.
     with drill:
-        heir = Archiver(folder / "heir", [drill], target, *QUICKLY, "--take-over", "line-000001").start()
+        heir = Archiver(tmp_path / "heir", [drill], target, *QUICKLY, "--take-over", "line-000001").start()
         heir.wait_restorable(now_ms())
         heir.stop()
     expected = r" WARN paddock::archive: cannot continue .* Waiting \d+ s .*\n.* WARN .* has a gap(?s:.*) INFO .* stored a base"
@@ -71,10 +67,10 @@ def drills_and_strangers_change_nothing(folder: pathlib.Path) -> None:
     assert json.loads(heir.run("archive", "list", "--json", target))["keep"] == "30d"
 
 
-def a_purged_log_needs_no_option(folder: pathlib.Path) -> None:
-    server = standalone(folder / "server")
+def test_a_purged_log_needs_no_option(tmp_path: pathlib.Path) -> None:
+    server = standalone(tmp_path / "server")
     write(server, b"early")
-    archiver = Archiver(folder, [server], folder / "archive", *QUICKLY, "--keep", "2 weeks").start()
+    archiver = Archiver(tmp_path, [server], tmp_path / "archive", *QUICKLY, "--keep", "2 weeks").start()
     archiver.wait_for_log("stored a base")
     archiver.stop()
     write(server, b"late")
@@ -93,21 +89,21 @@ def a_purged_log_needs_no_option(folder: pathlib.Path) -> None:
     assert "minutes or months" in archiver.run(*archiver.arguments[:-2], "1M", archiver.target, code=2)
 
 
-def the_page_opens_nothing_to_others(folder: pathlib.Path) -> None:
+@pytest.mark.isolated
+def test_the_page_opens_nothing_to_others(tmp_path: pathlib.Path) -> None:
     """The blocks of the page as they stand, but for the hosts, the folder and the password."""
-    installs.isolate()
     stage.need("openssl")
     section = PAGE.read_text().split("## Set it up")[1].split("\n#")[0].replace("PASSWORD", "a-long-password")
     make_hash, lines, archive = code_blocks(section, r"\w+")
     digest = subprocess.run(["sh", "-c", make_hash], capture_output=True, text=True, check=True).stdout.strip()
     settings = dict(line.split("=", 1) for line in lines.replace("HASH", digest).splitlines())
-    server = Server("paddock", folder / "server", {"admin.enableServer": None, **settings}).start()
+    server = Server("paddock", tmp_path / "server", {"admin.enableServer": None, **settings}).start()
     with zk.Client(server.host, server.port) as client:
         client.auth("digest", "thief:x")
         client.create("/secret", b"the-value", acl=((31, "auth", ""),))
     script = re.sub(r"zk\d", servers.HOST, archive).replace("/mnt/archive/zookeeper", "archive").replace("\npaddock ", '\nexec "$0" ')
-    archiver = servers.launch(["sh", "-c", script, stage.paddock_binary()], folder, folder / "archiver.log")
-    wait_for(lambda: "stored a base" in (folder / "archiver.log").read_text() or archiver.poll() is not None, "a base", SECONDS)
+    archiver = servers.launch(["sh", "-c", script, stage.paddock_binary()], tmp_path, tmp_path / "archiver.log")
+    wait_for(lambda: "stored a base" in (tmp_path / "archiver.log").read_text() or archiver.poll() is not None, "a base", SECONDS)
     wait_for(lambda: get(7001, "/health/ready")[0] == 200, "the probe", SECONDS)
 
     port, reader = int(settings["paddock.archive.port"]), "digest archiver:a-long-password"

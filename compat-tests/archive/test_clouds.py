@@ -17,13 +17,11 @@ import time
 import urllib.parse
 from collections.abc import Callable
 
-import certificates
-import debian
-import installs
-import servers
-import stage
-from harness import QUICKLY, SECONDS, Archiver, Writer, assert_exact, ensemble, get, milliseconds, moment, now_ms, standalone
-from members import wait_for
+import pytest
+from testkit import certificates, debian, servers, stage, wait_for
+
+from . import installs
+from .harness import QUICKLY, SECONDS, Archiver, Writes, assert_exact, ensemble, get, milliseconds, moment, now_ms, standalone
 
 BUCKET = "archives"
 SLOW_DOWN_SECONDS = 30
@@ -85,13 +83,13 @@ def error(status: int, code: str) -> Answer:
 def round_trip(folder: pathlib.Path, target: str | pathlib.Path, variables: dict[str, str]) -> Archiver:
     """Archives with a retention that removes objects, goes on after a kill, verifies and restores."""
     server = standalone(folder / "server")
-    writer = Writer([server])
+    writer = Writes([server])
     archiver = Archiver(folder, [server], target, *QUICKLY, "--base-interval", "2s", "--keep", "3s", variables=variables).start()
     archiver.wait_for_log("stored a base")
     began_ms = now_ms()
     wait_for(lambda: milliseconds(archiver.lines()[0]["from"] or moment(0)) > began_ms, "the removal of the first base", SECONDS)
     archiver.kill()
-    writer.wait(5)
+    writer.wait_for_writes(5)
     archiver.arguments[-2] = "1d"
     archiver.start().wait_for_log("resuming timeline")
     live, ended_ms = writer.finish(), now_ms()
@@ -144,17 +142,19 @@ class Minio:
         return done.stdout
 
 
-def minio_with_encryption_through_a_proxy(folder: pathlib.Path) -> None:
-    minio, port = Minio(folder / "minio"), servers.free_port()
-    (folder / "proxy.conf").write_text(f"Listen {servers.HOST}\nPort {port}\nBasicAuth user word\nLogLevel Connect\nTimeout 600\n")
-    start([installs.debian_programs() / "usr/bin/tinyproxy", "-d", "-c", "proxy.conf"], folder, port)
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.minio, installs.minio_client, installs.debian_programs])
+def test_minio_works_with_encryption_through_a_proxy(tmp_path: pathlib.Path) -> None:
+    minio, port = Minio(tmp_path / "minio"), servers.free_port()
+    (tmp_path / "proxy.conf").write_text(f"Listen {servers.HOST}\nPort {port}\nBasicAuth user word\nLogLevel Connect\nTimeout 600\n")
+    start([installs.debian_programs() / "usr/bin/tinyproxy", "-d", "-c", "proxy.conf"], tmp_path, port)
     variables = {**minio.variables, "HTTPS_PROXY": f"http://user:word@{servers.HOST}:{port}"}
     variables |= {"AWS_SERVER_SIDE_ENCRYPTION": "aws:kms", "AWS_SSE_KMS_KEY_ID": "mine"}
-    archiver = round_trip(folder, f"s3://{BUCKET}/a b+ü/zk", variables)
+    archiver = round_trip(tmp_path, f"s3://{BUCKET}/a b+ü/zk", variables)
     assert "SSE-KMS" in minio.client("stat", f"own/{BUCKET}/a b+ü/zk/line-000001/progress.json")
 
     def tunnels() -> int:
-        return (folder / "tinyproxy.log").read_text().count(f"CONNECT {servers.HOST}")
+        return (tmp_path / "tinyproxy.log").read_text().count(f"CONNECT {servers.HOST}")
 
     before = tunnels()
     archiver.run("archive", "verify", archiver.target)
@@ -163,16 +163,18 @@ def minio_with_encryption_through_a_proxy(folder: pathlib.Path) -> None:
     for wrong, advice in (
         ({"AWS_SERVER_SIDE_ENCRYPTION": "", "AWS_SSE_KMS_KEY_ID": ""}, "set AWS_SERVER_SIDE_ENCRYPTION"),
         ({"AWS_REGION": "us-west-2"}, "Check that AWS_REGION"),
-        ({"AWS_CA_BUNDLE": str(certificates.Authority(folder, "other").pem)}, "name its certificate in AWS_CA_BUNDLE"),
+        ({"AWS_CA_BUNDLE": str(certificates.Authority(tmp_path, "other").pem)}, "name its certificate in AWS_CA_BUNDLE"),
     ):
         said = archiver.run(*archiver.arguments, code=1, **wrong)
         assert advice in said and variables["AWS_SECRET_ACCESS_KEY"] not in said and "word@" not in said, said
     assert "proxy of HTTPS_PROXY" in archiver.run("archive", "list", archiver.target, code=1, HTTPS_PROXY=f"{servers.HOST}:{port}")
 
 
-def minio_slows_down(folder: pathlib.Path) -> None:
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.minio, installs.minio_client])
+def test_throttled_requests_are_retried(tmp_path: pathlib.Path) -> None:
     """For 30 s from the archiver's start, and again under the archiver, a `verify` and a restore."""
-    minio, ends = Minio(folder / "minio"), [time.monotonic() + SLOW_DOWN_SECONDS]
+    minio, ends = Minio(tmp_path / "minio"), [time.monotonic() + SLOW_DOWN_SECONDS]
 
     def route(method: str, path: str, headers: dict[str, str], body: bytes) -> Answer:
         if time.monotonic() < ends[-1]:
@@ -180,12 +182,12 @@ def minio_slows_down(folder: pathlib.Path) -> None:
         link = http.client.HTTPSConnection(servers.HOST, minio.port, context=certificates.context(minio.authority))
         return exchange(link, method, path, headers, body)
 
-    server = standalone(folder / "server")
+    server = standalone(tmp_path / "server")
     variables = {**minio.variables, "AWS_ENDPOINT_URL": f"http://{gateway(route)}"}
-    writer, archiver = Writer([server]), Archiver(folder, [server], f"s3://{BUCKET}/zk", *QUICKLY, variables=variables).start()
+    writer, archiver = Writes([server]), Archiver(tmp_path, [server], f"s3://{BUCKET}/zk", *QUICKLY, variables=variables).start()
     archiver.wait_for_log("SlowDown")
     assert get(archiver.port, "/health/ready")[0] == 503 and archiver.metric("ready") == 0
-    writer.wait(5)
+    writer.wait_for_writes(5)
     archiver.wait_restorable(middle_ms := now_ms() + 1000 * SLOW_DOWN_SECONDS + 5000)
     assert get(archiver.port, "/health/ready")[0] == 200
 
@@ -203,11 +205,12 @@ def minio_slows_down(folder: pathlib.Path) -> None:
     assert_exact(archiver.restore(), live, ended_ms)
 
 
-def azurite(folder: pathlib.Path) -> None:
-    installs.isolate()
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.azurite])
+def test_an_archive_in_azure_is_restored(tmp_path: pathlib.Path) -> None:
     port, key = servers.free_port(), secrets.token_bytes(64)
     command = ["--blobHost", servers.HOST, "--blobPort", str(port), "--location", "blobs", "--disableTelemetry", "--silent"]
-    start([installs.azurite(), *command], folder, port, AZURITE_ACCOUNTS=f"account:{base64.b64encode(key).decode()}")
+    start([installs.azurite(), *command], tmp_path, port, AZURITE_ACCOUNTS=f"account:{base64.b64encode(key).decode()}")
     headers = {"x-ms-date": email.utils.formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
     signed = "PUT" + "\n" * 12 + "".join(f"{name}:{value}\n" for name, value in headers.items())
     signed += f"/account/account/{BUCKET}\nrestype:container"
@@ -217,18 +220,19 @@ def azurite(folder: pathlib.Path) -> None:
         "AZURE_STORAGE_ACCOUNT_NAME": "account", "AZURE_STORAGE_ACCOUNT_KEY": base64.b64encode(key).decode(),
         "AZURE_STORAGE_ENDPOINT": f"http://{servers.HOST}:{port}/account", "AZURE_MSI_ENDPOINT": f"http://{servers.HOST}:{port}/unused",
     }
-    archiver = round_trip(folder, f"az://{BUCKET}/a b/zk", variables)
+    archiver = round_trip(tmp_path, f"az://{BUCKET}/a b/zk", variables)
     assert "never run two archivers" not in archiver.log()
     assert "Create the bucket" in archiver.run("archive", "list", "az://missing", code=1)
     assert "Check the" in archiver.run("archive", "list", archiver.target, code=1, AZURE_STORAGE_ACCOUNT_KEY="d3Jvbmc=")
 
 
-def google(folder: pathlib.Path) -> None:
-    installs.isolate()
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.fake_gcs])
+def test_an_archive_in_googles_store_is_restored(tmp_path: pathlib.Path) -> None:
     port, token = servers.free_port(), secrets.token_hex(16)
-    (folder / "seed" / BUCKET).mkdir(parents=True)
+    (tmp_path / "seed" / BUCKET).mkdir(parents=True)
     options = ["-scheme", "http", "-host", servers.HOST, "-port", str(port), "-public-host", f"{servers.HOST}:{port}"]
-    start([installs.fake_gcs(), *options, "-backend", "memory", "-data", "seed"], folder, port)
+    start([installs.fake_gcs(), *options, "-backend", "memory", "-data", "seed"], tmp_path, port)
 
     def metadata(_: str, path: str, headers: dict[str, str], __: bytes) -> Answer:
         assert "service-accounts/default/token" in path and headers["metadata-flavor"] == "Google", path
@@ -249,26 +253,27 @@ def google(folder: pathlib.Path) -> None:
 
     service = gateway(metadata)
     variables = {"GOOGLE_BASE_URL": f"http://{gateway(route)}", "GCE_METADATA_HOST": service, "GCE_METADATA_IP": service}
-    assert "never run two archivers" not in round_trip(folder, f"gs://{BUCKET}/zk", variables).log()
+    assert "never run two archivers" not in round_trip(tmp_path, f"gs://{BUCKET}/zk", variables).log()
 
 
-def a_mount_without_hard_links(folder: pathlib.Path) -> None:
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[installs.rclone, installs.debian_programs])
+def test_a_mount_needs_no_hard_links(tmp_path: pathlib.Path) -> None:
     """Also for the other commands that write a new file."""
-    installs.isolate()
-    mount, helpers = folder / "mount", debian.environment(installs.debian_programs())
+    mount, helpers = tmp_path / "mount", debian.environment(installs.debian_programs())
     if not os.access("/dev/fuse", os.W_OK) or os.geteuid():
         raise stage.Missing("root and /dev/fuse")
     mount.mkdir()
-    (folder / "remote").mkdir()
+    (tmp_path / "remote").mkdir()
     command = [str(installs.rclone()), "mount", "--config=", "--cache-dir=cache", "--vfs-cache-mode=writes", "remote", str(mount)]
-    rclone = servers.launch(command, folder, folder / "rclone.log", env=helpers)
+    rclone = servers.launch(command, tmp_path, tmp_path / "rclone.log", env=helpers)
     try:
         wait_for(lambda: mount.is_mount() or rclone.poll() is not None, "the mount", SECONDS)
-        assert mount.is_mount(), (folder / "rclone.log").read_text()
-        archiver = round_trip(folder, mount / "archive", {})
+        assert mount.is_mount(), (tmp_path / "rclone.log").read_text()
+        archiver = round_trip(tmp_path, mount / "archive", {})
         assert "never run two archivers" in archiver.log()
         server = ("--server", archiver.members[0].address)
-        members = ensemble(folder / "members")
+        members = ensemble(tmp_path / "members")
         archiver.run("backup", "--server", members.servers[1].address, mount / "backups")
         archiver.run("cli", *server, "export", "/w", mount / "w.json")
         assert "exists" in archiver.run("cli", *server, "export", "/w", mount / "w.json", code=1)

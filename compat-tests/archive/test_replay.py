@@ -7,11 +7,9 @@ import random
 import struct
 import subprocess
 
-import deps
-import programs
-import servers
-import zkwire as zk
-from members import Ensemble
+import pytest
+from testkit import Ensemble, deps, servers, zk
+from testkit.script_helpers import curator_jars
 
 HERE = pathlib.Path(__file__).resolve().parent
 RESTART_EVERY = 4
@@ -22,7 +20,7 @@ SETTINGS = {"preAllocSize": "1024", "paddock.store": "memory", "paddock.storeCac
 
 @functools.cache
 def class_path():
-    return f"{programs.curator_jars()}/*{os.pathsep}{deps.java_server()}/*"
+    return f"{curator_jars()}/*{os.pathsep}{deps.java_server()}/*"
 
 
 def reconnect(folder, rounds, replay_bytes):
@@ -47,16 +45,17 @@ def reconnect(folder, rounds, replay_bytes):
     return report, incomplete
 
 
-def watchers_miss_nothing(folder, rounds=4):
-    report, incomplete = reconnect(folder / "on", rounds, "16MiB")
+@pytest.mark.parametrize("rounds", [4, pytest.param(int(os.environ.get("RECONNECTS") or 200), marks=pytest.mark.long)])
+def test_watchers_miss_nothing(tmp_path, rounds):
+    report, incomplete = reconnect(tmp_path / "on", rounds, "16MiB")
     assert report["expected"] > 5 * rounds and report["hidden"] > 0, report
     assert (report["missed"], report["forbidden"], report["in_order"], report["stale_caches"], incomplete) == (0, 0, True, 0, 0), report
-    return report
+    print(f"       with the replay, {rounds} reconnects: {report}")
 
 
-def a_long_replay_after_a_restart(folder):
+def test_a_long_replay_after_a_restart_is_complete(tmp_path):
     """More events than a quick request may look at, rebuilt from the log. Without the key there are none."""
-    server = servers.Server("paddock", folder, SETTINGS).start()
+    server = servers.Server("paddock", tmp_path, SETTINGS).start()
     client = zk.Client(server.host, server.port)
     with zk.Client(server.host, server.port) as writer:
         writer.create("/w")
@@ -73,12 +72,12 @@ def a_long_replay_after_a_restart(folder):
         assert zxids == [before + 1 + number // 1000 for number in range(expected)], len(zxids)
 
 
-def nothing_from_before_the_session(folder: pathlib.Path) -> None:
+def test_nothing_from_before_the_session_is_replayed(tmp_path: pathlib.Path) -> None:
     """Whatever zxid a client names, also if its session is a local one."""
     request = struct.pack(">q4i", 0, 0, 0, 0, 0) + struct.pack(">i", 1) + zk.buffer("/")
     for is_local in ("false", "true"):
         settings = {"paddock.watchReplayBytes": "1MiB", "localSessionsEnabled": is_local, **SETTINGS}
-        members = Ensemble("paddock", folder / is_local, settings=settings).start()
+        members = Ensemble("paddock", tmp_path / is_local, settings=settings).start()
         server = members.servers[1]
         with members.client(1) as writer:
             writer.create("/before")
@@ -91,9 +90,8 @@ def nothing_from_before_the_session(folder: pathlib.Path) -> None:
         members.stop()
 
 
-def many_reconnects(folder):
-    rounds = int(os.environ.get("RECONNECTS") or 200)
-    print(f"       with the replay, {rounds} reconnects: {watchers_miss_nothing(folder, rounds)}")
-    control, _ = reconnect(folder / "off", 4, "0")
-    print(f"       without it, 4 reconnects: {control}")
+@pytest.mark.long
+def test_watchers_miss_events_without_the_replay(tmp_path):
+    control, _ = reconnect(tmp_path / "off", 4, "0")
+    print(f"       without the replay, 4 reconnects: {control}")
     assert control["missed"] > 0 and control["stale_caches"] > 0 and control["duplicates"] == 0
