@@ -16,6 +16,9 @@ use crate::server::clock::until_next;
 use crate::server::error::StartError;
 use crate::server::ports::client_port::{loopback, resolve};
 
+/// The interval between checks for the finding `open-root-acl`. Each check wakes two threads of an idle server.
+const EXPOSURE_PERIOD: Duration = Duration::from_secs(5);
+
 /// Listens on a port. `0.0.0.0` includes IPv6, as in a JVM.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
     net::reserve(resolve(host, port)?)?.listen(0)?.into_std()
@@ -106,7 +109,7 @@ pub(super) async fn report_exposure(services: Arc<Services>, address: SocketAddr
         let services = Arc::clone(&services);
         let is_exposed = blocking(move || authorization::exposes_protected_znodes(&services)).await;
         findings::set(Code::OpenRootAcl, "", is_exposed.then(|| text.clone()));
-        tokio::time::sleep(until_next(Duration::from_secs(1))).await;
+        tokio::time::sleep(until_next(EXPOSURE_PERIOD)).await;
     }
 }
 

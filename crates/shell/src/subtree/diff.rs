@@ -94,7 +94,7 @@ fn compare(context: &Context, call: &Call, output: &mut Output) -> Result<u64, F
         };
         count += u64::from(report(old.as_ref(), new.as_ref(), call.has("values"), output)?);
         if let (Some(old), Some(new), None) = (&old, &new, &first_masked)
-            && old.acl.iter().chain(&new.acl).any(acl_text::is_masked)
+            && old.acl.iter().chain(new.acl.iter()).any(acl_text::is_masked)
         {
             first_masked = Some(first.place.named(&old.path));
         }
