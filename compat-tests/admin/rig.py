@@ -9,6 +9,8 @@ import socket
 from testkit import HOST, Ensemble, Server, free_port, zk
 
 SECONDS = 60
+# In the namespace of the fixture `own_network`, the address that stands for another host.
+OUTER_ADDRESS = "192.0.2.1"
 BY_IP = {"Authorization": "ip"}
 
 

@@ -1,0 +1,84 @@
+"""Commands use a default port only if it belongs to the named ensemble. The ports are in the test's own network namespace."""
+import os
+import socket
+import socketserver
+import threading
+
+import pytest
+from testkit import HOST, four_letter, run_paddock, wait_for
+
+pytestmark = pytest.mark.usefixtures("own_network")
+
+DEFAULT_PORT = {"admin.serverPort": None}
+
+
+def run(*words, code=0, **variables):
+    done = run_paddock(*words, code=code, env=os.environ | variables)
+    return done.stdout + done.stderr
+
+
+def forwarded_port(rig, server):
+    """Publishes the server's four-letter words under another port number, as a container engine does."""
+    class Forwarder(socketserver.BaseRequestHandler):
+        def handle(self):
+            self.request.sendall(four_letter(server, self.request.recv(4, socket.MSG_WAITALL).decode()).encode())
+
+    listener = rig.stack.enter_context(socketserver.TCPServer((HOST, 0), Forwarder))
+    threading.Thread(target=listener.serve_forever, args=(0.05,), daemon=True).start()
+    rig.stack.callback(listener.shutdown)
+    return listener.server_address[1]
+
+
+def test_no_command_uses_the_admin_server_of_another_ensemble(rig, tmp_path):
+    first = rig.server(DEFAULT_PORT)
+    second = rig.server(DEFAULT_PORT | {"clientPortAddress": "127.0.0.2", "clientPort": first.port})
+    client = rig.client(first)
+    commands = (["status", "--ensemble"], ["sessions"], ["expire-session", client.session[0]], ["top"], ["transfer-leader"], ["changes"])
+
+    def assert_refused(reason):
+        for command in commands:
+            assert reason in run(*command, "--config", second.config_path, code=1)
+            assert reason in run(*command, code=1, PADDOCK_SERVER=second.address)
+        assert reason in run("archive", tmp_path / "archive", "--config", second.config_path, code=1)
+
+    assert_refused("belongs to another ensemble")
+    second.stop()
+    assert_refused("could not be matched")
+    client.create("/still-connected")
+    run("sessions")
+    run("sessions", PADDOCK_SERVER=f"{first.address}/chroot")
+    run("sessions", "--config", first.config_path, PADDOCK_SERVER=second.address)
+    run("sessions", "--admin-server", "127.0.0.1:8080", PADDOCK_SERVER=second.address)
+    run("sessions", PADDOCK_ADMIN_SERVER="127.0.0.1:8080", PADDOCK_SERVER=second.address)
+
+
+def test_any_member_names_its_ensemble_also_through_a_forwarded_port_and_without_a_quorum(rig, tmp_path):
+    members = list(rig.ensemble(settings=DEFAULT_PORT).servers.values())
+    for member in members:
+        published = forwarded_port(rig, member)
+        (tmp_path / "outside.cfg").write_text(f"dataDir=/nowhere\nclientPort={published}\n")
+        run("sessions", "--config", member.config_path)
+        run("sessions", "--config", tmp_path / "outside.cfg")
+        run("sessions", PADDOCK_SERVER=f"{HOST}:{published}")
+    *others, survivor = sorted(members, key=lambda member: "Started AdminServer" in member.log_text())
+    for member in others:
+        member.kill()
+    wait_for(lambda: "not currently serving" in four_letter(survivor, "srvr"), "the loss of the quorum")
+    run("status", "--ensemble", "--config", others[0].config_path, code=4)
+    run("status", "--ensemble", code=4, PADDOCK_SERVER=f"{others[0].address},{HOST}:{forwarded_port(rig, survivor)}")
+    assert "nothing was done" in run("status", "--ensemble", code=1, PADDOCK_SERVER=rig.server().address)
+
+
+def test_no_command_uses_the_default_client_port_of_another_ensemble(rig):
+    own, other = (f"{HOST}:{rig.server(settings).settings['admin.serverPort']}" for settings in ({"clientPort": 2181}, {}))
+    bench = ["bench", "get", "-c1", "-k1", "-n1", "-w0"]
+    for command in (["cli", "create", "/a"], ["status"], ["lock", "/lock", "--", "true"], bench):
+        assert "another ensemble" in run(*command, code=1, PADDOCK_ADMIN_SERVER=other)
+        run(*command, PADDOCK_ADMIN_SERVER=own)
+    run("cli", "--server", "localhost:2181", "get", "/a", PADDOCK_ADMIN_SERVER=other)
+    run(*bench, "localhost:2181", PADDOCK_ADMIN_SERVER=other)
+
+
+def test_an_invalid_admin_port_is_reported(rig):
+    server = rig.server({"admin.serverPort": '"9990"'})
+    assert "admin.serverPort: is not a whole number" in run("sessions", "--config", server.config_path)
