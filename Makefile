@@ -215,7 +215,7 @@ install-long: build ## cargo install, also from the URL of this repository
 	compat-tests/install/run --long
 
 disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and switches between the stores
-	compat-tests/disk-store/run --long
+	compat-tests/pytest compat-tests/disk-store --long
 
 compat-disk-store: build-disk-store ## the integration tests of make gate with the disk store and no cache; select with STAGES="java chaos"
 	TEST_STORE=disk PADDOCK=$(CURDIR)/target/disk-store/paddock compat-tests/run $(STAGES)

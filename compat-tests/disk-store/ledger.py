@@ -3,7 +3,7 @@ import collections
 import contextlib
 import random
 
-import zkwire as zk
+from testkit import zk
 
 ROOT = "/ledger"
 PARENTS = [f"{ROOT}/{number}" for number in range(5)]

@@ -5,10 +5,7 @@ import re
 import shutil
 import subprocess
 
-import servers
-import stage
-from checking import run_paddock
-from members import Ensemble, wait_for
+from testkit import Ensemble, run_paddock, servers, stage, wait_for
 
 SECONDS = 120
 # Exit codes for a failing disk, and for data that is damaged or cannot be used.

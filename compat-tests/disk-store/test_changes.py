@@ -1,16 +1,16 @@
 """The ways between the two stores, ZooKeeper, and releases."""
 import json
+import os
 import random
 import subprocess
 import tarfile
 
-import histories
-import stage
-import stores
-import workload
-import zkwire as zk
-from ledger import Ledger
-from members import digests, wait_for
+import pytest
+from testkit import digests, stage, wait_for, zk
+from testkit.script_helpers import histories, workload
+
+from . import stores
+from .ledger import Ledger
 
 EVERY_KIND = {
     "extendedTypesEnabled": "true",
@@ -52,8 +52,9 @@ def digest(server):
     return stores.logged_digest(server, zxid)
 
 
-def memory_to_disk_to_java_and_back(folder, options):
-    dice, server = random.Random(options.seed), every_kind_server(folder)
+@pytest.mark.slow
+def test_memory_to_disk_to_java_and_back_keeps_the_tree(tmp_path, options):
+    dice, server = random.Random(options.seed), every_kind_server(tmp_path)
     become(server, "memory")
     ledger, session = Ledger(server.start(), options.seed), write_every_kind(server, "first", dice)
     kinds = ["disk", "java", "disk", "memory"] * (10 if options.long else 2) + ["disk", "java", "memory"]
@@ -81,8 +82,8 @@ def memory_to_disk_to_java_and_back(folder, options):
     print(f"       {len(kinds)} changes")
 
 
-def purged_directory_is_refused_without_the_store(folder, options):
-    server = stores.standalone(folder).start()
+def test_purged_directory_is_refused_without_the_store(tmp_path, options):
+    server = stores.standalone(tmp_path).start()
     ledger = Ledger(server, options.seed)
     stores.purge_all_snapshots(server, ledger)
     server.stop()
@@ -96,9 +97,9 @@ def purged_directory_is_refused_without_the_store(folder, options):
     ledger.check(server.start())
 
 
-def mixed_ensemble(folder, options):
+def test_a_mixed_ensemble_keeps_one_tree(tmp_path, options):
     """ZooKeeper and both stores. Each leader is killed, and gets a snapshot from the next."""
-    members = stores.ensemble(folder, ["paddock", "java", "paddock"], {"forceSnapshotSync": "true"})
+    members = stores.ensemble(tmp_path, ["paddock", "java", "paddock"], {"forceSnapshotSync": "true"})
     become(members.servers[1], "memory")
     become(members.servers[2], "java")
     ledger = Ledger(members.start().servers[3], options.seed)
@@ -123,9 +124,9 @@ def mixed_ensemble(folder, options):
         assert common and all(len(values) == 1 for values in common), common
 
 
-def same_replies_as_zookeeper(folder, options):
+def test_replies_equal_zookeepers(tmp_path, options):
     runs = ["--seed", str(options.seed), "--runs", "20"] if options.long else ["--seed", "1", "--runs", "1"]
-    done = subprocess.run([stage.TESTS / "differential" / "run", *runs, "--work", folder], capture_output=True, text=True)
+    done = subprocess.run([stage.TESTS / "differential" / "run", *runs, "--work", tmp_path], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -133,9 +134,10 @@ def listing(server):
     return json.loads(json.dumps(workload.take_dump(server), default=bytes.hex))
 
 
-def record(folder, archive):
-    """Writes the data of a killed server, without a snapshot and with a log to replay, and the tree that it has."""
-    dice, server = random.Random(1), every_kind_server(folder).start()
+@pytest.mark.long
+def test_the_format_can_be_recorded(tmp_path):
+    """Writes the data of a killed server, without a snapshot and with a log to replay, and the tree that it has, to the file RECORD."""
+    dice, server = random.Random(1), every_kind_server(tmp_path).start()
     write_every_kind(server, "flushed", dice)
     for _ in range(40):
         with workload.connect(server.restart()) as client:
@@ -144,27 +146,23 @@ def record(folder, archive):
         if not stores.files(server, "snapshot"):
             break
     write_every_kind(server, "logged", dice)
-    (folder / "listing.json").write_text(json.dumps({"tree": listing(server), "digest": digest(server)}))
+    (tmp_path / "listing.json").write_text(json.dumps({"tree": listing(server), "digest": digest(server)}))
     server.kill()
-    with tarfile.open(archive, "w:xz") as packed:
+    with tarfile.open(os.environ.get("RECORD") or tmp_path / "data.tar.xz", "w:xz") as packed:
         for name in ("data", "listing.json"):
-            packed.add(folder / name, name, filter=lambda member: None if member.name.endswith(".lock") else member)
+            packed.add(tmp_path / name, name, filter=lambda member: None if member.name.endswith(".lock") else member)
 
 
-def released_formats_open(folder, _):
+def test_released_formats_open(tmp_path):
     archives = sorted(RELEASED.glob("disk-store-*.tar.xz"))
     assert archives
     for archive in archives:
-        server = every_kind_server(folder)
-        subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", folder], check=True)
+        server = every_kind_server(tmp_path)
+        subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path], check=True)
         assert not stores.files(server, "snapshot")
         with server:
-            assert {"tree": listing(server), "digest": digest(server)} == json.loads((folder / "listing.json").read_text())
+            assert {"tree": listing(server), "digest": digest(server)} == json.loads((tmp_path / "listing.json").read_text())
             write_every_kind(server, "later", random.Random(1))
             expected = digest(server)
             server.stop()
         assert stores.verify(server)[1] == expected
-
-
-CASES = [memory_to_disk_to_java_and_back, purged_directory_is_refused_without_the_store, mixed_ensemble, same_replies_as_zookeeper,
-         released_formats_open]

@@ -4,33 +4,33 @@ import pathlib
 import random
 import re
 
-import stage
-import stores
-import zkwire as zk
-from ledger import Ledger
-from members import wait_for
+import pytest
+from testkit import stage, wait_for, zk
+
+from . import stores
+from .ledger import Ledger
 
 MEGABYTE = 1_000_000
 
 
-def program_without_the_feature(folder, options):
-    plain = options.plain_binary
+def test_a_program_without_the_feature_refuses_to_start(tmp_path):
+    plain = stage.plain_binary()
     if not plain.exists():
         raise stage.Missing(f"no server at {plain}: make build")
-    server = stores.standalone(folder)
+    server = stores.standalone(tmp_path)
     server.command = lambda: [plain, "server", server.config_path]
     stores.expect_refusal(server, server.store_dir, "without the feature disk-store", "make build-disk-store")
     assert not any(server.data_dir.iterdir())
 
 
-def bad_settings(folder, _):
+def test_bad_settings_are_refused(tmp_path):
     for key, value, reason in (
         ("paddock.storeCache", "900TiB", "more than the memory"),
         ("paddock.storeCache", "-1", "not negative"),
         ("paddock.storeCache", "much", "must be a size"),
         ("paddock.store", "rocksdb", "must be memory or disk"),
     ):
-        server = stores.standalone(folder, {key: value})
+        server = stores.standalone(tmp_path, {key: value})
         line = server.config_text().splitlines().index(f"{key}={value}") + 1
         stores.expect_refusal(server, f"{server.config_path}:{line}: {key}={value}", reason, code=2)
 
@@ -62,15 +62,15 @@ def expect_set_aside(server, ledger):
     assert tables <= set(stores.contents(server.store_dir / "damaged-store").values()), "the old store is not kept"
 
 
-def wrong_directories(folder, options):
+def test_wrong_directories_are_refused_or_set_aside(tmp_path, options):
     """Without self-repair each is refused. With it the server serves what its snapshot and log have, as ZooKeeper would."""
-    (server, ledger), (other, others) = filled(folder / "own", options.seed), filled(folder / "other", options.seed + 1)
+    (server, ledger), (other, others) = filled(tmp_path / "own", options.seed), filled(tmp_path / "other", options.seed + 1)
     identity, files = server.store_dir / "identity", server.data_dir / "version-2"
-    stores.copy(server.data_dir, folder / "older")
+    stores.copy(server.data_dir, tmp_path / "older")
     first_log = copy.deepcopy(ledger)
     ledger.write(server.start(), 50)
     server.stop()
-    stores.copy(server.data_dir, folder / "saved")
+    stores.copy(server.data_dir, tmp_path / "saved")
     (generation,) = stores.generations(server)
     for change, served, *texts in (
         (lambda: stores.copy(other.store_dir, server.store_dir), ledger, "another database", "expected", "Correct paddock.storeDir"),
@@ -84,30 +84,30 @@ def wrong_directories(folder, options):
         change()
         expect_refusal_without_repair(server, *texts)
         expect_set_aside(server, served)
-        stores.copy(folder / "saved", server.data_dir)
+        stores.copy(tmp_path / "saved", server.data_dir)
     identity.write_text(re.sub(r"format=\d+", "format=99", identity.read_text()))
     stores.expect_refusal(server, server.store_dir, "format 99", "expected", "Start that")
-    stores.copy(folder / "saved", server.data_dir)
+    stores.copy(tmp_path / "saved", server.data_dir)
     (other.data_dir / "version-2/log.1").write_bytes((files / "log.1").read_bytes())
     expect_refusal_without_repair(other, "log of another database", "expected")
     expect_set_aside(other, first_log)
     # The store has more than these files, and goes on.
-    stores.copy(folder / "older" / "version-2", files)
+    stores.copy(tmp_path / "older" / "version-2", files)
     expect_refusal_without_repair(server, "older copy", "expected")
     ledger.check(server.start())
     ledger.check(server.restart(kill=True))
 
 
-def store_of_another_server(folder, _):
-    members = stores.ensemble(folder).start()
+def test_the_store_of_another_server_is_refused(tmp_path):
+    members = stores.ensemble(tmp_path).start()
     members.stop()
     server = members.servers[1]
     server.settings["paddock.storeDir"] = members.servers[2].store_dir
     stores.expect_refusal(server, server.store_dir, "store of another database", "expected that of", "Correct paddock.storeDir")
 
 
-def store_in_use(folder, options):
-    (server, ledger), twin = filled(folder / "own", options.seed), stores.standalone(folder / "twin")
+def test_a_store_in_use_is_refused(tmp_path, options):
+    (server, ledger), twin = filled(tmp_path / "own", options.seed), stores.standalone(tmp_path / "twin")
     stores.copy(server.data_dir / "version-2", twin.data_dir / "version-2")
     twin.settings["paddock.storeDir"] = server.start().store_dir
     assert not stores.comes_up(twin)
@@ -126,7 +126,8 @@ def peak_mib(server):
     return int(re.search(r"VmHWM:\s+(\d+)", pathlib.Path(f"/proc/{server.pid}/status").read_text())[1]) >> 10
 
 
-def extreme_paths(folder, options):
+@pytest.mark.slow
+def test_extreme_paths_get_zookeepers_replies(tmp_path, options):
     """Half a million names, a name of a megabyte, and a chain of znodes: as ZooKeeper answers, also from the disk."""
     chain = ["/a" * depth for depth in range(1, 1500 if options.long else 300)]
     paths = ["/a" * (MEGABYTE // 2), "/b" * (MEGABYTE // 2), chain[-1]]
@@ -135,7 +136,7 @@ def extreme_paths(folder, options):
     writes += [(zk.SET_DATA, zk.set_data_body(path, bytes(2000))) for path in paths]
     reads = [(code, zk.buffer(path) + b"\0") for path in ("/", *paths) for code in (zk.EXISTS, zk.GET_DATA, zk.GET_CHILDREN)]
     deletes = [(zk.DELETE, zk.delete_body(path)) for path in reversed((*chain, *paths))]
-    java, server = stores.standalone(folder / "java", {"preAllocSize": None}), stores.standalone(folder / "disk")
+    java, server = stores.standalone(tmp_path / "java", {"preAllocSize": None}), stores.standalone(tmp_path / "disk")
     java.kind = "java"
     java.start()
     for requests in (writes + reads, reads + writes, deletes + reads):
@@ -146,8 +147,9 @@ def extreme_paths(folder, options):
         stores.verify(server)
 
 
-def large_znodes(folder, options):
-    count, server = 2000 if options.long else 300, stores.standalone(folder).start()
+@pytest.mark.slow
+def test_large_znodes_need_bounded_memory(tmp_path, options):
+    count, server = 2000 if options.long else 300, stores.standalone(tmp_path).start()
     # The most that fits into a request. It does not compress.
     data = random.Random(options.seed).randbytes((1 << 20) - 100)
     with zk.Client(server.host, server.port, seconds=stores.SECONDS) as client:
@@ -165,6 +167,3 @@ def large_znodes(folder, options):
         assert len(client.children("/")) == count + 1
     print(f"       {count} MiB written in {peak} MiB of memory, read in {peak_mib(server)} MiB")
     assert max(peak, peak_mib(server)) < 250
-
-
-CASES = [program_without_the_feature, bad_settings, wrong_directories, store_of_another_server, store_in_use, extreme_paths, large_znodes]

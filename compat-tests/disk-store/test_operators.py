@@ -2,11 +2,10 @@
 import json
 import subprocess
 
-import debian
-import stage
-import stores
-from ledger import Ledger
-from members import wait_for
+from testkit import debian, stage, wait_for
+
+from . import stores
+from .ledger import Ledger
 
 
 def refused(*arguments):
@@ -22,12 +21,12 @@ def without_snapshot(folder, options):
     return server, ledger
 
 
-def backup_and_snapshot_of_a_running_server(folder, options):
-    (server, ledger), target = without_snapshot(folder / "source", options), stores.standalone(folder / "target")
-    stores.paddock("backup", "--config", server.config_path, folder / "backups")
-    stores.paddock("restore", "--data-dir", target.data_dir, folder / "backups")
+def test_backup_and_snapshot_of_a_running_server_are_complete(tmp_path, options):
+    (server, ledger), target = without_snapshot(tmp_path / "source", options), stores.standalone(tmp_path / "target")
+    stores.paddock("backup", "--config", server.config_path, tmp_path / "backups")
+    stores.paddock("restore", "--data-dir", target.data_dir, tmp_path / "backups")
     ledger.check(target.start())
-    assert "disk store" in refused("restore", "--data-dir", server.data_dir, folder / "backups")
+    assert "disk store" in refused("restore", "--data-dir", server.data_dir, tmp_path / "backups")
     taken = json.loads(stores.paddock("snapshot", "take", "--json", server.data_dir))
     assert "the digest matches" in stores.paddock("snapshot", "verify", taken["file"])
     ledger.write(server, 5)
@@ -38,25 +37,25 @@ def backup_and_snapshot_of_a_running_server(folder, options):
     ledger.check(server.start())
 
 
-def repair_and_initialize(folder, options):
-    server, ledger = without_snapshot(folder, options)
+def test_repair_and_initialize_handle_the_store(tmp_path, options):
+    server, ledger = without_snapshot(tmp_path, options)
     server.kill()
     (server.data_dir / "version-2" / "paddock-log.ffff.tmp").touch()
     assert "A server can start" in stores.paddock("repair", "--config", server.config_path, "--yes")
     ledger.check(server.start())
     assert "in use" in refused("initialize", "--force", server.config_path)
     server.stop()
-    server.store_dir.rename(folder / "unmounted")
+    server.store_dir.rename(tmp_path / "unmounted")
     assert "found no store" in refused("repair", "--config", server.config_path)
-    assert "found no store" in refused("backup", "--config", server.config_path, folder / "backups")
+    assert "found no store" in refused("backup", "--config", server.config_path, tmp_path / "backups")
     stores.expect_refusal(server, "found no store", "neither a snapshot nor a leader", code=3)
-    (folder / "unmounted").rename(server.store_dir)
+    (tmp_path / "unmounted").rename(server.store_dir)
     stores.paddock("initialize", "--force", server.config_path)
     assert stores.figure(server.start(), "znode_count") == 5
 
 
-def refetch(folder, options):
-    members = stores.ensemble(folder).start()
+def test_refetch_replaces_the_store(tmp_path, options):
+    members = stores.ensemble(tmp_path).start()
     leader = members.servers[members.leader()]
     follower, ledger = next(server for server in members.servers.values() if server is not leader), Ledger(leader, options.seed)
     ledger.write(follower, 20)
@@ -70,14 +69,14 @@ def refetch(folder, options):
     ledger.check(follower.restart(kill=True))
 
 
-def snapshots_by_schedule(folder, options):
-    server = stores.standalone(folder, {"paddock.storeSnapshotInterval": "1s"}).start()
+def test_snapshots_follow_the_schedule(tmp_path, options):
+    server = stores.standalone(tmp_path, {"paddock.storeSnapshotInterval": "1s"}).start()
     Ledger(server, options.seed).write(server, 20)
     wait_for(lambda: max(stores.files(server, "snapshot")) > 20, "a snapshot", stores.SECONDS)
 
 
-def rebuild_of_a_member_writes_what_was_committed(folder, options):
-    members = stores.ensemble(folder).start()
+def test_rebuild_of_a_member_writes_what_was_committed(tmp_path, options):
+    members = stores.ensemble(tmp_path).start()
     server = members.servers[1]
     Ledger(server, options.seed).write(server, 20)
     members.stop()
@@ -90,17 +89,17 @@ def rebuild_of_a_member_writes_what_was_committed(folder, options):
     assert stores.verify(server) == before, "it is on disk without a leader"
 
 
-def memory_store_refuses_a_log_that_ends_before_the_disk_store(folder, options):
-    server = stores.standalone(folder).start()
+def test_memory_store_refuses_a_log_that_ends_before_the_disk_store(tmp_path, options):
+    server = stores.standalone(tmp_path).start()
     ledger = Ledger(server, options.seed)
     ledger.write(server.restart(), 20)
     server.stop()
     newest = list(stores.files(server, "log").values())[-1]
-    newest.rename(folder / "lost")
+    newest.rename(tmp_path / "lost")
     newest.with_name("paddock.synced").unlink()
     server.settings["paddock.store"] = "memory"
     stores.expect_refusal(server, "which the store has", code=3)
-    (folder / "lost").rename(newest)
+    (tmp_path / "lost").rename(newest)
     ledger.check(server.start())
 
 
@@ -109,9 +108,9 @@ def faked_clock(*variables):
     return ["env", f"LD_PRELOAD={library}", "FAKETIME_FORCE_MONOTONIC_FIX=0", "FAKETIME_DISABLE_SHM=1", *variables]
 
 
-def flush_within_a_minute(folder, options):
+def test_the_store_is_flushed_within_a_minute(tmp_path, options):
     """Uses the real clock: the store's thread gives the kernel an absolute deadline, which libfaketime does not translate."""
-    server = stores.standalone(folder, {"minSessionTimeout": 10**6, "maxSessionTimeout": 10**6})
+    server = stores.standalone(tmp_path, {"minSessionTimeout": 10**6, "maxSessionTimeout": 10**6})
     Ledger(server.start(), options.seed, sizes=(20,)).write(server, 5)
     last = stores.last_zxid(server)
     wait_for(lambda: stores.figure(server, "paddock_store_durable_zxid") >= last, "a flush", stores.SECONDS)
@@ -119,23 +118,11 @@ def flush_within_a_minute(folder, options):
     assert stores.verify(server)[0] >= last
 
 
-def preloaded_library_that_allocates(folder, options):
+def test_a_preloaded_library_may_allocate(tmp_path, options):
     """The allocator reads the clock while it initializes itself, and libfaketime then calls malloc, which this program replaces."""
-    server = stores.standalone(folder)
+    server = stores.standalone(tmp_path)
     server.prefix = faked_clock("FAKETIME=+1h", "FAKETIME_DONT_FAKE_MONOTONIC=1")
     assert subprocess.check_output([*server.prefix, stage.paddock_binary(), "version"], text=True) == stores.paddock("version")
     ledger = Ledger(server.start(), options.seed)
     ledger.write(server, 100)
     ledger.check(server.restart())
-
-
-CASES = (
-    flush_within_a_minute,
-    preloaded_library_that_allocates,
-    backup_and_snapshot_of_a_running_server,
-    repair_and_initialize,
-    refetch,
-    snapshots_by_schedule,
-    rebuild_of_a_member_writes_what_was_committed,
-    memory_store_refuses_a_log_that_ends_before_the_disk_store,
-)

@@ -6,11 +6,10 @@ import re
 import signal
 import threading
 
-import servers
-import stage
-import stores
-import zkwire as zk
-from members import sync, wait_for
+import pytest
+from testkit import servers, stage, sync, wait_for, zk
+
+from . import stores
 
 MIB = 1 << 20
 CACHE_MIB = 16
@@ -81,10 +80,11 @@ def start_ensemble(folder, kinds="paddock"):
     return members.servers[members.leader()], late
 
 
-def catch_up_within_the_cache(folder, options):
-    catch_up(folder / "paddock", many_paths(options.long), "paddock")
+@pytest.mark.slow
+def test_a_catch_up_stays_within_the_cache(tmp_path, options):
+    catch_up(tmp_path / "paddock", many_paths(options.long), "paddock")
     if options.long:
-        catch_up(folder / "java", many_paths(is_long=False), ["paddock", "java", "java"])
+        catch_up(tmp_path / "java", many_paths(is_long=False), ["paddock", "java", "java"])
 
 
 def catch_up(folder, paths, kinds):
@@ -100,13 +100,14 @@ def catch_up(folder, paths, kinds):
     expect_all(late.restart(kill=True), paths, value)
 
 
-def replay_within_the_cache(folder, options):
+@pytest.mark.slow
+def test_a_replay_stays_within_the_cache(tmp_path, options):
     """Behind an old store, and into a new one. A member knows of no txn in its log that it is committed."""
-    (_, server), paths, value = start_ensemble(folder), many_paths(options.long), os.urandom(VALUE_BYTES)
+    (_, server), paths, value = start_ensemble(tmp_path), many_paths(options.long), os.urandom(VALUE_BYTES)
     server.stop()
     link = server.data_dir / "version-2" / "paddock.store"
     old_link = link.read_bytes()
-    stores.copy(server.store_dir, folder / "old")
+    stores.copy(server.store_dir, tmp_path / "old")
     with peak_mib(server.start()) as in_step:
         write_all(server, zk.CREATE, paths, value)
     for is_built in (False, True):
@@ -114,14 +115,14 @@ def replay_within_the_cache(folder, options):
         link.write_bytes(old_link)
         server.remove_store()
         if not is_built:
-            stores.copy(folder / "old", server.store_dir)
+            stores.copy(tmp_path / "old", server.store_dir)
         expect_start_within(server, in_step[0])
         expect_all(server, paths, value)
 
 
-def stored_txns_are_taken_back(folder, _options):
+def test_stored_txns_are_taken_back(tmp_path):
     """A leader logs more than its layer may hold, and nobody else does. Its next start writes that to the store."""
-    members, paths = stores.ensemble(folder).start(), [f"/{number}" for number in range(5)]
+    members, paths = stores.ensemble(tmp_path).start(), [f"/{number}" for number in range(5)]
     leader, others = members.servers[members.leader()], [members.servers[sid] for sid in members.followers()]
     client = zk.Client(leader.host, leader.port)
     committed = stores.last_zxid(leader)
@@ -146,10 +147,10 @@ def stored_txns_are_taken_back(folder, _options):
         assert client.children("/") == ["zookeeper"]
 
 
-def idle_clients_leave_the_store_its_files(folder, options):
+def test_idle_clients_leave_the_store_its_files(tmp_path, options):
     """The store gets more tables than the reserve for log and snapshots has descriptors; with --long more than its own share."""
     stage.need("prlimit")
-    server, files_max, paths = stores.standalone(folder), 96, []
+    server, files_max, paths = stores.standalone(tmp_path), 96, []
     server.prefix = ["prlimit", f"--nofile={files_max}", "--"]
     server.start()
     with zk.Client(server.host, server.port, seconds=stores.SECONDS) as client, contextlib.ExitStack() as idle:
@@ -165,6 +166,3 @@ def idle_clients_leave_the_store_its_files(folder, options):
     wait_for(server.serves, "a free descriptor", stores.SECONDS)
     with zk.Client(server.restart().host, server.port) as client:
         assert len(client.get_data(paths[0])[0]) == 200_000
-
-
-CASES = (catch_up_within_the_cache, replay_within_the_cache, stored_txns_are_taken_back, idle_clients_leave_the_store_its_files)

@@ -6,17 +6,16 @@ import signal
 import subprocess
 import time
 
-import histories
-import stage
-import stores
-import zkwire as zk
-from ledger import SIZES, Ledger
-from members import wait_for
-from servers import four_letter
+import pytest
+from testkit import four_letter, stage, wait_for, zk
+from testkit.script_helpers import histories
+
+from . import stores
+from .ledger import SIZES, Ledger
 
 
-def kills_under_load(folder, options):
-    dice, server = random.Random(options.seed), stores.standalone(folder).start()
+def test_kills_under_load_lose_no_write(tmp_path, options):
+    dice, server = random.Random(options.seed), stores.standalone(tmp_path).start()
     # Large values fill the write buffer of the engine, so it flushes and compacts at moments of its own.
     ledger = Ledger(server, options.seed, sizes=(*SIZES, 30_000))
     built, kills, flushed, behind = stores.generations(server), 300 if options.long else 20, 0, 0
@@ -57,8 +56,9 @@ def at_every_step(server, check):
     assert step > 15, "the library does not see the steps"
 
 
-def first_build_interrupted(folder, options):
-    server = stores.standalone(folder, {"paddock.store": "memory"}).start()
+@pytest.mark.slow
+def test_an_interrupted_first_build_loses_no_write(tmp_path, options):
+    server = stores.standalone(tmp_path, {"paddock.store": "memory"}).start()
     ledger = Ledger(server, options.seed, names=10)
     ledger.write(server, 100)
     ledger.write(server.restart(), 100)
@@ -67,8 +67,9 @@ def first_build_interrupted(folder, options):
     at_every_step(server, ledger.check)
 
 
-def received_snapshot_interrupted(folder, options):
-    members = stores.ensemble(folder, settings={"forceSnapshotSync": "true"}).start()
+@pytest.mark.slow
+def test_an_interrupted_snapshot_transfer_loses_no_write(tmp_path, options):
+    members = stores.ensemble(tmp_path, settings={"forceSnapshotSync": "true"}).start()
     leader, follower = members.servers[members.leader()], members.servers[members.followers()[0]]
     ledger = Ledger(follower, options.seed, names=10)
     ledger.write(follower, 100)
@@ -79,8 +80,9 @@ def received_snapshot_interrupted(folder, options):
     assert stores.generations(follower)[0] not in old
 
 
-def truncation_interrupted(folder, options):
-    members = stores.ensemble(folder).start()
+@pytest.mark.slow
+def test_an_interrupted_truncation_is_completed(tmp_path, options):
+    members = stores.ensemble(tmp_path).start()
     old, others = members.servers[members.leader()], [members.servers[sid] for sid in members.followers()]
     ledger, client = Ledger(old, options.seed, names=10), zk.Client(old.host, old.port)
     ledger.write(old, 100)
@@ -117,6 +119,3 @@ def answers(server):
         return four_letter(server, "ruok") == "imok"
     except OSError:
         return False
-
-
-CASES = [kills_under_load, first_build_interrupted, received_snapshot_interrupted, truncation_interrupted]

@@ -2,16 +2,14 @@
 import collections
 import contextlib
 import os
-import pathlib
 import random
-import subprocess
 
-import servers
-import stage
-import stores
-import zkwire as zk
-from ledger import Ledger
-from members import wait_for
+import pytest
+from testkit import wait_for, zk
+from testkit.small_disk import small_disk
+
+from . import stores
+from .ledger import Ledger
 
 LOG_HEADER_BYTES = 16
 
@@ -31,8 +29,9 @@ def serves_all(server, ledger):
     return False
 
 
-def flipped_bit_in_each_file(folder, options):
-    dice, server, outcomes = random.Random(options.seed), stores.standalone(folder).start(), collections.Counter()
+@pytest.mark.slow
+def test_a_flipped_bit_in_each_file_is_never_served(tmp_path, options):
+    dice, server, outcomes = random.Random(options.seed), stores.standalone(tmp_path).start(), collections.Counter()
     ledger = Ledger(server, options.seed, names=10)
     stores.purge_all_snapshots(server, ledger)
     for has_snapshot in (False, True):
@@ -41,7 +40,7 @@ def flipped_bit_in_each_file(folder, options):
             stores.take_snapshot(server)
         ledger.write(server, 20)
         server.kill()
-        stores.copy(server.data_dir, folder / "saved")
+        stores.copy(server.data_dir, tmp_path / "saved")
         *_, newest_log = stores.files(server, "log").values()
         # The server never reads paddock.findings, so a flip there would always count as harmless.
         skipped = (newest_log, server.data_dir / "paddock.findings")
@@ -58,31 +57,31 @@ def flipped_bit_in_each_file(folder, options):
                     raise AssertionError(f"byte {offset} of {path}") from error
                 outcomes[is_served] += 1
                 server.kill()
-                stores.copy(folder / "saved", server.data_dir)
+                stores.copy(tmp_path / "saved", server.data_dir)
     print(f"       {outcomes[False]} refused, {outcomes[True]} harmless or repaired")
     assert outcomes[False] and outcomes[True]
 
 
-def flipped_bit_in_the_files_of_a_member(folder, options):
+def test_a_flipped_bit_in_an_epoch_file_loses_no_write(tmp_path, options):
     """The files that a standalone server lacks. They have no checksum, so each bit is tried that leaves a digit, and one that does not."""
-    members = stores.ensemble(folder).start()
+    members = stores.ensemble(tmp_path).start()
     server = members.servers[members.followers()[0]]
     ledger = Ledger(server, options.seed, names=10)
     ledger.write(server, 20)
     server.kill()
-    stores.copy(server.data_dir, folder / "saved")
+    stores.copy(server.data_dir, tmp_path / "saved")
     for name in ("currentEpoch", "acceptedEpoch"):
         for bit in (0, 1, 2, 3, 6):
             flip(server.data_dir / "version-2" / name, 0, bit)
             if not serves_all(server, ledger):
                 stores.expect_end(server, server.data_dir)
             server.kill()
-            stores.copy(folder / "saved", server.data_dir)
+            stores.copy(tmp_path / "saved", server.data_dir)
 
 
-def flipped_bit_in_the_newest_log(folder, options):
+def test_a_flipped_bit_in_the_newest_log_stops_the_start(tmp_path, options):
     """In the original file. In a copy, which the case above makes, a byte that becomes zero may pass for one that was not written yet."""
-    dice, server = random.Random(options.seed), stores.standalone(folder).start()
+    dice, server = random.Random(options.seed), stores.standalone(tmp_path).start()
     ledger = Ledger(server, options.seed, names=10)
     ledger.write(server.restart(), 20)
     server.kill()
@@ -131,9 +130,9 @@ def expect_repair(server, ledger):
     assert not (server.store_dir / "damaged").exists()
 
 
-def damaged_store_is_built_from_a_snapshot(folder, options):
+def test_damaged_store_is_built_from_a_snapshot(tmp_path, options):
     """By hand without self-repair, and otherwise by the next start. Without a snapshot only the store has the writes, so it stays down."""
-    server = stores.standalone(folder, {"paddock.selfRepair": "false"}).start()
+    server = stores.standalone(tmp_path, {"paddock.selfRepair": "false"}).start()
     ledger = Ledger(server, options.seed)
     ledger.write(server, 200)
     expect_advice(server, ledger, f"Move {server.store_dir} away", "from the snapshot")
@@ -151,8 +150,8 @@ def damaged_store_is_built_from_a_snapshot(folder, options):
     stores.expect_refusal(server, server.store_dir, "found no store", "restore a backup")
 
 
-def damaged_store_is_built_from_the_leader(folder, options):
-    members = stores.ensemble(folder, settings={"paddock.selfRepair": "false"}).start()
+def test_damaged_store_is_built_from_the_leader(tmp_path, options):
+    members = stores.ensemble(tmp_path, settings={"paddock.selfRepair": "false"}).start()
     server = members.servers[members.followers()[0]]
     ledger = Ledger(server, options.seed)
     stores.purge_all_snapshots(server, ledger)
@@ -161,9 +160,9 @@ def damaged_store_is_built_from_the_leader(folder, options):
     ledger.check(server.restart(kill=True))
 
 
-def member_repairs_its_store(folder, options):
+def test_member_repairs_its_store(tmp_path, options):
     """From its own snapshot and log while it has them, and then from the leader."""
-    members = stores.ensemble(folder).start()
+    members = stores.ensemble(tmp_path).start()
     server = members.servers[members.followers()[0]]
     ledger, kept = Ledger(server, options.seed), server.data_dir / "version-2.damaged"
     ledger.write(server, 200)
@@ -176,22 +175,9 @@ def member_repairs_its_store(folder, options):
     ledger.check(server.restart(kill=True))
 
 
-def small_disk(server, mount):
-    """Gives the server a file system in a mount namespace of its own. Returns its path for this process."""
-    stage.need("unshare", "nsenter")
-    mount.mkdir()
-    script = 'mount -t tmpfs -o size=200m tmpfs "$0" && echo && exec sleep infinity'
-    command = ["unshare", "--map-root-user", "--mount", "sh", "-c", script, mount]
-    holder = servers.launch(command, server.folder, server.log_path, stdout=subprocess.PIPE)
-    if not holder.stdout.readline():
-        raise stage.Missing(f"no mount namespace: {server.log_text()}")
-    server.prefix = ["nsenter", f"--target={holder.pid}", "--user", "--mount", "--preserve-credentials"]
-    return pathlib.Path(f"/proc/{holder.pid}/root{mount}")
-
-
 def fill(folder, options, key):
     dice, server = random.Random(options.seed), stores.standalone(folder, {key: folder / "small" / "files"})
-    disk = small_disk(server, folder / "small")
+    disk = small_disk(server, folder / "small", 200)
     # So many names that the tree grows, whatever a compaction frees.
     ledger = Ledger(server.start(), options.seed, names=10_000)
     for room in (0, *(dice.randrange(400_000) for _ in range(10 if options.long else 1))):
@@ -211,14 +197,9 @@ def fill(folder, options, key):
         assert serves_all(server, ledger), server.log_tail()
 
 
-def full_disk_of_the_store(folder, options):
-    fill(folder, options, "paddock.storeDir")
+def test_a_full_disk_of_the_store_loses_no_write(tmp_path, options):
+    fill(tmp_path, options, "paddock.storeDir")
 
 
-def full_disk_of_store_and_log(folder, options):
-    fill(folder, options, "dataDir")
-
-
-CASES = [flipped_bit_in_each_file, flipped_bit_in_the_files_of_a_member, flipped_bit_in_the_newest_log,
-         damaged_store_is_built_from_a_snapshot, damaged_store_is_built_from_the_leader, member_repairs_its_store,
-         full_disk_of_the_store, full_disk_of_store_and_log]
+def test_a_full_disk_of_store_and_log_loses_no_write(tmp_path, options):
+    fill(tmp_path, options, "dataDir")
