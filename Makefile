@@ -284,7 +284,7 @@ soak-disk-store: build-disk-store ## soak-ensemble with the disk store
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores
-	compat-tests/memory/run --long
+	compat-tests/pytest compat-tests/memory --long
 
 hostile: build ## attacks by clients, larger than in make gate; HOSTILE=--table compares with ZooKeeper
 	compat-tests/hostile/run $(HOSTILE)

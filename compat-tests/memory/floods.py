@@ -7,8 +7,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
-import zkwire as zk
-from servers import Server
+from testkit import Server, zk
 
 QUOTA_EXCEEDED = -125
 MULTI_READ = 22

@@ -5,22 +5,13 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterable
 
-import deps
-import floods
-import servers
-import stage
-import zkwire as zk
-from members import Ensemble, sync, wait_for
-from memory_limit import memory_limit
-from monitoring import mntr
+from testkit import Ensemble, deps, memory_limit, mntr, servers, stage, sync, wait_for, zk
+from testkit.script_helpers import curator_jars
 
-sys.path += [str(stage.TESTS / "clients"), str(stage.TESTS / "migration")]
-
-import programs
+from . import floods
 
 MIB = int(os.environ.get("MEMORY_MIB", "192"))
 SECONDS = 120
@@ -62,7 +53,7 @@ class Scene:
         cleanup.callback(servers.kill_all)
 
     def start_lockers(self) -> None:
-        jars, hosts = f"{programs.curator_jars()}/*:{deps.java_server()}/*", ",".join(server.address for server in self.members)
+        jars, hosts = f"{curator_jars()}/*:{deps.java_server()}/*", ",".join(server.address for server in self.members)
         command = ["java", *deps.SMALL_JVM, f"-Dlogback.configurationFile={deps.HERE / 'logback.xml'}", "-Dcompat.log=OFF", "-cp", jars,
                    str(stage.TESTS / "memory" / "Lockers.java"), hosts]
         self.lockers = servers.launch(command, self.folder, self.folder / "lockers.log", stdout=subprocess.PIPE)

@@ -6,8 +6,7 @@ import socket
 import struct
 from collections.abc import Iterable, Iterator, Sequence
 
-import zkwire as zk
-from servers import Server
+from testkit import Server, zk
 
 SESSION_MS = 3_600_000
 SECONDS = 300

@@ -1,29 +1,18 @@
-#!/usr/bin/env python3
 """Clients cannot get a server killed for lack of memory: the ceiling of the tree, and the limits that follow the memory.
 
 --long adds each flood alone and all at once, with both stores, against three members in control groups of MEMORY_MIB (192) each.
 A case prints the most anonymous memory that it saw a member use. The disk store needs DISK_STORE, or `make build-disk-store`.
 """
 import contextlib
-import functools
 import pathlib
 import signal
 import subprocess
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+import pytest
+from testkit import CustomEnsemble, Ensemble, servers, stage, wait_for, zk
 
-import runner
-
-# isort: split
-import floods
-import matrix
-import servers
-import shapes
-import stage
-import zkwire as zk
-from matrix import number, passes
-from runner import Ensemble, wait_for
+from . import floods, matrix, shapes
+from .matrix import number, passes
 
 MIB = 1 << 20
 BAD_ARGUMENTS = -8
@@ -49,8 +38,8 @@ def reload(server, ceiling):
     server.process.send_signal(signal.SIGHUP)
 
 
-def the_smallest_voter_counts(folder):
-    ensemble = Ensemble("paddock", folder, 5, IN_MEMORY)
+def test_the_smallest_voter_counts(tmp_path):
+    ensemble = Ensemble("paddock", tmp_path, 5, IN_MEMORY)
     small = ensemble.servers[4]
     small.settings["paddock.maxTreeBytes"] = "4MiB"
     ensemble.start()
@@ -90,8 +79,8 @@ def the_smallest_voter_counts(folder):
     assert grows()
 
 
-def an_observer_lowers_no_ceiling(folder):
-    ensemble = runner.CustomEnsemble("paddock", folder, 4, IN_MEMORY, observers=[4])
+def test_an_observer_lowers_no_ceiling(tmp_path):
+    ensemble = CustomEnsemble("paddock", tmp_path, 4, IN_MEMORY, observers=[4])
     small = ensemble.servers[4]
     small.settings["paddock.maxTreeBytes"] = "2MiB"
     with ensemble.start().client(4) as client:
@@ -100,9 +89,9 @@ def an_observer_lowers_no_ceiling(folder):
     wait_for(lambda: "the tree is near its memory limit" in small.log_text(), "the observer's warning")
 
 
-def a_new_leader_grants_no_new_reserve(folder):
+def test_a_new_leader_grants_no_new_reserve(tmp_path):
     """The tree is far above its ceiling, so each leader has to learn from the one before where the reserve begins."""
-    ensemble = Ensemble("paddock", folder, 3, IN_MEMORY).start()
+    ensemble = Ensemble("paddock", tmp_path, 3, IN_MEMORY).start()
     with ensemble.client(1) as client:
         for _ in range(4):
             client.create("/n", floods.VALUE, flags=zk.SEQUENTIAL)
@@ -120,9 +109,9 @@ def a_new_leader_grants_no_new_reserve(folder):
     assert granted[0] > 100 and granted[1:] == [0, 0, 0], granted
 
 
-def own_limits_answer_with_a_code_that_old_clients_know(folder):
+def test_own_limits_answer_with_a_code_that_old_clients_know(tmp_path):
     tenant = {"paddock.tenant.few.match": "/few", "paddock.tenant.few.maxWatches": "0"}
-    server = servers.Server("paddock", folder, {**IN_MEMORY, **tenant, "paddock.maxTreeBytes": "2MiB", "enforceQuota": "true"}).start()
+    server = servers.Server("paddock", tmp_path, {**IN_MEMORY, **tenant, "paddock.maxTreeBytes": "2MiB", "enforceQuota": "true"}).start()
     with zk.Client(server.host, server.port) as client:
         for path, value in (("/q", b""), ("/zookeeper/quota/q", b""), ("/zookeeper/quota/q/zookeeper_limits", b"countHardLimit=1")):
             client.create(path, value)
@@ -145,9 +134,9 @@ def own_limits_answer_with_a_code_that_old_clients_know(folder):
         wait_for(lambda key=key: is_logged(key), f"the log line for {key}")
 
 
-def only_the_flood_is_closed(folder):
+def test_only_the_flood_is_closed(tmp_path):
     """The watchers, the tree and the readers each take more than any fixed part of the memory would allow."""
-    server = servers.Server("paddock", folder, {**IN_MEMORY, **LONG_SESSIONS, "paddock.memory": "128MiB", "jute.maxbuffer": "50000000"})
+    server = servers.Server("paddock", tmp_path, {**IN_MEMORY, **LONG_SESSIONS, "paddock.memory": "128MiB", "jute.maxbuffer": "50000000"})
     budget = memory_limits(server.start())["paddock.maxWatchBytes"] / MIB
     with contextlib.closing(shapes.SharedWatches(server)) as load:
         for _ in range(2):
@@ -180,8 +169,8 @@ def peak_mib(server):
     return (kib["VmHWM"] - kib["RssFile"]) >> 10
 
 
-def a_tree_above_the_ceiling_starts_and_shrinks(folder):
-    server = servers.Server("paddock", folder, {"paddock.store": "memory", "paddock.storeCache": None, "paddock.memory": "64MiB"}).start()
+def test_a_tree_above_the_ceiling_starts_and_shrinks(tmp_path):
+    server = servers.Server("paddock", tmp_path, {"paddock.store": "memory", "paddock.storeCache": None, "paddock.memory": "64MiB"}).start()
     shown = memory_limits(server)
     assert shown["paddock.memory"] == number(server, "memory_bytes") == 64 * MIB
     assert shown["paddock.maxTreeBytes"] == number(server, "tree_bytes_max") > 0
@@ -203,8 +192,8 @@ def a_tree_above_the_ceiling_starts_and_shrinks(folder):
         assert passes(client)
 
 
-def the_checks_compare_the_running_server_with_the_limits(folder):
-    server = servers.Server("java", folder, IN_MEMORY).start()
+def test_the_checks_compare_the_running_server_with_the_limits(tmp_path):
+    server = servers.Server("java", tmp_path, IN_MEMORY).start()
     with zk.Client(server.host, server.port) as client:
         for _ in range(9):
             client.create("/n", floods.VALUE, flags=zk.SEQUENTIAL)
@@ -217,8 +206,8 @@ def the_checks_compare_the_running_server_with_the_limits(folder):
     subprocess.run([stage.paddock_binary(), "config", "--no-comparison", server.config_path], capture_output=True, check=True)
 
 
-def an_idle_server_returns_what_is_freed(folder):
-    server = servers.Server("paddock", folder, {"paddock.store": "memory", "paddock.storeCache": None}).start()
+def test_an_idle_server_returns_what_is_freed(tmp_path):
+    server = servers.Server("paddock", tmp_path, {"paddock.store": "memory", "paddock.storeCache": None}).start()
 
     def anonymous_mib():
         return int(pathlib.Path(f"/proc/{server.pid}/status").read_text().partition("RssAnon:")[2].split()[0]) >> 10
@@ -231,8 +220,9 @@ def an_idle_server_returns_what_is_freed(folder):
     wait_for(lambda: anonymous_mib() < 40, "less than 40 MiB", 30)
 
 
-def ulimit(folder, option):
-    server = servers.Server("paddock", folder, {"paddock.store": "memory", "paddock.storeCache": None, "snapSizeLimitInKb": "20000"})
+@pytest.mark.parametrize("option", ["-v", pytest.param("-d", marks=pytest.mark.long)])
+def test_the_memory_limit_follows_ulimit(tmp_path, option):
+    server = servers.Server("paddock", tmp_path, {"paddock.store": "memory", "paddock.storeCache": None, "snapSizeLimitInKb": "20000"})
     server.prefix = ["sh", "-c", f'ulimit {option} {384 << 10} && exec "$@"', "sh"]
     with zk.Client(server.start().host, server.port) as client:
         assert number(server, "memory_bytes") == 192 * MIB
@@ -243,22 +233,13 @@ def ulimit(folder, option):
         assert passes(client)
 
 
-def in_control_groups(store, names, hold_seconds=5):
-    return functools.partial(matrix.survives, store=store, names=names, hold_seconds=hold_seconds)
+@pytest.mark.slow
+def test_members_survive_a_brief_flood(tmp_path):
+    matrix.survives(tmp_path, "memory", ["large", "unread"], hold_seconds=0)
 
 
-CASES = runner.by_name([
-    the_smallest_voter_counts, an_observer_lowers_no_ceiling, a_new_leader_grants_no_new_reserve, only_the_flood_is_closed,
-    own_limits_answer_with_a_code_that_old_clients_know, a_tree_above_the_ceiling_starts_and_shrinks, an_idle_server_returns_what_is_freed,
-    the_checks_compare_the_running_server_with_the_limits,
-])
-CASES |= {
-    "ulimit-v": functools.partial(ulimit, option="-v"),
-    "briefly": in_control_groups("memory", ["large", "unread"], hold_seconds=0),
-}
-LONG_CASES = {"ulimit-d": functools.partial(ulimit, option="-d")} | {
-    f"{store}:{name}": in_control_groups(store, list(floods.FLOODS) if name == "all" else [name])
-    for store in ("memory", "disk") for name in [*floods.FLOODS, "all"]
-}
-
-runner.main(CASES, LONG_CASES)
+@pytest.mark.long
+@pytest.mark.parametrize("name", [*floods.FLOODS, "all"])
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_members_survive_a_flood(tmp_path, store, name):
+    matrix.survives(tmp_path, store, floods.FLOODS if name == "all" else [name], hold_seconds=5)
