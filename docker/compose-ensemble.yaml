@@ -5,6 +5,7 @@ x-server: &server
   image: ${PADDOCK_IMAGE:-paddock}
   restart: unless-stopped
   read_only: true
+  tmpfs: [/tmp]
   # Healthy when it is part of a quorum, for services that depend on it.
   healthcheck:
     test: ["CMD", "zkServer.sh", "status"]
@@ -19,6 +20,10 @@ x-environment: &environment
 services:
   zoo1:
     <<: *server
+    # Only one service builds the shared image, because parallel builds of one tag can conflict.
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
     hostname: zoo1
     environment:
       <<: *environment

@@ -4,8 +4,12 @@ name: paddock-standalone
 services:
   zoo:
     image: ${PADDOCK_IMAGE:-paddock}
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
     restart: unless-stopped
     read_only: true
+    tmpfs: [/tmp]
     environment:
       ZOO_AUTOPURGE_PURGEINTERVAL: "1"
       ZOO_4LW_COMMANDS_WHITELIST: srvr,mntr,ruok
