@@ -1,4 +1,5 @@
-# Once a week, checks the dependencies for security advisories and runs `make long`.
+# Once a week, checks the dependencies for security advisories, builds and tests the image on Docker, publishes the manual,
+# and runs `make long`.
 name: long
 
 on:
@@ -15,11 +16,51 @@ jobs:
     timeout-minutes: 30
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
       - run: tools/lint --advisories
+
+  # The only job that runs the Dockerfile's build stage, which `make packages` replaces.
+  docker:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: compat-tests/packages/on-docker
+
+  book:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: make book
+      - uses: actions/upload-pages-artifact@v5
+        with:
+          path: target/book
+
+  publish-book:
+    if: github.ref == 'refs/heads/main'
+    needs: book
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    concurrency: pages
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    steps:
+      - id: deploy
+        uses: actions/deploy-pages@v5
 
   # Each target gets its own job, so that no combination of targets can exceed a runner's six hours or fill its disk.
   targets:
@@ -28,7 +69,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - id: list
@@ -55,7 +96,7 @@ jobs:
       # The tests keep container storage in /tmp, and an overlay cannot be written on top of the container's own overlay.
       volumes: [/tmp]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
           persist-credentials: false
@@ -74,7 +115,7 @@ jobs:
           read -ra controllers <cgroup.controllers
           echo "${controllers[@]/#/+}" >cgroup.subtree_control
       - run: make long LONG=${{ matrix.target }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: logs-${{ matrix.target }}

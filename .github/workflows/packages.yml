@@ -1,4 +1,4 @@
-# Builds the packages for x86-64 and arm64. For a version tag, it also publishes them, with the images and the chart.
+# Builds and tests the packages for x86-64 and arm64. For a version tag, it also publishes them, with the images and the chart.
 name: packages
 
 on:
@@ -10,9 +10,11 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
   packages:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
     # The image is made of packages of Debian 12.
     container:
       image: rust:1.95-bookworm
@@ -21,7 +23,7 @@ jobs:
       # Podman's own overlay cannot lie on that of the container.
       STORAGE_DRIVER: vfs
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The revision of Debian package and RPM is the number of commits.
           fetch-depth: 0
@@ -32,17 +34,38 @@ jobs:
       - uses: ./.github/actions/tools
       - run: apt-get install -y --no-install-recommends podman runc
       - run: make packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: target/packages
           if-no-files-found: error
           overwrite: true
 
+  smoke-test:
+    needs: packages
+    strategy:
+      matrix:
+        include:
+          - runner: ubuntu-24.04
+            directory: target/packages
+          - runner: ubuntu-24.04-arm
+            directory: target/packages/aarch64
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: packages
+          path: target/packages
+      - run: packaging/smoke-test ${{ matrix.directory }}
+
   # A separate job, so that the build scripts of dependencies never run with write access, and a retry does not build again.
   publish:
     if: github.ref_type == 'tag'
-    needs: packages
+    needs: [test, smoke-test]
     # This runner image includes skopeo and Helm.
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -52,10 +75,10 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
           path: target/packages

@@ -1,16 +1,17 @@
-# Runs the whole gate, .ci/run, for each push to main and each pull request.
+# Runs the whole gate, .ci/run, for each push to main, each pull request and each release.
 name: test
 
 on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: test-${{ github.ref }}
+  group: test-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -22,7 +23,7 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The revision of the Debian package is the number of commits, and the last release is built from the history.
           fetch-depth: 0

@@ -15,7 +15,7 @@ runs:
           find target -maxdepth 1 -name '*.log' -print0
           find compat-tests/.work -xdev -type f \( -name '*.log' -o -name '*.junit.xml' -o -name zoo.cfg \) -print0
         } | tar --null --files-from=- -czf target/test-logs.tar.gz || test -s target/test-logs.tar.gz
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       with:
         name: ${{ inputs.name }}
         path: target/test-logs.tar.gz
