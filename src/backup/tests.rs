@@ -71,6 +71,7 @@ impl Place {
 
     fn restore(&self, backup: &Path, target: &str, to_zxid: Option<&str>, to_time: Option<&str>) -> Result<BackupReport> {
         restore::restore(&RestoreArguments {
+            keep_sessions: false,
             backup: Some(backup.to_path_buf()),
             config: None,
             data_dir: Some(self.path(target)),
