@@ -175,6 +175,12 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 
+fn has_pending_loss(snap_dir: &std::path::Path, last: crate::ids::Zxid) -> bool {
+    use crate::storage::{RealFileSystem, loss_record};
+    let record = loss_record::read(&RealFileSystem, snap_dir).ok().flatten();
+    record.is_some_and(|record| record == loss_record::UNKNOWN_END || crate::zab::data_loss::applies(record, last))
+}
+
 fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let source = arguments.source()?;
     let started_ms = now_ms();
@@ -187,6 +193,11 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
         BackupSource::AdminServer(address) => sources::admin_server::fetch(address, &partial)?,
     };
     let mut summary = origin.state.summary();
+    if matches!(&source, BackupSource::Directory(directory) if has_pending_loss(&directory.options().snap_dir, summary.last)) {
+        origin
+            .notes
+            .push("no server has run on this data since it lost writes: do not restore this backup with --keep-sessions".to_owned());
+    }
     let options = partial.options();
     console::status("writing the snapshot");
     partial.check_room(origin.state.snapshot_bytes())?;

@@ -348,7 +348,7 @@ impl Journal {
             self.store_loss(Some(zxid))?;
             self.replace(restored, generation)?;
             if !self.options.is_member {
-                self.store_sole_epoch(Some(zxid.epoch()))?;
+                epoch_file::write(self.fs.as_ref(), &self.options.snap_dir, epoch_file::STANDALONE_EPOCH, zxid.epoch().0)?;
             }
         }
         Ok(kept)

@@ -322,6 +322,11 @@ impl Replica {
         self.common.zab.note_loss(record);
     }
 
+    /// Tells Zab that this member last served as a standalone server. Call it before the first input.
+    pub(crate) fn note_standalone_past(&mut self) {
+        self.common.zab.note_standalone_past();
+    }
+
     /// The global sessions, which are replicated to every server.
     #[must_use]
     pub fn sessions(&self) -> &SessionTable {

@@ -210,9 +210,13 @@ fn new_node(
     let mut replica = match member {
         Some((member, findings)) => {
             let overridden = join::overridden(data.fs.as_ref(), &data.directories, settings, &member);
+            let was_standalone = join::was_standalone(data.fs.as_ref(), &data.directories, &member);
             let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), member);
             let mut replica = Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now());
             replica.note_findings(&findings, clock.now());
+            if was_standalone {
+                replica.note_standalone_past();
+            }
             if let Some(record) = loss {
                 replica.note_loss(record);
             }

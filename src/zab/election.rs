@@ -143,6 +143,8 @@ pub(super) struct Election {
     holdings: BTreeMap<ServerId, (i64, DataReport)>,
     /// The voters that have reported data loss. Their votes do not show it once they have finished a ranking, or have won one.
     not_intact: BTreeSet<ServerId>,
+    /// Whether a voter has reported that it last served as a standalone server.
+    has_former_standalone: bool,
     /// A server that claims to be the only voter that has ever held its txns, and the election round in which it made the claim.
     sole: Option<(ServerId, i64)>,
     /// This server may have lost data, but has compared all voters' data in this round and now votes for the most recent.

@@ -18,7 +18,7 @@
 //! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the damaged data files at that zxid and restarts the server.
 //! * The driver reports [`Input::Vitals`] every `Timing::pulse_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are off.
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
-//!   notification must not overtake the signals `Holds`, `SoleVoter` and `Loss`.
+//!   notification must not overtake the signals `Holds`, `SoleVoter`, `WasStandalone` and `Loss`.
 
 mod ceilings;
 mod core;

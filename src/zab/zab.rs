@@ -348,9 +348,9 @@ impl Zab {
         self.core.pending_loss().is_some()
     }
 
-    /// Whether startup found that this server was the only voter, or standalone, in `epoch`.
-    pub(crate) fn was_only_voter_in(&self, epoch: Epoch) -> bool {
-        self.core.eligibility.sole_in == Some(epoch)
+    /// Records that this server last served as a standalone server. Call before the first input.
+    pub(crate) fn note_standalone_past(&mut self) {
+        self.core.eligibility.was_standalone = true;
     }
 
     #[cold]
@@ -570,11 +570,11 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use SignalKind::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, SoleVoter, Upheld};
+        use SignalKind::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, SoleVoter, Upheld, WasStandalone};
         if let Pulse(_) | Resigns | Check { .. } | Checked(_) = signal.kind {
             return self.health_signal(from, signal, now_ms, outputs);
         }
-        if let Holds(_) | SoleVoter | Loss(_) | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
+        if let Holds(_) | SoleVoter | WasStandalone | Loss(_) | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, signal, now_ms, outputs) } else { Ok(()) };
         }
         if let SignalKind::PreVote(leader) = signal.kind {

@@ -674,3 +674,34 @@ fn a_second_winner_also_skips_epochs() {
         assert!(world.nodes[2].disk.accepted_epoch > Some(Epoch(100)));
     });
 }
+
+/// A repair has truncated server 0 to less than server 1 has, and only server 2 still has the last txns.
+#[test]
+fn a_truncated_voter_causes_a_recovery_only_if_the_quorum_needs_it() {
+    for is_needed in [false, true] {
+        play(3, |world| {
+            world.timing = Timing::new(100, 30, 20);
+            world.stop_all_after(300);
+            let mut truncated = world.nodes[0].disk.clone();
+            world.stop_all_after(300);
+            world.serve(&[0, 2]);
+            world.pass(300);
+            [0, 2].into_iter().for_each(|node| world.crash(node, true));
+            world.pass(300);
+            truncated.loss = Some(truncated.last_zxid());
+            truncated.accepted_epoch = world.nodes[0].disk.accepted_epoch;
+            truncated.was_lost = true;
+            world.nodes[0].disk = truncated;
+            if is_needed {
+                world.checkers.forget_all_but(&[world.nodes[1].disk.readable()]);
+                world.serve(&[0, 1]);
+            } else {
+                [0, 2].into_iter().for_each(|node| world.restart(node));
+                world.pass(300);
+            }
+            world.serve(&[0, 1, 2]);
+            assert_eq!(world.nodes[1].disk.loss.is_some(), is_needed);
+            assert_eq!(world.nodes[2].disk.kept.contains(&Some(Doubt::OtherHistory)), is_needed);
+        });
+    }
+}

@@ -169,7 +169,9 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
             Diagnosis::Sound(found) => {
                 let last = found.report.last_zxid;
                 if has_discarded {
-                    loss_record::store(fs, &place.options.snap_dir, Some(last))?;
+                    // A zxid with the counter 0 would claim that its epoch is unused.
+                    let record = if last.counter() == 0 { loss_record::UNKNOWN_END } else { last };
+                    loss_record::store(fs, &place.options.snap_dir, Some(record))?;
                     change.keep_access(fs)?;
                     report.say("All sessions end if a server continues from this data. A member that rejoins a quorum ends none.")?;
                 }

@@ -144,8 +144,7 @@ impl LogThread {
             }
             Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
                 self.write_epoch(|journal| journal.store_current_epoch(*epoch))?;
-                let is_sole = |replica: &Replica| replica.ordering().is_only_voter() || replica.ordering().was_only_voter_in(*epoch);
-                let sole_in = self.node.view_replica(is_sole).then_some(*epoch);
+                let sole_in = self.node.view_replica(|replica| replica.ordering().is_only_voter()).then_some(*epoch);
                 self.write_epoch(|journal| journal.store_sole_epoch(sole_in))?;
                 if self.node.view_replica(Replica::waiting).is_none() {
                     self.remove_waiting_note();

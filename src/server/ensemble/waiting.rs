@@ -11,7 +11,7 @@ use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, VERSION_DIR, WAITING_NAME};
-use crate::storage::epoch_file::SOLE_EPOCH;
+use crate::storage::epoch_file::STANDALONE_EPOCH;
 use crate::storage::{RealFileSystem, remove_if_there};
 use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
 
@@ -101,8 +101,8 @@ fn watch(node: &Node, data_dir: &Path) {
     let note = data_dir.join(WAITING_NAME);
     let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
     let _ = std::fs::remove_file(&note);
-    let sole = data_dir.join(VERSION_DIR).join(SOLE_EPOCH);
-    let mut was_sole = sole.exists();
+    let standalone = data_dir.join(VERSION_DIR).join(STANDALONE_EPOCH);
+    let mut was_standalone = standalone.exists();
     let mut told = None;
     let mut was_missing = false;
     let mut decided = None;
@@ -133,9 +133,8 @@ fn watch(node: &Node, data_dir: &Path) {
         if is_serving {
             // Forget any forced recovery, so that the operator's consent to data loss does not carry over to a later incident.
             decided = None;
-            // A member that has run standalone can rejoin its old epoch, in which case no new epoch invalidates this file.
-            if std::mem::take(&mut was_sole) && !node.view_replica(|replica| replica.ordering().is_only_voter()) {
-                let _ = remove_if_there(&RealFileSystem, &data_dir.join(VERSION_DIR), SOLE_EPOCH);
+            if std::mem::take(&mut was_standalone) {
+                let _ = std::fs::remove_file(&standalone);
             }
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {

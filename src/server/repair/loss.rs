@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::ids::{Epoch, Zxid};
-use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, SOLE_EPOCH};
+use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, STANDALONE_EPOCH};
 use crate::storage::loss_record::{self, UNKNOWN_END};
 use crate::storage::{FileSystem, StorageError};
 use crate::zab::data_loss::{applies, epoch_after_loss};
@@ -28,16 +28,16 @@ impl LoadedFiles<'_> {
     /// Returns the pending loss record of a standalone server, whose next txn follows that zxid. Also records the server's epoch, so that
     /// empty servers that join it later are not mistaken for wiped ones.
     pub(super) fn start_standalone(&self) -> Result<Option<Zxid>, StorageError> {
-        let used = self.epoch(SOLE_EPOCH);
+        let used = self.epoch(STANDALONE_EPOCH);
         let pending = loss_record::read(self.fs, self.snap_dir)?.filter(|&record| record == UNKNOWN_END || applies(record, self.last));
         let record = match pending {
             // A restore has already chosen an unused epoch, but a repair has not.
             Some(record) if record.counter() > 0 || record.epoch() <= used => self.store(self.after_loss())?,
             record => record,
         };
-        let epoch = record.unwrap_or(self.last).epoch().max(self.epoch(ACCEPTED_EPOCH));
+        let epoch = record.unwrap_or(self.last).epoch();
         if epoch != used
-            && let Err(error) = epoch_file::write(self.fs, self.snap_dir, SOLE_EPOCH, epoch.0)
+            && let Err(error) = epoch_file::write(self.fs, self.snap_dir, STANDALONE_EPOCH, epoch.0)
         {
             tracing::warn!(%error, "cannot record that this server is standalone: growing it into an ensemble may end all sessions");
         }
@@ -50,7 +50,7 @@ impl LoadedFiles<'_> {
     }
 
     fn after_loss(&self) -> Zxid {
-        let known = self.last.epoch().max(self.epoch(ACCEPTED_EPOCH)).max(self.epoch(SOLE_EPOCH));
+        let known = self.last.epoch().max(self.epoch(ACCEPTED_EPOCH)).max(self.epoch(STANDALONE_EPOCH));
         epoch_after_loss(known, self.clock_epoch).zxid().max(self.last)
     }
 

@@ -28,7 +28,7 @@ pub(crate) fn epoch_after_loss(known: Epoch, of_clock: Epoch) -> Epoch {
 /// Whether a loss record applies to the history that ends at `last`.
 ///
 /// A record with the counter 0 comes from a recovery that skips to that epoch, and applies to any earlier history that wins. Any other
-/// record is the end of one restored or repaired history, and means nothing if the ensemble continues with other data.
+/// record is the end of one restored or repaired history, and `leader/rollback.rs` decides what it means for the ensemble.
 pub(crate) fn applies(record: Zxid, last: Zxid) -> bool {
     last == record || (record.counter() == 0 && last < record)
 }

@@ -116,7 +116,9 @@ pub(super) struct VoteEligibility {
     /// This server's ACKEPOCH may count despite possible data loss, because the leader was found to have the newest data of all voters.
     backs_best: bool,
     /// The epoch in which this server was the only voter.
-    pub(super) sole_in: Option<Epoch>,
+    sole_in: Option<Epoch>,
+    /// Whether this server has not served in an ensemble since it ran standalone.
+    pub(super) was_standalone: bool,
     /// The voters found to have a different history since this server last synchronized.
     diverged_peers: BTreeSet<ServerId>,
     /// Whether the disk records that this server has diverged.
@@ -218,7 +220,7 @@ impl VoteEligibility {
         self.has_given_up = false;
         self.backs_best = false;
         self.skipped_to = None;
-        self.sole_in = None;
+        self.was_standalone = false;
         self.diverged_peers.clear();
         self.enter(Eligibility::Eligible);
     }
@@ -351,7 +353,9 @@ impl VoteEligibility {
         let holds = self.report(last_logged).map(|report| Signal::new(SignalKind::Holds(report.holding), report.current_epoch));
         let is_sole = self.state == Eligibility::Eligible && self.sole_in == Some(accepted_epoch);
         let other_history = self.is_diverged().then_some(SignalKind::OtherHistory { is_established: false });
-        let flags = [other_history, is_sole.then_some(SignalKind::SoleVoter), self.pending_loss(last_logged).map(SignalKind::Loss)];
+        let was_standalone = (self.state == Eligibility::Eligible && self.was_standalone).then_some(SignalKind::WasStandalone);
+        let flags =
+            [other_history, was_standalone, is_sole.then_some(SignalKind::SoleVoter), self.pending_loss(last_logged).map(SignalKind::Loss)];
         holds.into_iter().chain(flags.into_iter().flatten().map(|kind| Signal::new(kind, Epoch(0))))
     }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use super::super::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
-use super::super::eligibility::{Candidacy, DataReport, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, judge};
+use super::super::eligibility::{Candidacy, DataReport, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, judge};
 use super::super::membership::Membership;
 use super::super::output::Output;
 use super::{Ballot, Elected, Election, ElectionContext};
@@ -42,6 +42,7 @@ impl Election {
                 self.holdings.insert(from, (signal.stamp_ms, DataReport { holding, current_epoch: signal.epoch }));
             }
             SignalKind::SoleVoter => self.sole = Some((from, signal.stamp_ms)),
+            SignalKind::WasStandalone => self.has_former_standalone = true,
             _ => {}
         }
     }
@@ -93,6 +94,12 @@ impl Election {
         })
     }
 
+    /// Whether the voters that cannot vote are all empty, and join a former standalone server. That server may be a member that ran
+    /// standalone by mistake, so unlike a sole voter it does not end the wait for the other voters.
+    fn grows_from_standalone(&self, own: Holding) -> bool {
+        self.has_former_standalone && own.last == EMPTY && self.holdings.values().all(|(_, report)| report.holding.last == EMPTY)
+    }
+
     /// The other voters whose data is compared to choose a leader, or `None` while a voter that may have more data is still awaited.
     fn voters_to_rank(&self, has_given_up: bool, now_ms: i64, context: &ElectionContext<'_>) -> Option<Vec<Present>> {
         let needs_all = !has_given_up && !self.grows_from_sole_voter(context);
@@ -140,8 +147,8 @@ impl Election {
             return None;
         }
         let intact = &voting - &self.not_intact;
-        self.may_lose_txns =
-            holding.has_given_up || (may_have_lost_txns(&claims, &intact, context.membership) && !self.grows_from_sole_voter(context));
+        let is_growth = self.grows_from_sole_voter(context) || self.grows_from_standalone(holding);
+        self.may_lose_txns = holding.has_given_up || (may_have_lost_txns(&claims, &intact, context.membership) && !is_growth);
         match verdict {
             Winner::Copy(sid) => {
                 // The winner may restart, and would forget that an operator ran `repair --give-up`, so all waiting voters must know first.

@@ -24,9 +24,9 @@ impl Leader {
         }
     }
 
-    pub(super) fn accepted_epoch_stored(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
+    pub(super) fn accepted_epoch_stored(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         if self.phase != LeaderPhase::Promising || core.accepted_epoch < self.epoch {
-            return;
+            return Ok(());
         }
         self.enter(LeaderPhase::Acknowledging);
         for handler in self.learners.values_mut().filter(|handler| handler.stage == Stage::Introduced) {
@@ -35,7 +35,7 @@ impl Leader {
         let summary = HistorySummary { current_epoch: core.current_epoch, last_zxid: core.last_zxid() };
         let discovery = self.discovery.as_mut().expect("an elected leader discovers");
         discovery.promise(core.own, Some(summary), &core.membership);
-        self.conclude_discovery(core, outputs);
+        self.conclude_discovery(core, outputs)
     }
 
     pub(in crate::zab) fn introduced(
@@ -128,13 +128,13 @@ impl Leader {
             self.synchronize(link, core, outputs);
             return self.lost_learner(core, outputs);
         }
-        self.conclude_discovery(core, outputs);
-        Ok(())
+        self.conclude_discovery(core, outputs)
     }
 
-    fn conclude_discovery(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
-        if self.phase != LeaderPhase::Acknowledging || !self.discovery.as_ref().is_some_and(|discovery| discovery.is_over) {
-            return;
+    pub(super) fn conclude_discovery(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        let has_quorum = self.phase == LeaderPhase::Acknowledging && self.discovery.as_ref().is_some_and(|discovery| discovery.is_over);
+        if !has_quorum || !self.settle_rollback(core, outputs)? {
+            return Ok(());
         }
         outputs.push(Output::Role(RoleChange::Discovered { epoch: self.epoch, took_ms: self.now_ms - self.phase_began_ms }));
         self.enter(LeaderPhase::Adopting);
@@ -146,5 +146,6 @@ impl Leader {
         for link in promised {
             self.synchronize(link, core, outputs);
         }
+        Ok(())
     }
 }

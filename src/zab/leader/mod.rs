@@ -16,6 +16,7 @@ mod fitness;
 pub(super) mod lease;
 pub(super) mod link_check;
 pub(super) mod restore_point;
+mod rollback;
 mod sync_confirmation;
 pub(super) mod transfer;
 
@@ -86,6 +87,8 @@ pub(super) struct Leader {
     candidates: BTreeMap<ServerId, Epoch>,
     pub(super) acks: Acks,
     pub(super) last_proposed: Zxid,
+    /// Whether a restored or truncated voter has taken part in discovery, even if it has disconnected since.
+    has_rolled_back_voter: bool,
     confirmations: Confirmations,
     /// The latest time at which a quorum is known to have followed this leader. No other leader was established before that time, which
     /// bounds the staleness of reads.
@@ -293,10 +296,7 @@ impl Leader {
                 self.count(core.own, core.persisted, core, outputs);
                 self.check_exhausted(core)
             }
-            Input::AcceptedEpochStored(_) => {
-                self.accepted_epoch_stored(core, outputs);
-                Ok(())
-            }
+            Input::AcceptedEpochStored(_) => self.accepted_epoch_stored(core, outputs),
             Input::CurrentEpochStored(_) => {
                 self.has_adopted = core.current_epoch == self.epoch;
                 self.conclude_synchronization(core, outputs);
@@ -336,6 +336,7 @@ impl Leader {
         if self.phase != LeaderPhase::Broadcasting && self.now_ms - self.phase_began_ms > init_limit_ms {
             return Err(Reason::QuorumNeverCame);
         }
+        self.conclude_discovery(core, outputs)?;
         self.beat(core, outputs);
         if self.now_ms < self.ping_at_ms {
             return Ok(());

@@ -82,6 +82,8 @@ pub(in crate::zab) struct LearnerHandler {
     pub(in crate::zab) objection: Option<Objection>,
     /// The learner is holding client connections open, which a snapshot would close.
     pub(in crate::zab) keeps_connections: bool,
+    /// The learner is a voter whose history a restore or repair has replaced or truncated.
+    pub(in crate::zab) is_rolled_back: bool,
     /// The last proposal sent to the learner.
     pub(in crate::zab) sent: Zxid,
     /// The last commit sent to the learner, or queued in `held`.

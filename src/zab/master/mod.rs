@@ -87,7 +87,10 @@ pub(super) trait LearnerMaster {
             // An established leader has a quorum without this learner, so the learner's loss is not the ensemble's.
             (SignalKind::Loss(record), Some(handler)) if starting_epoch >= Some(record.epoch()) => {
                 let is_voter = handler.sid.is_some_and(|sid| core.membership.counts(sid));
-                if is_voter && super::data_loss::applies(record, core.history.last()) {
+                if is_voter && record.counter() > 0 {
+                    // If the leader has logged txns after the same record, the sessions have already ended.
+                    handler.is_rolled_back = core.eligibility.loss_record != Some(record) || core.history.last() <= record;
+                } else if is_voter && super::data_loss::applies(record, core.history.last()) {
                     core.store_loss(record, outputs);
                 }
             }

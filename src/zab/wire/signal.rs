@@ -108,6 +108,8 @@ pub enum SignalKind {
     Checked(u32),
     /// The sender has this record of possible data loss, and no leader has ended the sessions yet.
     Loss(Zxid),
+    /// The sender last served as a standalone server.
+    WasStandalone,
     /// A learner asks how many of its PING replies the leader has received. The leader answers with that number.
     Receipt(u64),
 }
@@ -171,6 +173,7 @@ impl Signal {
             29 => SignalKind::Check { is_large: value != 0 },
             30 => SignalKind::Checked(value.try_into().ok()?),
             31 => SignalKind::Loss(zxid),
+            32 => SignalKind::WasStandalone,
             34 => SignalKind::Receipt(value.try_into().ok()?),
             _ => return None,
         };
@@ -212,6 +215,7 @@ impl Signal {
             SignalKind::Check { is_large } => (29, is_large.into(), Zxid::ZERO),
             SignalKind::Checked(silence_ms) => (30, silence_ms.into(), Zxid::ZERO),
             SignalKind::Loss(record) => (31, 0, record),
+            SignalKind::WasStandalone => (32, 0, Zxid::ZERO),
             SignalKind::Receipt(count) => (34, count as i64, Zxid::ZERO),
         };
         let mut bytes = [0; SIGNAL_BYTES];
@@ -224,7 +228,7 @@ impl Signal {
 
     /// Whether this signal describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
     pub(crate) fn precedes_vote(&self) -> bool {
-        matches!(self.kind, SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::Loss(_))
+        matches!(self.kind, SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::WasStandalone | SignalKind::Loss(_))
     }
 
     /// Wraps the signal in a packet for the quorum port.
@@ -284,7 +288,8 @@ mod tests {
         let flagged = [false, true].into_iter().flat_map(|flag| {
             [Holds(Holding { last: Zxid(-2), hidden: zxid, has_given_up: flag }), Objects(Objection { digest, is_suspect: flag })]
         });
-        let of_disputes = flagged.chain([Tree(digest), Differs(difference), Upheld(difference), Counts, SoleVoter, Loss(zxid)]);
+        let of_disputes =
+            flagged.chain([Tree(digest), Differs(difference), Upheld(difference), Counts, SoleVoter, WasStandalone, Loss(zxid)]);
         let of_transfers = [Willing(true), Willing(false), Transfer(None), Transfer(Some(ServerId(0))), HandOver(ServerId(2))];
         let refusals = (0..=TransferRefusal::Behind as i64).map(|number| Refused(TransferRefusal::of_number(number).expect("no gaps")));
         for kind in of_failover.into_iter().chain(of_histories).chain(of_disputes).chain(of_transfers).chain(refusals) {
