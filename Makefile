@@ -13,6 +13,7 @@ KILLS ?= 300
 COMPOSITIONS ?= 200
 REPAIR_ROUNDS ?= 300
 MIXED_ROUNDS ?= 50
+HIDDEN_FAULTS ?= 60
 SEQUENCES ?= 500
 SEEDS ?= 20000
 REPLICA_SEEDS ?= 1000
@@ -305,6 +306,10 @@ differential-long: build ## compares ZooKeeper's and Paddock's responses to a mi
 .PHONY: archive-long
 archive-long: build ## four object stores and a mount, 100 restores after kills, data loss in a disaster, load, 200 reconnects; 20 minutes
 	compat-tests/pytest compat-tests/archive --long
+
+.PHONY: hidden-faults
+hidden-faults: build ## HIDDEN_FAULTS (60) ensembles with a hidden fault must survive what `status` promises; as root, 5 minutes
+	HIDDEN_FAULTS=$(HIDDEN_FAULTS) compat-tests/pytest compat-tests/tolerance --long -m long -n 6
 
 .PHONY: incidents
 incidents: build ## 32 incidents whose cause the log and `paddock status` must name, and false alarms; as root, with nft, 4 minutes

@@ -137,6 +137,7 @@ def test_an_ensemble_is_shown_with_roles_lag_and_charts(tmp_path, browser):
             page.sees("#members", f"Server {leader.folder.name}leader")
             page.sees("#members", f"Server {other.folder.name}follower")
             page.sees("#members .card:not(.own)", "Paddock ")
+            page.sees("#tolerance", "Can tolerate 1 more failure")
             with zk.Client(other.host, other.port) as client:
                 def write_and_look():
                     client.set_data("/0", b"")
@@ -158,6 +159,7 @@ def test_an_ensemble_is_shown_with_roles_lag_and_charts(tmp_path, browser):
             page.sees("figcaption", ":")
             other.kill()
             page.sees("#members", f"Server {other.folder.name}not connected")
+            page.sees("#tolerance", "One more failure can stop")
             page.sees("#findings", f"receives no heartbeats from server {other.folder.name}")
             screenshots(page, "overview")
             page.click(f"#members [href='{url(follower)}/']")
