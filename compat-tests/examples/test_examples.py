@@ -1,8 +1,7 @@
-#!/usr/bin/env python3
 """docs/test-your-application.md: its commands, its JSON, and the tests of the four projects in examples/.
 
 The projects run in a copy, as a user would run them. Rust runs as an example of the root package instead, which reuses the dependencies
-that `make test` has compiled. The case `rust_copy`, which the gate leaves out, builds it from its own Cargo.toml.
+that `make test` has compiled. A second test, which the gate leaves out, builds it from its own Cargo.toml.
 """
 import contextlib
 import json
@@ -13,18 +12,14 @@ import signal
 import subprocess
 import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "clients"))
-
-import deps
-import languages
-import runner
-import stage
-from fences import code_blocks
+import pytest
+from testkit import code_blocks, deps, languages, stage
 
 PAGE = stage.ROOT / "docs/test-your-application.md"
 # Includes downloads, and waiting for the lock on Cargo's build directory.
 COMMAND_SECONDS = 1800
+
+pytestmark = pytest.mark.timeout(2 * COMMAND_SECONDS)
 
 
 def run(folder: pathlib.Path, *command: str | pathlib.Path, **variables: str) -> str:
@@ -53,51 +48,48 @@ def copy(language: str, folder: pathlib.Path) -> None:
     shutil.copytree(stage.ROOT / "examples" / language, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target", ".*", "__*"))
 
 
-def page(folder: pathlib.Path) -> None:
+def test_the_commands_of_the_page_work(tmp_path: pathlib.Path) -> None:
     [block] = code_blocks(PAGE.read_text())
-    assert "Created /hello" in run(folder, "bash", "-ec", block)
+    assert "Created /hello" in run(tmp_path, "bash", "-ec", block)
     [shown] = map(json.loads, code_blocks(PAGE.read_text(), "json"))
-    run(folder, "paddock", "dev", "--", "sh", "-c", 'cp "$PADDOCK_DEV" actual.json')
-    actual = json.loads((folder / "actual.json").read_text())
+    run(tmp_path, "paddock", "dev", "--", "sh", "-c", 'cp "$PADDOCK_DEV" actual.json')
+    actual = json.loads((tmp_path / "actual.json").read_text())
     assert shown.keys() == actual.keys() and shown["servers"][0].keys() == actual["servers"][0].keys(), actual
 
 
-def python(folder: pathlib.Path) -> None:
-    copy("python", folder)
-    requirements = folder / "requirements.txt"
+def test_the_python_example_passes(tmp_path: pathlib.Path) -> None:
+    copy("python", tmp_path)
+    requirements = tmp_path / "requirements.txt"
 
     def install(target: pathlib.Path) -> None:
         languages.command([sys.executable, "-m", "venv", target])
         languages.command([target / "bin/pip", "--disable-pip-version-check", "-q", "install", "-r", requirements])
 
     environment = languages.once("example-python", requirements.read_text(), install)
-    assert "3 passed" in run(folder, environment / "bin/python", "-m", "pytest")
+    assert "3 passed" in run(tmp_path, environment / "bin/python", "-m", "pytest")
 
 
-def java(folder: pathlib.Path) -> None:
+def test_the_java_example_passes(tmp_path: pathlib.Path) -> None:
     stage.need("java", "mvn")
-    copy("java", folder)
+    copy("java", tmp_path)
     options = " ".join(deps.SMALL_JVM)
-    output = run(folder, "mvn", "-B", "test", f"-DargLine={options}", MAVEN_OPTS=f"{os.environ.get('MAVEN_OPTS', '')} {options}")
+    output = run(tmp_path, "mvn", "-B", "test", f"-DargLine={options}", MAVEN_OPTS=f"{os.environ.get('MAVEN_OPTS', '')} {options}")
     assert "Tests run: 3, Failures: 0, Errors: 0, Skipped: 0" in output
 
 
-def go(folder: pathlib.Path) -> None:
-    copy("go", folder)
-    assert run(folder, "go", "test", "-v", **languages.go_environment()).count("--- PASS") == 3
+def test_the_go_example_passes(tmp_path: pathlib.Path) -> None:
+    copy("go", tmp_path)
+    assert run(tmp_path, "go", "test", "-v", **languages.go_environment()).count("--- PASS") == 3
 
 
-def rust(folder: pathlib.Path) -> None:
+def test_the_rust_example_passes(tmp_path: pathlib.Path) -> None:
     stage.need("cargo")
-    assert "3 passed" in run(folder, "cargo", "test", "--manifest-path", stage.ROOT / "Cargo.toml", "--workspace", "--locked",
+    assert "3 passed" in run(tmp_path, "cargo", "test", "--manifest-path", stage.ROOT / "Cargo.toml", "--workspace", "--locked",
                              "--example", "rust")
 
 
-def rust_copy(folder: pathlib.Path) -> None:
+@pytest.mark.slow
+def test_a_copy_of_the_rust_example_passes(tmp_path: pathlib.Path) -> None:
     stage.need("cargo")
-    copy("rust", folder)
-    assert "3 passed" in run(folder, "cargo", "test")
-
-
-if __name__ == "__main__":
-    runner.main([page, python, java, go, rust, rust_copy])
+    copy("rust", tmp_path)
+    assert "3 passed" in run(tmp_path, "cargo", "test")
