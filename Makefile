@@ -354,7 +354,7 @@ kubernetes: build ## image and chart under a kubelet: install, upgrade, lost PVC
 
 .PHONY: hadoop
 hadoop: build ## docs/operating/hadoop.md word for word: HDFS and YARN move to Paddock during a job, and HBase's own ZooKeeper; as root
-	compat-tests/managers/run --long
+	compat-tests/pytest compat-tests/managers --long
 
 products: build ## Kafka, HBase, Hadoop, Pulsar, Solr, ClickHouse, Flink and Vault on an ensemble whose servers are killed
 	compat-tests/products/run

@@ -3,9 +3,7 @@ import os
 import shlex
 import subprocess
 
-import runner
-import servers
-import stage
+from testkit import servers, stage, wait_for
 
 SECONDS = 600
 WAIT_SECONDS = 120
@@ -75,7 +73,7 @@ class Host:
         self.run(f"install -D -m {mode} /dev/stdin {shlex.quote(path)}", text)
 
     def wait_for(self, script):
-        runner.wait_for(lambda: self.attempt(script)[0] == 0, f"the success of `{script}` on {self.name}", WAIT_SECONDS, pause=0.3)
+        wait_for(lambda: self.attempt(script)[0] == 0, f"the success of `{script}` on {self.name}", WAIT_SECONDS, pause=0.3)
 
     def files(self, *paths):
         """Kind, mode, owner, time and content of all files below these paths."""

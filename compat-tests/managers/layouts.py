@@ -7,10 +7,9 @@ import os
 import shutil
 import subprocess
 
-import debian
-import deps
-import stage
-from host import inside
+from testkit import debian, deps, stage
+
+from .host import inside
 
 JAVA = os.path.realpath(shutil.which("java") or "java")
 JVM_FLAGS = " ".join(deps.SMALL_JVM)
@@ -89,6 +88,7 @@ def paddock(host, program="/usr/bin/paddock", scripts="/usr/share/paddock/bin"):
 def paddocks_package(kind):
     """Where a host sees the folder with a package of the program under test. An RPM is installed into the folder `root` in it."""
     folder = stage.WORK / "managers" / kind
+    shutil.rmtree(folder, ignore_errors=True)
     command = [stage.ROOT / "packaging/build", stage.plain_binary(), folder, kind]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     if kind == "rpm":

@@ -1,20 +1,14 @@
-#!/usr/bin/env python3
 """`paddock switch` in the layouts of Debian, Ambari, Bigtop, Apache's tarball and Kafka, each on a host of its own; as root.
 
-With --long it also installs Paddock's real packages, and follows docs/operating/hadoop.md with Hadoop and HBase.
+With --long it also installs Paddock's real packages.
 """
 import pathlib
-import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent / "lib"), str(HERE.parent / "products")]
-sys.path.append(str(HERE.parent / "ensemble"))
+import pytest
+from testkit import deps, wait_for
 
-import deps  # noqa: E402
-import layouts  # noqa: E402
-import page  # noqa: E402
-import runner  # noqa: E402
-from host import Host, inside  # noqa: E402
+from . import layouts
+from .host import Host, inside
 
 VERSION = "3.8.7"
 STANDALONE = "dataDir=/var/lib/zookeeper\nclientPort=2181\nadmin.enableServer=false\n"
@@ -48,8 +42,8 @@ def demands_login(host):
     return host.attempt("paddock cli ls /")[0] != 0
 
 
-def debian_moves_and_goes_back(folder):
-    host = zookeeperd(folder)
+def test_debian_moves_and_goes_back(tmp_path):
+    host = zookeeperd(tmp_path)
     layouts.paddock(host)
     before = host.files(*DEBIANS_FILES)
     host.run("service zookeeper start")
@@ -75,8 +69,8 @@ def debian_moves_and_goes_back(folder):
     assert host.server() == "java" and host.run("paddock cli ls /") == "[stays, zookeeper]\n"
 
 
-def debians_files_are_read(folder):
-    host = zookeeperd(folder)
+def test_debians_files_are_read(tmp_path):
+    host = zookeeperd(tmp_path)
     layouts.paddock(host)
     host.write("/etc/jaas.conf", JAAS)
     host.run("cat >>/etc/zookeeper/conf/zoo.cfg", SASL)
@@ -92,8 +86,8 @@ def debians_files_are_read(folder):
     host.run("paddock config other/zoo.cfg dataDir; /usr/share/paddock/bin/zkServer.sh --config other print-cmd")
 
 
-def debians_update_leaves_paddock(folder):
-    host = zookeeperd(folder)
+def test_debians_update_leaves_paddock(tmp_path):
+    host = zookeeperd(tmp_path)
     layouts.paddock(host)
     host.write("/lib/systemd/system/zookeeper.service", "[Service]\nExecStart=/usr/bin/java\n")
     host.write("/opt/killer/dpkg-divert", KILLING_DIVERT, 755)
@@ -111,8 +105,8 @@ def debians_update_leaves_paddock(folder):
     host.run("test ! -e /etc/systemd/system/zookeeper.service.d; test -z \"$(dpkg-divert --list '*zookeeper*')\"")
 
 
-def a_purged_service_stays_removed(folder):
-    host = zookeeperd(folder)
+def test_a_purged_service_stays_removed(tmp_path):
+    host = zookeeperd(tmp_path)
     layouts.paddock(host)
     host.write("/opt/prerm", (pathlib.Path(__file__).resolve().parents[2] / "packaging/debian/prerm").read_text(), 755)
     host.run("paddock switch --yes; dpkg --no-triggers --purge zookeeperd")
@@ -124,8 +118,8 @@ def a_purged_service_stays_removed(folder):
     assert host.run("/opt/prerm remove 2>&1") == ""
 
 
-def ambari_finds_the_server_also_after_an_update(folder):
-    host = Host(folder)
+def test_ambari_finds_the_server_also_after_an_update(tmp_path):
+    host = Host(tmp_path)
     home = "/usr/bigtop/current/zookeeper-server"
     layouts.apache(host, "/usr/bigtop/3.2.0/usr/lib/zookeeper", VERSION)
     layouts.paddock(host)
@@ -152,9 +146,9 @@ def ambari_finds_the_server_also_after_an_update(folder):
     host.run("test ! -e /etc/zookeeper/conf/java.env")
 
 
-def tarballs_of_apache_and_kafka(folder):
+def test_tarballs_of_apache_and_kafka_are_switched(tmp_path):
     """Paddock is a tarball too, and Kafka's folder has a name that means much to a shell."""
-    host = Host(folder)
+    host = Host(tmp_path)
     layouts.paddock(host, "/opt/paddock/bin/paddock", "/opt/paddock/bin")
     host.variables["PATH"] += ":/opt/paddock/bin"
     host.refuses("paddock switch", "specify its directory")
@@ -182,8 +176,9 @@ def tarballs_of_apache_and_kafka(folder):
         host.run(f'kill {pid}; tail --pid={pid} -s 0.1 -f /dev/null; grep -q Paddock "$KAFKA/logs/zookeeper.out"')
 
 
-def paddocks_package_lives_beside_zookeeperd(folder):
-    host = zookeeperd(folder)
+@pytest.mark.long
+def test_paddocks_package_lives_beside_zookeeperd(tmp_path):
+    host = zookeeperd(tmp_path)
     install = f"dpkg --no-triggers -i {layouts.paddocks_package('deb')}/*.deb"
     host.run(f"{install}; paddock switch --yes; service zookeeper start")
     host.wait_for(SERVES)
@@ -193,22 +188,14 @@ def paddocks_package_lives_beside_zookeeperd(folder):
     host.run("service zookeeper stop; paddock switch --to java --yes; dpkg --no-triggers --purge paddock; service zookeeper start")
     changed = host.attempt("dpkg --verify zookeeper zookeeperd")[1]
     assert "/etc/default/zookeeper" in changed and "/bin/" not in changed and "init.d" not in changed, changed
-    runner.wait_for(lambda: host.server() == "java", "the start of ZooKeeper")
+    wait_for(lambda: host.server() == "java", "the start of ZooKeeper")
 
 
-def paddocks_rpm_takes_the_place_of_bigtops_server(folder):
-    host = Host(folder)
+@pytest.mark.long
+def test_paddocks_rpm_takes_the_place_of_bigtops_server(tmp_path):
+    host = Host(tmp_path)
     layouts.bigtop(host, VERSION, "", 1)
     host.run(f"cp -a {layouts.paddocks_package('rpm')}/root/{{etc,usr}} /; paddock switch --yes; service zookeeper-server start")
     host.wait_for(SERVES)
     assert host.server() == "paddock"
     host.run("service zookeeper-server status; test -d /var/lib/zookeeper/version-2 -a ! -e /var/lib/paddock/version-2")
-
-
-runner.main(
-    [debian_moves_and_goes_back, debians_files_are_read, debians_update_leaves_paddock, ambari_finds_the_server_also_after_an_update,
-     tarballs_of_apache_and_kafka, a_purged_service_stays_removed],
-    # The last two leave the network.
-    [paddocks_package_lives_beside_zookeeperd, paddocks_rpm_takes_the_place_of_bigtops_server,
-     page.the_zookeeper_of_hbase_moves, page.hadoop_moves_while_a_job_runs],
-)

@@ -6,20 +6,13 @@ import re
 import types
 import urllib.request
 
-import debian
-import deps
-import hadoop
-import isolation
-import jvm
-import layouts
-import runner
-import servers
-import stage
-import zkwire
-from fences import labelled_blocks
-from host import cluster, inside
+import pytest
+from testkit import debian, deps, labelled_blocks, servers, stage, wait_for, zk
+from testkit.products import hadoop, isolation, jvm
 
-HERE = pathlib.Path(__file__).resolve().parent
+from . import layouts
+from .host import cluster, inside
+
 PAGE = stage.ROOT / "docs/operating/hadoop.md"
 OF_BIGTOP = ("install", "check", "AdminServer", "memory", "switch", "move", "rotate", "check the way back", "go back")
 OF_HBASE = ("settings of HBase", "move from HBase")
@@ -66,19 +59,17 @@ def block(name):
 
 
 @functools.cache
-def isolate():
+def install():
     """Installs all that the cases need, since no registry can be reached afterwards. Returns the folder of logrotate."""
     for product in ("hbase", Cluster.JARS):
         jvm.jars(product)
     deps.java_server(RELEASE)
     layouts.debian_scripts()
-    logrotate = debian.unpacked("logrotate", "logrotate", "libpopt0")
-    isolation.enter()
-    return logrotate
+    return debian.unpacked("logrotate", "logrotate", "libpopt0")
 
 
 def hosts_with_tarball(folder):
-    isolate()
+    isolation.enter()
     hosts = cluster(folder)
     for host in hosts.values():
         host.run(f"cp {layouts.paddocks_package('tarball')}/*.tar.gz .")
@@ -91,7 +82,7 @@ def word(host, text="srvr"):
 
 
 def await_quorum(hosts):
-    runner.wait_for(lambda: all("Mode: " in word(host) for host in hosts.values()), "a quorum", SECONDS, pause=1, errors=(OSError,))
+    wait_for(lambda: all("Mode: " in word(host) for host in hosts.values()), "a quorum", SECONDS, pause=1, errors=(OSError,))
 
 
 def printed_order(output):
@@ -126,7 +117,7 @@ class Cluster(hadoop.Hadoop):
             assert found not in ("FAILED", "KILLED"), self.job.failure()
             return found == state
 
-        runner.wait_for(is_reached, f"the state {state} of the job", SECONDS, pause=2)
+        wait_for(is_reached, f"the state {state} of the job", SECONDS, pause=2)
 
 
 def lock_owners(host):
@@ -135,8 +126,10 @@ def lock_owners(host):
     return [host.run(f"paddock cli stat {lock} | grep -E 'cZxid|ephemeralOwner'") for lock in locks]
 
 
-def hadoop_moves_while_a_job_runs(folder):
-    hosts = hosts_with_tarball(folder)
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[install])
+def test_hadoop_moves_while_a_job_runs(tmp_path):
+    hosts = hosts_with_tarball(tmp_path)
     for number, host in hosts.items():
         layouts.bigtop(host, RELEASE, "".join(f"server.{other}=zk{other}:2888:3888\n" for other in hosts), number)
         host.variables |= {"MEMBER": str(number), "RELEASE": RELEASE}
@@ -144,10 +137,10 @@ def hadoop_moves_while_a_job_runs(folder):
     await_quorum(hosts)
     assert all(f"version: {RELEASE}" in word(host) for host in hosts.values())
     scripts = {number: host.files("/usr/lib/zookeeper") for number, host in hosts.items()}
-    product = Cluster(folder / "hadoop", hosts)
+    product = Cluster(tmp_path / "hadoop", hosts)
     words = [f"word{number * number % 997}" for number in range(40_000)]
     (product.folder / "words").write_text("".join(f"{text}\n" for text in words))
-    runner.wait_for(lambda: product.job.hasWorker() == "true", "the data node", SECONDS, pause=2)
+    wait_for(lambda: product.job.hasWorker() == "true", "the data node", SECONDS, pause=2)
     product.job.submit(product.folder / "words")
     product.await_job("MAPPING")
     owners = lock_owners(hosts[1])
@@ -183,7 +176,7 @@ def hadoop_moves_while_a_job_runs(folder):
 def admin_server_and_log(host):
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{host.address}:8080/commands/ruok") as answer:
         assert answer.status == 200
-    logrotate = inside(isolate())
+    logrotate = inside(install())
     libraries = f"LD_LIBRARY_PATH=$(echo {logrotate}/usr/lib/*-gnu)"
     host.run(f"{libraries} {logrotate}/usr/sbin/logrotate -f -s state /etc/logrotate.d/paddock-zookeeper")
     host.run("grep -q Paddock /var/log/zookeeper/zookeeper.log.1; kill -QUIT $(cat /var/run/zookeeper/zookeeper_server.pid)")
@@ -191,8 +184,10 @@ def admin_server_and_log(host):
     assert "\0" not in host.run("cat /var/log/zookeeper/zookeeper.log"), "the server writes at its old position"
 
 
-def the_zookeeper_of_hbase_moves(folder):
-    hosts = hosts_with_tarball(folder)
+@pytest.mark.long
+@pytest.mark.isolated(prepare=[install])
+def test_the_zookeeper_of_hbase_moves(tmp_path):
+    hosts = hosts_with_tarball(tmp_path)
     flags = f"{layouts.JVM_FLAGS} -Dzookeeper.4lw.commands.whitelist=srvr,conf"
     site = "".join(f"<property><name>{name}</name><value>{value}</value></property>" for name, value in HBASE_SITE.items())
     for number, host in hosts.items():
@@ -209,7 +204,7 @@ def the_zookeeper_of_hbase_moves(folder):
         return sorted(re.findall(f"^(?:{keys})=.*", word(host, "conf"), re.MULTILINE))
 
     before = {number: settings(host) for number, host in hosts.items()}
-    with zkwire.Client(hosts[1].address, 2181) as client:
+    with zk.Client(hosts[1].address, 2181) as client:
         client.create("/hbase")
     for host in hosts.values():
         checked = host.run(block("settings of HBase"))
