@@ -115,8 +115,9 @@ engine: ## clippy and tests for the code that needs the disk-store feature
 programs: build ## both server binaries: with and without the disk store
 	tools/build-disk-store || [ $$? -eq 77 ]
 
+RELEASED_DEBUG = PYTHONPATH=compat-tests/lib python3 -m testkit.released_debug
 released-debug: ## a debug build of the last release, for the upgrade tests
-	compat-tests/upgrade/program.py
+	$(RELEASED_DEBUG)
 
 ##@ Measurements
 
@@ -259,7 +260,7 @@ agent-everyday: build ## 150 operator actions and faults on MariaDB and MySQL 8.
 		compat-tests/agent/run everyday --faults 150 --setups 3 --databases $$database || exit; done
 	compat-tests/agent/run live_pair --databases mysql-8.4
 	compat-tests/agent/run replayed_last --databases mariadb mariadb-11.8
-	compat-tests/agent/run --beside $(or $(RELEASED),$$(compat-tests/upgrade/program.py)) --databases mariadb mysql-8.4
+	compat-tests/agent/run --beside $(or $(RELEASED),$$($(RELEASED_DEBUG))) --databases mariadb mysql-8.4
 
 .PHONY: agent-procedures
 agent-procedures: build ## agent procedures with random operator errors, 60 runs each on MariaDB and MySQL 8.4; as root, 30 minutes

@@ -8,10 +8,10 @@ import deps
 import engine
 import installs
 import node
-import program
 import stage
 from commands import run
 from released import COMMIT
+from testkit import released_debug
 
 REGISTRY = "registry.example.com"
 # One that allows a rolling takeover, the last one in Bitnami's free chart, and one that needs its files adapted for the way back.
@@ -42,7 +42,7 @@ def build(folder: pathlib.Path) -> None:
     released.mkdir()
     run("git", "archive", "--output", folder / "released.tar.gz", COMMIT, cwd=stage.ROOT)
     run("tar", "-xf", folder / "released.tar.gz", cwd=released)
-    old = build_image(released, pathlib.Path(os.environ.get("RELEASED") or program.released()).resolve(), folder / "packages")
+    old = build_image(released, pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve(), folder / "packages")
     new = build_image(stage.ROOT, stage.paddock_binary(), folder / "packages")
     assert old != new, "the last release has the version of this program"
     (folder / "sandbox").mkdir()

@@ -1,16 +1,11 @@
-#!/usr/bin/env python3
 """A debug build of the last release. As a command it builds it, so that the gate compiles nothing beside its stages."""
 import pathlib
 import shutil
 import subprocess
-import sys
 
-TESTS = pathlib.Path(__file__).resolve().parents[1]
-sys.path[:0] = [str(TESTS / name) for name in ("lib", "clients", "self-repair")]
+from released import COMMIT
 
-import languages  # noqa: E402  (the path is set up one line above)
-import stage  # noqa: E402
-from released import COMMIT  # noqa: E402
+from . import languages, stage
 
 OWN_CRATES = ("paddock", "jute")
 
@@ -38,9 +33,9 @@ def build(folder: pathlib.Path) -> None:
     shutil.rmtree(target)
 
 
-def released() -> pathlib.Path:
+def program() -> pathlib.Path:
     return languages.once("released-debug", COMMIT, build) / "bin" / "paddock"
 
 
 if __name__ == "__main__":
-    print(released())
+    print(program())

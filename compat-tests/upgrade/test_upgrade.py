@@ -1,34 +1,27 @@
-#!/usr/bin/env python3
 """An ensemble of the last release is upgraded one member at a time, and taken back, so that each program leads and follows the other.
 
 The released program is RELEASED, or a debug build from the history of this repository.
 """
 import os
 import pathlib
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import program
-import runner
-import zkwire
-from members import sync
-from waiting import retry
+import pytest
+from testkit import Ensemble, released_debug, retry, sync, zk
 
 SECONDS = 120
 
 
-def connect(ensemble: runner.Ensemble, sid: int) -> zkwire.Client:
+def connect(ensemble: Ensemble, sid: int) -> zk.Client:
     """A member refuses sessions until its election is over."""
-    def attempt() -> zkwire.Client | None:
+    def attempt() -> zk.Client | None:
         try:
             return ensemble.client(sid, timeout_ms=40_000, seconds=SECONDS)
-        except (OSError, zkwire.Closed):
+        except (OSError, zk.Closed):
             return None
     return retry(attempt, f"a session on member {sid}", SECONDS)
 
 
-def write_and_read(ensemble: runner.Ensemble, written: dict[str, bytes]) -> None:
+def write_and_read(ensemble: Ensemble, written: dict[str, bytes]) -> None:
     """Each member that runs takes a write, and has all that were acknowledged."""
     ensemble.leader(SECONDS)
     ensemble.wait_all_serving(SECONDS)
@@ -41,9 +34,11 @@ def write_and_read(ensemble: runner.Ensemble, written: dict[str, bytes]) -> None
             assert {path: client.get_data(path)[0] for path in written} == written, f"member {sid}"
 
 
-def upgrade_and_back(folder: pathlib.Path) -> None:
-    released = pathlib.Path(os.environ.get("RELEASED") or program.released()).resolve()
-    ensemble = runner.Ensemble("paddock", folder, settings={"tickTime": "2000"})
+# The limit includes the build of the release.
+@pytest.mark.timeout(3600)
+def test_an_upgrade_and_a_downgrade_lose_no_write(tmp_path: pathlib.Path) -> None:
+    released = pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve()
+    ensemble = Ensemble("paddock", tmp_path, settings={"tickTime": "2000"})
     for server in ensemble.servers.values():
         server.program = released
     ensemble.start()
@@ -57,6 +52,3 @@ def upgrade_and_back(folder: pathlib.Path) -> None:
             server.program = changed
             server.start()
             write_and_read(ensemble, written)
-
-
-runner.main([upgrade_and_back])
