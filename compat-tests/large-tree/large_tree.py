@@ -9,10 +9,7 @@ import struct
 import subprocess
 import time
 
-import stage
-import zkwire as zk
-from monitoring import mntr
-from servers import ServerError
+from testkit import ServerError, mntr, stage, zk
 
 ROOT = "/tree"
 # Parents, with their percentage of the keys.

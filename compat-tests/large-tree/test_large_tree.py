@@ -1,29 +1,17 @@
-#!/usr/bin/env python3
 """A million znodes on the disk store in 100 MiB of memory, and the formulas and commands of docs/operating/disk-store.md.
-
-    run [--keep]
 
 The limit includes the page cache. Where no control group can be made, only the formula bounds the memory. benches/disk-store does the
 same with 100 million znodes, and measures times. The server is target/disk-store/paddock, or DISK_STORE.
 """
-import argparse
 import os
-import pathlib
 import re
 import subprocess
-import sys
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path[:0] = [str(HERE.parent / name) for name in ("lib", "ensemble")]
+import pytest
+from testkit import Ensemble, Server, code_blocks, digests, memory_limit, stage, wait_for, zk
 
-import large_tree as tree  # noqa: E402  (the path is set up above)
-import stage  # noqa: E402
-import zkwire as zk  # noqa: E402
-from fences import code_blocks  # noqa: E402
-from large_tree import MIB, WAIT_SECONDS, Load, numbers, run_load  # noqa: E402
-from members import Ensemble, digests, wait_for  # noqa: E402
-from memory_limit import memory_limit  # noqa: E402
-from servers import Server  # noqa: E402
+from . import large_tree as tree
+from .large_tree import MIB, WAIT_SECONDS, Load, numbers, run_load
 
 PAGE = (stage.ROOT / "docs/operating/disk-store.md").read_text()
 ZNODES = 1_000_000
@@ -40,28 +28,50 @@ def check_formula(name, measured, least=0):
     assert least * promised <= measured <= promised
 
 
-def fill_is_continued(server):
-    server.start()
-    before = numbers(server)["znode_count"]
-    for keys in (1234, ZNODES):
-        tree.fill([server], keys)
+@pytest.fixture(scope="module", autouse=True)
+def _disk_store():
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PADDOCK", str(stage.disk_store_binary()))
+        yield
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    """The server with the large tree, which was filled in two steps."""
+    server = Server("paddock", tmp_path_factory.mktemp("large"), SETTINGS)
+    with memory_limit(MEMORY) as server.prefix, server:
+        if not server.prefix:
+            print("no control group can be made: the page cache is not limited", flush=True)
+        server.initial_znodes = numbers(server)["znode_count"]
+        for keys in (1234, ZNODES):
+            tree.fill([server], keys)
+        yield server
+
+
+@pytest.fixture
+def prefix():
+    with memory_limit(MEMORY, "-member") as words:
+        yield words
+
+
+def test_fill_is_continued(server):
     # Besides the keys: the root, its three children, and the folders.
-    assert numbers(server)["znode_count"] == before + ZNODES + 4 + ZNODES // 1000 * 87 // 100
+    assert numbers(server)["znode_count"] == server.initial_znodes + ZNODES + 4 + ZNODES // 1000 * 87 // 100
 
 
-def store_has_its_size(server):
+def test_store_has_its_size(server):
     # During a compaction the folder has its input and its output; the metric counts only one of them.
     size = numbers(server)["store_disk_bytes"]
     check_formula("store", size, 0.8)
     wait_for(lambda: tree.store_bytes(server) <= 1.5 * ZNODES * (tree.NAME_BYTES + tree.DATA_BYTES), "the end of compaction", WAIT_SECONDS)
 
 
-def wide_parents_are_listed(server):
+def test_wide_parents_are_listed(server):
     for parent, percent in tree.WIDE.items():
         assert tree.list_children(server, parent)[0] == ZNODES * percent // 100
 
 
-def only_cold_znodes_are_fetched(server):
+def test_only_cold_znodes_are_fetched(server):
     def fetched(workload, keys):
         before = numbers(server)["store_fetched_znodes_total"]
         run_load(server, workload, keys, "-n", 20_000)
@@ -76,11 +86,11 @@ def only_cold_znodes_are_fetched(server):
     assert numbers(server)["store_waits_total"] < 1000, "the disk is read under the tree's lock"
 
 
-def memory_has_its_size(server):
+def test_memory_has_its_size(server):
     check_formula("resident", tree.peak_resident_bytes(server), 0.5)
 
 
-def kills_lose_nothing(server):
+def test_kills_lose_nothing(server):
     for _ in range(3):
         data, goal = os.urandom(tree.DATA_BYTES), numbers(server)["znode_count"] + 10_000
         with Load(server, "set", ZNODES), Load(server, "create", ZNODES):
@@ -95,8 +105,8 @@ def kills_lose_nothing(server):
         check_formula("resident", tree.peak_resident_bytes(server))
 
 
-def new_member_takes_over(folder, prefix):
-    keys, ensemble = ZNODES // 5, Ensemble("paddock", folder, settings={**SETTINGS, "tickTime": "2000", "initLimit": "60"})
+def test_new_member_takes_over(tmp_path, prefix):
+    keys, ensemble = ZNODES // 5, Ensemble("paddock", tmp_path, settings={**SETTINGS, "tickTime": "2000", "initLimit": "60"})
     *old, new = ensemble.servers.values()
     new.prefix = prefix
     try:
@@ -119,14 +129,14 @@ def new_member_takes_over(folder, prefix):
             server.kill()
 
 
-def commands_of_the_page_work(folder):
+def test_commands_of_the_page_work(tmp_path):
     to_disk, to_memory, remove_store, while_running = code_blocks(PAGE)
-    server = Server("paddock", folder, dict.fromkeys(SETTINGS))
+    server = Server("paddock", tmp_path, dict.fromkeys(SETTINGS))
     server.keeps_config = True
 
     def execute(block):
         script = 'paddock() { "$0" "$@"; }\n' + block
-        done = subprocess.run(["sh", "-ec", script, stage.paddock_binary()], cwd=folder, capture_output=True, text=True)
+        done = subprocess.run(["sh", "-ec", script, stage.paddock_binary()], cwd=tmp_path, capture_output=True, text=True)
         assert done.returncode == 0, block + done.stdout + done.stderr
 
     def dump():
@@ -150,31 +160,3 @@ def commands_of_the_page_work(folder):
         restart(to_memory, False)
         execute(remove_store)
         restart("", False)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--keep", action="store_true", help="keeps compat-tests/.work/large-tree")
-    options = parser.parse_args()
-    try:
-        os.environ["PADDOCK"] = str(stage.disk_store_binary())
-    except stage.Missing as missing:
-        stage.skip_stage("large-tree", missing)
-    running = stage.Stage("large-tree", options.keep)
-    server = Server("paddock", running.work / "large", SETTINGS)
-    with memory_limit(MEMORY) as server.prefix:
-        if not server.prefix:
-            print("no control group can be made: the page cache is not limited", flush=True)
-        try:
-            for case in (fill_is_continued, store_has_its_size, wide_parents_are_listed, only_cold_znodes_are_fetched, memory_has_its_size,
-                         kills_lose_nothing):
-                running.case(case.__name__.replace("_", " "), case, server)
-        finally:
-            server.kill()
-        running.case("a new member takes over while writes go on", new_member_takes_over, running.work / "member", server.prefix)
-    running.case("the commands of the page", commands_of_the_page_work, running.work / "page")
-    running.finish()
-
-
-if __name__ == "__main__":
-    main()
