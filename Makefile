@@ -214,7 +214,7 @@ datadir-long: build ## data directories of three versions of ZooKeeper, in all c
 	compat-tests/datadir/run --long
 
 install-long: build ## cargo install, also from the URL of this repository
-	compat-tests/install/run --long
+	compat-tests/pytest compat-tests/install --long
 
 disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and switches between the stores
 	compat-tests/pytest compat-tests/disk-store --long

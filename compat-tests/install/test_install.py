@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """`cargo install` from a folder and from a repository's URL: each gives a program that serves from an empty folder.
-
-    run [--long] [--keep]
 
 The first build shares the repository's build folder, so that only Paddock itself is compiled again. The URL is tried with --long. What
 comes from it is the last commit, built without optimizations: they cost minutes and are tested by every other stage. It has a build
@@ -9,30 +6,29 @@ folder of its own, since Cargo takes its checkouts for immutable and would link 
 The server listens on port 2181, its default.
 """
 
-import argparse
 import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "lib"))
-
-import servers  # noqa: E402  (the path is set up one line above)
-import stage  # noqa: E402
-import zkwire  # noqa: E402
+import pytest
+from testkit import servers, stage, zk
 
 SERVER = (servers.HOST, 2181)
 INSTALL_SECONDS = 1800
 START_SECONDS = 30
+SOURCES = {"path": ["--path", ".", "--target-dir", "target"], "git": ["--debug", "--git", stage.ROOT.as_uri(), "paddock"]}
+
+pytestmark = pytest.mark.timeout(2 * INSTALL_SECONDS)
 
 
-def install(root, *source):
-    """Runs `cargo install` into the folder `root`; returns the program."""
-    command = ["cargo", "install", "--locked", "--root", str(root), *source]
+@pytest.fixture(scope="module", params=["path", pytest.param("git", marks=pytest.mark.long)])
+def program(request, tmp_path_factory):
+    stage.need("cargo", "git")
+    root = tmp_path_factory.mktemp(request.param)
+    command = ["cargo", "install", "--locked", "--root", str(root), *SOURCES[request.param]]
     done = subprocess.run(
         command,
         cwd=stage.ROOT,
@@ -53,30 +49,29 @@ def answer(word):
         return ""
 
 
-def serves_from_an_empty_folder(program, folder):
+def test_the_installed_program_serves_from_an_empty_folder(program, tmp_path):
     """Without a configuration it serves port 2181 and keeps its data below the folder that it was started in."""
     assert not answer("srvr"), "port 2181 is busy: something else serves there"
-    folder.mkdir()
     environment = {key: value for key, value in os.environ.items() if not key.endswith("JVMFLAGS")}
-    with open(f"{folder}.log", "wb") as log:
-        server = subprocess.Popen([program, "server"], cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+    with open(f"{tmp_path}.log", "wb") as log:
+        server = subprocess.Popen([program, "server"], cwd=tmp_path, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
     try:
         deadline = time.monotonic() + START_SECONDS
         while "Mode: standalone" not in answer("srvr"):
             assert server.poll() is None, f"ended with {server.returncode}"
             assert time.monotonic() < deadline, f"does not serve after {START_SECONDS} s"
             time.sleep(0.05)
-        with zkwire.Client(*SERVER) as client:
+        with zk.Client(*SERVER) as client:
             client.create("/installed", b"yes")
             assert client.get_data("/installed")[0] == b"yes"
     finally:
         server.terminate()
         code = server.wait(START_SECONDS)
     assert code == 0, f"ended with {code}"
-    assert any((folder / "data" / "version-2").iterdir())
+    assert any((tmp_path / "data" / "version-2").iterdir())
 
 
-def runs_a_temporary_ensemble(program: pathlib.Path) -> None:
+def test_the_installed_program_runs_a_temporary_ensemble(program: pathlib.Path) -> None:
     """`paddock dev` needs neither the checkout nor root."""
     with tempfile.TemporaryDirectory() as directory:
         os.chmod(directory, 0o755)
@@ -85,33 +80,3 @@ def runs_a_temporary_ensemble(program: pathlib.Path) -> None:
         user = "nobody" if os.geteuid() == 0 else None
         done = subprocess.run(command, cwd="/", env={}, user=user, capture_output=True, text=True, timeout=INSTALL_SECONDS)
     assert done.returncode == 0 and "Created /installed" in done.stderr, done
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--keep", action="store_true", help="keep .work/install")
-    parser.add_argument("--long", action="store_true", help="also install from the URL")
-    options = parser.parse_args()
-    try:
-        stage.need("cargo", "git")
-    except stage.Missing as missing:
-        stage.skip_stage("install", missing)
-    run = stage.Stage("install", keep=options.keep)
-    sources = {"path": ["--path", ".", "--target-dir", "target"]}
-    if options.long:
-        sources["git"] = ["--debug", "--git", stage.ROOT.as_uri(), "paddock"]
-    for name, source in sources.items():
-        program = run.case(f"cargo install {' '.join(source)}", install, run.work / name, *source)
-        if program is not None:
-            run.case(
-                f"the program installed by --{name} serves from an empty folder",
-                serves_from_an_empty_folder,
-                program,
-                run.work / f"{name}-empty",
-            )
-            run.case(f"the program installed by --{name} runs paddock dev", runs_a_temporary_ensemble, program)
-    run.finish()
-
-
-if __name__ == "__main__":
-    main()
