@@ -361,4 +361,4 @@ products: build ## Kafka, HBase, Hadoop, Pulsar, Solr, ClickHouse, Flink and Vau
 	compat-tests/products/run
 
 zookeeper-suite: build ## ZooKeeper's own SASL tests against server processes; a few minutes
-	compat-tests/zookeeper-suite/run
+	compat-tests/pytest compat-tests/zookeeper-suite --long

@@ -1,28 +1,19 @@
-#!/usr/bin/env python3
 """ZooKeeper's own SASL tests, unchanged from its published test jar, against server processes.
-
-    run [--kind java|paddock] [--only PATTERN] [--keep]        PATTERN is searched for in the names of the classes
 
 The tests start servers within their JVM. The classes in java/ come first on the class path and start processes instead. Kerberos tests
 bring their own KDC, Apache Kerby. Left out, since they start no server: SaslClientTest, KerberosTicketRenewalTest, MiniKdcTest.
 
-With --keep the logs are in .work/zookeeper-suite/CLASS: junit.log and servers/.
+With `--kind java`, the servers are ZooKeeper's.
 """
-import argparse
 import os
 import pathlib
-import re
 import subprocess
-import sys
 import xml.etree.ElementTree
 
+import pytest
+from testkit import deps, servers, stage
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "lib"))
-
-import deps  # noqa: E402
-import servers  # noqa: E402
-import stage  # noqa: E402
-
 CLASSES = (
     "SaslAuthTest", "EnforceAuthenticationTest", "test.SaslAuthDesignatedClientTest", "test.SaslAuthDesignatedServerTest",
     "test.SaslAuthFailDesignatedClientTest", "test.SaslAuthFailFipsModeTest", "test.SaslAuthFailTest",
@@ -41,7 +32,13 @@ LATE_PROPERTIES = {
 CLASS_SECONDS = 600
 
 
-def prepare(work):
+@pytest.fixture(scope="module")
+def work(tmp_path_factory):
+    return tmp_path_factory.mktemp("shared")
+
+
+@pytest.fixture(scope="module")
+def class_path(work):
     """Compiles java/, makes the key stores that the jar lacks, and returns the class path."""
     copy = ["-f", str(HERE / "pom.xml"), "dependency:copy-dependencies"]
     jars = deps.fetched("zookeeper-suite", lambda folder: deps.maven(*copy, f"-DoutputDirectory={folder}"))
@@ -63,11 +60,11 @@ def server_command(kind):
     return [*servers.STORE_PREFIX, str(stage.paddock_binary()), "server"]
 
 
-def run_class(work, class_path, kind, name):
-    """Runs one class in a JVM of its own, since each sets system properties. Returns the tests of its report."""
-    folder = work / name.rpartition(".")[2]
-    folder.mkdir()
-    properties = [f"build.test.dir={folder}", f"test.data.dir={work}", f"logback.configurationFile={deps.HERE / 'logback.xml'}"]
+@pytest.mark.long
+@pytest.mark.parametrize("name", CLASSES)
+def test_every_test_of_the_class_passes(tmp_path, work, class_path, pytestconfig, name):
+    """Runs one class in a JVM of its own, since each sets system properties."""
+    properties = [f"build.test.dir={tmp_path}", f"test.data.dir={work}", f"logback.configurationFile={deps.HERE / 'logback.xml'}"]
     properties += ["junit.jupiter.execution.timeout.mode=disabled", "zookeeper.admin.enableServer=false"]
     # As in ZooKeeper's build: the digest of super:test.
     properties += ["zookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="]
@@ -75,43 +72,16 @@ def run_class(work, class_path, kind, name):
     command = ["java", *deps.SMALL_JVM, "--add-exports=java.security.jgss/sun.security.krb5=ALL-UNNAMED"]
     command += [f"-D{one}" for one in properties]
     command += ["-cp", class_path, "org.junit.platform.console.ConsoleLauncher", "--reports-dir", "."]
-    environment = {**os.environ, "SERVER_COMMAND": "\n".join(server_command(kind))}
-    junit = servers.launch([*command, "-c", f"org.apache.zookeeper.{name}"], folder, folder / "junit.log", env=environment)
+    environment = {**os.environ, "SERVER_COMMAND": "\n".join(server_command(pytestconfig.getoption("kind")))}
+    junit = servers.launch([*command, "-c", f"org.apache.zookeeper.{name}"], tmp_path, tmp_path / "junit.log", env=environment)
     try:
         junit.wait(CLASS_SECONDS)
     finally:
         # Lets the JVM end its servers.
         junit.terminate()
         junit.wait()
-    tests = [test for report in folder.glob("TEST-*.xml") for test in xml.etree.ElementTree.parse(report).iter("testcase")]
-    assert tests and any(folder.glob("servers/*.log")), f"{name} started no server: see {folder / 'junit.log'}"
-    return tests
-
-
-def check(test):
-    for outcome in test:
-        assert outcome.tag not in ("failure", "error", "skipped"), (outcome.text or outcome.tag)[:1500]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--kind", choices=("java", "paddock"), default="paddock", help="the servers under test")
-    parser.add_argument("--only", default="", metavar="PATTERN")
-    parser.add_argument("--keep", action="store_true", help="keep the work directory")
-    chosen = parser.parse_args()
-    names = [name for name in CLASSES if re.search(chosen.only, name)]
-    if not names:
-        parser.error(f"no class matches {chosen.only}")
-    running = stage.Stage("zookeeper-suite", keep=chosen.keep)
-    try:
-        class_path = prepare(running.work)
-    except stage.Missing as missing:
-        stage.skip_stage("zookeeper-suite", missing)
-    for name in names:
-        for test in run_class(running.work, class_path, chosen.kind, name):
-            running.case(f"{name}.{test.get('name')}", check, test)
-    running.finish()
-
-
-if __name__ == "__main__":
-    main()
+    tests = [test for report in tmp_path.glob("TEST-*.xml") for test in xml.etree.ElementTree.parse(report).iter("testcase")]
+    assert tests and any(tmp_path.glob("servers/*.log")), f"{name} started no server: see {tmp_path / 'junit.log'}"
+    failed = [f"{test.get('name')}: {outcome.text or outcome.tag:.1500}"
+              for test in tests for outcome in test if outcome.tag in ("failure", "error", "skipped")]
+    assert not failed, "\n".join(failed)
