@@ -11,10 +11,7 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-import deps
-import servers
-import stage
-from waiting import wait_for
+from testkit import deps, servers, stage, wait_for
 
 CLONE_NEWNS = 0x20000
 CLONE_NEWNET = 0x40000000

@@ -2,10 +2,9 @@
 import re
 from pathlib import Path
 
-import certificates
-import stage
-from jail import SECONDS, Container, volume
-from waiting import wait_for
+from testkit import certificates, stage, wait_for
+
+from .jail import SECONDS, Container, volume
 
 URL = "http://localhost:8080/commands"
 # The time limit $T is long while the server runs, and short once every check must fail.
@@ -46,10 +45,10 @@ def chart_probes() -> set[str]:
     return {command.replace(",", "") for command in commands}
 
 
-def health_checks_pass_only_with_a_server(folder: Path) -> None:
-    authority = certificates.Authority(folder)
+def test_health_checks_pass_only_with_a_server(tmp_path: Path) -> None:
+    authority = certificates.Authority(tmp_path)
     stores = volume(files={"key.pem": authority.issue("server").pem.read_text(), "ca.pem": authority.pem.read_text()})
-    one = Container(folder, {
+    one = Container(tmp_path, {
         "ZOO_4LW_COMMANDS_WHITELIST": "ruok,srvr", "ZOO_TLS_CLIENT_ENABLE": "yes",
         "ZOO_TLS_CLIENT_KEYSTORE_FILE": "/tls/key.pem", "ZOO_TLS_CLIENT_TRUSTSTORE_FILE": "/tls/ca.pem",
     }, {"/tls": stores}).start().served()
@@ -62,7 +61,7 @@ def health_checks_pass_only_with_a_server(folder: Path) -> None:
         assert one.attempt(f"T=1; {check}").returncode != 0, f"{check} passes without a server"
 
 
-def readiness_shows_on_standard_output(folder: Path) -> None:
-    one = Container(folder, {}).start("sh", "-c", "exec /docker-entrypoint.sh >/tmp/stdout", entrypoint=False)
+def test_readiness_shows_on_standard_output(tmp_path: Path) -> None:
+    one = Container(tmp_path, {}).start("sh", "-c", "exec /docker-entrypoint.sh >/tmp/stdout", entrypoint=False)
     one.until("grep 'Started AdminServer' /tmp/stdout").output("zkCli.sh ls /")
     one.stop()

@@ -1,23 +1,15 @@
-#!/usr/bin/env python3
 """The image in the place of Confluent's and Bitnami's: their volumes, variables, commands and probes, with logins and TLS.
 
 It needs root. The files of the image run under chroot; ZooKeeper writes the old volumes, and reads them again afterwards.
 """
 import contextlib
 import subprocess
-import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "lib"))
+from testkit import certificates, deps, servers, stage, wait_for
 
-import certificates
-import deps
-import jail
-import probes
-import runner
-import servers
-import stage
-from jail import Container, volume
+from . import jail
+from .jail import Container, volume
 
 HEALTH = "/opt/bitnami/scripts/zookeeper/healthcheck.sh"
 ANONYMOUS = "paddock cli --server localhost:{} "
@@ -33,7 +25,7 @@ def with_zookeeper(folder: Path, owner: str, data: Path, log: Path, *command: st
     user, group = map(int, owner.split(":"))
     java = ["java", *deps.SMALL_JVM, "-XX:-UsePerfData", "-cp", f"{jail.HOME}/jars/*", servers.JAVA_MAIN, str(config)]
     process = servers.launch(java, jail.HOME, folder / "java.log", user=user, group=group, extra_groups=[])
-    runner.wait_for(lambda: "Mode:" in servers.four_letter((servers.HOST, 2999), "srvr", 2), "ZooKeeper", jail.SECONDS, errors=(OSError,))
+    wait_for(lambda: "Mode:" in servers.four_letter((servers.HOST, 2999), "srvr", 2), "ZooKeeper", jail.SECONDS, errors=(OSError,))
     shell = [str(stage.paddock_binary()), "cli", "--server", f"{servers.HOST}:2999", *command]
     said = subprocess.run(shell, check=True, capture_output=True, text=True, timeout=jail.SECONDS).stdout
     process.terminate()
@@ -45,12 +37,12 @@ def owners(*folders: Path) -> set[str]:
     return {f"{path.stat().st_uid}:{path.stat().st_gid}" for folder in folders for path in folder.rglob("*")}
 
 
-def confluent_volumes_there_and_back(folder: Path) -> None:
+def test_confluent_volumes_survive_a_migration_and_a_rollback(tmp_path: Path) -> None:
     data = volume("1000:1000")
     log = volume("1000:1000")
-    with_zookeeper(folder, "1000:1000", data, log, "create", "/old")
+    with_zookeeper(tmp_path, "1000:1000", data, log, "create", "/old")
     variables = {"ZOOKEEPER_CLIENT_PORT": "32181", "ZOOKEEPER_TICK_TIME": "2000", "KAFKA_OPTS": "-Dzookeeper.4lw.commands.whitelist=ruok"}
-    one = Container(folder, variables, {"/var/lib/zookeeper/data": data, "/var/lib/zookeeper/log": log})
+    one = Container(tmp_path, variables, {"/var/lib/zookeeper/data": data, "/var/lib/zookeeper/log": log})
     one.output("cub zk-ready localhost:32181 1", code=1)
     assert "clientPort=32181\n" in one.output("paddock config")
     one.start().output(f"cub zk-ready localhost:32181 {jail.SECONDS} && /docker-healthcheck.sh && ! nc -z localhost 2181")
@@ -59,29 +51,29 @@ def confluent_volumes_there_and_back(folder: Path) -> None:
     one.output("echo create /new | zookeeper-shell localhost:32181")
     one.stop()
     assert owners(data, log) == {"1000:1000"}
-    assert "[new, old, zookeeper]" in with_zookeeper(folder, "1000:1000", data, log, "ls", "/")
+    assert "[new, old, zookeeper]" in with_zookeeper(tmp_path, "1000:1000", data, log, "ls", "/")
 
 
-def bitnami_volume_there_and_back(folder: Path) -> None:
+def test_a_bitnami_volume_survives_a_migration_and_a_rollback(tmp_path: Path) -> None:
     disk = volume("1001:0")
     data = disk / "zookeeper/data"
-    with_zookeeper(folder, "1001:0", data, data, "create", "/old")
-    one = Container(folder, {}, {"/bitnami": disk}).start().served()
+    with_zookeeper(tmp_path, "1001:0", data, data, "create", "/old")
+    one = Container(tmp_path, {}, {"/bitnami": disk}).start().served()
     one.output(f"{HEALTH} && /opt/bitnami/zookeeper/bin/zkCli.sh create /new")
     one.stop()
     one.output(HEALTH, code=1)
     # The volume of Bitnami's chart, at the path of the official image.
-    other = Container(folder, {"ZOO_MY_ID": "1"}, {"/data": disk / "zookeeper"}).start().served()
+    other = Container(tmp_path, {"ZOO_MY_ID": "1"}, {"/data": disk / "zookeeper"}).start().served()
     other.output("zkCli.sh create /newer")
     other.stop()
     other.start().served().stop()
     assert owners(disk) == {"1001:0"}
     assert [path.name for path in (disk / "zookeeper").iterdir()] == ["data"]
-    assert "[new, newer, old, zookeeper]" in with_zookeeper(folder, "1001:0", data, data, "ls", "/")
+    assert "[new, newer, old, zookeeper]" in with_zookeeper(tmp_path, "1001:0", data, data, "ls", "/")
 
 
-def confluent_ensemble_with_logins_and_tls_only(folder: Path) -> None:
-    authority = certificates.Authority(folder)
+def test_a_confluent_ensemble_serves_with_logins_and_tls_only(tmp_path: Path) -> None:
+    authority = certificates.Authority(tmp_path)
     secrets = volume(files={
         "key.pem": authority.issue("server").pem.read_text(), "ca.pem": authority.pem.read_text(),
         "jaas.conf": 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_kafka="secret"; };\n'
@@ -90,7 +82,7 @@ def confluent_ensemble_with_logins_and_tls_only(folder: Path) -> None:
                           "zookeeper.ssl.truststore.location=/etc/zookeeper/secrets/ca.pem\n",
     })
     jaas = "-Djava.security.auth.login.config=/etc/zookeeper/secrets/jaas.conf"
-    members = [Container(folder, {
+    members = [Container(tmp_path, {
         "ZOOKEEPER_SERVER_ID": str(number), "ZOOKEEPER_SERVERS": "zk-0:2888:3888;zk-1:2888:3888;zk-2:2888:3888",
         "ZOOKEEPER_SECURE_CLIENT_PORT": f"219{number}", "ZOOKEEPER_ADMIN_ENABLE_SERVER": "false",
         "ZOOKEEPER_SSL_KEYSTORE_LOCATION": "/etc/zookeeper/secrets/key.pem",
@@ -109,8 +101,8 @@ def confluent_ensemble_with_logins_and_tls_only(folder: Path) -> None:
     members[0].output("! nc -z localhost 2181 && ! nc -z localhost 8080")
 
 
-def bitnami_login_from_the_first_request(folder: Path) -> None:
-    one = Container(folder, LOGIN, {"/bitnami/zookeeper": volume()})
+def test_bitnami_login_is_required_from_the_first_request(tmp_path: Path) -> None:
+    one = Container(tmp_path, LOGIN, {"/bitnami/zookeeper": volume()})
     shown = one.output("paddock config")
     assert "# a new tree belongs to: kafka, nifi\n" in shown
     assert "w$o" not in shown
@@ -124,8 +116,8 @@ def bitnami_login_from_the_first_request(folder: Path) -> None:
     one.start().served().output(ANONYMOUS.format(2181) + "create /anonymous")
 
 
-def bitnami_member_waits_for_its_name(folder: Path) -> None:
-    one = Container(folder, {"ZOO_SERVER_ID": "1", "ZOO_SERVERS": "late:2888:3888,zk-1:2888:3888"}).start().until("nc -z localhost 2181")
+def test_bitnami_member_waits_for_its_name(tmp_path: Path) -> None:
+    one = Container(tmp_path, {"ZOO_SERVER_ID": "1", "ZOO_SERVERS": "late:2888:3888,zk-1:2888:3888"}).start().until("nc -z localhost 2181")
     # With the default number of attempts, the server exits after two seconds.
     with contextlib.suppress(subprocess.TimeoutExpired):
         one.process.wait(4)
@@ -159,9 +151,9 @@ def pod(folder: Path, number: int, authority: certificates.Authority) -> Contain
     return made
 
 
-def bitnami_chart_with_logins_and_tls(folder: Path) -> None:
-    authority = certificates.Authority(folder)
-    pods = [pod(folder, number, authority) for number in range(3)]
+def test_bitnami_pods_serve_with_logins_and_tls(tmp_path: Path) -> None:
+    authority = certificates.Authority(tmp_path)
+    pods = [pod(tmp_path, number, authority) for number in range(3)]
     assert "only the forms" in pods[0].output("keytool -list", code=2)
     # A pod must be ready before it has a quorum.
     pods[0].start("/entrypoint.sh", "/run.sh", entrypoint=False).until(f"ZOO_HC_TIMEOUT=2 {HEALTH}")
@@ -173,7 +165,7 @@ def bitnami_chart_with_logins_and_tls(folder: Path) -> None:
     pods[0].until("test ! -e /bitnami/zookeeper/data/paddock.root-acl-due")
 
 
-def commands_that_edit_the_configuration(folder: Path) -> None:
+def test_commands_can_edit_the_configuration(tmp_path: Path) -> None:
     line = "echo 4lw.commands.whitelist=conf,srvr >>"
     scripts = "/etc/confluent/docker"
     for variables, script in (
@@ -181,15 +173,15 @@ def commands_that_edit_the_configuration(folder: Path) -> None:
         ({}, f"export ZOOKEEPER_CLIENT_PORT=2181; {line}{scripts}/zookeeper.properties.template; exec {scripts}/run"),
         ({"ZOOKEEPER_CLIENT_PORT": "2181"}, f"{scripts}/configure; {line}/etc/kafka/zookeeper.properties; exec {scripts}/launch"),
     ):
-        one = Container(folder, variables).start("bash", "-ec", script).served()
+        one = Container(tmp_path, variables).start("bash", "-ec", script).served()
         assert "dataDir=/data" not in (settings := one.output("echo conf | nc -w 60 localhost 2181")), settings
         assert "clientPort=2181" in settings, settings
         one.stop()
 
 
-def nothing_starts_empty_or_open(folder: Path) -> None:
+def test_nothing_starts_empty_or_open(tmp_path: Path) -> None:
     old = volume()
-    first = Container(folder, {"ZOO_DATA_LOG_DIR": "/data"}, {"/data": old}).start().served()
+    first = Container(tmp_path, {"ZOO_DATA_LOG_DIR": "/data"}, {"/data": old}).start().served()
     assert first.server_user() == "1000:1000"
     first.stop()
     config = volume(files={"zoo.cfg": "dataDir=/data\nclientPort=2181\n"})
@@ -203,19 +195,11 @@ def nothing_starts_empty_or_open(folder: Path) -> None:
         ({}, {"/conf": config, "/data/data": old}, 3, "/data/data/version-2"),
         ({}, {"/conf": config, "/bitnami/zookeeper/data": old}, 3, "contains data from Bitnami's image"),
     ):
-        one = Container(folder, variables, mounts)
+        one = Container(tmp_path, variables, mounts)
         assert text in one.start().refusal(code)
         assert text in one.output("paddock config", code=2)
         assert one.output("/docker-entrypoint.sh echo a shell opens").endswith("a shell opens\n")
     # What the message advises, and then a wipe.
     for pattern in ("*", "*/*"):
         jail.run("rm", "-r", *above.glob(pattern))
-        Container(folder, confluent, {"/var/lib/zookeeper": above}).start().served().stop()
-
-
-runner.main([
-    confluent_volumes_there_and_back, bitnami_volume_there_and_back, confluent_ensemble_with_logins_and_tls_only,
-    bitnami_login_from_the_first_request, bitnami_chart_with_logins_and_tls, commands_that_edit_the_configuration,
-    nothing_starts_empty_or_open, bitnami_member_waits_for_its_name, probes.health_checks_pass_only_with_a_server,
-    probes.readiness_shows_on_standard_output,
-])
+        Container(tmp_path, confluent, {"/var/lib/zookeeper": above}).start().served().stop()
