@@ -115,9 +115,8 @@ engine: ## clippy and tests for the code that needs the disk-store feature
 programs: build ## both server binaries: with and without the disk store
 	tools/build-disk-store || [ $$? -eq 77 ]
 
-RELEASED_DEBUG = PYTHONPATH=compat-tests/lib python3 -m testkit.released_debug
 released-debug: ## a debug build of the last release, for the upgrade tests
-	$(RELEASED_DEBUG)
+	PYTHONPATH=compat-tests/lib python3 -m testkit.released_debug
 
 ##@ Measurements
 
@@ -245,29 +244,27 @@ tenants-long: build ## five real clients throttled to one request per second for
 hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20) rounds of ten faults, 2 minutes each
 	ROUNDS=$(ROUNDS) compat-tests/pytest compat-tests/hosts --long -m long
 
+AGENT_TESTS = AGENT_FAULTS=$(AGENT_FAULTS) compat-tests/pytest compat-tests/agent --long
 agent-faults: build ## AGENT_FAULTS (200) faults on MariaDB and MySQL 8.4, fewer on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
-	compat-tests/agent/run --long --faults $(AGENT_FAULTS) $(AGENT)
-	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-8.4 --faults $(AGENT_FAULTS))
-	$(if $(AGENT),,compat-tests/agent/run faults --databases mysql-9 --faults $$(($(AGENT_FAULTS) / 4)) --setups 3 --java 0)
+	$(AGENT_TESTS) -n 18 -k "(survives_faults and mariadb) or postgresql or elections or idle_agents or java_servers or last_resort \
+		or replaced or special_cases" $(AGENT)
+	$(if $(AGENT),,$(AGENT_TESTS) -n 6 -k 'survives_faults and mysql-8.4')
+	$(if $(AGENT),,$(AGENT_TESTS) -n 3 -k 'survives_faults and mysql-9')
 
 agent-recipes: build ## database copies, scheduled events, adoption and setup errors, on each tested MariaDB and MySQL; as root, 10 minutes
-	for database in mariadb mariadb-11.8 mysql-8.0 mysql-8.4 mysql-9; do compat-tests/agent/run \
-		exact interrupted adoption mistakes waiting_commits crashed_events tutorials --databases $$database || exit; done
+	$(AGENT_TESTS) -n 7 -k 'the_recipe or the_tutorial'
 
 .PHONY: agent-everyday
 agent-everyday: build ## 150 operator actions and faults on MariaDB and MySQL 8.4; TLS, new hosts, hung logs, adoption; as root, 30 minutes
-	for database in mariadb mysql-8.4; do compat-tests/agent/run tls hosts_come_and_go hung_log logins --databases $$database || exit; \
-		compat-tests/agent/run everyday --faults 150 --setups 3 --databases $$database || exit; done
-	compat-tests/agent/run live_pair --databases mysql-8.4
-	compat-tests/agent/run replayed_last --databases mariadb mariadb-11.8
-	compat-tests/agent/run --beside $(or $(RELEASED),$$($(RELEASED_DEBUG))) --databases mariadb mysql-8.4
+	$(AGENT_TESTS) -n 4 -k 'survives_maintenance or one_released_agent'
+	$(AGENT_TESTS) -n 3 -k everyday_actions
 
 .PHONY: agent-procedures
 agent-procedures: build ## agent procedures with random operator errors, 60 runs each on MariaDB and MySQL 8.4; as root, 30 minutes
-	compat-tests/agent/run missteps procedures --resume --databases mariadb mysql-8.4 $(if $(RELEASED),--previous $(RELEASED))
+	RESUME=true $(AGENT_TESTS) -n 4 -k procedures
 
 agent-times: build ## write downtime after a switchover, a database crash and a host failure, on MySQL and MariaDB; as root, 3 minutes
-	compat-tests/agent/run faults --databases mariadb mysql-8.4 --kinds switch master_killed host_dies --setups 1 --java 0 --faults 12
+	$(AGENT_TESTS) -n 2 -k downtime
 
 agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
 	compat-tests/packages/run --long tutorial

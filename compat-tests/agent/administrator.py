@@ -10,13 +10,13 @@ import subprocess
 import threading
 import time
 
-import servers
-import stage
-from invariants import Invariants
-from mariadb import Database
-from network import PATIENCE, Network, wait
-from tutorial import localized
-from upkeep import authority
+from testkit import servers, stage
+
+from .invariants import Invariants
+from .mariadb import Database
+from .network import PATIENCE, Network, wait
+from .tutorial import localized
+from .upkeep import authority
 
 # Each host has its own /run.
 CA = "/run/ca.pem"

@@ -7,7 +7,8 @@ import threading
 import time
 
 import pymysql
-from mariadb import connect
+
+from .mariadb import connect
 
 NUMBERS = itertools.count(1000)
 DUPLICATE_ENTRY = 1062

@@ -2,10 +2,10 @@
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-from mariadb import Database
-from network import Network, send, wait
-from recipes import diverge, lead, servers, set_up
-from upkeep import replicate
+from .mariadb import Database
+from .network import Network, send, wait
+from .recipes import diverge, lead, servers, set_up
+from .upkeep import replicate
 
 MARK = "-- [drop_errant]\nREPLACE INTO unfinished_rebuild VALUES (1);;\n"
 # If the real client is killed, this one reports a lost connection. The server continues the statement, as after a real loss.

@@ -8,9 +8,10 @@ import uuid
 from collections.abc import Callable, Iterator
 
 import pymysql
-from faults import Pair
-from mariadb import Database
-from network import Network, wait
+
+from .faults import Pair
+from .mariadb import Database
+from .network import Network, wait
 
 # These leave the master in its term.
 QUIET = ("dumps", "backup_of_master", "flush_on_master", "flush_on_standby", "weak_setting", "persisted_setting", "changed_password",
@@ -263,13 +264,8 @@ class AdministeredPair(Pair):
         self.fails_over_with_its_server()
 
 
-def run(network: Network, database: str, mode: str, seconds: str, *steps: str) -> None:
-    """Begins no step after `seconds`. `draw:SEED:COUNT` stands for drawn steps."""
-    if steps[0].startswith("draw:"):
-        steps = tuple(draw(*map(int, steps[0].split(":")[1:])))
-    deadline = time.monotonic() + float(seconds)
+def run(network: Network, database: str, mode: str, *steps: str) -> None:
     pair = AdministeredPair(network, "paddock", mode, database)
     pair.start_clients()
     for step in steps:
-        if time.monotonic() < deadline:
-            pair.suffer(step)
+        pair.suffer(step)

@@ -7,12 +7,12 @@ import re
 import signal
 import time
 
-import programs
-import servers
-import stage
-from application import Watcher, Writer, overlaps, resolve
-from mariadb import SHOP, Database
-from network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
+from testkit import servers, stage
+from testkit.deployment import programs
+
+from .application import Watcher, Writer, overlaps, resolve
+from .mariadb import SHOP, Database
+from .network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
 
 WEB = """
 [serve.web]
@@ -383,14 +383,11 @@ class Pair:
         assert host.log().count("promoted in term") == promotions and not host.is_active(), "A STALE DATABASE IS MASTER"
 
 
-def run(network, database, kind, mode, seconds, *faults):
-    """Begins no fault after `seconds`."""
-    deadline = time.monotonic() + float(seconds)
+def run(network, database, kind, mode, *faults):
     pair = Pair(network, kind, mode, database, any("clock_set_back" in fault for fault in faults))
     pair.start_clients()
     for fault in faults:
-        if time.monotonic() < deadline:
-            pair.suffer(fault)
+        pair.suffer(fault)
 
 
 def idle(network):

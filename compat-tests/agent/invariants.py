@@ -5,10 +5,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-from application import ERRORS, NUMBERS, PAUSE
-from mariadb import Database, connect
-from network import wait
-from upkeep import ALL_PROTOCOLS
+from .application import ERRORS, NUMBERS, PAUSE
+from .mariadb import Database, connect
+from .network import wait
+from .upkeep import ALL_PROTOCOLS
 
 # The table's name appears in every replicated write, and in every copy.
 PLAINTEXT = b"numbers"

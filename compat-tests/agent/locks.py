@@ -1,8 +1,9 @@
 """`paddock lock` in three sites, which are cut off in turn. Proxies cannot do that to Java's members, which call back past them."""
 import time
 
-import stage
-from network import Host, wait
+from testkit import stage
+
+from .network import Host, wait
 
 PROGRAM = """exec 9>>../holders; flock -n 9 || touch ../overlap; trap '' TERM; echo "$PADDOCK_TOKEN $0" >&9; exec sleep 3000"""
 

@@ -6,10 +6,11 @@ import re
 import shutil
 import threading
 
-import deps
-import programs
 import pymysql
-from network import ROUTER, Host, wait
+from testkit import deps
+from testkit.deployment import programs
+
+from .network import ROUTER, Host, wait
 
 NEEDED = {
     "mariadb": "log-bin\nlog-slave-updates=1\ngtid-strict-mode=1\nread-only=1\nevent-scheduler=ON\nsync-binlog=1\n",

@@ -10,9 +10,7 @@ import shutil
 import signal
 import subprocess
 
-import servers
-import stage
-from waiting import wait_for
+from testkit import servers, stage, wait_for
 
 ROUTER = "10.0.0.254"
 PATIENCE = 90

@@ -7,13 +7,13 @@ import dataclasses
 import re
 from collections.abc import Callable
 
-import stage
-from administrator import CA, PASSWORD, Administrator, append, restart, say, write_login, write_password
-from fences import labelled_blocks
-from mariadb import NEEDED, SHOP, Database
-from network import Network, wait
-from pages import blocks_of
-from upkeep import replicate
+from testkit import labelled_blocks, stage
+from testkit.deployment.pages import blocks_of
+
+from .administrator import CA, PASSWORD, Administrator, append, restart, say, write_login, write_password
+from .mariadb import NEEDED, SHOP, Database
+from .network import Network, wait
+from .upkeep import replicate
 
 SLIPS = ("wrong host", "swapped", "repeated", "interrupted", "stale password")
 VERIFIED_TLS = f", MASTER_SSL = 1, MASTER_SSL_VERIFY_SERVER_CERT = 1, MASTER_SSL_CA = '{CA}'"

@@ -2,10 +2,10 @@
 import signal
 import time
 
-import servers
-import stage
-from hooks import candidate, journal
-from network import Host, Network, active, assert_terms_grow, wait
+from testkit import servers, stage
+
+from .hooks import candidate, journal
+from .network import Host, Network, active, assert_terms_grow, wait
 
 REJOIN = '[ "$(cut -d" " -f1 position)" -le "$PADDOCK_TERM_START" ] || [ "$(cat source)" = "$PADDOCK_HOLDER" ] || { echo rows; exit 3; }'
 HOOKS = {"position": "cat position", "rejoin": REJOIN, "follow": "echo $PADDOCK_HOLDER > source", "rebuild": "touch rebuilt"}

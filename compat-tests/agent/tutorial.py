@@ -2,10 +2,11 @@
 import re
 import signal
 
-import stage
-from mariadb import SHOP, Database
-from network import Host, active, send, wait
-from pages import blocks_of
+from testkit import stage
+from testkit.deployment.pages import blocks_of
+
+from .mariadb import SHOP, Database
+from .network import Host, active, send, wait
 
 
 def localized(host: Host, script: str) -> str:

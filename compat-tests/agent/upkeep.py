@@ -7,13 +7,13 @@ import subprocess
 import threading
 import time
 
-import stage
-from application import Watcher, Writer, overlaps
-from fences import labelled_blocks
-from mariadb import NEEDED, SHOP, Database
-from network import Network, active, sh, wait
-from recipes import diverge, edit, lead, servers, set_up
-from tutorial import execute
+from testkit import labelled_blocks, stage
+
+from .application import Watcher, Writer, overlaps
+from .mariadb import NEEDED, SHOP, Database
+from .network import Network, active, sh, wait
+from .recipes import diverge, edit, lead, servers, set_up
+from .tutorial import execute
 
 ALL_PROTOCOLS = 3
 # A preloaded library: the flush of a file waits while its folder has a file named "stalled".

@@ -160,7 +160,7 @@ def test_no_two_programs_are_alive_under_faults(scene):
     faults = [contest.program_killed, contest.supervisor_killed, contest.command_killed, contest.command_stopped, contest.host_cut_off,
               contest.site_cut_off, contest.leader_killed, contest.quorum_lost, contest.clock_set_back, contest.disk_full]
     if scene.kind == "java":
-        # The proxies do not stop all of Java's election traffic. `agent/run java-locks` has this fault, with network namespaces.
+        # The proxies do not stop all of Java's election traffic. The stage `agent` has this fault, with network namespaces.
         faults.remove(contest.site_cut_off)
     try:
         for fault in (fault for _ in range(ROUNDS) for fault in random.sample(faults, len(faults))):

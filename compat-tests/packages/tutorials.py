@@ -3,17 +3,13 @@ import json
 import pathlib
 import re
 import shutil
-import sys
 from collections.abc import Callable
 
 import installs
 import stage
 from commands import attempt, run, wait_for
-
-sys.path.append(str(stage.ROOT / "compat-tests/agent"))
-
-import programs
-from pages import blocks_of
+from testkit.deployment import programs
+from testkit.deployment.pages import blocks_of
 
 NUMBERS = {"zk1": 1, "zk2": 2, "zk3": 3, "db1": 11, "db2": 12, "web1": 21, "web2": 22, "web3": 23}
 # Debian has no MySQL. This gives conda-forge's the user, the paths and the unit of a package.

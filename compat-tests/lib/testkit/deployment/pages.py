@@ -1,6 +1,5 @@
 """The commands of the agent's tutorials."""
-import stage
-from fences import labelled_blocks
+from testkit import labelled_blocks, stage
 
 
 def blocks_of(recipe: str) -> list[tuple[str, str]]:

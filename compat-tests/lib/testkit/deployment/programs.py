@@ -5,9 +5,7 @@ import shutil
 import subprocess
 import sys
 
-import debian
-import deps
-import stage
+from testkit import debian, deps, stage
 
 PACKAGES = ("mariadb-server-core", "mariadb-client", "mariadb-client-core", "libmariadb3", "libaio1", "liburing2", "libnuma1", "libedit2",
             "libncurses6", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1", "libfaketime",
@@ -67,7 +65,7 @@ def install(*kinds):
     for kind in set(kinds) & set(KINDS):
         home(kind)
     debian.unpacked("agent", *PACKAGES)
-    os.environ.update(debian.environment(ROOT), PYTHONPATH=str(ROOT / "usr/lib/python3/dist-packages"))
+    os.environ.update(debian.environment(ROOT))
     os.environ["PATH"] = f"{ROOT}/usr/sbin:{os.environ['PATH']}"
 
 
