@@ -267,7 +267,7 @@ agent-times: build ## write downtime after a switchover, a database crash and a 
 	$(AGENT_TESTS) -n 2 -k downtime
 
 agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
-	compat-tests/packages/run --long tutorial
+	PADDOCK=$(PADDOCK) compat-tests/pytest compat-tests/packages/test_deployment.py --long -k tutorial
 
 soak: build ## 2,000 sessions for SOAK_SECONDS (1800): memory and open files stay flat
 	compat-tests/chaos/soak
@@ -340,11 +340,11 @@ migration-large: build ## one migration and rollback with two million znodes and
 	compat-tests/migration/run --large
 
 packages-long: ## from a fresh clone: containers, the Debian package under systemd; as root
-	$(if $(filter file,$(origin PADDOCK)),env -u PADDOCK) compat-tests/packages/run --long
+	$(if $(filter file,$(origin PADDOCK)),env -u PADDOCK) compat-tests/pytest compat-tests/packages/test_deployment.py --long
 
 .PHONY: platforms
 platforms: ## the part of packages-long that tests glibc 2.17, arm64 under qemu, and the RPM under systemd; as root
-	compat-tests/packages/run --long platform
+	env -u PADDOCK IN_PLACE=true compat-tests/pytest compat-tests/packages/test_deployment.py --long -k platform
 
 .PHONY: kubernetes
 kubernetes: build ## image and chart under a kubelet: install, upgrade, lost PVCs, migration from Bitnami's chart; as root, 20 minutes

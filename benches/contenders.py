@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import measure
 
-sys.path += [str(measure.HERE.parent / "compat-tests" / name) for name in ("clients", "ensemble", "packages")]
+sys.path += [str(measure.HERE.parent / "compat-tests" / name) for name in ("clients", "ensemble")]
 
 import installs
 import languages

@@ -5,13 +5,13 @@ import re
 import shutil
 
 import deps
-import engine
 import installs
 import node
 import stage
-from commands import run
 from released import COMMIT
 from testkit import released_debug
+from testkit.deployment import engine
+from testkit.deployment.commands import run
 
 REGISTRY = "registry.example.com"
 # One that allows a rolling takeover, the last one in Bitnami's free chart, and one that needs its files adapted for the way back.

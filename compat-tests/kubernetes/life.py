@@ -6,12 +6,12 @@ import subprocess
 import urllib.request
 
 import certificates
-import chart
 import node
 import stage
 import writer
 from images import REGISTRY
 from space import SECONDS, Space
+from testkit.deployment import chart
 
 IMAGE = f"--set=image.registry={REGISTRY}"
 

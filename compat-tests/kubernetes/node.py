@@ -15,7 +15,7 @@ import certificates
 import debian
 import installs
 import stage
-from commands import run, succeeds, wait_for
+from testkit.deployment.commands import run, succeeds, wait_for
 
 KUBERNETES = "1.34.3"
 CONDA_PACKAGES = (*(f"kubernetes-{part}={KUBERNETES}" for part in ("server", "node", "client")), "etcd=3.4.16")

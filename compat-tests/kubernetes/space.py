@@ -3,8 +3,8 @@ import os
 import pathlib
 
 import stage
-from commands import attempt, manual, run
 from node import Node
+from testkit.deployment.commands import attempt, manual, run
 from waiting import wait_for
 
 SECONDS = 600

@@ -8,12 +8,12 @@ import pathlib
 import shutil
 import socket
 
-import chart
 import images
 import life
 import node
 import writer
 from space import Space
+from testkit.deployment import chart
 
 NAME = "zk-zookeeper"
 PRESET = f"--values={chart.FROM_BITNAMI}"

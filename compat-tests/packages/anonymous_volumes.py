@@ -4,8 +4,8 @@ import os
 import pathlib
 import subprocess
 
-import installs
-from commands import run, succeeds, wait_for
+from testkit import installs
+from testkit.deployment.commands import run, succeeds, wait_for
 
 COMPOSE = "docker-compose=5.5.1"
 # Confluent's image cannot be had from the registries of the tests. These are its user and its volumes.

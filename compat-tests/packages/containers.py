@@ -4,8 +4,8 @@ import os
 import threading
 import urllib.request
 
-import servers
-from commands import manual, run, succeeds, wait_for
+from testkit import servers
+from testkit.deployment.commands import manual, run, succeeds, wait_for
 
 PORTS = (2181, 2182, 2183)
 IMAGE_BYTES_MAX = 52_000_000

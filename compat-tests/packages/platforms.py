@@ -6,18 +6,10 @@ import re
 import runpy
 import shlex
 import shutil
-import sys
-
-import debian
-import installs
-import servers
-import stage
-import zkwire as zk
-from commands import WAIT_SECONDS, run, wait_for
-
-sys.path.append(str(stage.TESTS / "ensemble"))
 
 import members
+from testkit import debian, installs, servers, stage, zk
+from testkit.deployment.commands import WAIT_SECONDS, run, wait_for
 
 KAZOO = stage.TESTS / "kazoo-suite/run"
 KAZOO_SECONDS = 900
@@ -60,16 +52,6 @@ class Platforms:
             (work / arch).mkdir(parents=True)
             run("sha256sum", "-c", "SHA256SUMS", cwd=folder)
             run("tar", "-xzf", next(folder.glob(f"paddock-*-linux-{arch}.tar.gz")), "--strip-components=1", "-C", work / arch)
-
-    def cases(self) -> list[tuple[object, ...]]:
-        return [
-            ("platform: the programs demand glibc 2.17, and RocksDB shares their allocator", self.symbols),
-            ("platform: glibc 2.17 serves, and has the disk store with a newer libstdc++", self.under_old_glibc),
-            ("platform: Debian package and RPM for arm64 hold its programs", self.arm64_packages),
-            ("platform: one image for both architectures", self.image),
-            *((f"platform: an ensemble of arm64 and x86-64, store {store}", self.mixed_ensemble, store) for store in STORES),
-            *((f"platform: kazoo's suite on arm64, store {store}", self.kazoo, store) for store in STORES),
-        ]
 
     def arm64(self, store: str) -> pathlib.Path:
         """The emulator does not follow a program into another one, so this is the program to which the first would hand over."""

@@ -6,12 +6,10 @@ import pathlib
 import shlex
 import threading
 
-import debian
-import installs
-import servers
-import stage
-from commands import run, wait_for
-from mock_github import MockGitHub
+from testkit import debian, installs, servers, stage
+from testkit.deployment.commands import run, wait_for
+
+from .mock_github import MockGitHub
 
 USER = "Release-Manager"
 TOKEN = "token-of-the-release-test"

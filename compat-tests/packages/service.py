@@ -1,7 +1,7 @@
 """The life of the Debian package by the commands of docs/operating/install.md, in a minimal Debian that runs systemd."""
 import os
 
-from commands import attempt, manual, run, succeeds, wait_for
+from testkit.deployment.commands import attempt, manual, run, succeeds, wait_for
 
 EXEC = ("podman", "exec", "debian")
 

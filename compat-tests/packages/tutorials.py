@@ -5,10 +5,9 @@ import re
 import shutil
 from collections.abc import Callable
 
-import installs
-import stage
-from commands import attempt, run, wait_for
+from testkit import installs, stage
 from testkit.deployment import programs
+from testkit.deployment.commands import attempt, run, wait_for
 from testkit.deployment.pages import blocks_of
 
 NUMBERS = {"zk1": 1, "zk2": 2, "zk3": 3, "db1": 11, "db2": 12, "web1": 21, "web2": 22, "web3": 23}
@@ -84,10 +83,6 @@ class Site:
         for host in roots:
             wait_booted(host)
             on(host, "dpkg -i /packages/*.deb")
-
-    def cases(self, program: pathlib.Path) -> list[tuple[object, ...]]:
-        return [("tutorial: the agent's unit outlasts a late address and a busy port", self.logged, unit, program),
-                *((f"tutorial: {recipe}", self.logged, tutorial, program, recipe) for recipe in ("mariadb", "mysql"))]
 
     def logged(self, case: Callable[..., None], *arguments: object) -> None:
         try:

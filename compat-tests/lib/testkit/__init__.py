@@ -14,6 +14,7 @@ import certificates
 import debian
 import deps
 import fences
+import installs
 import kdc
 import languages
 import mock_dns
@@ -36,7 +37,7 @@ from .writer import Writer
 
 __all__ = [
     "HOST", "CustomEnsemble", "Ensemble", "Kdc", "Server", "ServerError", "Writer", "admin_http", "admin_settings", "certificates",
-    "code_blocks", "debian", "deps", "digest", "digests", "eventually", "fences", "fetch", "four_letter", "free_port", "kdc",
+    "code_blocks", "debian", "deps", "digest", "digests", "eventually", "fences", "fetch", "four_letter", "free_port", "installs", "kdc",
     "labelled_blocks", "languages", "memory_limit", "mntr", "mock_dns", "monitoring", "released", "retry", "run_paddock", "same", "servers",
     "stage", "sync", "url", "wait_for", "zk",
 ]

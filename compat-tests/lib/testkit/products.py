@@ -1,7 +1,7 @@
 """Exports the applications of the `products` script."""
 from .script_helpers import modules_of
 
-with modules_of("products"), modules_of("packages"):
+with modules_of("products"):
     import clickhouse
     import faults
     import hadoop

@@ -1,46 +1,24 @@
 """The Helm chart and the manifests as text: schemas, values, and the zoo.cfg in them."""
 import base64
 import os
-import pathlib
 
-import installs
-import stage
-from commands import run
+from testkit import installs, stage
+from testkit.deployment.chart import ALL_VALUES, CHART, FROM_BITNAMI, MANIFESTS, objects, of_kind, template
+from testkit.deployment.commands import run
 
-CHART = stage.ROOT / "packaging/helm/paddock"
-MANIFESTS = stage.ROOT / "packaging/kubernetes"
-ALL_VALUES = pathlib.Path(__file__).with_name("all-values.yaml")
-FROM_BITNAMI = CHART / "from-bitnami.yaml"
 VERSIONS = ("1.35", "1.36", "1.37")
-VALIDATOR = "kubernetes-validate==1.37.0"
 
 
-def objects(text):
-    installs.python_packages(VALIDATOR)
-    import yaml
-
-    return [item for item in yaml.safe_load_all(text) if item]
-
-
-def of_kind(items, kind):
-    return next(item for item in items if item["kind"] == kind)
-
-
-def template(*arguments, code=0):
-    return run(installs.helm(), "template", "paddock", CHART, *arguments, code=code)
-
-
-def manifests_are_current(folder):
-    folder.mkdir()
-    run(MANIFESTS / "render", folder, env={**os.environ, "PATH": f"{installs.helm().parent}:{os.environ['PATH']}"})
+def test_manifests_are_current(tmp_path):
+    run(MANIFESTS / "render", tmp_path, env={**os.environ, "PATH": f"{installs.helm().parent}:{os.environ['PATH']}"})
     for file in MANIFESTS.glob("*.yaml"):
-        assert objects(file.read_text()) == objects((folder / file.name).read_text()), "run packaging/kubernetes/render"
+        assert objects(file.read_text()) == objects((tmp_path / file.name).read_text()), "run packaging/kubernetes/render"
     version = run(stage.paddock_binary(), "--version").split()[1]
     (description,) = objects((CHART / "Chart.yaml").read_text())
     assert description["version"] == description["appVersion"] == version
 
 
-def schemas():
+def test_the_objects_match_the_kubernetes_schemas():
     run(installs.helm(), "lint", "--strict", CHART)
     texts = [file.read_text() for file in MANIFESTS.glob("*.yaml")]
     texts += [template("-f", ALL_VALUES), template("--set", "replicaCount=1,persistence.enabled=false,dataLogDir=/log")]
@@ -61,20 +39,19 @@ def schemas():
     raise AssertionError("the schemas accept a misspelled field")
 
 
-def values_reach_the_server(folder):
-    folder.mkdir()
+def test_values_reach_the_server(tmp_path):
     items = objects(template("-f", ALL_VALUES, "--namespace", "shop"))
     text = of_kind(items, "ConfigMap")["data"]["zoo.cfg"]
-    (folder / "zoo.cfg").write_text(text.replace("=/tmp/jaas.conf", f"={folder}/jaas.conf").replace("=/data\n", f"={folder}\n"))
-    write_logins(items, folder)
-    (folder / "myid").write_text("15")
-    check = [stage.paddock_binary(), "config", "--no-comparison", folder / "zoo.cfg"]
+    (tmp_path / "zoo.cfg").write_text(text.replace("=/tmp/jaas.conf", f"={tmp_path}/jaas.conf").replace("=/data\n", f"={tmp_path}\n"))
+    write_logins(items, tmp_path)
+    (tmp_path / "myid").write_text("15")
+    check = [stage.paddock_binary(), "config", "--no-comparison", tmp_path / "zoo.cfg"]
     run(*check)
     for key, value in {"snapCount": "10000000", "maxSessionTimeout": "3600000", "globalOutstandingLimit": "500", "clientPort": "12181",
                        "sessionRequireClientSASLAuth": "true", "quorum.auth.serverRequireSasl": "true",
                        "server.15": "paddock-4.paddock-headless.shop.svc.cluster.local:2888:3888"}.items():
         assert run(*check, key).strip() == value
-    archiver_reaches_the_members(folder)
+    archiver_reaches_the_members(tmp_path)
 
 
 def write_logins(items, folder):
@@ -91,7 +68,7 @@ def write_logins(items, folder):
     assert "one password for each of the users" in run(*script, cwd=folder, code=2)
 
 
-def fits_the_release_of_bitnami():
+def test_the_chart_fits_the_release_of_bitnami():
     """Kubernetes lets nobody change these fields, so they must be what Bitnami's chart 13.8 gives."""
     items = objects(template("-f", FROM_BITNAMI, "--set", "dataLogDir=/log,tls.client.enabled=true,tls.client.existingSecret=tls"))
     members = of_kind(items, "StatefulSet")["spec"]
@@ -104,10 +81,10 @@ def fits_the_release_of_bitnami():
     assert {"dataDir=/data/data", "db.autocreate=false"} <= set(of_kind(items, "ConfigMap")["data"]["zoo.cfg"].splitlines())
 
 
-def missing_log_is_noticed(folder):
+def test_missing_log_is_noticed(tmp_path):
     script = of_kind(objects(template("-f", FROM_BITNAMI)), "ConfigMap")["data"]["has-log.sh"]
     for number, (files, code) in enumerate({"": 0, "snapshot.0": 3, "snapshot.0 log.1": 0, "snapshot.5 paddock.lock": 0}.items()):
-        (version := folder / f"{number}/version-2").mkdir(parents=True)
+        (version := tmp_path / f"{number}/version-2").mkdir(parents=True)
         for name in files.split():
             (version / name).touch()
         run("sh", "-c", script, code=code, env={**os.environ, "ZOO_DATA_DIR": str(version.parent)})
@@ -137,7 +114,7 @@ def archiver_reaches_the_members(folder):
     assert "set AWS_ENDPOINT_URL" in run(stage.paddock_binary(), *arguments, code=2, env={}, cwd=folder)
 
 
-def bad_values_are_refused():
+def test_bad_values_are_refused():
     for value, named in {"zooServers=a": "zooServers", "tls.quorum.enabled=true": "tls.quorum.existingSecret",
                          "auth.client.enabled=true,auth.client.serverUsers=a": "serverPasswords or existingSecret",
                          "auth.client.serverUsers=o'neil": "serverUsers", "persistence.existingClaim=old": "replicaCount=1",

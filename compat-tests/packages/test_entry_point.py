@@ -1,6 +1,7 @@
 """The image's entry point outside of a container.
 
 environments.jsonl has sets of variables, and the zoo.cfg and myid that the entry point of the official image 3.9.4 made of each.
+To record them again, set OFFICIAL_ENTRY_POINT to the absolute path of that script.
 """
 import json
 import os
@@ -8,8 +9,8 @@ import pathlib
 import re
 import tempfile
 
-import stage
-from commands import run
+from testkit import stage
+from testkit.deployment.commands import run
 
 CASES = pathlib.Path(__file__).with_name("environments.jsonl")
 OURS = stage.ROOT / "docker/docker-entrypoint.sh"
@@ -42,20 +43,22 @@ def record(official):
     CASES.write_text("".join(json.dumps({**case, "expected": result(["bash", official], case["variables"])}) + "\n" for case in cases()))
 
 
-def same_files_as_the_official_image():
+def test_it_writes_the_same_files_as_the_official_image():
+    if official := os.environ.get("OFFICIAL_ENTRY_POINT"):
+        record(official)
     for case in cases():
         got = result([OURS], case["variables"])
         assert got == case["expected"], f"{case}\n{got}"
 
 
-def existing_files_win(folder):
-    run(OURS, "true", env=environment(folder, {"ZOO_MY_ID": "2"}), cwd=folder)
-    said = run(OURS, "true", env=environment(folder, {"ZOO_MY_ID": "3", "ZOO_TICK_TIME": "9"}), cwd=folder)
+def test_existing_files_win(tmp_path):
+    run(OURS, "true", env=environment(tmp_path, {"ZOO_MY_ID": "2"}), cwd=tmp_path)
+    said = run(OURS, "true", env=environment(tmp_path, {"ZOO_MY_ID": "3", "ZOO_TICK_TIME": "9"}), cwd=tmp_path)
     assert "ZOO_MY_ID has no effect" in said
-    assert (folder / "data/myid").read_text() == "2\n"
-    assert "tickTime=2000\n" in (folder / "conf/zoo.cfg").read_text()
+    assert (tmp_path / "data/myid").read_text() == "2\n"
+    assert "tickTime=2000\n" in (tmp_path / "conf/zoo.cfg").read_text()
 
 
-def failed_mount_is_named(folder):
-    (folder / "conf/zoo.cfg").mkdir(parents=True)
-    assert "is a directory" in run(OURS, "true", env=environment(folder, {}), cwd=folder, code=2)
+def test_failed_mount_is_named(tmp_path):
+    (tmp_path / "conf/zoo.cfg").mkdir(parents=True)
+    assert "is a directory" in run(OURS, "true", env=environment(tmp_path, {}), cwd=tmp_path, code=2)

@@ -3,19 +3,33 @@ import os
 import pathlib
 import socket
 
-import debian
-import servers
-import stage
-import zkwire
-from commands import WAIT_SECONDS, run
+import pytest
+from testkit import debian, servers, stage, zk
+from testkit.deployment.commands import WAIT_SECONDS, run
 
 
-def build(folder):
+@pytest.fixture(scope="module")
+def port():
+    return servers.free_port()
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory, port):
+    """The built packages. The Debian package and the tarball are unpacked, and the tarball is configured."""
+    folder = tmp_path_factory.mktemp("archives")
     stage.need("dpkg-deb", "objdump", "strip")
     run("env", f"DISK_STORE={stage.disk_store_binary()}",
         stage.ROOT / "packaging/build", stage.plain_binary(), folder, "tarball", "deb", "chart")
-    assert run("sha256sum", "-c", "SHA256SUMS", cwd=folder).count(": OK") == 3
     run("dpkg-deb", "-R", next(folder.glob("*.deb")), folder / "deb")
+    run("tar", "-xzf", next(folder.glob("*.tar.gz")), cwd=folder)
+    root = next(folder.glob("paddock-*/"))
+    sample = (root / "conf/zoo_sample.cfg").read_text().replace("/var/lib/paddock", str(root / "data"))
+    (root / "conf/zoo.cfg").write_text(sample.replace("=2181", f"={port}") + "admin.enableServer=false\n")
+    return folder
+
+
+def test_contents_and_checksums_are_right(folder):
+    assert run("sha256sum", "-c", "SHA256SUMS", cwd=folder).count(": OK") == 3
     run("md5sum", "-c", "DEBIAN/md5sums", cwd=folder / "deb")
     assert "/etc/paddock/zoo.cfg\n" in (folder / "deb/DEBIAN/conffiles").read_text()
     for name in ("bin/zkCli.sh", "share/man/man1/paddock-server.1.gz", "share/bash-completion/completions/paddock"):
@@ -24,20 +38,16 @@ def build(folder):
     assert "libstdc++6" in (folder / "deb/DEBIAN/control").read_text() and (folder / "deb/usr/share/doc/paddock/LICENSE.rocksdb").exists()
 
 
-def other_systems_are_refused(folder):
-    folder.mkdir()
-    (folder / "uname").write_text("#!/bin/sh\necho Darwin\n")
-    (folder / "uname").chmod(0o755)
-    said = run("make", "help", cwd=stage.ROOT, env={"PATH": f"{folder}:{os.environ['PATH']}"}, code=2)
+def test_other_systems_are_refused(tmp_path):
+    (tmp_path / "uname").write_text("#!/bin/sh\necho Darwin\n")
+    (tmp_path / "uname").chmod(0o755)
+    said = run("make", "help", cwd=stage.ROOT, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, code=2)
     assert "Linux only" in said and said.count("\n") == 1, said
     assert "packages" in run("make", "help", cwd=stage.ROOT, env={"PATH": os.environ["PATH"]})
 
 
-def tarball_serves(folder):
-    run("tar", "-xzf", next(folder.glob("*.tar.gz")), cwd=folder)
-    root, port = next(folder.glob("paddock-*/")), servers.free_port()
-    sample = (root / "conf/zoo_sample.cfg").read_text().replace("/var/lib/paddock", str(root / "data"))
-    (root / "conf/zoo.cfg").write_text(sample.replace("=2181", f"={port}") + "admin.enableServer=false\n")
+def test_tarball_serves(folder, port):
+    root = next(folder.glob("paddock-*/"))
     environment = {"PATH": "/usr/bin:/bin"}
     try:
         run(root / "bin/zkServer.sh", "start", env=environment)
@@ -46,7 +56,7 @@ def tarball_serves(folder):
         run(root / "bin/zkServer.sh", "stop", env=environment)
 
 
-def only_the_disk_store_loads_rocksdb(folder):
+def test_only_the_disk_store_loads_rocksdb(folder):
     root, environment = next(folder.glob("paddock-*/")), {"PATH": "/usr/bin:/bin"}
     config = (root / "conf/zoo.cfg").read_text()
     for store in ("memory", "disk"):
@@ -60,7 +70,7 @@ def only_the_disk_store_loads_rocksdb(folder):
             assert "STOPPED" in run(root / "bin/zkServer.sh", "stop", env=environment)
 
 
-def without_rocksdb(folder):
+def test_without_rocksdb_only_the_disk_store_is_missing(folder):
     root = next(folder.glob("paddock-*/"))
     server = servers.Server("paddock", folder / "without-rocksdb", {"paddock.store": "memory"})
     server.program, library = root / "bin/paddock", root / "lib/paddock/librocksdb.so"
@@ -68,7 +78,7 @@ def without_rocksdb(folder):
     kept = library.rename(folder / "librocksdb.so")
     library.write_text("no library")
     try:
-        with server, zkwire.Client(server.host, server.port) as client:
+        with server, zk.Client(server.host, server.port) as client:
             client.create("/written")
         assert "/written" in run(server.program, "log", "print", server.data_dir / "version-2/log.1")
         assert run(server.program, "config", server.config_path, "clientPort") == f"{server.port}\n"
@@ -82,7 +92,7 @@ def without_rocksdb(folder):
         kept.rename(library)
 
 
-def unit_is_valid_and_hardened(folder):
+def test_unit_is_valid_and_hardened(folder):
     analyze, environment = "/usr/bin/systemd-analyze", None
     if not os.path.exists(analyze):
         root = debian.unpacked("systemd", "systemd", "libsystemd-shared", "libapparmor1", "libip4tc2", "libkmod2")
@@ -98,9 +108,9 @@ def unit_is_valid_and_hardened(folder):
     run(analyze, "security", "--offline=true", "--threshold=20", unit, env=environment)
 
 
-def lone_member_is_ready_and_live(folder):
+def test_lone_member_is_ready_and_live(tmp_path):
     members = {f"server.{number}": f"{servers.HOST}:{servers.free_port()}:{servers.free_port()}" for number in (1, 2, 3)}
-    server = servers.Server("paddock", folder, {"initLimit": 5, "syncLimit": 2, **members})
+    server = servers.Server("paddock", tmp_path, {"initLimit": 5, "syncLimit": 2, **members})
     server.data_dir.mkdir()
     (server.data_dir / "myid").write_text("1")
     status = [stage.paddock_binary(), "status", server.config_path]

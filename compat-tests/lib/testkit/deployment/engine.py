@@ -3,8 +3,9 @@ import ctypes
 import os
 import sys
 
-import installs
-from commands import attempt, run
+from testkit import installs
+
+from .commands import attempt, run
 
 CLONE_NEWNET = 0x40000000
 

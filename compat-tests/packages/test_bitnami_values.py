@@ -6,7 +6,7 @@ import os
 import threading
 from unittest import mock
 
-from chart import FROM_BITNAMI, objects, of_kind, template
+from testkit.deployment.chart import FROM_BITNAMI, objects, of_kind, template
 
 NAME = "paddock-zookeeper"
 OPENSHIFT = "--api-versions=security.openshift.io/v1"
@@ -28,8 +28,8 @@ def port_names(items):
     return {port["name"] for item in items if item["kind"] == "Service" for port in item["spec"]["ports"]}
 
 
-def settings_are_kept(folder):
-    items = take_over(folder, {
+def test_settings_are_kept(tmp_path):
+    items = take_over(tmp_path, {
         "global": {"imagePullSecrets": ["a", {"name": "b"}], "imageRegistry": "mirror.example.com", "defaultStorageClass": "fast"},
         "image": {"pullSecrets": ["a", "c"]}, "containerSecurityContext": {"runAsUser": 1001}, "metrics": {"enabled": True},
         "tls": {"client": {"enabled": True, "existingSecret": "{{ .Release.Name }}-tls", "keystorePassword": "{{"}},
@@ -46,7 +46,7 @@ def settings_are_kept(folder):
     assert of_kind(items, "NetworkPolicy")["spec"]["egress"] == [{}]
     assert port_names(items) == {"tcp-client", "tcp-client-tls", "tcp-follower", "tcp-election", "http-metrics", "metrics"}
 
-    items = take_over(folder, {"resources": {"limits": {"memory": "4Gi"}}, "networkPolicy": {"allowExternalEgress": False}})
+    items = take_over(tmp_path, {"resources": {"limits": {"memory": "4Gi"}}, "networkPolicy": {"allowExternalEgress": False}})
     assert pod(items)["securityContext"]["runAsUser"] == 1001
     assert pod(items)["containers"][0]["resources"]["limits"] == {"memory": "4Gi"}
     dns, servers = of_kind(items, "NetworkPolicy")["spec"]["egress"]
@@ -54,11 +54,11 @@ def settings_are_kept(folder):
     assert servers["to"] == [{"podSelector": of_kind(items, "StatefulSet")["spec"]["selector"]}]
 
 
-def unsupported_values_must_be_defaults(folder):
+def test_unsupported_values_must_be_defaults(tmp_path):
     defaults = {"nameOverride": "", "zooServers": "", "hostAliases": [], "podManagementPolicy": "Parallel", "resourcesPreset": "micro",
                 "resources": {}, "pdb": {"minAvailable": "", "maxUnavailable": ""}, "tls": {"resourcesPreset": "nano"},
                 "volumePermissions": {"enabled": False, "resources": {}}, "service": {"nodePorts": {"client": ""}}}
-    assert take_over(folder, defaults) == take_over(folder, {})
+    assert take_over(tmp_path, defaults) == take_over(tmp_path, {})
     for named, values in {
         "resourcesPreset": {"resourcesPreset": "large"},
         "extraEgress": {"networkPolicy": {"extraEgress": [{}]}},
@@ -66,7 +66,7 @@ def unsupported_values_must_be_defaults(folder):
         "common.names.fullname": {"podLabels": {"a": '{{ include "common.names.fullname" . }}'}},
         "volume empty-dir": {"sidecars": [{"name": "a", "volumeMounts": [{"name": "empty-dir", "mountPath": "/tmp"}]}]},
     }.items():
-        assert named in take_over(folder, {"replicaCount": 0, **values}, code=1)
+        assert named in take_over(tmp_path, {"replicaCount": 0, **values}, code=1)
 
 
 @contextlib.contextmanager
@@ -99,14 +99,14 @@ def cluster(folder, specs):
             server.shutdown()
 
 
-def running_releases_keep_their_settings(folder):
+def test_running_releases_keep_their_settings(tmp_path):
     resources = {"limits": {"memory": "3Gi"}}
     running = {"containers": [{"name": "zookeeper", "resources": resources}]}
     for specs in ({("StatefulSet", NAME): {"template": {"spec": running}}}, {("Pod", f"{NAME}-0"): running}):
-        with cluster(folder, specs) as options:
-            assert pod(take_over(folder, {}, *options))["containers"][0]["resources"] == resources
+        with cluster(tmp_path, specs) as options:
+            assert pod(take_over(tmp_path, {}, *options))["containers"][0]["resources"] == resources
     # Chart 0.5.0 took this release over.
-    with cluster(folder, {("Service", f"{NAME}-headless"): {"ports": [{"name": "client"}]}}) as options:
-        items = take_over(folder, {"podAnnotations": {"literal": "{{"}}, *options)
+    with cluster(tmp_path, {("Service", f"{NAME}-headless"): {"ports": [{"name": "client"}]}}) as options:
+        items = take_over(tmp_path, {"podAnnotations": {"literal": "{{"}}, *options)
     assert port_names(items) == {"client", "follower", "election"}
     assert "limits" not in pod(items)["containers"][0]["resources"]

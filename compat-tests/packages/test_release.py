@@ -8,12 +8,12 @@ import re
 import shutil
 import tarfile
 
-import chart
-import installs
-import release_site
-import stage
-from commands import run
-from release_site import Site
+import pytest
+from testkit import installs, stage
+from testkit.deployment import chart
+from testkit.deployment.commands import run
+
+from .release_site import Site
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 VALIDATOR = ("cyclonedx-python-lib==11.6.0", "jsonschema==4.25.1")
@@ -103,9 +103,9 @@ def assert_latest(site: Site, version: str) -> None:
     assert site.github.latest == f"v{version}"
 
 
-def interrupted_and_repeated(folder: pathlib.Path) -> None:
-    first, second, third = (stand_ins(folder, "1.0.0", revision) for revision in (1, 2, 3))
-    with Site(folder) as site:
+def test_an_interrupted_run_is_finished_and_a_repeated_run_changes_nothing(tmp_path: pathlib.Path) -> None:
+    first, second, third = (stand_ins(tmp_path, "1.0.0", revision) for revision in (1, 2, 3))
+    with Site(tmp_path) as site:
         assert "interrupted" in site.publish("v1.0.0", first, code=1, CANCEL_AT="push *")
         assert site.github.release("v1.0.0")["draft"] and set(site.tags()) == {"1.0.0", "1.0.0-confluent"}
         site.publish("v1.0.0", second, code=1, CANCEL_AT="*:latest")
@@ -117,35 +117,38 @@ def interrupted_and_repeated(folder: pathlib.Path) -> None:
         assert f"oci://{site.image}/charts/paddock --version 1.0.0" in site.github.release("v1.0.0")["body"]
 
 
-def latest_is_the_highest_stable_version(folder: pathlib.Path) -> None:
-    with Site(folder, "ACME--Inc/.My_.Fork.rs-", "acme--inc/my-fork.rs") as site:
+@pytest.mark.slow
+def test_latest_is_the_highest_stable_version(tmp_path: pathlib.Path) -> None:
+    with Site(tmp_path, "ACME--Inc/.My_.Fork.rs-", "acme--inc/my-fork.rs") as site:
         site.github.create(tag_name="v9.0.0", draft=True)
         for version, latest in (("1.9.0", "1.9.0"), ("1.10.0", "1.10.0"), ("1.9.1", "1.10.0")):
             site.github.create(tag_name=f"nightly-{version}")
-            site.publish(f"v{version}", stand_ins(folder, version))
+            site.publish(f"v{version}", stand_ins(tmp_path, version))
             assert_latest(site, latest)
             assert not site.github.release(f"v{version}")["prerelease"]
 
 
-def pre_release(folder: pathlib.Path) -> None:
+@pytest.mark.slow
+def test_a_pre_release_is_not_the_latest(tmp_path: pathlib.Path) -> None:
     """The native packages come from packaging/build, which also proves that the stand-ins have the real names."""
     stage.need("cc", "cargo", "dpkg-deb")
-    packages = stand_ins(folder, "2.0.0-rc.1")
-    (folder / "main.c").write_text(PRE_RELEASE_PROGRAM)
-    run("cc", "-o", "paddock", "main.c", cwd=folder)
-    run("env", "-u", "DISK_STORE", stage.ROOT / "packaging/build", folder / "paddock", packages, "tarball", "deb", "rpm", "sbom")
+    packages = stand_ins(tmp_path, "2.0.0-rc.1")
+    (tmp_path / "main.c").write_text(PRE_RELEASE_PROGRAM)
+    run("cc", "-o", "paddock", "main.c", cwd=tmp_path)
+    run("env", "-u", "DISK_STORE", stage.ROOT / "packaging/build", tmp_path / "paddock", packages, "tarball", "deb", "rpm", "sbom")
     run("dpkg", "--compare-versions", run("dpkg-deb", "--field", next(packages.glob("*.deb")), "Version").strip(), "lt", "2.0.0-1")
-    with Site(folder) as site:
+    with Site(tmp_path) as site:
         site.publish("v2.0.0-rc.1", packages)
         assert_published(site, "2.0.0-rc.1", packages)
         assert site.github.release("v2.0.0-rc.1")["prerelease"] and site.github.latest is None
         assert set(site.tags()) == {"2.0.0-rc.1", "2.0.0-rc.1-confluent"}
 
 
-def release_from_the_web_page(folder: pathlib.Path) -> None:
+@pytest.mark.slow
+def test_a_release_from_the_web_page_is_completed(tmp_path: pathlib.Path) -> None:
     """GitHub's form creates the tag and a public release together, before the workflow starts."""
-    packages = stand_ins(folder, "1.0.0")
-    with Site(folder) as site:
+    packages = stand_ins(tmp_path, "1.0.0")
+    with Site(tmp_path) as site:
         release = site.github.create(tag_name="v1.0.0", body="The maintainer's notes")
         site.github.upload(release, "slides.pdf", b"slides")
         site.github.failing_asset = "SHA256SUMS"
@@ -156,9 +159,9 @@ def release_from_the_web_page(folder: pathlib.Path) -> None:
         assert release["body"] == "The maintainer's notes" and release["assets"][0]["name"] == "slides.pdf"
 
 
-def bad_input_publishes_nothing(folder: pathlib.Path) -> None:
-    packages = stand_ins(folder, "1.0.0")
-    with Site(folder) as site:
+def test_bad_input_publishes_nothing(tmp_path: pathlib.Path) -> None:
+    packages = stand_ins(tmp_path, "1.0.0")
+    with Site(tmp_path) as site:
         def refused(message: str, tag: str = "v1.0.0", **options: object) -> None:
             output = site.publish(tag, packages, code=1, **options)
             assert message in output, output
@@ -183,20 +186,20 @@ def bad_input_publishes_nothing(folder: pathlib.Path) -> None:
         assert site.github.release("v1.0.0")["draft"]
 
 
-def versions_must_agree(folder: pathlib.Path) -> None:
-    copy_chart(folder / "packaging/helm/paddock", "1.0.0-rc.1")
-    script = shutil.copy(stage.ROOT / "packaging/release", folder / "packaging")
-    (folder / "Cargo.toml").write_text('[workspace.package]\nversion = "1.0.0"\n')
-    (folder / "CHANGELOG.md").write_text("## 0.9.0 (2026-01-01)\n")
+def test_versions_must_agree(tmp_path: pathlib.Path) -> None:
+    copy_chart(tmp_path / "packaging/helm/paddock", "1.0.0-rc.1")
+    script = shutil.copy(stage.ROOT / "packaging/release", tmp_path / "packaging")
+    (tmp_path / "Cargo.toml").write_text('[workspace.package]\nversion = "1.0.0"\n')
+    (tmp_path / "CHANGELOG.md").write_text("## 0.9.0 (2026-01-01)\n")
     assert "Cargo.toml has version 1.0.0;" in run(script, "check", "v1.0.0-rc.1", code=1)
     assert "Chart.yaml" in run(script, "check", "v1.0.0", code=1)
-    (folder / "Cargo.toml").write_text('[workspace.package]\nversion = "1.0.0-rc.1"\n')
+    (tmp_path / "Cargo.toml").write_text('[workspace.package]\nversion = "1.0.0-rc.1"\n')
     assert "CHANGELOG.md has no section" in run(script, "check", code=1)
-    (folder / "CHANGELOG.md").write_text("## 1.0.0 (2026-01-02)\n")
+    (tmp_path / "CHANGELOG.md").write_text("## 1.0.0 (2026-01-02)\n")
     run(script, "check", "v1.0.0-rc.1")
 
 
-def bill_of_materials() -> None:
+def test_the_sbom_is_valid_and_lists_every_linked_crate() -> None:
     stage.need("cargo")
     text = run(stage.ROOT / "packaging/sbom", platform.machine())
     installs.python_packages(*VALIDATOR)
@@ -222,21 +225,3 @@ def real_packages(folder: pathlib.Path, packages: pathlib.Path) -> None:
     with Site(folder) as site:
         site.publish(f"v{version}", packages)
         assert_published(site, version, packages)
-
-
-def real_case(folder: pathlib.Path, packages: pathlib.Path) -> tuple:
-    """Installs the tools now, because the case runs without a network."""
-    release_site.install()
-    return ("platform: the packages of both architectures are published", real_packages, folder, packages)
-
-
-def quick_cases(work: pathlib.Path) -> list[tuple]:
-    return [
-        ("publish: an interrupted run is finished, and a repeated run changes nothing", interrupted_and_repeated, work / "repeated"),
-        ("publish: latest is the highest stable version", latest_is_the_highest_stable_version, work / "latest"),
-        ("publish: a pre-release", pre_release, work / "pre-release"),
-        ("publish: a release from GitHub's form, with a failed upload", release_from_the_web_page, work / "form"),
-        ("publish: bad input publishes nothing", bad_input_publishes_nothing, work / "bad"),
-        ("publish: tag, Cargo.toml, chart and changelog must agree", versions_must_agree, work / "versions"),
-        ("publish: the SBOM is valid, and lists every linked crate", bill_of_materials),
-    ]

@@ -3,10 +3,11 @@ import os
 import pathlib
 import re
 
-import service
-import stage
-from commands import run, succeeds, wait_for
-from service import inside, step
+from testkit import stage
+from testkit.deployment.commands import run, succeeds, wait_for
+
+from . import service
+from .service import inside, step
 
 WITH_RPM = stage.ROOT / "tools/with-rpm"
 # What RHEL 7 has: its C++ library ends before the version that RocksDB needs.
@@ -37,15 +38,15 @@ def zookeeper_package(folder: pathlib.Path, program: pathlib.Path) -> pathlib.Pa
     return next(folder.glob("rpmbuild/RPMS/noarch/*.rpm"))
 
 
-def beside_zookeeper(folder: pathlib.Path) -> None:
+def test_the_rpm_installs_beside_zookeeper(tmp_path: pathlib.Path) -> None:
     """Without the package's scripts, which need a system."""
     if os.geteuid() != 0:
         raise stage.Missing("rpm installs into another root as root only")
-    program, root = stage.disk_store_binary(), folder / "root"
-    run(stage.ROOT / "packaging/build", program, folder, "rpm")
+    program, root = stage.disk_store_binary(), tmp_path / "root"
+    run(stage.ROOT / "packaging/build", program, tmp_path, "rpm")
     rpm = (WITH_RPM, "rpm", "--root", root, "--dbpath", "/db")
-    run(*rpm, "-i", zookeeper_package(folder, program))
-    run(*rpm, "-i", "--noscripts", next(folder.glob("paddock-*.rpm")))
+    run(*rpm, "-i", zookeeper_package(tmp_path, program))
+    run(*rpm, "-i", "--noscripts", next(tmp_path.glob("paddock-*.rpm")))
     assert run(*rpm, "-q", "--provides", "--obsoletes", "--conflicts", "paddock").count("paddock") == 2
     assert "zookeeper" not in run(*rpm, "-q", "--provides", "--obsoletes", "--conflicts", "paddock")
     assert not [file for file in run(*rpm, "-ql", "paddock").splitlines() if "paddock" not in file]

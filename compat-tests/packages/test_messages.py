@@ -1,7 +1,7 @@
 """The messages that docs/operating/troubleshooting.md and docs/reference/messages.md quote are those of the source."""
 import re
 
-import stage
+from testkit import stage
 
 
 def source():
@@ -12,7 +12,7 @@ def source():
     return re.sub(r"\\\n\s*|^\s*//.*", "", text, flags=re.MULTILINE)
 
 
-def quoted_messages_exist():
+def test_quoted_messages_exist():
     pages = "".join((stage.ROOT / "docs" / name).read_text() for name in ("operating/troubleshooting.md", "reference/messages.md"))
     cells = re.findall(r"^\| (`.*?`) \|", pages, re.MULTILINE)
     messages = [message for cell in cells for message in re.findall("`(.*?)`", cell)]

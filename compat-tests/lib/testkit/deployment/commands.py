@@ -3,9 +3,9 @@ import os
 import signal
 import subprocess
 
-import stage
 import waiting
-from fences import code_blocks
+
+from testkit import code_blocks, stage
 
 COMMAND_SECONDS = 300
 WAIT_SECONDS = 120
