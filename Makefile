@@ -348,7 +348,7 @@ platforms: ## the part of packages-long that tests glibc 2.17, arm64 under qemu,
 
 .PHONY: kubernetes
 kubernetes: build ## image and chart under a kubelet: install, upgrade, lost PVCs, migration from Bitnami's chart; as root, 20 minutes
-	$(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/kubernetes/run
+	$(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/pytest compat-tests/kubernetes --long
 
 .PHONY: hadoop
 hadoop: build ## docs/operating/hadoop.md word for word: HDFS and YARN move to Paddock during a job, and HBase's own ZooKeeper; as root

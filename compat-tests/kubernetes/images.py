@@ -4,14 +4,12 @@ import pathlib
 import re
 import shutil
 
-import deps
-import installs
-import node
-import stage
-from released import COMMIT
-from testkit import released_debug
+from testkit import deps, installs, released_debug, stage
 from testkit.deployment import engine
 from testkit.deployment.commands import run
+from testkit.released_debug import COMMIT
+
+from . import node
 
 REGISTRY = "registry.example.com"
 # One that allows a rolling takeover, the last one in Bitnami's free chart, and one that needs its files adapted for the way back.

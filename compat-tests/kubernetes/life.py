@@ -5,13 +5,12 @@ import socket
 import subprocess
 import urllib.request
 
-import certificates
-import node
-import stage
-import writer
-from images import REGISTRY
-from space import SECONDS, Space
+from testkit import certificates, stage
 from testkit.deployment import chart
+
+from . import node, writer
+from .images import REGISTRY
+from .space import SECONDS, Space
 
 IMAGE = f"--set=image.registry={REGISTRY}"
 

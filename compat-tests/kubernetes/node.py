@@ -10,12 +10,10 @@ import secrets
 import shutil
 import subprocess
 
-import addons
-import certificates
-import debian
-import installs
-import stage
+from testkit import certificates, debian, installs, stage
 from testkit.deployment.commands import run, succeeds, wait_for
+
+from . import addons
 
 KUBERNETES = "1.34.3"
 CONDA_PACKAGES = (*(f"kubernetes-{part}={KUBERNETES}" for part in ("server", "node", "client")), "etcd=3.4.16")

@@ -2,10 +2,10 @@
 import os
 import pathlib
 
-import stage
-from node import Node
+from testkit import stage, wait_for
 from testkit.deployment.commands import attempt, manual, run
-from waiting import wait_for
+
+from .node import Node
 
 SECONDS = 600
 

@@ -8,12 +8,10 @@ import pathlib
 import shutil
 import socket
 
-import images
-import life
-import node
-import writer
-from space import Space
 from testkit.deployment import chart
+
+from . import images, life, node, writer
+from .space import Space
 
 NAME = "zk-zookeeper"
 PRESET = f"--values={chart.FROM_BITNAMI}"

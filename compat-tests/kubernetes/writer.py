@@ -5,8 +5,9 @@ import threading
 import time
 from collections.abc import Iterator
 
-import installs
-from space import SECONDS, Space
+from testkit import installs
+
+from .space import SECONDS, Space
 
 REQUIREMENTS = ("kazoo==2.11.0", "pure-sasl==0.6.2")
 PAUSE_SECONDS = 0.05
