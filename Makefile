@@ -310,7 +310,7 @@ hidden-faults: build ## HIDDEN_FAULTS (60) ensembles with a hidden fault must su
 	HIDDEN_FAULTS=$(HIDDEN_FAULTS) compat-tests/pytest compat-tests/tolerance --long -m long -n 6
 
 .PHONY: incidents
-incidents: build ## 32 incidents whose cause the log and `paddock status` must name, and false alarms; as root, with nft, 4 minutes
+incidents: build ## 35 incidents whose cause the log and `paddock status` must name, and false alarms; as root, with nft, 4 minutes
 	compat-tests/pytest compat-tests/incidents --long -n 14
 
 .PHONY: environments-long

@@ -15,7 +15,7 @@ from functools import partial
 from testkit import certificates, debian, zk
 
 from .diagnosis import Incident
-from .testbed import CLIENT, CLIENT_ERRORS, HOSTS, SERVER_LINES, SETUP_SECONDS, Settings, Testbed, repeating
+from .testbed import CLIENT, CLIENT_ERRORS, HOSTS, SERVER_LINES, SETUP_SECONDS, Settings, Testbed, repeating, sh
 
 SASL = 102
 MIB = 1 << 20
@@ -218,6 +218,21 @@ def open_files_exhausted(bed: Testbed) -> Iterator[None]:
         yield
 
 
+@contextmanager
+def link_saturated(bed: Testbed) -> Iterator[None]:
+    """Each write occupies the link to zk-a for three seconds, and the next one follows at once."""
+    sh("tc qdisc add dev zk-a root tbf rate 1mbit burst 16k latency 100ms")
+    with bed.b.session() as writer, bed.a.session() as reader:
+        def write() -> None:
+            for _ in range(3):
+                writer.set_data("/", bytes(400_000))
+                reader.set_data("/", b"")
+
+        with repeating(write):
+            yield
+            sh("tc qdisc del dev zk-a root")
+
+
 # Clients, which repeat their mistake until the remedy stops them.
 
 
@@ -272,6 +287,7 @@ INCIDENTS = {
                                      [standalone, configured({"maxClientCnxns": "0"})]),
     "disk_nearly_full": Incident(partial(disk_filled, free=2 * MIB), ["/data", r"\b[12](\.\d+)? Mi?B", "free"], [small_disk]),
     "disk_full": Incident(disk_full, ["/data", r"no space|is full|\b0 \w+ free"], [standalone, small_disk]),
+    "link_saturated": Incident(link_saturated, [r"\b171\b", "lags", "bandwidth"], quiet_seconds=20),
     # A peer connection fails.
     "own_name_on_loopback": Incident(partial(restarted, hosts=HOSTS.replace("10.7.0.1", "127.0.1.1")), ["zk-a", "127.0.1.1"]),
     "election_port_blocked": Incident(partial(blocked, hook="input", port=3888), [ZK_A, ":3888", TIMEOUT]),
@@ -289,6 +305,9 @@ INCIDENTS = {
     # The configuration contradicts the other servers, or the server's own data.
     "extra_server_line": Incident(partial(restarted, settings={"server.174": "zk-d:2888:3888"}), [r"server\.174", "differ"]),
     "server_lines_lost": Incident(partial(restarted, settings=dict.fromkeys(SERVER_LINES)), ["standalone", "ensemble", r"server\S* line"]),
+    "tick_time_differs": Incident(partial(restarted, settings={"tickTime": "100"}), ["tickTime", r"\b100\b", "differ"], quiet_seconds=60),
+    "client_port_on_localhost": Incident(partial(restarted, settings={"clientPortAddress": "localhost"}),
+                                         ["clientPortAddress", "localhost"]),
     "duplicate_id": Incident(partial(restarted, myid=172, settings={"quorumListenOnAllIPs": "true"}), [r"\b172\b", "myid"]),
     "directories_swapped": Incident(directories_swapped, ["/data/(one|two)", "dataDir", "dataLogDir"], [standalone, separate_log]),
     # The server cannot start.

@@ -76,6 +76,22 @@ def test_a_crashed_client_causes_no_finding(bed: Testbed) -> None:
 
 
 @pytest.mark.long
+def test_an_intended_loopback_port_causes_no_finding(bed: Testbed) -> None:
+    """A plaintext port on loopback is intended beside a TLS port, and in an ensemble that has clients."""
+    incidents.client_tls(bed)
+    bed.start()
+    bed.a.settings["clientPortAddress"] = "localhost"
+    bed.a.relaunch()
+    time.sleep(25)
+    with bed.b.session() as client, repeating(lambda: client.children("/")):
+        bed.a.settings["secureClientPort"] = None
+        bed.a.relaunch()
+        time.sleep(25)
+        assert bed.a.paddock("status").returncode == 0
+        assert "client-port-loopback" not in bed.a.log_text()
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(("payloads", "tls"), [((b"",), False), (HTTP_PROBES, False), ((b"", HTTP_PROBES[0]), True)],
                          ids=["tcp", "http", "quorum_tls"])
 def test_probes_cause_no_finding(bed: Testbed, payloads: tuple[bytes, ...], tls: bool) -> None:

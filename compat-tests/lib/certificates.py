@@ -2,6 +2,7 @@
 
 import ssl
 import subprocess
+import time
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -66,15 +67,18 @@ class Authority:
 
     def issue(
         self, name: str, subject: str | None = None, names: str | None = LOOPBACK, expired: bool = False, key: str = "ec",
-        extensions: str = "", usage: str = "serverAuth,clientAuth",
+        extensions: str = "", usage: str = "serverAuth,clientAuth", period: tuple[float, float] | None = None,
     ) -> Leaf:
-        """A certificate for servers and clients. `names` and `extensions` are in openssl's notation."""
+        """A certificate for servers and clients. `names` and `extensions` are in openssl's notation, and `period` is in Unix seconds."""
         leaf = Leaf(*(self.folder / f"{name}.{suffix}" for suffix in ("crt", "key", "pem")))
         request, lines = self.folder / f"{name}.csr", self.folder / f"{name}.ext"
         subject = subject or f"/O=Paddock/CN={name}"
         openssl("req", "-utf8", "-newkey", *KEYS[key], "-nodes", "-keyout", leaf.key, "-out", request, "-subj", subject)
         lines.write_text(f"extendedKeyUsage={usage}\n" + (f"subjectAltName={names}\n" if names else "") + extensions)
         validity = ["-startdate", "200101000000Z", *(["-enddate", "210101000000Z"] if expired else ["-days", "30"])]
+        if period:
+            start, end = (time.strftime("%y%m%d%H%M%SZ", time.gmtime(seconds)) for seconds in period)
+            validity = ["-startdate", start, "-enddate", end]
         self._ca("-notext", "-preserveDN", "-in", request, "-extfile", lines, "-out", leaf.certificate, *validity)
         leaf.pem.write_text(leaf.key.read_text() + leaf.certificate.read_text())
         return leaf
