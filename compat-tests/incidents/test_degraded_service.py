@@ -52,6 +52,8 @@ def test_top_shows_errors_and_growth_by_path_and_client(tmp_path):
         leak = (zk.CREATE, zk.create_body("/leak/n", flags=zk.SEQUENTIAL))
         for _ in range(3):
             healthy.delete(healthy.create("/lock"))
+            healthy.create("/member-", flags=zk.EPHEMERAL_SEQUENTIAL)
+            faulty.delete(faulty.create("/leak/lock-", flags=zk.EPHEMERAL_SEQUENTIAL))
             with pytest.raises(zk.Refused):
                 healthy.call(EXISTS, zk.buffer("/lock") + b"\0")
             with pytest.raises(zk.Refused):
@@ -84,6 +86,11 @@ def test_a_large_response_is_reported_only_if_its_client_disconnects(tmp_path):
         list_and_disconnect("/fits")
         with zk.Client(HOST, server.port) as client:
             client.children("/accepted")
+        dropped = zk.Client(HOST, server.port)
+        dropped.children("/accepted")
+        # The server closes the first connection when the session resumes on another.
+        zk.Client(HOST, server.port, session=dropped.session).close()
+        dropped.abandon()
     text = wait_finding(server, "response-too-large", lambda: list_and_disconnect("/tokens"))
     assert '1104420 bytes to getChildren "/tokens"' in text
     assert not re.search("/fits|/accepted", server.log_text())
@@ -117,15 +124,18 @@ def test_a_certificate_is_reported_when_its_renewal_is_overdue(tmp_path):
 
 
 def test_differing_settings_are_named_until_a_reload_aligns_them(tmp_path):
-    members = Ensemble("paddock", tmp_path, settings={"syncLimit": "20"})
-    odd, other, _ = members.servers.values()
+    members = Ensemble("paddock", tmp_path, 4, {"syncLimit": "20"})
+    odd, other, _, observer = members.servers.values()
+    for server in members.servers.values():
+        server.settings["server.4"] += ":observer"
+    observer.settings["syncLimit"] = "40"
     odd.settings["syncLimit"] = "30"
     members.start()
     assert "server 1 differ from this server's: syncLimit is 30 there and 20 here. " in wait_finding(other, "settings-mismatch")
     odd.settings["syncLimit"] = "20"
     odd.config_path.write_text(odd.config_text())
     odd.process.send_signal(signal.SIGHUP)
-    wait_for(lambda: not any(findings(server, "settings-mismatch") for server in (odd, other)), "the end of the findings", SECONDS, 0.5)
+    wait_for(lambda: not any(findings(server, "settings-mismatch") for server in (odd, other, observer)), "no finding", SECONDS, 0.5)
 
 
 @pytest.mark.slow

@@ -613,4 +613,4 @@ tests:
             exp_annotations:
               summary: 'The ensemble of bad tolerates fewer failures than it should: 1.'
               description: Run paddock status --ensemble for the cause. Do not restart another server until it is fixed.
-              runbook: docs/operating/inspecting.md#check-all-members
+              runbook: docs/operating/inspecting.md#failure-tolerance

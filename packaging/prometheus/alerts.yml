@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: 'The ensemble of {{ $labels.instance }} tolerates fewer failures than it should: {{ $value }}.'
           description: Run paddock status --ensemble for the cause. Do not restart another server until it is fixed.
-          runbook: docs/operating/inspecting.md#check-all-members
+          runbook: docs/operating/inspecting.md#failure-tolerance
       # A tenant's rate limit is usually meant to throttle.
       - alert: PaddockFinding
         expr: 'paddock_findings{code!="tenant_throttled"} > 0'

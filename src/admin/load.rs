@@ -110,8 +110,10 @@ pub struct Client<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Outcome {
     pub(crate) error: Option<ErrorCode>,
-    /// The number of created znodes, minus the number of deleted znodes.
+    /// The number of created znodes that are not ephemeral, minus the number of deleted znodes of any kind.
     pub(crate) growth: i32,
+    /// The number of created ephemeral znodes.
+    pub(crate) ephemerals: u32,
 }
 
 /// A write is sampled when it arrives, so that stalled writes are visible too. Its connection sets the outcome later.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::load::{Outcome, SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
+use super::load::{SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
 use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::request::auth::{AuthRules, digest_id};
@@ -153,12 +153,29 @@ fn chosen<'a>(seconds: &'a [Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
     named.filter(|(_, name)| query.identity.as_deref().is_none_or(|wanted| wanted == &**name)).collect()
 }
 
-fn sums_of(sample: &Sample) -> Sums {
-    let is_event = u32::from(sample.op == OpCode::NOTIFICATION);
-    let Outcome { error, growth } = sample.outcome();
-    let amounts: Sums =
-        [sample.cost.into(), (1 - is_event).into(), sample.bytes.into(), is_event.into(), error.is_some().into(), growth.into()];
-    amounts.map(|amount| amount * f64::from(sample.weight))
+/// Returns the amounts that each sample represents. The samples must be in chronological order.
+///
+/// Ephemeral znodes are not growth, because they can disappear without a request. The result of a delete does not say whether the znode was
+/// ephemeral, so deletes are first matched with the ephemerals that their session has created under the same parent.
+fn amounts_of(samples: &[(&Sample, Arc<str>)]) -> Vec<Sums> {
+    let mut unmatched = HashMap::<(SessionId, &str), f64>::new();
+    let mut all = Vec::with_capacity(samples.len());
+    for (sample, _) in samples {
+        let outcome = sample.outcome();
+        let weight = f64::from(sample.weight);
+        let mut growth = f64::from(outcome.growth) * weight;
+        if outcome.ephemerals > 0 || outcome.growth < 0 {
+            let parent = sample.path().rsplit_once('/').map_or("", |(parent, _)| parent);
+            let ephemerals = unmatched.entry((sample.session, parent)).or_default();
+            let matched = (-growth).max(0.0).min(*ephemerals);
+            *ephemerals += f64::from(outcome.ephemerals) * weight - matched;
+            growth += matched;
+        }
+        let events = if sample.op == OpCode::NOTIFICATION { weight } else { 0.0 };
+        let errors = if outcome.error.is_some() { weight } else { 0.0 };
+        all.push([f64::from(sample.cost) * weight, weight - events, f64::from(sample.bytes) * weight, events, errors, growth]);
+    }
+    all
 }
 
 /// Summarizes one server's samples. `total` holds the sums, and each table holds its top rows as `[KEY, SUMS]`. A session's row also has
@@ -168,12 +185,13 @@ pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
     let samples = chosen(seconds, query, rules);
     let mut total = Sums::default();
     let mut key = String::new();
-    samples.iter().for_each(|(sample, _)| add(&mut total, sums_of(sample)));
+    let amounts = amounts_of(&samples);
+    amounts.iter().for_each(|&amount| add(&mut total, amount));
     let whole = |sums: Sums| sums.map(|sum| sum.round() as i64);
     let mut part = json!({ "total": whole(total) });
     for table in query.load_tables() {
         let mut rows = HashMap::<String, (Sums, _)>::new();
-        for (sample, identity) in &samples {
+        for ((sample, identity), &amount) in samples.iter().zip(&amounts) {
             key.clear();
             match table {
                 "subtree" => key.push_str(query.subtree_of(sample.path()).unwrap_or_default()),
@@ -187,11 +205,11 @@ pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
             }
             match rows.get_mut(&key) {
                 Some((sums, client)) => {
-                    add(sums, sums_of(sample));
+                    add(sums, amount);
                     *client = (sample.address, identity);
                 }
                 None if key.is_empty() => {}
-                None => _ = rows.insert(key.clone(), (sums_of(sample), (sample.address, identity))),
+                None => _ = rows.insert(key.clone(), (amount, (sample.address, identity))),
             }
         }
         let mut room = ROWS_BYTES_MAX / query.load_tables().count();
@@ -214,10 +232,14 @@ fn rates(sums: Sums, query: &Query) -> Map<String, Value> {
     ALL_MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
 }
 
-/// The rates of one server's part.
+/// The rates of one server's part, without the measures that its release does not report.
 #[must_use]
 pub fn total(part: &Value, query: &Query) -> Value {
-    rates(read_sums(&part["total"]), query).into()
+    let mut known = rates(read_sums(&part["total"]), query);
+    if part["total"][MEASURES.len()].is_null() {
+        known.retain(|name, _| MEASURES.contains(&name.as_str()));
+    }
+    known.into()
 }
 
 /// Merges the servers' summaries, each given with its server id, into `total` and `tables`. `visible` returns the prefix of a path that the

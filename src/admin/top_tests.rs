@@ -205,4 +205,5 @@ fn deletions_offset_the_growth_on_other_servers_and_older_releases_add_only_load
     let top = merge(&parts, &query, &mut |path| path);
     assert_eq!(column(&top, "subtree", "growth"), [("/leak", 2.0)]);
     assert_eq!(column(&top, "subtree", "cost"), [("/leak", 7.0)]);
+    assert_eq!(total(&json!({"total": [1, 1, 0, 0]}), &query).get("errors"), None);
 }

@@ -30,7 +30,8 @@ EXAMPLES
   paddock top --by size --depth 2                  the largest subtrees
 
 The server queries the other members, so the figures cover the whole ensemble. Under load they are estimates from samples.
-A read costs 1, a write 3, a watch event 1, and each KiB 1 more. Growth is the znodes that requests create, minus those they delete.
+A read costs 1, a write 3, a watch event 1, and each KiB 1 more.
+Growth is created minus deleted znodes, without ephemerals. The expiry of container and TTL znodes is not subtracted.
 
 The caller needs all permissions on \"/\", which everybody has in a new tree.
 Authenticate with PADDOCK_ADMIN_AUTHORIZATION=\"digest USER:PASSWORD\".

@@ -3,8 +3,9 @@
 
 use serde_json::Value;
 
-use crate::config::Settings;
+use crate::config::{Role, Settings};
 use crate::findings::{self, Code};
+use crate::ids::ServerId;
 use crate::server::node::Node;
 
 /// The effective values of the keys that all members should share.
@@ -26,10 +27,15 @@ fn shared_values(Settings { session, ensemble, limits, .. }: &Settings) -> [(&'s
 pub(super) fn check(node: &Node, settings: &Settings) {
     let Some((ensemble, peers)) = node.ensemble.as_ref().zip(node.peers()) else { return };
     let own = shared_values(settings);
+    let members = ensemble.members.current();
+    let is_voter = |sid: ServerId| members.servers.get(&sid).is_some_and(|member| member.role == Role::Participant);
     let mut found = Vec::new();
     let announcement = Value::from_iter(own).to_string();
-    for (sid, other) in peers.exchange_settings(&ensemble.members.current(), &announcement.into()) {
-        if let Some(list) = differences(&own, &other) {
+    for (sid, other) in peers.exchange_settings(&members, &announcement.into()) {
+        // An observer at a distant site may need longer timeouts.
+        let are_voters = is_voter(sid) && is_voter(ServerId(settings.ensemble.server_id));
+        let compared: Vec<_> = own.into_iter().filter(|(key, _)| are_voters || key.starts_with("jute.")).collect();
+        if let Some(list) = differences(&compared, &other) {
             let text = format!("the settings of server {sid} differ from this server's: {list}. Use the same values on all servers");
             found.push((Code::SettingsMismatch, format!("server {sid}"), text));
         }

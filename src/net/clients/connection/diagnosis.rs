@@ -13,7 +13,7 @@ const JAVA_REPLY_BYTES_MAX: usize = 0xf_ffff;
 /// A connection that is lost within this time after a large reply was probably closed because of that reply.
 const REJECTION_MS: i64 = 5000;
 
-/// A connection's latest reply above [`JAVA_REPLY_BYTES_MAX`]. Many clients accept such replies, so only a disconnection is reported.
+/// A connection's first reply above [`JAVA_REPLY_BYTES_MAX`]. Many clients accept such replies, so only a disconnection is reported.
 pub(super) struct LargeReply {
     request: String,
     bytes: usize,
@@ -33,20 +33,20 @@ impl State {
     #[inline]
     pub(super) fn note_reply_size(&mut self, op: OpCode, body: &[u8], frame_bytes: usize, now_ms: i64) {
         if frame_bytes > 4 + JAVA_REPLY_BYTES_MAX && !matches!(op, OpCode::SET_WATCHES | OpCode::SET_WATCHES2) {
-            self.large_reply = Some(LargeReply::boxed(op, body, frame_bytes - 4, now_ms));
+            self.large_reply.get_or_insert_with(|| LargeReply::boxed(op, body, frame_bytes - 4, now_ms));
         }
     }
 }
 
 impl Connection {
-    /// Reports a connection that has ended right after a large reply, unless the client closed its session.
+    /// Reports a client that has disconnected right after its first large reply, without closing its session.
     pub(super) fn report_rejected_reply(&self, state: &State) {
         let Some(LargeReply { request, bytes, queued_ms }) = state.large_reply.as_deref() else { return };
-        if state.has_final_request || self.context.now_ms() - queued_ms > REJECTION_MS {
+        if state.phase != Phase::Open || state.has_final_request || self.context.now_ms() - queued_ms > REJECTION_MS {
             return;
         }
         let text = format!(
-            "the client {} lost its connection after a response of {bytes} bytes to {request}. Java clients accept only \
+            "the client {} disconnected right after a response of {bytes} bytes to {request}. Java clients accept only \
              {JAVA_REPLY_BYTES_MAX} bytes by default. Store fewer children or less data, or raise -Djute.maxbuffer on the client",
             self.client_name(state)
         );

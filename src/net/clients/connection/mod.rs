@@ -514,8 +514,8 @@ impl Connection {
     /// the total size of the large writes among them.
     fn abandon(&self) -> (Option<SessionId>, usize, usize) {
         let mut state = self.state.lock();
-        state.phase = Phase::Closed;
         self.report_rejected_reply(&state);
+        state.phase = Phase::Closed;
         let large = |pending: &Pending| match pending {
             Pending::Write { bytes, is_large: true, .. } => *bytes,
             _ => 0,

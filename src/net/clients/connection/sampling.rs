@@ -28,7 +28,7 @@ impl Connection {
         let error = code.map_or(ErrorCode::OK, |code| ErrorCode(i32::from_be_bytes(*code)));
         // Client libraries return NoNode from `exists` as an ordinary result.
         let has_failed = error != ErrorCode::OK && (op, error) != (OpCode::EXISTS, ErrorCode::NO_NODE);
-        let outcome = has_failed.then(|| Arc::new(OnceLock::from(Outcome { error: Some(error), growth: 0 })));
+        let outcome = has_failed.then(|| Arc::new(OnceLock::from(Outcome { error: Some(error), ..Outcome::default() })));
         self.record_sample(state, Work::Request(op, body), cost, body.len() + reply_bytes, outcome);
     }
 
@@ -48,9 +48,10 @@ pub(super) fn outcome_of(applied: &Applied<'_>) -> Outcome {
     let mut outcome = Outcome::default();
     for part in parts {
         match part {
+            Applied::Created { stat, .. } if stat.ephemeral_owner != 0 => outcome.ephemerals += 1,
             Applied::Created { .. } => outcome.growth += 1,
             Applied::Deleted => outcome.growth -= 1,
-            Applied::Failed(error) if *error != ErrorCode::OK => return Outcome { error: Some(*error), growth: 0 },
+            Applied::Failed(error) if *error != ErrorCode::OK => return Outcome { error: Some(*error), ..Outcome::default() },
             _ => {}
         }
     }
