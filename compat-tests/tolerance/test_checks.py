@@ -4,10 +4,9 @@ import os
 import pathlib
 import re
 import socket
-import subprocess
 
 import pytest
-from testkit import HOST, Ensemble, Writer, certificates, eventually, free_port, mntr, run_paddock, stage, wait_for
+from testkit import HOST, Ensemble, Writer, certificates, eventually, free_port, mntr, released_debug, run_paddock, wait_for
 from testkit.secured import PATIENCE, Site
 
 STABLE = {"tickTime": "2000", "initLimit": "30", "syncLimit": "30", "paddock.leaderTimeoutMs": "10000", "paddock.leaderPlacement": "false"}
@@ -24,7 +23,7 @@ def with_admin_servers(ensemble):
 
 
 def released_program():
-    path = os.environ.get("RELEASED") or subprocess.check_output([stage.TESTS / "upgrade/program.py"], text=True).splitlines()[-1]
+    path = os.environ.get("RELEASED") or released_debug.program()
     return pathlib.Path(path).resolve()
 
 
