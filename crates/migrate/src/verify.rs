@@ -71,7 +71,7 @@ mod tests {
         let mut survey = fixtures::survey();
         survey.twins = Some(Twins { zxid: Zxid(7), leader_nodes: 9, member_nodes: 8 });
         let report = judged(&survey, None, Target::Java);
-        assert!(report.to_string().contains("stop  server 1 (zk1:2181): has 8 znodes at zxid 0x7, the leader has 9. Stop it"), "{report}");
+        assert!(report.to_string().contains("stop  server 1 (zk1:2181): has 8 znodes at zxid 0x7, the leader has 9. If most"), "{report}");
         fixtures::status(&mut survey.members[0]).version = "3.4.6-1".to_owned();
         assert!(judged(&survey, None, Target::Java).is_go());
         survey.twins = Some(Twins { zxid: Zxid(7), leader_nodes: 9, member_nodes: 7 });

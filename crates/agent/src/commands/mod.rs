@@ -200,7 +200,7 @@ fn execute(arguments: &Arguments) -> Result<String, Failure> {
             let view = Operator::open(config()?, &target.role)?.view().clone();
             let term = view.term.as_ref().filter(|term| term.host != name);
             let term = term.ok_or_else(|| "run this on the diverged host; another host must be the current or last holder".to_owned())?;
-            database.mend(&Call { term: Some(term), ..Call::PLAIN }, view.token.is_some())?
+            database.mend(&Call { term: Some(term), ..Call::PLAIN }, view.active().is_some())?
         }
     };
     let text = if arguments.json { json!({ "ok": true, "result": result }).to_string() } else { result };

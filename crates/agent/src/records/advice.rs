@@ -11,7 +11,7 @@ use super::{Candidate, Condition};
 pub(crate) const UNFINISHED_REBUILD: &str = "its rebuild was not finished";
 pub(crate) const LAGS: &str = "it lags more than max_lag";
 pub(crate) const HARMLESS: &str = "these transactions change no data";
-pub(crate) const AWAITS_MEND: &str = "they changed no data, but the repair is manual";
+pub(crate) const AWAITS_MEND: &str = "they changed no data, so paddock agent mend repairs this host without a rebuild or data loss";
 pub(crate) const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
 pub(crate) const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
 

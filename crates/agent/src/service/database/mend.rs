@@ -220,6 +220,9 @@ impl Database {
     /// Reconciles this standby with the master, provided that the transactions which only the standby has changed no data. Returns a
     /// summary for the operator.
     pub(super) fn drop_errant(&mut self, call: &Call<'_>, has_holder: bool) -> Result<String, String> {
+        if !has_holder && !self.is_mariadb() {
+            return Err("run this on the diverged host, while another host is the active holder".to_owned());
+        }
         let _lock = self.lock_copy()?;
         let (errant, _) = self.harmless_errant(call)?;
         if self.is_mariadb() {
