@@ -41,12 +41,14 @@ def former_master(network: Network) -> None:
     assert db2.insert(2)
     wait("db2 no longer lists db1's GTIDs", lambda: "0-1-" not in db2.sql("SELECT @@gtid_slave_pos, @@gtid_binlog_state"))
     for host in (db1, db2):
-        assert "rebuild" not in host.command("adopt", "db")
-    assert "Filled" not in set_up(db2, db1)
+        assert "assume that it has applied them" in host.command("adopt", "db")
+    assert "transactions 0-1-1 to 0-1-4, which is normal" in set_up(db2, db1)
     lead(db1, db2)
     lead(db2, db1)
     assert "only this host has" not in db1.log() + db2.log()
     assert db1.rows() == {1, 2}
+    # A record that is ahead of the master, as after a restore of the master, must not hide an errant write.
+    db1.sql("SET sql_log_bin = 0; CREATE OR REPLACE VIEW paddock_agent.adopted AS SELECT '0-1-900,0-2-901' AS gtids")
     diverge(db1)
 
 
@@ -64,7 +66,8 @@ def failed_mend(network: Network) -> None:
     marks = "SELECT COUNT(*) FROM paddock_agent.unfinished_rebuild"
 
     statements.write_text(f"{MARK}SIGNAL SQLSTATE '45000';;\n")
-    assert "ERROR 1644" in db2.command("mend", "db", code=1)
+    said = db2.command("mend", "db", code=1)
+    assert "ERROR 1644" in said, said
     assert db2.sql(marks) == "0"
 
     statements.write_text(f"{MARK}LOOP DO SLEEP(0.2); END LOOP;;\n")

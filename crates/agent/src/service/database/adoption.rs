@@ -85,21 +85,40 @@ fn master_history(master: &Row, standby: &Position, is_mutual: bool) -> Result<P
     Ok(if is_mutual { listed.with(&replicated) } else { listed })
 }
 
+/// Warns about the standby's transactions that the master does not list.
+fn history_warning(master: &Row, standby: &Position, is_mutual: bool) -> Result<Option<String>, String> {
+    let origin = master.count("server_id");
+    if let Some(list) = standby.beyond(&master_history(master, standby, is_mutual)?, origin) {
+        return Ok(Some(format!(
+            "the master is not known to have the standby's transactions {list}. Unless the master replicates them first, the standby \
+             will count as diverged, and may need a rebuild, which replaces its data"
+        )));
+    }
+    Ok(standby.beyond(&master.position("position")?, origin).map(|list| {
+        format!(
+            "the master has not logged the standby's transactions {list}, which is normal if it ran without log-slave-updates. The \
+             agents assume that it has applied them. If its replication may have skipped any, compare the tables' checksums first"
+        )
+    }))
+}
+
 impl Database {
     /// Returns the SQL that stores the master's history on this MariaDB standby. The first promotion ends the master's replication, so
-    /// nothing would show afterwards that the master has this standby's old transactions.
-    pub(super) fn history_statement(&self, own: &Row, master: &Address) -> Result<String, String> {
+    /// nothing would show afterwards that the master has this standby's old transactions. Also returns any warning about them.
+    pub(super) fn history_statement(&self, own: &Row, master: &Address) -> Result<(String, Option<String>), String> {
         let answer = self.connect_to(master)?.query(&self.sql("adoption source", &[]), self.role.hook_timeout, &|| false);
         let row = answer.map_err(|why| format!("cannot query the peer {master}: {why}"))?;
         let is_this_server = |source: Address| {
             row.count("Master_Server_Id") == own.count("server_id")
                 || self.role.address.as_ref().is_some_and(|address| peers::is_same_server(address, &source))
         };
-        let history = master_history(&row, &own.position("position")?, self.source_of(&row).is_some_and(is_this_server))?;
-        Ok(self.sql("record_adopted", &[("gtids", &history)]))
+        let is_mutual = self.source_of(&row).is_some_and(is_this_server);
+        let position = own.position("position")?;
+        let history = master_history(&row, &position, is_mutual)?;
+        Ok((self.sql("record_adopted", &[("gtids", &history)]), history_warning(&row, &position, is_mutual)?))
     }
 
-    /// Warns if the agents would find that the MariaDB standby has diverged. Exactly one of `local` and `remote` must be writable.
+    /// Warns if a MariaDB standby may have diverged. Exactly one of `local` and `remote` must be writable.
     fn rebuild_warning(&self, own: &Row, local: &PairMember, remote: &PairMember, peer: &Address) -> Result<Option<String>, String> {
         let [master, standby] = if local.is_writable() { [local, remote] } else { [remote, local] };
         let is_mutual = if local.is_writable() {
@@ -108,14 +127,7 @@ impl Database {
             peers::is_replica(own, peer)
         };
         let position = standby.row.position("position")?;
-        let errant = position.beyond(&master_history(&master.row, &position, is_mutual)?, master.row.count("server_id"));
-        Ok(errant.map(|list| {
-            format!(
-                "warning: {0} has transactions that {1} is not known to have: {list}. Unless {1} replicates them before `setup`, {0} will \
-                 count as diverged, and may need a rebuild, which replaces its data",
-                standby.name, master.name
-            )
-        }))
+        history_warning(&master.row, &position, is_mutual).map(|text| text.map(|text| format!("warning: {}: {text}", standby.name)))
     }
 
     /// Marks this server as the existing master. `setup` calls this for a writable server that no agent has managed yet.

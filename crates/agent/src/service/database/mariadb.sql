@@ -373,6 +373,7 @@ COMMIT;;
 -- Before a rebuild loads the holder's dump.
 REPLACE INTO unfinished_rebuild VALUES (1);;
 DELETE FROM lease;;
+DROP VIEW IF EXISTS adopted;;
 STOP SLAVE;;
 RESET SLAVE ALL;;
 {kill_clients};;

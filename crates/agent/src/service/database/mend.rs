@@ -164,7 +164,9 @@ impl Database {
     /// Brings `self.verdict` up to date, and returns this standby's position without its errant transactions.
     fn judge(&mut self, term: &Term, probe: &Probe, call: &Call<'_>) -> Result<Position, String> {
         let known = term.start.with(&term.position).with(&self.received_from(term.address.as_ref(), probe)?);
-        let known = known.with(&self.status.position("adopted")?);
+        // The record of the adoption does not describe a master that was restored to an earlier state.
+        let adopted = self.status.position("adopted")?;
+        let known = if known.covers(&adopted) { known.with(&adopted) } else { known };
         let old = self.verdict.take().filter(|old| old.term == term.number && old.retry_at.is_none_or(|at| Moment::now() < at));
         let Some(list) = probe.position.beyond(&known, term.origin) else { return Ok(probe.position.clone()) };
         self.verdict = Some(match old {

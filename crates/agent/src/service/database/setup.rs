@@ -250,7 +250,7 @@ impl Database {
             (Plan::Copy, Answer::Accepted(peer, facts)) => self.fill(peer, facts, &call)?,
             (Plan::Begin, _) => self.begin(&survey)?,
             (Plan::Admit, _) => self.admit_peers(own)?,
-            _ => self.stand_by(&survey, &view)?,
+            _ => self.stand_by(&survey, &view, &mut warnings)?,
         };
         self.mark_filled()?;
         if remains_master && own.count("user_tables") > 0 {
@@ -355,12 +355,13 @@ impl Database {
         })
     }
 
-    fn stand_by(&mut self, survey: &Survey, view: &RoleView) -> Result<String, String> {
+    fn stand_by(&mut self, survey: &Survey, view: &RoleView, warnings: &mut Vec<String>) -> Result<String, String> {
         let is_adoption = view.term.is_none() && !self.is_managed(&survey.own);
-        let history = match survey.peer() {
+        let (history, warning) = match survey.peer() {
             Answer::Accepted(peer, _) if is_adoption && self.is_mariadb() => self.history_statement(&survey.own, peer)?,
-            _ => String::new(),
+            _ => (String::new(), None),
         };
+        warnings.extend(warning);
         self.install(&history)?;
         if let (Answer::Accepted(peer, _), Err(_)) = (survey.peer(), self.require_filled()) {
             self.follow_address(peer, &Call::PLAIN)?;
