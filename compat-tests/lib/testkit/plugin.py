@@ -43,9 +43,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    # pytest-xdist discards the standard output of its workers, where tests print their measurements.
     if hasattr(session.config, "workerinput"):
+        # pytest-xdist discards the standard output of its workers, where tests print their measurements.
         sys.stdout = sys.stderr
+        # It stops a busy worker with SIGINT, which a background job ignores. SIGKILL would follow, and leave the servers running.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def is_selected(item: pytest.Item) -> bool:
