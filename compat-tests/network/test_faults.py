@@ -87,7 +87,7 @@ def test_an_agent_keeps_its_role_through_a_rolling_restart(dns, tmp_path, fault)
         name = "db1"
         dir = "agent"
         listen = "{HOST}:{free_port()}"
-        timeout = "10s"
+        session_timeout = "10s"
         [role.db.hooks]
         promote = "echo promote >> {hooks}"
         demote = "echo demote >> {hooks}"
@@ -125,3 +125,4 @@ def test_failover_does_not_wait_for_a_timeout(dns, tmp_path, fault):
     dns.plant(fault)
     faulty = [failover_seconds(ensemble) for _ in range(8)]
     print(f"failover took {healthy} s without the fault, and {faulty} s with it")
+    assert max(faulty) < 5, "both the resolver's timeout and cnxTimeout are 5 s"
