@@ -44,6 +44,9 @@ use crate::watches::SET_WATCHES_XID;
 
 /// The TCP connect timeout per server. It is needed because a host that is down does not refuse connections.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Replaces `ACCEPT_TIMEOUT` once a server has declined to resume the session. A dead host may have caused an election, and waiting for
+/// that host would delay the next attempt on the others.
+const ELECTION_ACCEPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause after all servers have refused a reconnect, e.g. during an election.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Matches every version of a znode.
@@ -560,7 +563,8 @@ impl Session {
         while !untried.is_empty() {
             // Divide the remaining time among the servers, so that an unresponsive one cannot use it all.
             let share = |servers: usize| deadline.saturating_duration_since(Instant::now()) / servers as u32;
-            let limit = share(count).min(ACCEPT_TIMEOUT) * untried.len() as u32;
+            let is_electing = self.ticket.session != SessionId::NONE && matches!(failure, Some(SessionError::NoSession { .. }));
+            let limit = share(1).min(if is_electing { ELECTION_ACCEPT_TIMEOUT } else { ACCEPT_TIMEOUT * untried.len() as u32 });
             let targets: Vec<_> = untried.iter().map(|&index| (self.hosts[index].name.as_str(), self.hosts[index].port)).collect();
             let (position, stream) = match paddock_dial::connect_to_any(&targets, limit) {
                 Ok(connected) => connected,
@@ -741,6 +745,21 @@ mod tests {
             for _ in 0..2 {
                 assert!(matches!(session.wait(Duration::ZERO), Err(SessionError::Expired(SessionId(7)))));
             }
+        });
+    }
+
+    #[test]
+    fn a_dead_host_does_not_use_up_the_time_for_resuming_after_an_election() {
+        let dead = SocketAddr::from(([127, 0, 0, 1], paddock_test_ports::free_port()));
+        let _dead = paddock_test_ports::dead_address(dead);
+        with_server(&[accepted(10_000), Vec::new(), accepted(10_000)], |live| {
+            let mut session = Session::open(&[host(dead), live[0].clone()], options()).expect("a session");
+            session.connection = None;
+            session.options.connect_timeout = ACCEPT_TIMEOUT;
+            let resumed = session.wait(Duration::ZERO);
+            // The mock server ends only after its last answer.
+            session.reconnect(PATIENCE).expect("the election is over");
+            assert!(resumed.is_ok(), "{resumed:?}");
         });
     }
 

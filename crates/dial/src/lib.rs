@@ -46,11 +46,11 @@ pub fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     lookup::addresses(&lookup::entry(&ADDRESSES, host), host, port)
 }
 
-/// Returns the last known address of `host` if its lookup is slow or fails now. This is for another program that would otherwise repeat the
-/// lookup. The call waits only briefly.
+/// Returns the last known addresses of the name `host`, without a lookup. The list is empty for a literal IP address.
 #[must_use]
-pub fn fallback_address(host: &str) -> Option<IpAddr> {
-    lookup::fallback_address(&ADDRESSES, host)
+pub fn known_addresses(host: &str) -> Vec<IpAddr> {
+    let addresses = ADDRESSES.entry(host).and_then(|entry| entry.answer).unwrap_or_default();
+    race::in_order(&addresses).iter().map(SocketAddr::ip).collect()
 }
 
 /// Connects to `host`. The time `limit` starts once an address is known.

@@ -8,7 +8,7 @@ use std::time::Instant;
 use dns_lookup::{AddrInfoHints, LookupError, LookupErrorKind, SockType};
 
 use crate::LOOKUP_LIMIT;
-use crate::cache::{Entry, HEAD_START, NameCache, Source};
+use crate::cache::{Entry, NameCache, Source};
 
 pub(crate) type Addresses = Vec<SocketAddr>;
 
@@ -66,13 +66,6 @@ pub(crate) fn wait_for_any<S: Source<Answer = Addresses>>(cache: &Arc<NameCache<
         let since = entries().filter_map(|entry| entry.pending_since).max().filter(|_| !has_address)?;
         Some(deadline.min(since + LOOKUP_LIMIT))
     });
-}
-
-pub(crate) fn fallback_address<S: Source<Answer = Addresses>>(cache: &Arc<NameCache<S>>, host: &str) -> Option<IpAddr> {
-    start(cache, host);
-    cache.wait(|table| Some(table.entries.get(host)?.pending_since? + HEAD_START));
-    let entry = cache.entry(host).filter(|entry| entry.pending_since.is_some() || entry.failure.is_some())?;
-    entry.answer?.first().map(SocketAddr::ip)
 }
 
 /// Returns what is known about `host`, whose lookup the caller has started.

@@ -122,7 +122,6 @@ fn known_addresses_are_used_while_dns_hangs_or_fails() {
     for _ in 0..20 {
         network.assert_reaches(&["never-resolved", "b"], 2);
     }
-    assert_eq!(lookup::fallback_address(&network.cache, "b"), Some(at(2, 0).ip()));
     assert!(dns.lookups.load(SeqCst) <= 4, "a name has one lookup at a time");
     dns.records.lock().clear();
     drop(hang);

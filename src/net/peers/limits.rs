@@ -11,8 +11,9 @@ pub const GREETING_ADDRESS_BYTES_MAX: usize = 2048;
 /// Maximum number of one server's addresses that are dialed in parallel.
 pub const DIALED_ADDRESSES_MAX: usize = 16;
 
-/// Once one address of a server has answered with a failure, its other addresses have this long to accept a TCP connection.
-pub(super) const SILENT_ADDRESS_WAIT: Duration = Duration::from_secs(1);
+/// Once one address of a server has answered with a failure, its other addresses have this long to accept a TCP connection. This
+/// allows for one lost SYN, which TCP retransmits after a second.
+pub(super) const SILENT_ADDRESS_WAIT: Duration = Duration::from_millis(1500);
 
 /// Pause before an address that refused a connection is tried again, while another address of the same server has not answered.
 pub(super) const REFUSED_ADDRESS_PAUSE: Duration = Duration::from_millis(50);

@@ -164,8 +164,9 @@ impl Database {
     pub(super) fn require_no_unmanaged_master(&self, call: &Call<'_>) -> Result<(), String> {
         let is_abandoned = call.term.is_some_and(|term| term.is_final && term.successor.is_none());
         let Some(last) = self.holder(call).ok().filter(|_| is_abandoned) else { return Ok(()) };
-        let ask = || self.connect_promptly(&last).ok()?.query(&self.sql("adoption", &[]), self.role.timeout / 4, call.cancelled).ok();
-        if ask().is_some_and(|row| row.text("writable") == "1") {
+        let Ok(mut client) = self.connect_to(&last) else { return Ok(()) };
+        let answer = self.query_peer(&mut client, &last, &self.sql("adoption", &[]), self.role.timeout / 4, call.cancelled);
+        if answer.is_ok_and(|row| row.text("writable") == "1") {
             return Err(format!("{last} accepts writes without holding the role; start its agent, or stop this one"));
         }
         Ok(())

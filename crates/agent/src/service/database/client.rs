@@ -95,6 +95,9 @@ impl From<QueryError> for String {
     }
 }
 
+/// How long a client may take before others try the server's addresses, as in RFC 8305.
+const ALTERNATIVE_DELAY: Duration = Duration::from_millis(250);
+
 /// A running database client process. The process exits at the first SQL error, so a `Client` cannot be reused after a failure.
 pub(super) struct Client {
     product: &'static str,
@@ -149,6 +152,42 @@ impl Client {
         }
     }
 
+    /// Like `query`, but if this client is slow or cannot connect, the clients from `alternative` run the statements too. The first client
+    /// that succeeds replaces this one.
+    pub fn query_any(
+        &mut self,
+        statements: &str,
+        limit: Duration,
+        cancelled: &dyn Fn() -> bool,
+        alternative: &mut dyn FnMut() -> Option<Self>,
+    ) -> Result<Row, QueryError> {
+        let deadline = Moment::now() + limit;
+        let mut result = self.query(statements, limit.min(ALTERNATIVE_DELAY), cancelled);
+        let mut others: Vec<Self> = Vec::new();
+        while matches!(result, Err(QueryError::TimedOut | QueryError::Unreachable(_))) && !cancelled() && Moment::now() < deadline {
+            if let Some(mut other) = alternative() {
+                other.send(statements);
+                others.push(other);
+            }
+            if matches!(result, Err(QueryError::TimedOut)) {
+                result = self.receive().and_then(|row| row.ok_or(QueryError::TimedOut));
+            } else if others.is_empty() {
+                break;
+            }
+            for mut other in std::mem::take(&mut others) {
+                match other.receive() {
+                    Ok(Some(row)) => {
+                        *self = other;
+                        return Ok(row);
+                    }
+                    Ok(None) => others.push(other),
+                    Err(_) => {}
+                }
+            }
+        }
+        result
+    }
+
     fn failure(&mut self) -> QueryError {
         let pipe = self.group.child().stderr.as_mut().expect("piped");
         let mut buffer = vec![0; OUTPUT_MAX];
@@ -197,6 +236,27 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_first_client_that_reaches_the_server_answers() {
+        let hangs = "cat > /dev/null; true";
+        let refused = "echo 'ERROR 2003 (HY000): refused' >&2";
+        let answers = "printf 'paddock_end\\npaddock_end\\n'; cat > /dev/null; true";
+        let slow = format!("sleep 1; {answers}");
+        let start = |script: &str| {
+            let mut command = Command::new("sh");
+            command.args(["-c", script]);
+            Client::start(command, "MySQL").expect("the shell starts")
+        };
+        let query = |first: &str, others: &[&str]| {
+            let mut others = others.iter().copied();
+            start(first).query_any("", Duration::from_secs(60), &|| false, &mut || others.next().map(start))
+        };
+        assert!(query(hangs, &[hangs, refused, answers]).is_ok());
+        assert!(query(refused, &[refused, answers]).is_ok());
+        assert!(query(&slow, &[refused, hangs]).is_ok(), "the first client keeps running");
+        assert!(matches!(query(refused, &[refused]), Err(QueryError::Unreachable(_))));
+    }
 
     #[test]
     fn a_refused_login_is_told_from_a_server_that_is_down() {

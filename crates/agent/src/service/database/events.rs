@@ -91,7 +91,8 @@ impl Database {
         self.events.ask_at = Moment::now() + self.role.timeout;
         // An unreachable master is not reported as a problem of this standby.
         let statements = self.sql("events disabled_events", &[]);
-        let Ok(row) = self.connect_promptly(&source)?.query(&statements, self.role.timeout / 8, call.cancelled) else { return Ok(()) };
+        let mut client = self.connect_to(&source)?;
+        let Ok(row) = self.query_peer(&mut client, &source, &statements, self.role.timeout / 8, call.cancelled) else { return Ok(()) };
         self.events.ask_at = Moment::now() + ASK_INTERVAL;
         // Replicated events arrive as `DISABLE ON SLAVE`, and a new master enables or disables them in batches. Until the master has
         // finished, its list of disabled events is incomplete, so keep the previously saved entries too.

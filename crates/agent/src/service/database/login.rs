@@ -109,7 +109,8 @@ impl Database {
         let expires_at = self.stuck_since.map_or(lease.off_at(), |since| lease.off_at().min(since + lease.timeout / 2));
         let Some(address) = self.role.address.as_ref().filter(|_| Moment::now() >= expires_at && !is_over()) else { return false };
         let Some(process) = self.listening_process().or_else(|| ServerProcess::load(&self.process_file())) else { return false };
-        let ask = |mut client: Client| client.query(&self.sql("demoted", &[]), self.role.timeout / 2, is_over).ok();
+        let ask =
+            |mut client: Client| self.query_peer(&mut client, address, &self.sql("demoted", &[]), self.role.timeout / 2, is_over).ok();
         let Some(row) = self.connect_to(address).ok().and_then(ask) else { return false };
         // A wrong `address` could lead to another server, such as the read-only standby.
         let pid = read_text(Path::new(row.text("pid_file"))).ok().and_then(|text| text.trim().parse().ok());

@@ -245,6 +245,8 @@ impl Database {
     fn inject(&mut self, errant: &[String], call: &Call<'_>) -> Result<(), String> {
         let holder = self.holder(call)?;
         let mut peer = self.connect_to(&holder)?;
+        self.query_peer(&mut peer, &holder, "", self.role.timeout / 2, call.cancelled)
+            .map_err(|why| format!("cannot connect to {holder} to repair the divergence: {why}"))?;
         let remedy = format!("if a privilege is missing, run `paddock agent setup {}` there", self.role.name);
         for batch in errant[self.verdict.as_ref().map_or(0, |verdict| verdict.injected)..].chunks(INJECT_BATCH) {
             let statements: String = batch.iter().map(|gtid| self.sql("inject", &[("gtid", gtid)]) + "\n").collect();

@@ -1,6 +1,7 @@
 //! Reads the other databases for `setup`, `adopt` and `check`, without changing them. A peer that cannot be read stays unknown: callers
 //! must not assume that it is empty or read-only.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -63,16 +64,25 @@ pub(super) fn is_replica(own: &Row, peer: &Address) -> bool {
 }
 
 impl Database {
-    /// Connects for a query whose time limit is shorter than a slow DNS lookup. While DNS is slow, the database client gets the peer's last
-    /// known address, unless it needs the name to verify a certificate.
-    pub(super) fn connect_promptly(&self, peer: &Address) -> Result<Client, String> {
-        let mut peer = peer.clone();
-        if self.tls().is_none_or(|tls| tls.verify != Verify::Name)
-            && let Some(ip) = paddock_dial::fallback_address(&peer.host)
-        {
-            peer.host = ip.to_string();
+    /// Runs the first query of a new `client` of `peer`. The client program repeats a slow lookup and waits for a dead address, which can
+    /// outlast `limit`. Each known address therefore gets a client too, unless TLS needs the name. `statements` must only read.
+    pub(super) fn query_peer(
+        &self,
+        client: &mut Client,
+        peer: &Address,
+        statements: &str,
+        limit: Duration,
+        cancelled: &dyn Fn() -> bool,
+    ) -> Result<Row, QueryError> {
+        if self.tls().is_some_and(|tls| tls.verify == Verify::Name) {
+            return client.query(statements, limit, cancelled);
         }
-        self.connect_to(&peer)
+        paddock_dial::prefetch(&peer.host);
+        let mut tried = BTreeSet::new();
+        client.query_any(statements, limit, cancelled, &mut || {
+            let ip = paddock_dial::known_addresses(&peer.host).into_iter().find(|ip| tried.insert(*ip))?;
+            self.connect_to(&Address { host: ip.to_string(), port: peer.port }).ok()
+        })
     }
 
     /// Tries the replication credentials on every peer. The most relevant answer is first.

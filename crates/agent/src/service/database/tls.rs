@@ -88,7 +88,7 @@ impl Database {
         let limit = self.role.timeout / if call.term.is_some() { 8 } else { 2 };
         for peer in &self.role.peers {
             let Ok(mut client) = self.connect_to(peer) else { break };
-            match client.query(&self.sql("source", &[]), limit, call.cancelled) {
+            match self.query_peer(&mut client, peer, &self.sql("source", &[]), limit, call.cancelled) {
                 Ok(status) if self.source_of(&status).is_some() => {
                     self.keep_tls_of(&status)?;
                     self.tls_exchange.has_asked = true;
