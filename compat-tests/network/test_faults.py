@@ -60,7 +60,7 @@ def dns(tmp_path):
 
 @each_fault
 def test_commands_reach_the_server(dns, tmp_path, fault):
-    server = Server("paddock", tmp_path / "server", admin_settings()).start()
+    server = Server("paddock", tmp_path / "server", admin_settings() | {"admin.allowedHosts": "zk1.test"}).start()
     dns.plant(fault)
     address = f"zk1.test:{server.port}"
     commands = [
