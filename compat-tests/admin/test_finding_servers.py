@@ -5,7 +5,7 @@ import socketserver
 import threading
 
 import pytest
-from testkit import HOST, four_letter, run_paddock, wait_for
+from testkit import HOST, digest, four_letter, run_paddock, servers, stage, wait_for
 
 pytestmark = pytest.mark.usefixtures("own_network")
 
@@ -41,9 +41,14 @@ def test_no_command_uses_the_admin_server_of_another_ensemble(rig, tmp_path):
             assert reason in run(*command, code=1, PADDOCK_SERVER=second.address)
         assert reason in run("archive", tmp_path / "archive", "--config", second.config_path, code=1)
 
+    # Containers use the same path for different directories.
+    second.config_path.write_text(second.config_text().replace(str(second.data_dir), str(first.data_dir)))
     assert_refused("belongs to another ensemble")
     second.stop()
     assert_refused("could not be matched")
+    # The namespace has no route to this address, which stands for a load balancer without a ready backend.
+    assert "may not belong" in run("status", "--ensemble", PADDOCK_SERVER="192.0.2.2:2181")
+    assert "nothing was done" in run("expire-session", client.session[0], code=1, PADDOCK_SERVER="192.0.2.2:2181")
     client.create("/still-connected")
     run("sessions")
     run("sessions", PADDOCK_SERVER=f"{first.address}/chroot")
@@ -82,3 +87,15 @@ def test_no_command_uses_the_default_client_port_of_another_ensemble(rig):
 def test_an_invalid_admin_port_is_reported(rig):
     server = rig.server({"admin.serverPort": '"9990"'})
     assert "admin.serverPort: is not a whole number" in run("sessions", "--config", server.config_path)
+
+
+def test_an_archiver_refuses_another_ensemble_that_starts_later(rig, tmp_path, monkeypatch):
+    monkeypatch.setenv("PADDOCK_ADMIN_AUTHORIZATION", "digest super:s")
+    settings = DEFAULT_PORT | {"admin.changes.enabled": "true", "DigestAuthenticationProvider.superDigest": digest("super:s")}
+    named = rig.server(settings)
+    named.stop()
+    log = tmp_path / "archiver.log"
+    servers.launch([stage.paddock_binary(), "archive", tmp_path / "archive", "--config", named.config_path], tmp_path, log)
+    wait_for(lambda: "is starting to archive" in log.read_text(), "the archiver's start")
+    rig.server(settings)
+    wait_for(lambda: "could not be matched" in log.read_text(), "the refusal")

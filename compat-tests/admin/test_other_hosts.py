@@ -17,6 +17,7 @@ ROUTES = {
     "local": (HOST, HOST, {}),
     "remote": (OUTER_ADDRESS, OUTER_ADDRESS, {}),
     "sidecar": ("127.0.0.6", OUTER_ADDRESS, {}),
+    "HTTP sidecar": (HOST, HOST, {"X-Forwarded-Proto": "http"}),
     "proxy": (HOST, HOST, {"X-Forwarded-For": OUTER_ADDRESS}),
 }
 USERS = {"stranger": "ip", "owner": "digest owner:p", "super": "digest super:s"}

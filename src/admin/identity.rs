@@ -19,7 +19,6 @@ pub(crate) fn instance_id() -> &'static str {
 /// The response to the AdminServer's `identity` command.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct ServerIdentity {
-    pub(crate) data_dir: String,
     pub(crate) secure_client_port: Option<u16>,
     /// The responding server comes first.
     pub(crate) members: Vec<MemberIdentity>,

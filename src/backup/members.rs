@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::client::admin_server::Address;
+use crate::locate::{AdminArguments, ConfigOption, LocateError};
 
 /// The reason why a change feed request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,10 @@ pub(super) struct FeedFailure(pub(super) FeedFault, pub(super) String);
 pub(super) struct FeedMembers {
     addresses: Vec<Arc<Address>>,
     current: usize,
+    /// The options that selected the addresses. Another ensemble may take a port while its server is down, so the selection is checked
+    /// again when a member responds after a failure.
+    options: Option<(AdminArguments, ConfigOption)>,
+    needs_check: bool,
     /// The last failure of each member since the last success of any.
     failures: Vec<Option<FeedFailure>>,
     /// When the first `Apart` failure since the last success occurred.
@@ -48,7 +53,23 @@ impl FeedMembers {
     /// `addresses` must not be empty.
     pub(super) fn new(addresses: Vec<Address>) -> Self {
         let failures = vec![None; addresses.len()];
-        Self { addresses: addresses.into_iter().map(Arc::new).collect(), current: 0, failures, apart_since: None }
+        Self {
+            addresses: addresses.into_iter().map(Arc::new).collect(),
+            current: 0,
+            options: None,
+            needs_check: true,
+            failures,
+            apart_since: None,
+        }
+    }
+
+    pub(super) fn locate(admin: &AdminArguments, config: &ConfigOption) -> Result<Self, LocateError> {
+        Ok(Self { options: Some((admin.clone(), config.clone())), ..Self::new(admin.addresses(config.path())?) })
+    }
+
+    fn check_ensemble(&self) -> Result<(), FeedFailure> {
+        let Some((admin, config)) = self.options.as_ref().filter(|_| self.needs_check) else { return Ok(()) };
+        admin.addresses(config.path()).map(drop).map_err(|error| FeedFailure(FeedFault::Refused, error.to_string()))
     }
 
     pub(super) fn current(&self) -> Arc<Address> {
@@ -69,7 +90,13 @@ impl FeedMembers {
 
     /// Runs `request` against the current member. On failure, records the error and selects the next member.
     pub(super) fn ask<T>(&mut self, request: impl FnOnce(&Address) -> Result<T, FeedFailure>) -> Result<T, FeedFailure> {
-        let failure = match request(&self.addresses[self.current]) {
+        let mut outcome = request(&self.addresses[self.current]);
+        // `Apart` needs the check too, because the archiver would begin a new timeline from that server.
+        if matches!(outcome, Ok(_) | Err(FeedFailure(FeedFault::Apart, _))) {
+            outcome = self.check_ensemble().and(outcome);
+        }
+        self.needs_check = outcome.is_err();
+        let failure = match outcome {
             Ok(answer) => {
                 self.forget_failures();
                 return Ok(answer);

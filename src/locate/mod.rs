@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
@@ -17,6 +18,7 @@ use crate::client::servers::{self, Host};
 use crate::client::tls_args::TlsArguments;
 use crate::config::{self, Examined, HttpSettings, Settings};
 use crate::console;
+use crate::time_limit;
 
 /// The environment variable for `--admin-server`.
 pub(crate) const ADMIN_VARIABLE: &str = "PADDOCK_ADMIN_SERVER";
@@ -25,6 +27,9 @@ pub(crate) const ADMIN_DEFAULT: &str = "127.0.0.1:8080";
 pub(crate) const GIVEN_TWICE: &str = "the server is given twice, by its zoo.cfg and by --server; give one";
 /// Commands that work with any ZooKeeper-compatible server and cannot read `zoo.cfg`. Their `--config` is translated to `--server` here.
 const CLIENT_COMMANDS: [&str; 6] = ["cli", "bench", "lock", "elect", "watch", "render"];
+
+/// A command that needs only a client port waits at most this long for an AdminServer.
+const CLIENT_PORT_CHECK_LIMIT: Duration = Duration::from_secs(3);
 
 /// The reason why a command cannot determine its server's address.
 #[derive(Debug, thiserror::Error)]
@@ -129,12 +134,21 @@ impl AdminArguments {
     /// A server whose AdminServer port is taken runs without an AdminServer. The server on a file's port or on the default port may
     /// therefore belong to another ensemble than the one that the user named, which is an error.
     pub(crate) fn addresses(&self, config: Option<&Path>) -> Result<Vec<Address>, LocateError> {
+        self.checked_addresses(config, false)
+    }
+
+    /// Like [`Self::addresses`], for a command that changes the ensemble. A possible load balancer is then an error instead of a warning.
+    pub(crate) fn addresses_to_change(&self, config: Option<&Path>) -> Result<Vec<Address>, LocateError> {
+        self.checked_addresses(config, true)
+    }
+
+    fn checked_addresses(&self, config: Option<&Path>, is_change: bool) -> Result<Vec<Address>, LocateError> {
         if let Some(file) = config {
             let examined = examine(file)?;
             let address = self.parse(&self.url_in(file, &examined)?)?;
             let hosts = Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()).map(|(host, _)| host));
             let verdict = same_ensemble::compare(&address, &hosts, Some(&examined), &self.tls);
-            enforce(verdict, &address, &file.display().to_string())?;
+            enforce(verdict, &address, &file.display().to_string(), true)?;
             return Ok(vec![address]);
         }
         let addresses = match &self.admin_server[..] {
@@ -145,7 +159,7 @@ impl AdminArguments {
         if let Some(named) = variable(SERVER_VARIABLE).filter(|_| self.is_default.0) {
             let (hosts, _) = servers::parse(&named).map_err(|error| LocateError::Arguments(format!("{SERVER_VARIABLE}: {error}")))?;
             let verdict = same_ensemble::compare(&addresses[0], &hosts, None, &self.tls);
-            enforce(verdict, &addresses[0], &format!("{SERVER_VARIABLE}={named}"))?;
+            enforce(verdict, &addresses[0], &format!("{SERVER_VARIABLE}={named}"), is_change)?;
         }
         Ok(addresses)
     }
@@ -189,7 +203,7 @@ fn variable(name: &str) -> Option<String> {
 }
 
 /// Stops a command whose AdminServer is not known to belong to the ensemble in `named`, which is a file or a variable.
-fn enforce(verdict: Verdict, admin: &Address, named: &str) -> Result<(), LocateError> {
+fn enforce(verdict: Verdict, admin: &Address, named: &str, is_strict: bool) -> Result<(), LocateError> {
     let admin = admin.origin();
     let problem = match verdict {
         Verdict::Accepted => return Ok(()),
@@ -197,8 +211,12 @@ fn enforce(verdict: Verdict, admin: &Address, named: &str) -> Result<(), LocateE
             console::message(format_args!("paddock: warning: the server at {admin} has the client port {port}, which is not in {named}"));
             return Ok(());
         }
+        Verdict::MaybeBalanced if !is_strict => {
+            console::message(format_args!("paddock: warning: using the server at {admin}, which may not belong to {named}"));
+            return Ok(());
+        }
         Verdict::Different => "belongs to another ensemble than",
-        Verdict::Unconfirmed => "could not be matched to any server in",
+        Verdict::Unconfirmed | Verdict::MaybeBalanced => "could not be matched to any server in",
     };
     Err(LocateError::Config(format!(
         "the AdminServer at {admin} {problem} {named}, so nothing was done. Name the right one with --admin-server, without --config. \
@@ -209,9 +227,15 @@ fn enforce(verdict: Verdict, admin: &Address, named: &str) -> Result<(), LocateE
 /// Stops a command that would use the default client port, although the AdminServer variable names a different ensemble.
 pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), LocateError> {
     let Some(urls) = variable(ADMIN_VARIABLE) else { return Ok(()) };
-    let Ok(admin) = Address::parse(first_reachable(&urls, tls), tls) else { return Ok(()) };
     let host = Host { name: "localhost".to_owned(), port: servers::DEFAULT_PORT };
-    if same_ensemble::compare(&admin, std::slice::from_ref(&host), None, tls) != Verdict::Different {
+    let hosts = [host.clone()];
+    let candidates = urls.clone();
+    let tls = tls.clone();
+    let compare = move || {
+        let admin = Address::parse(first_reachable(&candidates, &tls), &tls).ok()?;
+        Some(same_ensemble::compare(&admin, &hosts, None, &tls))
+    };
+    if time_limit::run(CLIENT_PORT_CHECK_LIMIT, compare).flatten() != Some(Verdict::Different) {
         return Ok(());
     }
     Err(LocateError::Config(format!(

@@ -5,7 +5,6 @@
 //! Nothing here needs a quorum or credentials. An unreachable AdminServer passes, because the command itself reports that failure.
 
 use std::net::{SocketAddr, TcpStream, UdpSocket};
-use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -27,6 +26,8 @@ pub(super) enum Verdict {
     Different,
     /// An instance id is missing, and the addresses differ.
     Unconfirmed,
+    /// Like `Unconfirmed`, but no named address is on this host, so it may be a load balancer in front of the same ensemble.
+    MaybeBalanced,
     /// The AdminServer is too old to report its identity, and has this other client port, which may be forwarded.
     OtherPort(u16),
 }
@@ -72,13 +73,11 @@ fn compare_port(admin: &Address, hosts: &[Host]) -> Verdict {
     port.filter(|port| hosts.iter().all(|host| host.port != *port)).map_or(Verdict::Accepted, Verdict::OtherPort)
 }
 
-/// Returns `None` if only the file's client port can decide. Two ensembles cannot share a data directory or a quorum address.
+/// Returns `None` if only the file's client port can decide. Two ensembles cannot share a quorum address.
 fn compare_file(identity: &ServerIdentity, file: &Examined) -> Option<Verdict> {
-    let data_dir = &file.settings.storage.data_dir;
     let mut addresses = file.members.servers.values().flat_map(|member| &member.addresses);
     let is_known = |address: (String, u16)| identity.members.iter().any(|member| member.quorum_addresses.contains(&address));
-    let has_same_dir = data_dir.is_absolute() && data_dir == Path::new(&identity.data_dir);
-    if has_same_dir || addresses.any(|address| is_known((address.host.clone(), address.quorum_port))) {
+    if addresses.any(|address| is_known((address.host.clone(), address.quorum_port))) {
         return Some(Verdict::Accepted);
     }
     // A file with one server line may run standalone, and such a server reports no quorum address.
@@ -88,7 +87,13 @@ fn compare_file(identity: &ServerIdentity, file: &Examined) -> Option<Verdict> {
 fn compare_addresses(members: &[MemberIdentity], hosts: &[Host]) -> Verdict {
     let mut known = members.iter().flat_map(|member| &member.client_addresses);
     let is_named = known.any(|(name, port)| hosts.iter().any(|host| host.port == *port && is_same_host(host, name)));
-    if is_named { Verdict::Accepted } else { Verdict::Unconfirmed }
+    if is_named {
+        Verdict::Accepted
+    } else if hosts.iter().any(|host| host.resolve().unwrap_or_default().iter().any(is_on_this_host)) {
+        Verdict::Unconfirmed
+    } else {
+        Verdict::MaybeBalanced
+    }
 }
 
 fn is_same_host(host: &Host, name: &str) -> bool {
@@ -103,9 +108,13 @@ fn is_same_host(host: &Host, name: &str) -> bool {
     other.resolve().unwrap_or_default().iter().any(|address| resolved.contains(address))
 }
 
+fn is_on_this_host(address: &SocketAddr) -> bool {
+    UdpSocket::bind((address.ip(), 0)).is_ok()
+}
+
 /// The responding server is running, so a closed port is not its own, even if a container has the same port number inside.
 fn is_open_on_this_host(address: &SocketAddr) -> bool {
-    UdpSocket::bind((address.ip(), 0)).is_ok() && TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok()
+    is_on_this_host(address) && TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok()
 }
 
 #[cfg(test)]

@@ -81,7 +81,7 @@ impl ExpireSession {
     pub fn run(&self) -> ExitCode {
         let id = self.id;
         let send = |addresses: Vec<_>| admin_request::send(&addresses, "POST", "expire_session", &format!("session={id}"));
-        match self.admin.addresses(self.config.path()).map(send) {
+        match self.admin.addresses_to_change(self.config.path()).map(send) {
             Ok(Ok(_)) => console::finish(format_args!("Expired session {id} and deleted its ephemeral znodes.\n"), ExitCode::SUCCESS),
             Ok(Err(reason)) => console::fail(format_args!("expiring session {id}: {reason}"), ExitCode::FAILURE),
             Err(error) => error.report(),

@@ -43,7 +43,7 @@ pub struct TransferLeader {
 /// Requests a leadership transfer, and prints the new leader or the reason for the failure.
 #[must_use]
 pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
-    let addresses = match arguments.admin.addresses(arguments.config.path()) {
+    let addresses = match arguments.admin.addresses_to_change(arguments.config.path()) {
         Ok(addresses) => addresses,
         Err(error) => return error.report(),
     };

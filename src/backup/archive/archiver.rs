@@ -74,7 +74,7 @@ struct Upkeep {
 }
 
 pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
-    let members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
+    let members = FeedMembers::locate(&arguments.admin, &arguments.config)?;
     let store = Arc::new(ObjectStore::for_archiver(arguments.target.as_deref().expect("clap demands a target"))?);
     let metrics = Arc::new(ArchiveMetrics { interval: arguments.interval, complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
     let _http = arguments.metrics.map(|address| metrics.serve(address)).transpose()?;

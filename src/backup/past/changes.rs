@@ -92,7 +92,7 @@ fn next_page(members: &mut FeedMembers, target: &str, has_answered: bool) -> Res
 }
 
 pub(in crate::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
-    let mut members = FeedMembers::new(arguments.admin.addresses(arguments.config.path())?);
+    let mut members = FeedMembers::locate(&arguments.admin, &arguments.config)?;
     let mut position = match (arguments.after, &arguments.since) {
         (Some(after), _) => format!("after={after}&timeout={}", if arguments.no_follow { 0 } else { WAIT_SECONDS }),
         (None, Some(text)) => format!("since={}", time_option("--since", text)?.0),

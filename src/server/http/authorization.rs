@@ -68,7 +68,9 @@ impl From<Refusal> for paddock_web::Error {
     }
 }
 
-const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
+/// Headers that proxies add. Inside a service mesh, Envoy and Linkerd add only some of the last three.
+const PROXY_HEADERS: [&str; 7] =
+    ["forwarded", "via", "x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-client-cert", "l5d-client-id"];
 
 /// Authenticates the `Authorization` header, which may be `digest USER:PASSWORD`, `Basic ...` (treated as digest), `ip` or `x509`.
 pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {

@@ -157,8 +157,7 @@ pub(super) async fn identity(services: &Services, request: &Request) -> Result<V
             client_addresses: client_addresses(member, &listeners),
         });
     }
-    let data_dir = settings.storage.data_dir.display().to_string();
-    Ok(json!(ServerIdentity { data_dir, secure_client_port: settings.tls.secure_client_port, members }))
+    Ok(json!(ServerIdentity { secure_client_port: settings.tls.secure_client_port, members }))
 }
 
 /// `None` for a host that stands for all addresses.
