@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
-use self::same_ensemble::Verdict;
+use self::same_ensemble::EnsembleMatch;
 use crate::client::admin_server::Address;
 use crate::client::connect_args::SERVER_VARIABLE;
 use crate::client::servers::{self, Host};
@@ -203,20 +203,20 @@ fn variable(name: &str) -> Option<String> {
 }
 
 /// Stops a command whose AdminServer is not known to belong to the ensemble in `named`, which is a file or a variable.
-fn enforce(verdict: Verdict, admin: &Address, named: &str, is_strict: bool) -> Result<(), LocateError> {
+fn enforce(verdict: EnsembleMatch, admin: &Address, named: &str, is_strict: bool) -> Result<(), LocateError> {
     let admin = admin.origin();
     let problem = match verdict {
-        Verdict::Accepted => return Ok(()),
-        Verdict::OtherPort(port) => {
+        EnsembleMatch::Accepted => return Ok(()),
+        EnsembleMatch::OtherPort(port) => {
             console::message(format_args!("paddock: warning: the server at {admin} has the client port {port}, which is not in {named}"));
             return Ok(());
         }
-        Verdict::MaybeBalanced if !is_strict => {
+        EnsembleMatch::MaybeBalanced if !is_strict => {
             console::message(format_args!("paddock: warning: using the server at {admin}, which may not belong to {named}"));
             return Ok(());
         }
-        Verdict::Different => "belongs to another ensemble than",
-        Verdict::Unconfirmed | Verdict::MaybeBalanced => "could not be matched to any server in",
+        EnsembleMatch::Different => "belongs to another ensemble than",
+        EnsembleMatch::Unconfirmed | EnsembleMatch::MaybeBalanced => "could not be matched to any server in",
     };
     Err(LocateError::Config(format!(
         "the AdminServer at {admin} {problem} {named}, so nothing was done. Name the right one with --admin-server, without --config. \
@@ -235,7 +235,7 @@ pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), Locate
         let admin = Address::parse(first_reachable(&candidates, &tls), &tls).ok()?;
         Some(same_ensemble::compare(&admin, &hosts, None, &tls))
     };
-    if time_limit::run(CLIENT_PORT_CHECK_LIMIT, compare).flatten() != Some(Verdict::Different) {
+    if time_limit::run(CLIENT_PORT_CHECK_LIMIT, compare).flatten() != Some(EnsembleMatch::Different) {
         return Ok(());
     }
     Err(LocateError::Config(format!(

@@ -20,7 +20,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum EnsembleMatch {
     /// The ensembles are the same, or there is nothing to compare.
     Accepted,
     Different,
@@ -33,8 +33,8 @@ pub(super) enum Verdict {
 }
 
 /// Compares the ensemble of `admin` with that of the client ports `hosts`. `file` is the configuration that names these ports, if any.
-pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> Verdict {
-    let Some(response) = ask(admin, "identity") else { return Verdict::Accepted };
+pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> EnsembleMatch {
+    let Some(response) = ask(admin, "identity") else { return EnsembleMatch::Accepted };
     let Ok(identity) = serde_json::from_value::<ServerIdentity>(response) else { return compare_port(admin, hosts) };
     if let Some(verdict) = file.and_then(|file| compare_file(&identity, file)) {
         return verdict;
@@ -42,20 +42,20 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
     // A server logs plaintext on its TLS port as a client's fault.
     let mut askable = hosts.iter().filter(|host| tls.is_on() || Some(host.port) != identity.secure_client_port);
     let Some(id) = askable.find_map(|host| instance_id(host, tls)) else {
-        return if hosts.is_empty() { Verdict::Accepted } else { compare_addresses(&identity.members, hosts) };
+        return if hosts.is_empty() { EnsembleMatch::Accepted } else { compare_addresses(&identity.members, hosts) };
     };
     let has_id = |member: &MemberIdentity| member.instance_id.as_ref() == Some(&id);
     if identity.members.iter().any(has_id) {
-        return Verdict::Accepted;
+        return EnsembleMatch::Accepted;
     }
     // The peers are asked last, because a stalled peer delays the response.
     let with_peers = ask(admin, "identity?peers=true").and_then(|response| serde_json::from_value::<ServerIdentity>(response).ok());
     let mut members = with_peers.unwrap_or(identity).members;
     if members.iter().any(has_id) {
-        return Verdict::Accepted;
+        return EnsembleMatch::Accepted;
     }
     members.retain(|member| member.instance_id.is_none());
-    if members.is_empty() { Verdict::Different } else { compare_addresses(&members, hosts) }
+    if members.is_empty() { EnsembleMatch::Different } else { compare_addresses(&members, hosts) }
 }
 
 fn ask(admin: &Address, command: &str) -> Option<Value> {
@@ -68,31 +68,31 @@ fn instance_id(host: &Host, tls: &TlsArguments) -> Option<String> {
     text.lines().find_map(|line| line.strip_prefix(INSTANCE_PREFIX)).map(str::to_owned)
 }
 
-fn compare_port(admin: &Address, hosts: &[Host]) -> Verdict {
+fn compare_port(admin: &Address, hosts: &[Host]) -> EnsembleMatch {
     let port = ask(admin, "configuration").and_then(|response| u16::try_from(response["client_port"].as_i64()?).ok());
-    port.filter(|port| hosts.iter().all(|host| host.port != *port)).map_or(Verdict::Accepted, Verdict::OtherPort)
+    port.filter(|port| hosts.iter().all(|host| host.port != *port)).map_or(EnsembleMatch::Accepted, EnsembleMatch::OtherPort)
 }
 
 /// Returns `None` if only the file's client port can decide. Two ensembles cannot share a quorum address.
-fn compare_file(identity: &ServerIdentity, file: &Examined) -> Option<Verdict> {
+fn compare_file(identity: &ServerIdentity, file: &Examined) -> Option<EnsembleMatch> {
     let mut addresses = file.members.servers.values().flat_map(|member| &member.addresses);
     let is_known = |address: (String, u16)| identity.members.iter().any(|member| member.quorum_addresses.contains(&address));
     if addresses.any(|address| is_known((address.host.clone(), address.quorum_port))) {
-        return Some(Verdict::Accepted);
+        return Some(EnsembleMatch::Accepted);
     }
     // A file with one server line may run standalone, and such a server reports no quorum address.
-    (file.members.servers.len() > 1).then_some(Verdict::Different)
+    (file.members.servers.len() > 1).then_some(EnsembleMatch::Different)
 }
 
-fn compare_addresses(members: &[MemberIdentity], hosts: &[Host]) -> Verdict {
+fn compare_addresses(members: &[MemberIdentity], hosts: &[Host]) -> EnsembleMatch {
     let mut known = members.iter().flat_map(|member| &member.client_addresses);
     let is_named = known.any(|(name, port)| hosts.iter().any(|host| host.port == *port && is_same_host(host, name)));
     if is_named {
-        Verdict::Accepted
+        EnsembleMatch::Accepted
     } else if hosts.iter().any(|host| host.resolve().unwrap_or_default().iter().any(is_on_this_host)) {
-        Verdict::Unconfirmed
+        EnsembleMatch::Unconfirmed
     } else {
-        Verdict::MaybeBalanced
+        EnsembleMatch::MaybeBalanced
     }
 }
 
@@ -129,11 +129,11 @@ mod tests {
         let open = listener.local_addr().expect("bound").port();
         let closed = paddock_test_ports::free_port();
         for (known, known_port, name, port, expected) in [
-            (ANY_HOST, open, "127.0.0.1", open, Verdict::Accepted),
-            (ANY_HOST, closed, "127.0.0.1", closed, Verdict::Unconfirmed),
-            (ANY_HOST, closed, "127.0.0.1", open, Verdict::Unconfirmed),
-            ("127.0.0.1", closed, "localhost", closed, Verdict::Accepted),
-            ("127.0.0.2", open, "127.0.0.1", open, Verdict::Unconfirmed),
+            (ANY_HOST, open, "127.0.0.1", open, EnsembleMatch::Accepted),
+            (ANY_HOST, closed, "127.0.0.1", closed, EnsembleMatch::Unconfirmed),
+            (ANY_HOST, closed, "127.0.0.1", open, EnsembleMatch::Unconfirmed),
+            ("127.0.0.1", closed, "localhost", closed, EnsembleMatch::Accepted),
+            ("127.0.0.2", open, "127.0.0.1", open, EnsembleMatch::Unconfirmed),
         ] {
             let member = MemberIdentity { client_addresses: vec![(known.to_owned(), known_port)], ..MemberIdentity::default() };
             assert_eq!(compare_addresses(&[member], &[Host { name: name.to_owned(), port }]), expected, "{known} and {name}");
