@@ -28,6 +28,12 @@ class Scene:
         self.follower = self.random.choice(others)
         self.verdict = self.random.choice(["drop", "reject", "reject with tcp reset"])
 
+    def restart(self, host, settings):
+        host.kill()
+        host.settings |= settings
+        host.launch()
+        host.wait_until_it_runs("status")
+
     def use_tls(self):
         self.authority = certificates.Authority(self.folder)
         for host in self.hosts:
@@ -101,6 +107,24 @@ def outgoing_firewall(scene):
     yield scene.full - 1
 
 
+def firewall_keeps_a_restarted_voter_out(scene):
+    """The voter is not serving, but it can win the next election of an idle ensemble."""
+    yield
+    scene.successor.kill()
+    for hook in ("input", "output"):
+        scene.successor.block_new_connections(hook, f"tcp dport {QUORUM_PORT}", scene.verdict)
+    scene.successor.launch()
+    wait_for(lambda: "failover-check-failed" in scene.successor.log_text(), "a check after the start", SECONDS)
+    yield 0
+
+
+def partition_between_followers(scene):
+    yield
+    chain = "add table inet f; add chain inet f input { type filter hook input priority 0; }"
+    scene.follower.nft(f"{chain}; add rule inet f input ip saddr {scene.successor.ip} drop")
+    yield scene.full - 1
+
+
 def election_firewall(scene):
     yield
     scene.follower.block_new_connections("input", f"ip saddr {scene.successor.ip} tcp dport {ELECTION_PORT}", scene.verdict)
@@ -147,14 +171,14 @@ def wrong_password(scene):
 
 
 def extra_server_line(scene):
-    scene.successor.settings["server.9"] = server_line(9)
     yield
+    scene.restart(scene.successor, {"server.9": server_line(9)})
     yield scene.full - 1
 
 
 def missing_server_line(scene):
-    del scene.successor.settings[f"server.{scene.follower.sid}"]
     yield
+    scene.restart(scene.successor, {f"server.{scene.follower.sid}": None})
     yield 0
 
 
@@ -167,7 +191,7 @@ def leader_lacks_a_server_line(scene):
 FAULTS = (
     healthy, complete_ca_rotation, one_of_two_addresses_is_dead, name_disappears, incoming_firewall, outgoing_firewall, election_firewall,
     dead_address, name_of_another_server, ca_rotation_misses_a_host, one_host_lacks_the_new_ca, wrong_password, extra_server_line,
-    missing_server_line, leader_lacks_a_server_line,
+    missing_server_line, leader_lacks_a_server_line, firewall_keeps_a_restarted_voter_out, partition_between_followers,
 )
 CASES = [(fault, count) for count in (5, 3) for fault in FAULTS]
 
@@ -192,17 +216,17 @@ def run(folder, fault, count, seed):
                 assert [check["outcome"] for check in table["checks"]] == ["passed"] * count * (count - 1)
             else:
                 codes = {code for member in table["members"] for code in member["findings"] or ()}
-                assert codes & {"failover-check-failed", "membership-mismatch"}, table
+                assert codes & {"failover-check-failed", "membership-mismatch", "peer-unreachable"}, table
 
         eventually(check_table, SECONDS, 2)
         if expected == scene.full:
             assert not any("failover-check-failed" in host.log_text() for host in scene.hosts)
         # The faulty servers survive, because their failure would remove the fault.
         bystanders = [host for host in scene.hosts if host not in (scene.leader, scene.successor, scene.follower)]
-        scene.leader.wait_until_it_runs("cli", "create", "-s", "/before")
         for host in [scene.leader, *bystanders][:expected]:
             host.kill()
-        scene.successor.wait_until_it_runs("cli", "create", "-s", "/after")
+        survivors = [host for host in scene.hosts if host.running()]
+        wait_for(lambda: any(host.paddock("cli", "create", "-s", "/after").returncode == 0 for host in survivors), "a write", SECONDS, 0.5)
 
 
 @pytest.mark.parametrize(("fault", "count"), [(complete_ca_rotation, 3), (incoming_firewall, 3), (wrong_password, 5), (dead_address, 3)])

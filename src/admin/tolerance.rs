@@ -20,6 +20,8 @@ pub(crate) enum CheckOutcome {
     ElectionPortFailed,
     /// The two servers have no election connection at present.
     Disconnected,
+    /// The voter did not answer on the election connection in time.
+    Unanswered,
     /// The voter is missing from the member's configuration.
     NotConfigured,
     /// Also stands for an outcome that a later release adds.
@@ -34,7 +36,7 @@ impl CheckOutcome {
     }
 
     fn blocks_votes(self) -> bool {
-        matches!(self, Self::ElectionPortFailed | Self::Disconnected | Self::NotConfigured)
+        matches!(self, Self::ElectionPortFailed | Self::Disconnected | Self::Unanswered | Self::NotConfigured)
     }
 }
 
@@ -86,6 +88,7 @@ pub(crate) fn assess(
         Some(report) => report.outcomes.get(&to.0).copied().unwrap_or(CheckOutcome::NotConfigured),
         None => CheckOutcome::NotChecked,
     };
+    let pair = |from: ServerId, to: ServerId| CheckedPair { from: from.0, to: to.0, outcome: outcome(from, to) };
     // Each server ends an election by its own rule, which differs from the leader's if their server lines differ.
     let mut rules: Vec<_> = serving.iter().filter_map(|id| reports.get(id)?.members()).map(|members| quorum_rule(&members)).collect();
     rules.push(verifier.clone());
@@ -93,8 +96,16 @@ pub(crate) fn assess(
     let mut failures = tolerated_failures(verifier, &serving);
     let mut checks = Vec::new();
     for &candidate in &voters {
-        // A check fails only while its target exchanges votes, so that server can win an election even if it is not serving.
-        if !serving.contains(&candidate) && !serving.iter().any(|&id| outcome(id, candidate).has_failed()) {
+        let others = || serving.iter().copied().filter(|&id| id != candidate);
+        let incoming = others().map(|id| pair(id, candidate));
+        if !serving.contains(&candidate) {
+            let pairs: Vec<_> = incoming.chain(others().map(|id| pair(candidate, id)).filter(|pair| pair.outcome.has_failed())).collect();
+            // A check fails only while both servers exchange votes, so this voter can still win an election. Without a leader, it cannot
+            // open its quorum port to show that others could follow it.
+            if pairs.iter().any(|pair| pair.outcome.has_failed()) {
+                failures = 0;
+            }
+            checks.extend(pairs.into_iter().filter(|pair| pair.outcome.has_failed() || pair.outcome == CheckOutcome::NotChecked));
             continue;
         }
         let can_follow = |&id: &ServerId| {
@@ -102,8 +113,7 @@ pub(crate) fn assess(
         };
         let supporters: BTreeSet<_> = serving.iter().copied().filter(can_follow).collect();
         failures = rules.iter().map(|rule| tolerated_failures(rule, &supporters)).fold(failures, usize::min);
-        let others = serving.iter().filter(|&&id| id != candidate);
-        checks.extend(others.map(|&id| CheckedPair { from: id.0, to: candidate.0, outcome: outcome(id, candidate) }));
+        checks.extend(incoming);
     }
     FailureTolerance { failures, configured: tolerated_failures(verifier, &voters), checks }
 }
@@ -182,7 +192,7 @@ mod tests {
         assert_eq!(of_five(&[]), 2);
         assert_eq!(of_five(&[1, 3, 4, 5].map(|to| (2, to, QuorumPortFailed))), 1);
         assert_eq!(of_five(&[1, 3, 4, 5].map(|from| (from, 2, QuorumPortFailed))), 0);
-        for outcome in [ElectionPortFailed, Disconnected, NotConfigured] {
+        for outcome in [ElectionPortFailed, Disconnected, Unanswered, NotConfigured] {
             assert_eq!(of_five(&[(5, 2, outcome)]), 1);
             assert_eq!(of_five(&[(5, 2, outcome), (5, 3, outcome)]), 0, "votes travel in both directions");
         }
@@ -193,6 +203,7 @@ mod tests {
         let with = |outcome| assessed(&reports(5, "", &[1, 2, 3, 4].map(|from| (from, 5, outcome))), 4);
         assert_eq!([with(Disconnected).failures, with(Disconnected).configured], [1, 2]);
         assert_eq!(with(QuorumPortFailed).failures, 0);
+        assert_eq!(assessed(&reports(5, "", &[(5, 1, QuorumPortFailed)]), 4).failures, 0);
     }
 
     #[test]

@@ -46,6 +46,9 @@ struct MemberStates {
     /// The `server`, `group` and `weight` lines. `None` on a standalone server.
     configuration: Option<String>,
     states: BTreeMap<i64, Value>,
+    /// The members that have repeated their connection checks for this request.
+    #[serde(default)]
+    checked_by: Vec<i64>,
 }
 
 #[derive(Serialize)]
@@ -72,6 +75,8 @@ struct EnsembleTable {
     reported_by: i64,
     has_quorum: bool,
     tolerated_failures: usize,
+    /// The tolerance if all voters and connections worked.
+    configured_failures: usize,
     checks: Vec<CheckedPair>,
     members: Vec<Row>,
 }
@@ -83,7 +88,7 @@ pub(super) struct EnsembleOptions {
     /// member's host.
     ///
     /// Exit codes with this option: 0 all members are serving, 1 refused or no response, 2 wrong arguments, 3 there is a quorum but some
-    /// member is not known to be serving or a finding threatens the quorum, 4 no quorum.
+    /// member is not known to be serving, the tolerance is reduced or a finding threatens the quorum, 4 no quorum.
     #[arg(id = "ensemble", long = "ensemble", conflicts_with_all = ["live", "no_version"])]
     pub(super) is_on: bool,
     /// The AdminServers for --ensemble, of which the first reachable one is used. Defaults to PADDOCK_ADMIN_SERVER, or 127.0.0.1:8080.
@@ -113,7 +118,7 @@ fn print(admin: &AdminArguments, config: Option<&Path>, is_json: bool) -> ExitCo
         return console::fail("cannot read the AdminServer's response; use the same Paddock version as the server", ExitCode::FAILURE);
     };
     let status = match summary.has_quorum {
-        true if summary.members.iter().all(Row::serves) && !summary.members.iter().any(|row| summary.threatens_quorum(row)) => 0,
+        true if summary.is_healthy() => 0,
         true => DEGRADED,
         false => NO_QUORUM,
     };
@@ -127,7 +132,11 @@ impl MemberStates {
             None => Members::default(),
         };
         let report = |state: &Value| CheckReport::deserialize(&state["checks"]).ok();
-        let reports: BTreeMap<_, _> = self.states.iter().filter_map(|(&id, state)| Some((ServerId(id), report(state)?))).collect();
+        let mut reports: BTreeMap<_, _> = self.states.iter().filter_map(|(&id, state)| Some((ServerId(id), report(state)?))).collect();
+        let outdated = reports.iter_mut().filter(|(id, _)| !self.checked_by.contains(&id.0));
+        for outcome in outdated.flat_map(|(_, report)| report.outcomes.values_mut()).filter(|outcome| **outcome == CheckOutcome::Passed) {
+            *outcome = CheckOutcome::NotChecked;
+        }
         let leader_members = self.leader_state().and_then(report).and_then(|report| report.members()).unwrap_or_else(|| members.clone());
         let verifier = match self.configuration {
             Some(_) => tolerance::quorum_rule(&leader_members),
@@ -153,7 +162,14 @@ impl MemberStates {
         let counted = rows.iter().filter(|row| self.is_counted(row)).map(|row| ServerId(row.id)).collect();
         let tolerance = tolerance::assess(&verifier, &counted, &reports);
         let tolerated_failures = if has_quorum { tolerance.failures } else { 0 };
-        Some(EnsembleTable { reported_by: self.server_id, has_quorum, tolerated_failures, checks: tolerance.checks, members: rows })
+        Some(EnsembleTable {
+            reported_by: self.server_id,
+            has_quorum,
+            tolerated_failures,
+            configured_failures: tolerance.configured,
+            checks: tolerance.checks,
+            members: rows,
+        })
     }
 
     /// The state of the reporting server's leader, or of any leader if the reporting server has none.
@@ -269,12 +285,19 @@ impl Row {
 }
 
 impl EnsembleTable {
+    fn is_healthy(&self) -> bool {
+        self.tolerated_failures >= self.configured_failures && self.members.iter().all(|row| row.serves() && !self.threatens_quorum(row))
+    }
+
     fn threatens_quorum(&self, row: &Row) -> bool {
         let has = |code: Code| row.findings.iter().flatten().any(|name| name == code.name());
-        // Without the finding, a missing election connection may be one that a restarted server is about to open.
-        let is_lasting =
-            |outcome: CheckOutcome| outcome.has_failed() || (outcome == CheckOutcome::Disconnected && has(Code::PeerUnreachable));
-        row.is_voter && (THREATS.into_iter().any(has) || self.checks.iter().any(|pair| pair.from == row.id && is_lasting(pair.outcome)))
+        let is_threat = |outcome: CheckOutcome| match outcome {
+            CheckOutcome::Disconnected => has(Code::PeerUnreachable),
+            // Only a check can show that the invalid certificate is not needed between servers.
+            CheckOutcome::NotChecked => has(Code::CertificateInvalid),
+            _ => outcome.has_failed(),
+        };
+        row.is_voter && (THREATS.into_iter().any(has) || self.checks.iter().any(|pair| pair.from == row.id && is_threat(pair.outcome)))
     }
 
     fn table(&self) -> String {
@@ -328,6 +351,7 @@ impl EnsembleTable {
                 CheckOutcome::QuorumPortFailed => "cannot open a new connection to the quorum port of",
                 CheckOutcome::ElectionPortFailed => "cannot open a new connection to the election port of",
                 CheckOutcome::Disconnected => "has no election connection to",
+                CheckOutcome::Unanswered => "got no answer in time from",
                 CheckOutcome::NotConfigured => "is not configured to count the vote of",
             };
             text += &format!("Server {from} {problem} server {to}.\n");
@@ -355,7 +379,8 @@ mod tests {
             (3, json!({"mode": "follower"})),
         ]);
         let configuration = Some(lines.to_owned());
-        let report = MemberStates { server_id: 1, leader_id: Some(2), client_port: 0, tick_time: 2000, configuration, states };
+        let report =
+            MemberStates { server_id: 1, leader_id: Some(2), client_port: 0, tick_time: 2000, configuration, states, checked_by: vec![1] };
         report.summarize().expect("a valid configuration")
     }
 
@@ -363,6 +388,7 @@ mod tests {
     fn a_follower_that_the_leader_has_dropped_is_not_counted() {
         assert_eq!(table_of(&["1", "3"], &[], "passed").tolerated_failures, 1);
         assert_eq!(table_of(&["1"], &[], "passed").tolerated_failures, 0);
+        assert!(table_of(&["1", "3"], &[], "passed").is_healthy() && !table_of(&["1"], &[], "passed").is_healthy());
     }
 
     #[test]
@@ -373,6 +399,8 @@ mod tests {
             ("failover-check-failed", "quorum-port-failed", true),
             ("peer-unreachable", "disconnected", true),
             ("peer-unreachable", "passed", false),
+            ("certificate-invalid", "not-checked", true),
+            ("certificate-invalid", "passed", false),
             ("no-quorum", "disconnected", false),
         ] {
             let table = table_of(&["1", "3"], &[code], outcome);
@@ -386,7 +414,15 @@ mod tests {
         let summary = |leader: i64, own: Value| {
             let configuration = Some("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\nversion=0".to_owned());
             let states = [(1, own), (2, json!({"silence": "unsupported"})), (3, json!({"silence": "unsupported"}))].into();
-            let report = MemberStates { server_id: 1, leader_id: Some(leader), client_port: 0, tick_time: 2000, configuration, states };
+            let report = MemberStates {
+                server_id: 1,
+                leader_id: Some(leader),
+                client_port: 0,
+                tick_time: 2000,
+                configuration,
+                states,
+                checked_by: Vec::new(),
+            };
             let summary = report.summarize().expect("a valid configuration");
             assert!(summary.has_quorum);
             (Vec::from_iter(summary.members.into_iter().map(|row| row.role)).join(" "), summary.tolerated_failures)

@@ -183,7 +183,14 @@ pub(super) async fn listen(
     }
     match failure {
         Some(failure) if listeners.is_empty() => return Err(failure),
-        Some((address, error)) => tracing::warn!(%address, %error, "cannot listen on one of the addresses: using the others"),
+        Some((address, error)) => {
+            // A follower binds its quorum port again for every connection check.
+            static LAST_LOGGED: parking_lot::Mutex<Option<HostPort>> = parking_lot::Mutex::new(None);
+            let previous = LAST_LOGGED.lock().replace(address.clone());
+            if previous.as_ref() != Some(&address) {
+                tracing::warn!(%address, %error, "cannot listen on one of the addresses: using the others");
+            }
+        }
         None => {}
     }
     Ok(listeners)

@@ -133,9 +133,7 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
     if !settings.http.page_enabled || !authorization::is_local(request) || request.may_be_cross_site() {
         authorization::require_root(services, request).await?;
     }
-    if request.query("check") == Some("true") {
-        checks::run_everywhere(node).await;
-    }
+    let checked_by = if request.query("check") == Some("true") { checks::run_everywhere(node).await } else { Vec::new() };
     let answers = ask_all(services, json!({"ask": "state", "withZxid": true})).await.into_iter();
     let states = answers.map(|(id, answer)| (id.to_string(), answer.unwrap_or_else(|silence| json!({"silence": word(silence)}))));
     Ok(json!({
@@ -144,6 +142,7 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
         "client_port": if settings.network.has_client_port { settings.network.client_port } else { 0 },
         "tick_time": settings.session.tick_time_ms,
         "configuration": node.ensemble.as_ref().map(|ensemble| ensemble.members.current().text(0)),
+        "checked_by": checked_by,
         "states": Value::from_iter(states),
     }))
 }

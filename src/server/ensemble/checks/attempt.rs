@@ -21,9 +21,11 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) async fn check(peers: &Peers, own: ServerId, target: ServerId) -> Option<CheckResult> {
     let link_number = peers.election_link_number(target)?;
     let mut result = CheckResult { link_number, outcome: CheckOutcome::NotChecked, error: None };
+    let unanswered = CheckResult { link_number, outcome: CheckOutcome::Unanswered, error: None };
     let announce = || CheckQuery::ExpectCheck { from: own.0 }.send(peers, target);
     let token = match announce().await {
         Ok(Value::Null) | Err(NoAnswer::Unsupported) => return Some(result),
+        Err(NoAnswer::Late) => return Some(unanswered),
         answer => answer.ok()?.as_u64()?,
     };
     for limit in LIMITS {
@@ -38,7 +40,11 @@ pub(super) async fn check(peers: &Peers, own: ServerId, target: ServerId) -> Opt
         };
         result = CheckResult { link_number, outcome, error: Some(error) };
         sleep(RETRY_PAUSE).await;
-        if peers.election_link_number(target)? != link_number || announce().await.ok()?.as_u64()? != token {
+        let answer = announce().await;
+        if answer == Err(NoAnswer::Late) {
+            return Some(unanswered);
+        }
+        if peers.election_link_number(target)? != link_number || answer.ok()?.as_u64()? != token {
             return None;
         }
     }

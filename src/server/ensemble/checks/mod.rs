@@ -100,28 +100,27 @@ pub(in crate::server) fn repeat_after_reload(node: &Node) {
     }
 }
 
-/// Makes all members check now, and waits for those that respond.
-pub(in crate::server) async fn run_everywhere(node: &Arc<Node>) {
-    let Some(ensemble) = &node.ensemble else { return };
+/// Makes all members check now, and returns the ids of those that have finished in time.
+pub(in crate::server) async fn run_everywhere(node: &Arc<Node>) -> Vec<i64> {
+    let Some(ensemble) = &node.ensemble else { return Vec::new() };
     let members = ensemble.members.current().servers;
-    let rounds: JoinSet<_> = members.into_keys().map(|id| run_on(Arc::clone(node), id)).collect();
-    let _ = timeout(ROUND_WAIT, rounds.join_all()).await;
+    let rounds: JoinSet<_> = members.into_keys().map(|id| timeout(ROUND_WAIT, run_on(Arc::clone(node), id))).collect();
+    rounds.join_all().await.into_iter().filter_map(|finished| finished.ok().flatten()).collect()
 }
 
-async fn run_on(node: Arc<Node>, id: ServerId) -> Option<()> {
-    let round = ask_round(&node, id, CheckQuery::StartChecks).await?;
+async fn run_on(node: Arc<Node>, id: ServerId) -> Option<i64> {
+    let round = ask(&node, id, CheckQuery::StartChecks).await.ok()?.as_u64()?;
     loop {
         sleep(POLL_PAUSE).await;
-        if ask_round(&node, id, CheckQuery::FinishedChecks).await? >= round {
-            return Some(());
+        if ask(&node, id, CheckQuery::FinishedChecks).await.ok()?.as_u64()? >= round {
+            return Some(id.0);
         }
     }
 }
 
-async fn ask_round(node: &Node, id: ServerId, query: CheckQuery) -> Option<u64> {
-    let peers = node.peers()?;
-    let answer = if id == peers.own_id() { query.answer(node).await } else { query.send(peers, id).await.ok()? };
-    answer.as_u64()
+async fn ask(node: &Node, id: ServerId, query: CheckQuery) -> Result<Value, NoAnswer> {
+    let peers = node.peers().ok_or(NoAnswer::Unreachable)?;
+    if id == peers.own_id() { Ok(query.answer(node).await) } else { query.send(peers, id).await }
 }
 
 /// This member's current results; `None` on a standalone server.

@@ -56,10 +56,9 @@ pub(in crate::server) async fn run(node: Arc<Node>, settings: Settings, is_secur
             round_due = now + period * targets.len() as u32;
         }
         let due = due_targets(checks, peers, &targets, is_full_round);
-        let role = ensemble.status().serving;
-        check_all(checks, peers, own, &due, role.is_some()).await;
+        check_all(checks, peers, own, &due).await;
         checks.state.lock().finished_round = round;
-        if role != Some(ServerState::Leading) {
+        if ensemble.status().serving != Some(ServerState::Leading) {
             checks.state.lock().reports.clear();
             collection_due = now;
         } else if now >= collection_due || !due.is_empty() {
@@ -86,22 +85,24 @@ fn targets_of(own: ServerId, members: &Members, has_observer_masters: bool) -> B
 fn due_targets(checks: &ConnectionChecks, peers: &Peers, targets: &BTreeSet<ServerId>, is_full_round: bool) -> Vec<ServerId> {
     let mut state = checks.state.lock();
     state.results.retain(|&id, result| peers.election_link_number(id) == Some(result.link_number));
-    let is_due = |id: &ServerId| is_full_round || state.results.get(id).is_none_or(|result| result.outcome.has_failed());
+    let is_final = |outcome: CheckOutcome| matches!(outcome, CheckOutcome::Passed | CheckOutcome::NotChecked);
+    let is_due = |id: &ServerId| is_full_round || state.results.get(id).is_none_or(|result| !is_final(result.outcome));
     targets.iter().copied().filter(|id| is_due(id) && peers.election_link_number(*id).is_some()).collect()
 }
 
-/// Checks the voters in parallel, and updates the findings. A server that is not serving leaves the network to the election.
-async fn check_all(checks: &ConnectionChecks, peers: &Arc<Peers>, own: ServerId, due: &[ServerId], is_serving: bool) {
+/// Checks the voters in parallel, and updates the findings.
+async fn check_all(checks: &ConnectionChecks, peers: &Arc<Peers>, own: ServerId, due: &[ServerId]) {
     let mut attempts = JoinSet::new();
     for &id in due {
         let peers = Arc::clone(peers);
-        attempts.spawn(async move { (id, if is_serving { attempt::check(&peers, own, id).await } else { None }) });
+        attempts.spawn(async move { (id, attempt::check(&peers, own, id).await) });
     }
     let results = attempts.join_all().await;
     let mut state = checks.state.lock();
     for (id, result) in results {
         // Without a new result, an earlier failure remains, but an earlier success is out of date.
         let earlier = state.results.remove(&id).filter(|earlier| earlier.outcome.has_failed());
+        let result = result.filter(|result| earlier.is_none() || result.outcome != CheckOutcome::Unanswered);
         state.results.extend(result.or(earlier).map(|result| (id, result)));
     }
     let failures = state.results.iter().filter_map(|(id, result)| {
