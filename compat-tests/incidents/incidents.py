@@ -220,13 +220,12 @@ def open_files_exhausted(bed: Testbed) -> Iterator[None]:
 
 @contextmanager
 def link_saturated(bed: Testbed) -> Iterator[None]:
-    """Each write occupies the link to zk-a for three seconds, and the next one follows at once."""
+    """Keeps about four seconds of writes queued on the link to zk-a."""
     sh("tc qdisc add dev zk-a root tbf rate 1mbit burst 16k latency 100ms")
     with bed.b.session() as writer, bed.a.session() as reader:
         def write() -> None:
-            for _ in range(3):
-                writer.set_data("/", bytes(400_000))
-                reader.set_data("/", b"")
+            for _ in range(10 - len(writer.children("/")) + len(reader.children("/"))):
+                writer.create("/n", bytes(50_000), flags=zk.SEQUENTIAL)
 
         with repeating(write):
             yield
