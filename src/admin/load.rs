@@ -108,7 +108,7 @@ pub struct Client<'a> {
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Outcome {
+pub(crate) struct SampleOutcome {
     pub(crate) error: Option<ErrorCode>,
     /// The number of created znodes that are not ephemeral, minus the number of deleted znodes of any kind.
     pub(crate) growth: i32,
@@ -117,7 +117,7 @@ pub(crate) struct Outcome {
 }
 
 /// A write is sampled when it arrives, so that stalled writes are visible too. Its connection sets the outcome later.
-pub(crate) type SharedOutcome = Arc<OnceLock<Outcome>>;
+pub(crate) type SharedOutcome = Arc<OnceLock<SampleOutcome>>;
 
 /// One request or event.
 #[derive(Debug)]
@@ -177,12 +177,12 @@ impl Sample {
         &self.text[self.path_bytes.into()..]
     }
 
-    pub(super) fn outcome(&self) -> Outcome {
+    pub(super) fn outcome(&self) -> SampleOutcome {
         self.outcome.as_deref().and_then(OnceLock::get).copied().unwrap_or_default()
     }
 
     fn memory(&self) -> usize {
-        let outcome_bytes = if self.outcome.is_some() { 2 * size_of::<usize>() + size_of::<OnceLock<Outcome>>() } else { 0 };
+        let outcome_bytes = if self.outcome.is_some() { 2 * size_of::<usize>() + size_of::<OnceLock<SampleOutcome>>() } else { 0 };
         size_of::<Self>() + self.text.len() + outcome_bytes
     }
 }

@@ -1,6 +1,6 @@
 //! Builds the tables of `top`: parses the query, groups one server's samples by a key, and merges the results of several servers.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -156,15 +156,21 @@ fn chosen<'a>(seconds: &'a [Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
 /// Returns the amounts that each sample represents. The samples must be in chronological order.
 ///
 /// Ephemeral znodes are not growth, because they can disappear without a request. The result of a delete does not say whether the znode was
-/// ephemeral, so deletes are first matched with the ephemerals that their session has created under the same parent.
+/// ephemeral, so deletes are first matched with the ephemerals that their session has created under the same parent, unless a
+/// persistent znode was created with that name, ignoring any sequence number.
 fn amounts_of(samples: &[(&Sample, Arc<str>)]) -> Vec<Sums> {
     let mut unmatched = HashMap::<(SessionId, &str), f64>::new();
+    let mut persistent = HashSet::<&str>::new();
     let mut all = Vec::with_capacity(samples.len());
     for (sample, _) in samples {
         let outcome = sample.outcome();
         let weight = f64::from(sample.weight);
         let mut growth = f64::from(outcome.growth) * weight;
-        if outcome.ephemerals > 0 || outcome.growth < 0 {
+        let name = sample.path().trim_end_matches(|character: char| character.is_ascii_digit());
+        if outcome.growth > 0 {
+            persistent.insert(name);
+        }
+        if outcome.ephemerals > 0 || (outcome.growth < 0 && !persistent.contains(name)) {
             let parent = sample.path().rsplit_once('/').map_or("", |(parent, _)| parent);
             let ephemerals = unmatched.entry((sample.session, parent)).or_default();
             let matched = (-growth).max(0.0).min(*ephemerals);

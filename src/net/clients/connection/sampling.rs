@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use super::{Connection, State};
-use crate::admin::load::{Client, Outcome, SharedOutcome, Work};
+use crate::admin::load::{Client, SampleOutcome, SharedOutcome, Work};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::tree::apply::Applied;
@@ -28,7 +28,7 @@ impl Connection {
         let error = code.map_or(ErrorCode::OK, |code| ErrorCode(i32::from_be_bytes(*code)));
         // Client libraries return NoNode from `exists` as an ordinary result.
         let has_failed = error != ErrorCode::OK && (op, error) != (OpCode::EXISTS, ErrorCode::NO_NODE);
-        let outcome = has_failed.then(|| Arc::new(OnceLock::from(Outcome { error: Some(error), ..Outcome::default() })));
+        let outcome = has_failed.then(|| Arc::new(OnceLock::from(SampleOutcome { error: Some(error), ..SampleOutcome::default() })));
         self.record_sample(state, Work::Request(op, body), cost, body.len() + reply_bytes, outcome);
     }
 
@@ -43,15 +43,15 @@ impl Connection {
 
 /// In a failed multi, the operations before the cause have the code OK, so the first other code is the cause.
 #[cold]
-pub(super) fn outcome_of(applied: &Applied<'_>) -> Outcome {
+pub(super) fn outcome_of(applied: &Applied<'_>) -> SampleOutcome {
     let parts = if let Applied::Multi(parts) = applied { parts.as_slice() } else { std::slice::from_ref(applied) };
-    let mut outcome = Outcome::default();
+    let mut outcome = SampleOutcome::default();
     for part in parts {
         match part {
             Applied::Created { stat, .. } if stat.ephemeral_owner != 0 => outcome.ephemerals += 1,
             Applied::Created { .. } => outcome.growth += 1,
             Applied::Deleted => outcome.growth -= 1,
-            Applied::Failed(error) if *error != ErrorCode::OK => return Outcome { error: Some(*error), ..Outcome::default() },
+            Applied::Failed(error) if *error != ErrorCode::OK => return SampleOutcome { error: Some(*error), ..SampleOutcome::default() },
             _ => {}
         }
     }
