@@ -235,8 +235,8 @@ self-repair-rounds: build build-disk-store ## wiped and corrupt members under lo
 
 .PHONY: procedures
 procedures: build build-disk-store ## SEQUENCES (500) of operators' procedures, with ZooKeeper as the control; PROCEDURES=--help
-	compat-tests/procedures/run --count $(SEQUENCES) $(if $(RELEASED),--released $(RELEASED)) $(PROCEDURES)
-	SEQUENCES=$(SEQUENCES) compat-tests/pytest compat-tests/procedures/test_disasters.py::test_random_sequences_of_disasters
+	SEQUENCES=$(SEQUENCES) $(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/pytest compat-tests/procedures --long -k sequence -n 4 \
+		--resume --control 25 $(PROCEDURES)
 
 tenants-long: build ## five real clients throttled to one request per second for ten session timeouts; fairness between two heavy tenants
 	compat-tests/pytest compat-tests/tenants --long

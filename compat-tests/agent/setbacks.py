@@ -1,4 +1,5 @@
 """Roles with hooks of their own, in an ensemble that is restored, wiped or replaced. No agent is restarted for that."""
+import shutil
 import signal
 import time
 
@@ -61,6 +62,32 @@ def wiped(network: Network) -> None:
     network.set_back()
     wait("a new term", lambda: web.get("/serve/web")[0] == 200 and web.state()["roles"]["db"]["term"]["term"] > 1)
     assert holder.state()["roles"]["db"]["term"]["changes"][-1]["cause"] == "recovery" and waiter.wait(60) == 0
+    journal(network)
+    assert_terms_grow(hosts)
+
+
+def recovered(network: Network) -> None:
+    """Two members lose their disks, and the third has missed a switchover. Its record names the master that has the older data."""
+    network.start_ensemble(tick=500)
+    old, new = hosts = [host.start_agent() for host in pair(network)]
+    active([old])
+    wait("a standby", new.is_ready)
+    stale, *others = network.members
+    stale.kill()
+    network.leader()
+    new.command("switch", "db", "--to", new.name)
+    move(active([new]), 5)
+    term = new.state()["roles"]["db"]["term"]["term"]
+    for member in others:
+        member.kill()
+        shutil.rmtree(member.data_dir / "version-2")
+        member.remove_store()
+    stale.launch()
+    wait("the stale member", lambda: stale.log_text().count("joining the ensemble") == 2)
+    for member in others:
+        member.launch()
+    wait("a new term", lambda: new.is_active() and new.state()["roles"]["db"]["term"]["term"] > term)
+    assert "ending all sessions" in stale.log_text()
     journal(network)
     assert_terms_grow(hosts)
 

@@ -53,7 +53,7 @@ def test_bad_input_is_handled(network, scenario):
     scenario(network)
 
 
-@pytest.mark.parametrize("scenario", [setbacks.restored, setbacks.wiped, *long(setbacks.replaced)])
+@pytest.mark.parametrize("scenario", [setbacks.restored, setbacks.wiped, setbacks.recovered, *long(setbacks.replaced)])
 def test_a_role_survives_the_ensembles_data_loss(network, scenario):
     scenario(network)
 

@@ -76,6 +76,12 @@ def free_port():
     raise ServerError("no free port found")
 
 
+def release_ports() -> None:
+    """Makes all ports of this process available again. None of its servers may be started afterwards."""
+    fcntl.lockf(_port_locks(), fcntl.LOCK_UN)
+    _given.clear()
+
+
 def four_letter(server, word, seconds=5):
     """The whole answer to a four-letter word, as text; raises OSError when the server cannot be reached.
 

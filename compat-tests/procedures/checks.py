@@ -3,12 +3,9 @@ import collections
 import shutil
 import time
 
-import directories
-import machines
-import stage
-import waits
-import writes
-import zkwire as zk
+from testkit import stage, zk
+
+from . import directories, machines, waits, writes
 
 POLL_SECONDS = 0.05
 # After this time a member that gives no true reason counts as one that stays down; sooner if it was down at the last look too.
@@ -178,6 +175,7 @@ class Watcher:
         fleet = self.fleet
         is_afresh = sum(machine in fleet.voting and machine not in out for machine in view.serving) <= len(fleet.voters) // 2
         out = fleet.up if is_afresh else out
+        self.records[-1]["was_emptied"] = True
         self.log(f"the rig empties {', '.join(map(str, out))}; their files are in stuck-at-{step}")
         fleet.stop(out)
         for machine in fleet.machines.values() if is_afresh else out:

@@ -1,16 +1,15 @@
 """What operators, their tools and their disks do to the directories of a member."""
 import functools
 import os
+import re
 import shutil
 import subprocess
 import time
 
-import debian
-import deps
-import writes
-from machines import JVM
-from testkit import cluster, disks
-from waiting import wait_for
+from testkit import cluster, debian, deps, disks, wait_for
+
+from . import writes
+from .machines import JVM
 
 OLD_SECONDS = 10 * 24 * 3600
 HOLE_BYTES = 512
@@ -157,10 +156,14 @@ def unwrite(path, offset, shape):
         os.truncate(path, offset)
 
 
-def has_any(machine, paths):
-    """Whether a log or a snapshot in or below its directories has one of these writes."""
+def stored_writes(machine):
+    """The writes in the logs and snapshots in or below the member's directories."""
     files = [file for directory in machine.directories.values() for kind in ("log", "snapshot") for file in directory.rglob(f"{kind}.*")]
-    return any(path.encode() in content for content in map(lambda file: file.read_bytes(), files) for path in paths)
+    return {path.decode() for file in files for path in re.findall(rb"/batch-\d+-\d{3}", file.read_bytes())}
+
+
+def has_any(machine, paths):
+    return not stored_writes(machine).isdisjoint(paths)
 
 
 def await_write(machines, path):

@@ -5,18 +5,15 @@ import pathlib
 import re
 import signal
 
-import deps
-import servers
-import stage
-from members import Ensemble, wait_for
-from sequences import SNAP_COUNT
-from testkit import cluster
+from testkit import Ensemble, cluster, deps, servers, stage, wait_for
+
+from .sequences import SNAP_COUNT
 
 TICK_MS, INIT_LIMIT = 100, 15
 # A JVM on a busy machine needs longer.
 JAVA_LIMITS = {"initLimit": "60", "syncLimit": "40"}
 SETTINGS = {
-    "tickTime": str(TICK_MS), "initLimit": str(INIT_LIMIT), "syncLimit": "15", "maxSessionTimeout": "60000",
+    "tickTime": str(TICK_MS), "initLimit": str(INIT_LIMIT), "syncLimit": "15", "maxSessionTimeout": "600000",
     "snapCount": str(SNAP_COUNT), "preAllocSize": "16", "skipACL": "yes", "paddock.drainTimeMs": "0",
     "fastleader.maxNotificationInterval": "1000",
 }

@@ -3,16 +3,12 @@ import contextlib
 import signal
 import time
 
-import directories
-import machines
-import reconfig
-import sequences
-import servers
-import writes
-import zkwire as zk
-from checks import Watcher
-from members import sync, wait_for
-from testkit import cluster
+from testkit import cluster, servers, sync, wait_for, zk
+from testkit.script_helpers import reconfig
+
+from . import directories, machines, sequences, writes
+from .checks import Watcher
+from .loss_rule import LossRule
 
 
 class Player:
@@ -23,12 +19,14 @@ class Player:
         self.folder, self.log = folder, log
         self.step, self.procedure_name = 0, None
         self.copies = {}
+        self.rule = LossRule(self.watcher, is_enforced=bool(programs))
 
     def named(self, names):
         return [self.fleet[name] for name in names]
 
     def harmed(self, name):
         self.fleet[name].is_intact = False
+        self.rule.note_harm(self.fleet[name])
         return self.fleet[name]
 
     def procedure(self, name):
@@ -45,6 +43,7 @@ class Player:
         self.log(", ".join(f"{other} is {machine}" for other, machine in sorted(named.items())))
 
     def start(self, names):
+        self.rule.note_start(self.named(names))
         self.fleet.start(self.named(names))
 
     def stop(self, names):
@@ -58,6 +57,7 @@ class Player:
 
     def check(self, whole_trees=None):
         self.watcher.check(self.step, self.procedure_name, bool(whole_trees))
+        self.rule.check()
 
     def acknowledge(self, paths):
         self.watcher.acknowledged |= paths
@@ -68,9 +68,10 @@ class Player:
         if not self.watcher.serving:
             self.log("nobody serves, so the batch is left out")
             return
+        self.rule.hold_lock()
         paths = set()
         try:
-            writes.write(self.watcher.serving, batch, count, paths)
+            self.rule.note_write(writes.write(self.watcher.serving, batch, count, paths))
             directories.await_write(self.watcher.serving, writes.path(batch, count - 1))
         except AssertionError as error:
             self.watcher.fault("writes fail", str(error))
@@ -99,6 +100,7 @@ class Player:
 
     def initialize(self, name):
         (self.fleet[name].data_dir / "initialize").touch()
+        self.rule.is_loss_hidden = True
 
     def purge(self, names):
         for machine in self.named(names):
@@ -236,4 +238,5 @@ def play(sequence, folder, programs, last_step=None):
             player.watcher.fault("a step fails", f"step {player.step} of {player.procedure_name}: {error}")
         finally:
             servers.kill_all()
+            player.rule.stop_client()
     return {"records": player.watcher.records, "faults": player.watcher.faults}

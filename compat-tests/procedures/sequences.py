@@ -492,8 +492,3 @@ def fingerprint(sequence):
 def step_text(number, step):
     words = (",".join(word) if isinstance(word, list) else str(word) for word in step)
     return f"{number:4} {'' if step[0] == 'procedure' else '  '}{' '.join(words)}"
-
-
-def text(sequence):
-    steps = (step_text(number, step) for number, step in enumerate(sequence["steps"]))
-    return "\n".join([f"seed {sequence['seed']}: {json.dumps(sequence['layout'])}", *steps])

@@ -3,7 +3,9 @@
 After a procedure that may lose writes, the client must lose its session and reconnect by itself, fencing tokens must keep increasing, and
 the discarded writes must stay on disk. After any other procedure, the client must keep its session and its lock.
 """
+import base64
 import contextlib
+import hashlib
 import json
 import os
 import pathlib
@@ -13,13 +15,15 @@ import shutil
 import urllib.request
 
 import pytest
-from kazoo.client import KazooClient, KazooState
-from kazoo.retry import KazooRetry
-from testkit import Server, free_port, run_paddock, sync, wait_for, zk
+from testkit import Server, disks, free_port, run_paddock, servers, stage, sync, wait_for, zk
+
+from .holder import LockHolder
 
 SECONDS = 60
 COMMIT_LOG_COUNT = 500
 CONSENT = ("--yes", "--accept-loss")
+LOGIN = "archiver:a-password-for-the-archiver"
+READER = "archiver:" + base64.b64encode(hashlib.sha1(LOGIN.encode()).digest()).decode()
 SETTINGS = {
     "tickTime": "500", "initLimit": "40", "syncLimit": "20", "maxSessionTimeout": "600000", "preAllocSize": "64", "skipACL": "yes",
     "paddock.drainTimeMs": "0", "snapshotSizeFactor": "-1", "admin.enableServer": "true", "admin.rateLimiterIntervalInMS": "0",
@@ -37,7 +41,8 @@ def start(*members):
 def launch(member):
     before = member.log_text().count("joining the ensemble")
     member.launch()
-    wait_for(lambda: member.log_text().count("joining the ensemble") > before, "the start of the server", SECONDS)
+    if re.search(r"^(server\.|dynamicConfigFile)", member.config_path.read_text(), re.MULTILINE):
+        wait_for(lambda: member.log_text().count("joining the ensemble") > before, "the start of the server", SECONDS)
 
 
 def kill(*members):
@@ -66,28 +71,22 @@ def has_on_disk(member, text):
 
 
 class Site:
-    """Three servers, and the client that holds the lock."""
+    """The servers, and the client that holds the lock."""
 
-    def __init__(self, folder, is_dynamic):
+    def __init__(self, folder, is_dynamic, count=3, is_standalone=False):
         self.folder = folder
         self.is_dynamic = is_dynamic
         self.lines = {}
-        self.members = [self.new_member() for _ in range(3)]
-        self.list_members(self.members, self.members)
+        self.members = [self.new_member() for _ in range(count)]
+        self.list_members(self.members, [] if is_standalone else self.members)
         start(*self.members)
-        self.token = 0
         self.batches = 0
         self.discarded = []
-        self.states = []
-        forever = KazooRetry(max_tries=-1, max_delay=0.2)
-        self.holder = KazooClient(self.hosts(), timeout=600, connection_retry=forever, command_retry=KazooRetry(-1, deadline=SECONDS))
-        self.holder.add_listener(self.states.append)
-        self.holder.start(SECONDS)
+        self.holder = LockHolder(self.hosts())
         self.take_lock()
 
     def close(self):
-        self.holder.stop()
-        self.holder.close()
+        self.holder.end()
 
     def hosts(self):
         return ",".join(member.address for member in self.members)
@@ -95,6 +94,7 @@ class Site:
     def new_member(self):
         sid = len(self.lines) + 1
         settings = SETTINGS | {"reconfigEnabled": str(self.is_dynamic).lower(), "admin.serverPort": free_port()}
+        settings |= {"paddock.archive.address": servers.HOST, "paddock.archive.port": free_port(), "paddock.archive.readerDigest": READER}
         member = Server("paddock", self.folder / str(sid), settings)
         member.keeps_config = True
         member.data_dir.mkdir()
@@ -104,12 +104,11 @@ class Site:
 
     def list_members(self, targets, members):
         for target in targets:
+            target.settings["standaloneEnabled"] = "false" if len(members) == 1 else None
             target.config_path.write_text(target.config_text() + "".join(f"{self.lines[member]}\n" for member in members))
 
     def take_lock(self):
-        self.lock = self.holder.Lock("/lock")
-        assert self.lock.acquire(timeout=SECONDS)
-        self.states.clear()
+        self.holder.take_lock("/lock")
         self.write()
 
     def write(self, count=1):
@@ -121,20 +120,20 @@ class Site:
         for member in running:
             member.wait_serving(SECONDS)
         self.holder.retry(self.holder.ensure_path, path)
-        token = self.holder.retry(self.holder.exists, path).czxid
-        assert token > self.token, "a fencing token went backward"
-        self.token = token
+        self.holder.note_token(self.holder.retry(self.holder.exists, path).czxid)
         wait_for(lambda: all(has_on_disk(member, path) for member in running), "the write in every log", SECONDS)
         return path
 
     def expect_lock_lost(self):
-        wait_for(lambda: KazooState.LOST in self.states and self.holder.connected, "a new session of the lock holder", SECONDS)
+        with zk.Client(self.members[0].host, self.members[0].port) as newcomer:
+            newcomer.set_data("/", b"")
+            self.holder.note_token(newcomer.get_data("/")[1].mzxid)
+        assert not self.holder.has_kept_session(), "a session continues although acknowledged writes may be lost"
         self.take_lock()
 
     def expect_lock_kept(self):
         self.write()
-        assert KazooState.LOST not in self.states
-        assert self.holder.retry(self.holder.get_children, "/lock") == [self.lock.node]
+        assert self.holder.has_kept_session(), "a session has ended although no write was lost"
 
     def expect_discarded(self, path, keeper):
         assert not self.holder.retry(self.holder.exists, path)
@@ -143,12 +142,12 @@ class Site:
     def back_up(self):
         return json.loads(run_paddock("backup", "--config", self.members[0].config_path, "--json", self.folder / "backups").stdout)
 
-    def restore(self, backup, *options):
-        for member in self.members:
+    def restore(self, backup, *options, members=None):
+        for member in members or self.members:
             (member.data_dir / "version-2").rename(member.data_dir / f"version-2.before-{self.batches}")
             member.remove_store()
             run_paddock("restore", backup["path"], "--config", member.config_path, *options)
-        start(*self.members)
+        start(*members or self.members)
 
     def verify(self):
         for path, keeper in self.discarded:
@@ -168,8 +167,6 @@ def replace_one_disk(site):
 
 
 def move_with_a_backup(site):
-    # A recovered member removes this file at its next poll. If it is killed before that, `paddock backup` refuses its data.
-    wait_for(lambda: not (site.members[0].data_dir / "paddock.waiting").exists(), "the end of the member's recovery", SECONDS)
     kill(*site.members)
     site.restore(site.back_up(), "--keep-sessions")
     site.expect_lock_kept()
@@ -184,6 +181,25 @@ def restore_offline(site):
     site.expect_discarded(later, site.members[0])
 
 
+def restore_to_a_point_in_time(site):
+    site.write()
+    zxid = site.holder.token
+    later = site.write()
+    backup = site.back_up()
+    kill(*site.members)
+    site.restore(backup, "--to-zxid", hex(zxid))
+    site.expect_lock_lost()
+    site.expect_discarded(later, site.members[0])
+
+
+def restore_one_member(site):
+    backup = site.back_up()
+    kill(site.members[0])
+    site.write()
+    site.restore(backup, members=site.members[:1])
+    site.expect_lock_kept()
+
+
 def restore_online(site):
     backup = site.back_up()
     later = site.write()
@@ -192,6 +208,7 @@ def restore_online(site):
     url = f"http://{leader.host}:{leader.settings['admin.serverPort']}/commands/restore"
     request = urllib.request.Request(url, snapshot.read_bytes(), {"Authorization": "ip", "Content-Type": "application/octet-stream"})
     urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SECONDS).close()
+    site.members[0].wait_serving(SECONDS)
     site.expect_lock_lost()
     site.expect_discarded(later, leader)
     assert not any((member.data_dir / "paddock.repairs").exists() for member in site.members), "a restore is not corruption"
@@ -259,7 +276,10 @@ def lose_two_hosts(site):
     site.expect_discarded(later, lost[1])
 
 
-PROCEDURES = [replace_one_disk, move_with_a_backup, restore_offline, restore_online, lose_two_disks, force_recovery, lose_two_hosts]
+PROCEDURES = [
+    replace_one_disk, move_with_a_backup, restore_offline, restore_to_a_point_in_time, restore_one_member, restore_online, lose_two_disks,
+    force_recovery, lose_two_hosts,
+]
 
 
 def play(folder, is_dynamic, procedures, chance):
@@ -299,6 +319,116 @@ def test_a_new_ensemble_needs_a_stopped_survivor_a_lost_quorum_and_consent(ensem
     assert [path.read_text() for path in files] == before
     assert "Keep servers 2, 3 off" in run_paddock(*command, *CONSENT).stdout
     assert (survivor.data_dir / "repair-1/zoo.cfg").read_text() == before[0]
+
+
+def test_a_new_ensemble_is_refused_while_a_member_that_only_the_log_names_completes_a_quorum(tmp_path):
+    with contextlib.closing(Site(tmp_path, is_dynamic=True)) as site:
+        survivor, second, third = original = site.members
+        added = site.new_member()
+        site.list_members([added], [*original, added])
+        start(added)
+        site.holder.retry(site.holder.reconfig, site.lines[added], "3", None)
+        kill(third)
+        site.write()
+        kill(survivor, second)
+        site.list_members([survivor], original)
+        command = ("repair", "--config", survivor.config_path, "--force-new-ensemble", *CONSENT)
+        assert "are a quorum (servers 1, 4)" in run_paddock(*command, code=1).stderr
+        kill(added)
+        assert "Keep servers 2, 3, 4 off" in run_paddock(*command).stdout
+
+
+def test_the_lock_command_ends_its_program_and_its_successor_gets_a_higher_token(tmp_path):
+    with contextlib.closing(Site(tmp_path, is_dynamic=False)) as site:
+        lock = ["lock", "--server", site.hosts(), "--session-timeout", "600s", "/job", "--", "sh", "-c"]
+        first = servers.launch([stage.paddock_binary(), *lock, "echo $PADDOCK_TOKEN > token; sleep 600"], tmp_path, tmp_path / "lock.log")
+        token = wait_for((tmp_path / "token").read_text, "the lock", SECONDS, errors=(FileNotFoundError,))
+        site.write()
+        replace_one_disk(site)
+        assert first.poll() is None
+        lose_two_disks(site)
+        assert first.wait(SECONDS) == 76
+        assert int(run_paddock(*lock, "echo $PADDOCK_TOKEN").stdout) > site.holder.token > int(token)
+
+
+def test_the_archiver_keeps_discarded_writes_and_starts_a_new_timeline(tmp_path):
+    def archive():
+        feeds = ",".join(f"{member.host}:{member.settings['paddock.archive.port']}" for member in site.members)
+        command = [stage.paddock_binary(), "archive", "--admin-server", feeds, "--interval", "200ms", tmp_path / "archive"]
+        servers.launch(command, tmp_path, tmp_path / "archiver.log", env={"PADDOCK_ADMIN_AUTHORIZATION": f"digest {LOGIN}"})
+
+    def restored(zxid):
+        target = tmp_path / "restored"
+        shutil.rmtree(target, ignore_errors=True)
+        command = ("restore", tmp_path / "archive", "--to-zxid", hex(zxid), "--data-dir", target)
+        wait_for(lambda: run_paddock(*command), "the write in the archive", SECONDS, 0.5, errors=(AssertionError,))
+        return next(target.glob("version-2/snapshot.*")).read_text(errors="replace")
+
+    def await_bases(count):
+        wait_for(lambda: (tmp_path / "archiver.log").read_text().count("stored a base") >= count, "a base", SECONDS)
+
+    with contextlib.closing(Site(tmp_path, is_dynamic=False)) as site:
+        archive()
+        await_bases(1)
+        kill(site.members[0])
+        discarded = site.write()
+        discarded_zxid = site.holder.token
+        assert discarded in restored(discarded_zxid)
+        kill(*site.members)
+        wipe(*site.members[1:])
+        start(*site.members)
+        site.expect_lock_lost()
+        await_bases(2)
+        later = site.write()
+        tree = restored(site.holder.token)
+        assert later in tree and discarded not in tree
+        assert discarded in restored(discarded_zxid)
+
+
+@pytest.mark.parametrize("is_member", [False, True], ids=["standalone", "sole_voter"])
+@pytest.mark.parametrize("is_repaired", [False, True], ids=["salvaged", "repaired"])
+def test_a_single_server_with_a_shortened_log_ends_its_sessions_once(tmp_path, is_member, is_repaired):
+    with contextlib.closing(Site(tmp_path, is_dynamic=False, count=1, is_standalone=not is_member)) as site:
+        server = site.members[0]
+        first = site.write()
+        last = site.write(20)
+        server.stop()
+        log = disks.newest_log(server)
+        offset = log.read_bytes().find(first.encode())
+        if is_repaired:
+            disks.overwrite(log, offset, b"\xff" * 200)
+            run_paddock("repair", "--config", server.config_path, *CONSENT)
+        else:
+            os.truncate(log, offset)
+        server.start()
+        site.expect_lock_lost()
+        assert has_on_disk(server, last) == is_repaired
+        server.restart(kill=True)
+        site.expect_lock_kept()
+
+
+def test_a_standalone_server_restored_from_an_ensemble_lists_no_members_and_grows_with_its_sessions(tmp_path):
+    with contextlib.closing(Site(tmp_path, is_dynamic=False)) as site:
+        site.members[1].kill()
+        wipe(site.members[1])
+        start(site.members[1])
+        # The snapshot that this member has received lists the members.
+        site.members.insert(0, site.members.pop(1))
+        backup = site.back_up()
+        kill(*site.members)
+        del site.members[1:]
+        site.list_members(site.members, [])
+        site.restore(backup)
+        site.expect_lock_lost()
+        assert not site.holder.get("/zookeeper/config")[0]
+        kill(*site.members)
+        site.members += [site.new_member(), site.new_member()]
+        site.list_members(site.members, site.members)
+        launch(site.members[0])
+        kill(site.members[0])
+        start(*site.members)
+        site.expect_lock_kept()
+        site.verify()
 
 
 def test_the_config_znode_shows_an_edited_dynamic_file(tmp_path):

@@ -3,8 +3,9 @@ import collections
 import re
 import shlex
 
-import directories
 from testkit import cluster
+
+from . import directories
 
 REFUSED = 3
 BEGINNING = "this member has no vote:"

@@ -7,9 +7,7 @@ import re
 import threading
 import time
 
-import zkwire as zk
-from members import sync, wait_for
-from waiting import retry
+from testkit import retry, sync, wait_for, zk
 
 SECONDS = 20
 VALUE_BYTES = 100
@@ -40,7 +38,7 @@ def connect(machine):
 
 
 def write(machines, batch, count, acknowledged):
-    """Adds each write to `acknowledged`, and returns when these members have applied all. Raises AssertionError if they take none."""
+    """Adds each write to `acknowledged`, and returns the last zxid once all members have it. Raises AssertionError on failure."""
     waiting = [path(batch, number) for number in range(count)]
     turn, last_zxid = itertools.cycle(machines), 0
 
@@ -57,6 +55,7 @@ def write(machines, batch, count, acknowledged):
         return not waiting
     retry(attempt, f"the acknowledgement of batch {batch}", SECONDS)
     wait_for(lambda: all(applied(machine) >= last_zxid for machine in machines), f"batch {batch} on all members", SECONDS)
+    return last_zxid
 
 
 def applied(machine):
@@ -90,16 +89,16 @@ def meanwhile(machine, batch, acknowledged):
 
 
 def read(machine, is_whole):
-    """The member's znodes but for /zookeeper, as zkwire.dump gives them. Unless `is_whole`, only the root has an entry."""
+    """The member's znodes but for /zookeeper and /lock, as zkwire.dump gives them. Unless `is_whole`, only the root has an entry."""
     with connect(machine) as client:
         sync(client)
         if is_whole:
-            return {name: entry for name, entry in zk.dump(client).items() if not name.startswith("/zookeeper")}
+            return {name: entry for name, entry in zk.dump(client).items() if not name.startswith(("/zookeeper", "/lock"))}
         data, stat = client.get_data("/")
         return {"/": zk.Entry(data, None, stat, client.children("/"))}
 
 
 def present(tree):
     """The writes that a tree has, with their right data if that was read."""
-    names = (f"/{child}" for child in tree["/"].children if child != "zookeeper")
+    names = (f"/{child}" for child in tree["/"].children if child.startswith("batch-"))
     return {name for name in names if name not in tree or tree[name].data == value(name)}
