@@ -620,10 +620,8 @@ impl World {
             Output::Storage(StorageOp::KeepFiles(doubt)) => assert!(self.has_harm || doubt.is_none(), "no server doubts its data"),
             Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].disk.loss = record,
             Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.nodes[node].disk.has_diverged = has_diverged,
-            Output::Failover(FailoverOp::Signal { to, signal }) => {
-                if !self.cut.contains(&(node, to.0 as usize - 1)) {
-                    self.zab_later(to.0 as usize - 1, zab::Input::Signal { from: ServerId(node as i64 + 1), signal });
-                }
+            Output::Failover(FailoverOp::Signal { to, signal }) if !self.cut.contains(&(node, to.0 as usize - 1)) => {
+                self.zab_later(to.0 as usize - 1, zab::Input::Signal { from: ServerId(node as i64 + 1), signal });
             }
             Output::Failover(FailoverOp::Lease { until_ms }) => self.nodes[node].lease_until_ms = until_ms,
             Output::Failover(FailoverOp::Probe { stamp_ms, .. }) if !self.unplugged.is_empty() => {

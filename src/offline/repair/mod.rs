@@ -169,11 +169,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
             Diagnosis::Sound(found) => {
                 let last = found.report.last_zxid;
                 if has_discarded {
-                    // A zxid with the counter 0 would claim that its epoch is unused.
-                    let record = if last.counter() == 0 { loss_record::UNKNOWN_END } else { last };
-                    loss_record::store(fs, &place.options.snap_dir, Some(record))?;
-                    change.keep_access(fs)?;
-                    report.say("All sessions end if a server continues from this data. A member that rejoins a quorum ends none.")?;
+                    change.record_loss(fs, last)?;
+                    report.say("All sessions will end, unless a quorum of other members has intact data.")?;
                 }
                 let znodes = found.tree.node_count();
                 let digests = match found.digest_mismatches {
@@ -384,6 +381,14 @@ impl FileEditor<'_> {
             fs.sync_dir(dir).context("sync", dir)?;
         }
         Ok(())
+    }
+
+    /// Records that acknowledged txns after `last` may have been discarded.
+    fn record_loss(&self, fs: &dyn FileSystem, last: crate::ids::Zxid) -> Result<(), StorageError> {
+        // A zxid with the counter 0 would claim that its epoch is unused.
+        let record = if last.counter() == 0 { loss_record::UNKNOWN_END } else { last };
+        loss_record::store(fs, &self.place.options.snap_dir, Some(record))?;
+        self.keep_access(fs)
     }
 
     /// Writes the tree as a durable snapshot, then moves the old data away. This includes the log, whose digests do not match the tree.
