@@ -678,7 +678,7 @@ fn a_second_winner_also_skips_epochs() {
 /// A repair has truncated server 0 to less than server 1 has, and only server 2 still has the last txns.
 #[test]
 fn a_truncated_voter_causes_a_recovery_only_if_the_quorum_needs_it() {
-    for is_needed in [false, true] {
+    for (second, is_needed) in [(2, false), (1, false), (1, true)] {
         play(3, |world| {
             world.timing = Timing::new(100, 30, 20);
             world.stop_all_after(300);
@@ -696,7 +696,7 @@ fn a_truncated_voter_causes_a_recovery_only_if_the_quorum_needs_it() {
                 world.checkers.forget_all_but(&[world.nodes[1].disk.readable()]);
                 world.serve(&[0, 1]);
             } else {
-                [0, 2].into_iter().for_each(|node| world.restart(node));
+                [0, second].into_iter().for_each(|node| world.restart(node));
                 world.pass(300);
             }
             world.serve(&[0, 1, 2]);

@@ -170,7 +170,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
                 let last = found.report.last_zxid;
                 if has_discarded {
                     change.record_loss(fs, last)?;
-                    report.say("All sessions will end, unless a quorum of other members has intact data.")?;
+                    report.say("All sessions may end, unless this server joins a quorum of other members that is already serving.")?;
                 }
                 let znodes = found.tree.node_count();
                 let digests = match found.digest_mismatches {

@@ -101,8 +101,8 @@ fn watch(node: &Node, data_dir: &Path) {
     let note = data_dir.join(WAITING_NAME);
     let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
     let _ = std::fs::remove_file(&note);
-    let standalone = data_dir.join(VERSION_DIR).join(STANDALONE_EPOCH);
-    let mut was_standalone = standalone.exists();
+    let snap_dir = data_dir.join(VERSION_DIR);
+    let mut was_standalone = snap_dir.join(STANDALONE_EPOCH).exists();
     let mut told = None;
     let mut was_missing = false;
     let mut decided = None;
@@ -134,7 +134,7 @@ fn watch(node: &Node, data_dir: &Path) {
             // Forget any forced recovery, so that the operator's consent to data loss does not carry over to a later incident.
             decided = None;
             if std::mem::take(&mut was_standalone) {
-                let _ = std::fs::remove_file(&standalone);
+                let _ = crate::storage::remove_if_there(&crate::storage::RealFileSystem, &snap_dir, STANDALONE_EPOCH);
             }
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {

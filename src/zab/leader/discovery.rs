@@ -119,7 +119,9 @@ impl Leader {
         let discovery = self.discovery.as_mut().expect("an elected leader discovers");
         let summary = current_epoch.filter(|_| counts).map(|current_epoch| HistorySummary { current_epoch, last_zxid });
         handler.counts = summary.is_some_and(|summary| discovery.covers(&summary));
-        if discovery.promise(sid, summary, &core.membership) == Promise::Ahead {
+        // A leader that waits for more than a quorum (`rollback.rs`) has changed nothing yet, and can still yield to a newer history.
+        let is_newer = self.phase == LeaderPhase::Acknowledging && summary.is_some() && last_zxid > Zxid::ZERO && !handler.counts;
+        if discovery.promise(sid, summary, &core.membership) == Promise::Ahead || is_newer {
             // Step down, because the learner has a newer history than this leader and may be needed for a quorum.
             self.close(link, CloseReason::Ahead, outputs);
             return Err(Reason::FollowerAhead);

@@ -18,13 +18,13 @@ const WAIT_MS: i64 = 1500;
 impl Leader {
     /// Stores or withdraws the loss record. Returns false while the leader must wait, and an error if it needs a higher epoch.
     pub(super) fn settle_rollback(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<bool, Reason> {
+        let last = core.history.last();
         let record = core.pending_loss();
         self.has_rolled_back_voter |= record.is_some() || self.learners.values().any(|handler| handler.is_rolled_back);
         // A recovery that has skipped epochs has already made the decision.
-        if !self.has_rolled_back_voter || record.is_some_and(|record| record.counter() == 0) {
+        if !self.has_rolled_back_voter || record > Some(last) {
             return Ok(true);
         }
-        let last = core.history.last();
         // If the leader's own data was replaced, only voters with the same data lose nothing by adopting it.
         let vouches = |handler: &LearnerHandler| {
             let has_history = if record.is_some() { handler.last_zxid == last } else { handler.last_zxid > Zxid::ZERO };
@@ -43,7 +43,7 @@ impl Leader {
             return Ok(false);
         }
         // A restore has skipped epochs, but a repair has not. Without a gap, an absent voter would not keep the lost txns when it returns.
-        if !has_gap_between(last.epoch(), self.epoch) {
+        if !has_gap_between(last.epoch().max(core.current_epoch), self.epoch) {
             let epoch = core.eligibility.skip_epochs(last, self.epoch);
             if epoch > self.epoch {
                 core.epoch_floor = core.epoch_floor.max(epoch);
@@ -51,7 +51,8 @@ impl Leader {
                 return Err(Reason::Superseded);
             }
         }
-        core.store_loss(last, outputs);
+        // A learner replaces its own record with this one, which must therefore also apply if its synchronization is interrupted.
+        core.store_loss(record.unwrap_or(self.epoch.zxid()), outputs);
         Ok(true)
     }
 }

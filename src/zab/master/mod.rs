@@ -87,11 +87,11 @@ pub(super) trait LearnerMaster {
             // An established leader has a quorum without this learner, so the learner's loss is not the ensemble's.
             (SignalKind::Loss(record), Some(handler)) if starting_epoch >= Some(record.epoch()) => {
                 let is_voter = handler.sid.is_some_and(|sid| core.membership.counts(sid));
-                if is_voter && record.counter() > 0 {
+                if is_voter && record.counter() == 0 && record > core.history.last() {
+                    core.store_loss(record, outputs);
+                } else if is_voter {
                     // If the leader has logged txns after the same record, the sessions have already ended.
                     handler.is_rolled_back = core.eligibility.loss_record != Some(record) || core.history.last() <= record;
-                } else if is_voter && super::data_loss::applies(record, core.history.last()) {
-                    core.store_loss(record, outputs);
                 }
             }
             (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
