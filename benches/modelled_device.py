@@ -20,7 +20,8 @@ def cloud_volume(path: pathlib.Path, file_system: str) -> Iterator[volumes.Volum
     fuse = debian.unpacked("fuse", "libfuse3-dev")
     program = path.with_name("modelled_device")
     if not program.exists():
-        volumes.run("cc", "-O2", f"-I{fuse}/usr/include/fuse3", "-o", program, measure.HERE / "modelled_device.c", *fuse.rglob("libfuse3.a"))
+        inputs = [measure.HERE / "modelled_device.c", *fuse.rglob("libfuse3.a")]
+        volumes.run("cc", "-O2", f"-I{fuse}/usr/include/fuse3", "-o", program, *inputs)
     image = path.with_name(f"{path.name}.device")
     image.touch()
     # A real device does not wait for the CPU, so the model runs at a high priority.

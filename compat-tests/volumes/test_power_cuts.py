@@ -54,7 +54,10 @@ def start(servers):
 
 def check_power_cuts(directory, file_system, count, cuts, settings):
     settings = SETTINGS | settings
-    servers = list(Ensemble("paddock", directory, count, settings).servers.values()) if count > 1 else [Server("paddock", directory, settings)]
+    if count == 1:
+        servers = [Server("paddock", directory, settings)]
+    else:
+        servers = list(Ensemble("paddock", directory, count, settings).servers.values())
     with contextlib.ExitStack() as stack:
         disks = [stack.enter_context(volume(server.data_dir, file_system)) for server in servers]
         for sid, server in enumerate(servers, 1):
@@ -87,7 +90,7 @@ def test_acknowledged_writes_survive_a_power_cut(tmp_path):
 
 def test_a_power_cut_loses_writes_without_fsync(tmp_path):
     with pytest.raises(AssertionError, match="lost acknowledged writes"):
-        check_power_cuts(tmp_path, "ext4", 1, 3, {"forceSync": "no", "snapCount": "100000"})
+        check_power_cuts(tmp_path, "ext4", 1, 3, {"forceSync": "no", "snapCount": "100000", "preAllocSize": "256"})
 
 
 @pytest.mark.long
