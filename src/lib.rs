@@ -16,6 +16,7 @@ pub mod manage;
 pub mod manual;
 pub mod net;
 pub mod offline;
+mod op_patterns;
 pub mod replica;
 pub mod request;
 pub mod server;

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::histogram::Histogram;
 use super::summary::{Counter, Gauge, Labelled, PercentileSummary, Summary};
+use crate::op_patterns::unassigned_op;
 use crate::proto::op_code::OpCode;
 use crate::replica::CloseCause;
 
@@ -366,7 +367,7 @@ impl NewerCounters {
             OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => &self.op_count_set_watches,
             OpCode::SYNC => &self.op_count_sync,
             OpCode::WHO_AM_I => &self.op_count_who_am_i,
-            _ => return,
+            OpCode::ERROR | OpCode::NOTIFICATION | OpCode::DELETE_CONTAINER | OpCode::AUTH | OpCode::SASL | unassigned_op!() => return,
         };
         counter.add(count);
         self.op_count_total.add(count);

@@ -8,6 +8,7 @@ use smart_default::SmartDefault;
 use super::summary::{Counter, Summary};
 use super::view::{ConnectionSessionView, ConnectionView};
 use crate::ids::{SessionId, Zxid};
+use crate::op_patterns::unassigned_op;
 use crate::proto::op_code::OpCode;
 
 /// The mask that ZooKeeper starts with: client requests, server packets, sessions and warnings (`ZooTrace`).
@@ -214,7 +215,7 @@ fn last_operation_name(op_code: OpCode) -> &'static str {
         OpCode::WHO_AM_I => "HOMI",
         OpCode::CREATE_SESSION => "SESS",
         OpCode::CLOSE_SESSION => "CLOS",
-        _ => "NA",
+        OpCode::ERROR | OpCode::NOTIFICATION | OpCode::AUTH | OpCode::SASL | unassigned_op!() => "NA",
     }
 }
 

@@ -109,7 +109,13 @@ fn data_of<'a>(body: &'a Body<'_>) -> Option<Option<&'a [u8]>> {
         Body::CreateContainer(txn) => Some(txn.data.as_deref()),
         Body::CreateTtl(txn) => Some(txn.data.as_deref()),
         Body::SetData(txn) => Some(txn.data.as_deref()),
-        _ => None,
+        Body::Delete(_)
+        | Body::SetAcl(_)
+        | Body::CreateSession(_)
+        | Body::CloseSession(_)
+        | Body::Check(_)
+        | Body::Error(_)
+        | Body::Multi(_) => None,
     }
 }
 
@@ -119,7 +125,13 @@ fn acl_of(body: &Body<'_>) -> Option<Vec<String>> {
         Body::CreateContainer(txn) => Some(znode_text::acl(txn.acl.as_deref())),
         Body::CreateTtl(txn) => Some(znode_text::acl(txn.acl.as_deref())),
         Body::SetAcl(txn) => Some(znode_text::acl(txn.acl.as_deref())),
-        _ => None,
+        Body::Delete(_)
+        | Body::SetData(_)
+        | Body::CreateSession(_)
+        | Body::CloseSession(_)
+        | Body::Check(_)
+        | Body::Error(_)
+        | Body::Multi(_) => None,
     }
 }
 
@@ -148,7 +160,9 @@ fn push_change(line: &mut String, op: OpCode, body: &Body<'_>, with_data: bool) 
             }
             Ok(())
         }
-        _ => Ok(()),
+        Body::Create(_) | Body::CreateContainer(_) | Body::Delete(_) | Body::SetData(_) | Body::CloseSession(None) | Body::Check(_) => {
+            Ok(())
+        }
     };
 }
 
@@ -174,7 +188,7 @@ fn change(op: OpCode, body: &Body<'_>, with_data: bool) -> Map<String, Value> {
         Body::Error(txn) => put("error", txn.err.into()),
         Body::CloseSession(Some(txn)) => put("deleted", json!(txn.paths2_delete.iter().flatten().flatten().collect::<Vec<_>>())),
         Body::Multi(ops) => put("ops", ops.iter().map(|(op, body)| Value::Object(change(*op, body, with_data))).collect()),
-        _ => {}
+        Body::Create(_) | Body::CreateContainer(_) | Body::Delete(_) | Body::CloseSession(None) | Body::Check(_) => {}
     }
     if let Some(data) = data_of(body).filter(|_| with_data) {
         add_data(&mut object, data);

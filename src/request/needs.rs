@@ -7,7 +7,8 @@ use std::borrow::Cow;
 use jute::{Decode, DecodeError, Reader};
 
 use super::decode::{self, Write};
-use crate::proto::op_code::{OpCode, OpKind};
+use crate::op_patterns::invalid_op;
+use crate::proto::op_code::OpCode;
 use crate::proto::records::client as records;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{Fetch, Need};
@@ -33,8 +34,25 @@ pub fn add_needs(tree: &DataTree, op: OpCode, body: &[u8], fetch: &mut Fetch) {
         OpCode::GET_ACL | OpCode::GET_ALL_CHILDREN_NUMBER | OpCode::SET_DATA => add_path(tree, Need::Stat, reader, fetch),
         OpCode::SET_WATCHES | OpCode::SET_WATCHES2 => add_watches(tree, reader, fetch),
         OpCode::MULTI_READ => add_multi_read(tree, reader, fetch),
-        _ if op.kind() == OpKind::Write => return decode::decode(op, body).iter().for_each(|write| add_write(tree, write, fetch)),
-        _ => Ok(()),
+        OpCode::CLOSE_SESSION
+        | OpCode::CREATE
+        | OpCode::DELETE
+        | OpCode::SET_ACL
+        | OpCode::SYNC
+        | OpCode::MULTI
+        | OpCode::CREATE2
+        | OpCode::RECONFIG
+        | OpCode::CREATE_CONTAINER
+        | OpCode::CREATE_TTL => return decode::decode(op, body).iter().for_each(|write| add_write(tree, write, fetch)),
+        OpCode::PING
+        | OpCode::CHECK_WATCHES
+        | OpCode::REMOVE_WATCHES
+        | OpCode::AUTH
+        | OpCode::SASL
+        | OpCode::GET_EPHEMERALS
+        | OpCode::ADD_WATCH
+        | OpCode::WHO_AM_I
+        | invalid_op!() => Ok(()),
     };
 }
 
@@ -83,6 +101,7 @@ fn add_write(tree: &DataTree, write: &Write<'_>, fetch: &mut Fetch) {
     match write {
         Write::Create(_, request) if decode::is_sequential(request.flags) => tree.need_for_sequential(path, fetch),
         Write::Create(..) => tree.need(path, Need::Vacancy, fetch),
-        _ => tree.need(path, Need::Stat, fetch),
+        Write::Delete(_) | Write::SetData(_) | Write::SetAcl(_) | Write::Check(_) => tree.need(path, Need::Stat, fetch),
+        Write::Multi(_) | Write::Reconfig(_) | Write::CloseSession => {}
     }
 }

@@ -9,6 +9,7 @@ use jute::{Decode, DecodeError, Reader};
 
 use super::streamed_reply::is_streamed_list;
 use crate::ids::{SessionId, Zxid};
+use crate::op_patterns::{invalid_op, write_op};
 use crate::proto::limits::{CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX, QUICK_SET_WATCHES_BYTES_MAX};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{GetDataRequest, MultiHeader};
@@ -40,7 +41,20 @@ pub fn exceeds(tree: &DataTree, session: impl FnOnce() -> SessionId, op: OpCode,
         OpCode::GET_ALL_CHILDREN_NUMBER => znode_of(tree, body).is_some_and(|znode| !znode.has_few_descendants(cost_max / DESCENDANT_COST)),
         // A request that cannot be decoded fails before it reads anything.
         OpCode::MULTI_READ => multi_read_exceeds(tree, body, cost_max).unwrap_or(false),
-        _ => false,
+        OpCode::EXISTS
+        | OpCode::GET_DATA
+        | OpCode::GET_ACL
+        | OpCode::GET_CHILDREN
+        | OpCode::PING
+        | OpCode::GET_CHILDREN2
+        | OpCode::CHECK_WATCHES
+        | OpCode::REMOVE_WATCHES
+        | OpCode::AUTH
+        | OpCode::SASL
+        | OpCode::ADD_WATCH
+        | OpCode::WHO_AM_I
+        | write_op!()
+        | invalid_op!() => false,
     }
 }
 
@@ -50,7 +64,21 @@ pub(crate) fn reply_bytes(tree: &DataTree, op: OpCode, body: &[u8]) -> usize {
     match op {
         OpCode::GET_DATA | OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 => znode_of(tree, body).map_or(0, |znode| result_bytes(op, &znode)),
         OpCode::MULTI_READ => multi_read_bytes(tree, body).unwrap_or(0),
-        _ => 0,
+        OpCode::EXISTS
+        | OpCode::GET_ACL
+        | OpCode::PING
+        | OpCode::CHECK_WATCHES
+        | OpCode::REMOVE_WATCHES
+        | OpCode::AUTH
+        | OpCode::SET_WATCHES
+        | OpCode::SASL
+        | OpCode::GET_EPHEMERALS
+        | OpCode::GET_ALL_CHILDREN_NUMBER
+        | OpCode::SET_WATCHES2
+        | OpCode::ADD_WATCH
+        | OpCode::WHO_AM_I
+        | write_op!()
+        | invalid_op!() => 0,
     }
 }
 

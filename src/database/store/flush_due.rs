@@ -1,5 +1,6 @@
 //! Schedules disk store flushes, which limit the time that log replay takes after a crash.
 
+use crate::op_patterns::{read_op, unassigned_op};
 use crate::proto::op_code::OpCode;
 
 /// The estimated replay cost that triggers a flush. It equals 50,000 znode reads from disk, or under two seconds on two cores.
@@ -49,7 +50,20 @@ impl FlushDue {
                 self.read(parent());
             }
             OpCode::DELETE | OpCode::DELETE_CONTAINER => [path, parent()].into_iter().for_each(|path| self.read(path)),
-            _ => self.read(path),
+            OpCode::ERROR
+            | OpCode::CREATE_SESSION
+            | OpCode::CLOSE_SESSION
+            | OpCode::NOTIFICATION
+            | OpCode::SET_DATA
+            | OpCode::SET_ACL
+            | OpCode::SYNC
+            | OpCode::CHECK
+            | OpCode::MULTI
+            | OpCode::RECONFIG
+            | OpCode::AUTH
+            | OpCode::SASL
+            | read_op!()
+            | unassigned_op!() => self.read(path),
         }
     }
 

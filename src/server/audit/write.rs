@@ -7,6 +7,7 @@ use paddock_audit::{Event, Outcome, shortened};
 use super::{Audit, users};
 use crate::ids::{SessionId, Zxid};
 use crate::notation;
+use crate::op_patterns::{invalid_op, read_op};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::Acl;
@@ -60,13 +61,13 @@ impl Part {
 
 fn operation(op: OpCode) -> Option<&'static str> {
     Some(match op {
-        op if op.is_create() => "create",
+        OpCode::CREATE | OpCode::CREATE2 | OpCode::CREATE_CONTAINER | OpCode::CREATE_TTL => "create",
         OpCode::DELETE => "delete",
         OpCode::SET_DATA => "setData",
         OpCode::SET_ACL => "setAcl",
         OpCode::MULTI => "multiOperation",
         OpCode::RECONFIG => "reconfig",
-        _ => return None,
+        OpCode::CLOSE_SESSION | OpCode::SYNC | OpCode::AUTH | OpCode::SASL | read_op!() | invalid_op!() => return None,
     })
 }
 

@@ -3,6 +3,7 @@
 //!
 //! Request bodies are not validated here. A malformed body may have no path, and is charged for the part that can be parsed.
 
+use crate::op_patterns::invalid_op;
 use crate::proto::op_code::{OpCode, OpKind};
 use crate::proto::txn::Body;
 
@@ -69,7 +70,28 @@ pub(in crate::net::clients) fn path_of(op: OpCode, body: &[u8]) -> Option<&[u8]>
             while fields.int()? <= 0 {}
         }
         OpCode::RECONFIG | OpCode::AUTH | OpCode::SASL => return None,
-        _ => {}
+        OpCode::CLOSE_SESSION
+        | OpCode::CREATE
+        | OpCode::DELETE
+        | OpCode::EXISTS
+        | OpCode::GET_DATA
+        | OpCode::SET_DATA
+        | OpCode::GET_ACL
+        | OpCode::SET_ACL
+        | OpCode::GET_CHILDREN
+        | OpCode::SYNC
+        | OpCode::PING
+        | OpCode::GET_CHILDREN2
+        | OpCode::CREATE2
+        | OpCode::CHECK_WATCHES
+        | OpCode::REMOVE_WATCHES
+        | OpCode::CREATE_CONTAINER
+        | OpCode::CREATE_TTL
+        | OpCode::GET_EPHEMERALS
+        | OpCode::GET_ALL_CHILDREN_NUMBER
+        | OpCode::ADD_WATCH
+        | OpCode::WHO_AM_I
+        | invalid_op!() => {}
     }
     fields.buffer().filter(|path| path.starts_with(b"/"))
 }
@@ -119,7 +141,32 @@ impl<'a> BodyFields<'a> {
         let rest = match op {
             OpCode::GET_DATA | OpCode::GET_CHILDREN => 1,
             OpCode::CREATE_TTL => 12,
-            _ => 4,
+            OpCode::CLOSE_SESSION
+            | OpCode::CREATE
+            | OpCode::DELETE
+            | OpCode::EXISTS
+            | OpCode::SET_DATA
+            | OpCode::GET_ACL
+            | OpCode::SET_ACL
+            | OpCode::SYNC
+            | OpCode::PING
+            | OpCode::GET_CHILDREN2
+            | OpCode::MULTI
+            | OpCode::CREATE2
+            | OpCode::RECONFIG
+            | OpCode::CHECK_WATCHES
+            | OpCode::REMOVE_WATCHES
+            | OpCode::CREATE_CONTAINER
+            | OpCode::MULTI_READ
+            | OpCode::AUTH
+            | OpCode::SET_WATCHES
+            | OpCode::SASL
+            | OpCode::GET_EPHEMERALS
+            | OpCode::GET_ALL_CHILDREN_NUMBER
+            | OpCode::SET_WATCHES2
+            | OpCode::ADD_WATCH
+            | OpCode::WHO_AM_I
+            | invalid_op!() => 4,
         };
         self.skip(rest).map(drop)
     }
