@@ -27,8 +27,15 @@ pub struct Group {
 impl Group {
     /// Starts `command` as the leader of a new process group.
     pub fn spawn(command: &mut Command) -> Result<Self, String> {
+        Self::spawn_io(command).map_err(|error| error.to_string())
+    }
+
+    /// Like `spawn`, but the error keeps its `io::ErrorKind`.
+    pub(crate) fn spawn_io(command: &mut Command) -> io::Result<Self> {
         let child = command.process_group(0).env_remove("NOTIFY_SOCKET").spawn();
-        let child = child.map_err(|error| format!("cannot run {:?}: {error}; install it or correct its path", command.get_program()))?;
+        let child = child.map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot run {:?}: {error}; install it or correct its path", command.get_program()))
+        })?;
         Ok(Self { id: Pid::from_child(&child), child: Some(child) })
     }
 

@@ -2,7 +2,7 @@
 //! the agent's CPU use. Error messages must not include statements, which can contain passwords.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -19,6 +19,8 @@ const RESULT_BYTES_MAX: usize = 16 << 20;
 const UNKNOWN_SCHEMA: u32 = 1049;
 const TABLE_ACCESS_DENIED: u32 = 1142;
 const UNKNOWN_TABLE: u32 = 1146;
+/// Errors about the account, its password or its privileges, and syntax errors in custom statements.
+const MISCONFIGURATION_CODES: [u32; 16] = [1044, 1045, 1064, 1130, 1142, 1227, 1370, 1524, 1698, 1820, 1862, 2059, 2061, 3118, 3955, 4151];
 
 pub(super) const TLS_REMEDY: &str = "; check tls_ca, and that the peer's certificate has its name or address";
 
@@ -57,8 +59,8 @@ impl Row {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum QueryError {
     /// The server is running, but authentication failed.
-    #[error("{0}")]
-    LoginRefused(String),
+    #[error("{message}")]
+    LoginRefused { code: Option<u32>, message: String },
     /// The password is correct, but the account is locked.
     #[error("{0}")]
     Locked(String),
@@ -68,7 +70,10 @@ pub(super) enum QueryError {
     /// The client printed any other `ERROR` line: a statement failed, or the connection was lost. `code` is the error number, if any.
     #[error("{message}")]
     Sql { code: Option<u32>, message: String },
-    /// The client could not start, or exited without an `ERROR` line.
+    /// The client program does not exist, or has rejected its options or its option file.
+    #[error("{0}")]
+    ClientSettings(String),
+    /// Any other failure. For example, the client exited without an `ERROR` line, or the result shows that the server is unhealthy.
     #[error("{0}")]
     Failed(String),
     #[error("the database did not answer in time")]
@@ -78,6 +83,15 @@ pub(super) enum QueryError {
 }
 
 impl QueryError {
+    /// Whether the cause is the agent's configuration, and not an unhealthy server.
+    pub fn is_misconfiguration(&self) -> bool {
+        match self {
+            Self::LoginRefused { code, .. } | Self::Sql { code, .. } => code.is_some_and(|code| MISCONFIGURATION_CODES.contains(&code)),
+            Self::Locked(_) | Self::ClientSettings(_) => true,
+            Self::Unreachable(_) | Self::Failed(_) | Self::TimedOut | Self::TooLong => false,
+        }
+    }
+
     /// Whether the schema or the table does not exist.
     pub fn is_missing_object(&self) -> bool {
         matches!(self, Self::Sql { code: Some(UNKNOWN_SCHEMA | UNKNOWN_TABLE), .. })
@@ -86,6 +100,12 @@ impl QueryError {
     /// Whether the account lacks a privilege on a table.
     pub fn is_table_access_denied(&self) -> bool {
         matches!(self, Self::Sql { code: Some(TABLE_ACCESS_DENIED), .. })
+    }
+}
+
+impl From<String> for QueryError {
+    fn from(message: String) -> Self {
+        Self::Failed(message)
     }
 }
 
@@ -107,11 +127,13 @@ pub(super) struct Client {
 
 impl Client {
     /// Starts the client. `command` must already contain the connection options.
-    pub fn start(mut command: Command, product: &'static str) -> Result<Self, String> {
+    pub fn start(mut command: Command, product: &'static str) -> Result<Self, QueryError> {
         command.args(["--batch", "--column-names", "--unbuffered", "--skip-reconnect", "--skip-force", "--delimiter=;;"]);
         command.args(["--binary-mode", "--default-character-set=utf8mb4"]);
-        let mut group = Group::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))
-            .map_err(|why| format!("{why} (the key client in the role's configuration); the recipe is for {product}"))?;
+        let mut group = Group::spawn_io(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped())).map_err(|why| {
+            let message = format!("{why} (the key client in the role's configuration); the recipe is for {product}");
+            if why.kind() == ErrorKind::NotFound { QueryError::ClientSettings(message) } else { QueryError::Failed(message) }
+        })?;
         let input = group.child().stdin.as_ref().expect("piped");
         rustix::io::ioctl_fionbio(input, true).map_err(|error| error.to_string())?;
         Ok(Self { product, group, output: Vec::new() })
@@ -216,18 +238,20 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
         _ => "",
     };
     let message = format!("{product}: {}{remedy}", error.split(" near '").next().unwrap_or(error));
+    let code = error.strip_prefix("ERROR ").and_then(|rest| rest.split([' ', ':']).next()?.parse::<u32>().ok());
     // Search the whole message, because the server's error code can be nested inside a client error.
-    let has = |codes: &[&str]| codes.iter().any(|code| message.contains(code));
+    let has = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
     // For an unknown user, MySQL picks a random authentication plugin, so plugin errors also mean that authentication failed.
     if has(&[" 1130 ", " 1045 ", " 1698 ", "ERROR 1524 ", "ERROR 2059 ", "ERROR 2061 "]) {
-        QueryError::LoginRefused(message)
+        QueryError::LoginRefused { code, message }
     } else if has(&["ERROR 3118 ", "ERROR 4151 "]) {
         QueryError::Locked(message)
     } else if has(&["ERROR 2002 ", "ERROR 2003 ", "ERROR 2005 "]) {
         QueryError::Unreachable(message)
-    } else if let Some(rest) = error.strip_prefix("ERROR ") {
-        let code = rest.split(' ').next().and_then(|number| number.parse().ok());
+    } else if error.starts_with("ERROR ") {
         QueryError::Sql { code, message }
+    } else if has(&["defaults file", "defaults handling", "config file", "unknown variable", "unknown option"]) {
+        QueryError::ClientSettings(message)
     } else {
         QueryError::Failed(message)
     }
@@ -260,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_refused_login_is_told_from_a_server_that_is_down() {
-        let is_refused = |text| matches!(classify("MariaDB", text), QueryError::LoginRefused(_));
+        let is_refused = |text| matches!(classify("MariaDB", text), QueryError::LoginRefused { .. });
         assert!(is_refused("ERROR 1045 (28000): Access denied for user 'paddock_replication'@'db2' (using password: YES)"));
         assert!(is_refused("ERROR 2002 (HY000): Received error packet: 1130 - Host 'db2' is not allowed to connect"));
         assert!(is_refused("ERROR 1524 (HY000): Plugin 'mysql_native_password' is not loaded"));

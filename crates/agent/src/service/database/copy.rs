@@ -113,7 +113,7 @@ impl Database {
     }
 
     pub(super) fn explain_login_after_copy(&self, error: QueryError) -> String {
-        let QueryError::LoginRefused(why) = error else { return error.into() };
+        let QueryError::LoginRefused { message: why, .. } = error else { return error.into() };
         format!(
             "the copy has replaced this database's accounts with the master's; put the master's administrator password into \
              defaults_file, and run `paddock agent setup {}` on this host to finish ({why})",

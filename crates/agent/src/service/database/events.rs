@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use super::client::QueryError;
 use super::{Call, Database};
 use crate::system::clock::Moment;
 
@@ -104,7 +105,7 @@ impl Database {
 
     /// Enables the application's scheduled events on the master and disables them on a standby, one batch per call. Failing to change an
     /// event is only a warning.
-    pub(super) fn reconcile_events(&mut self, is_writable: bool, call: &Call<'_>) -> Result<(), String> {
+    pub(super) fn reconcile_events(&mut self, is_writable: bool, call: &Call<'_>) -> Result<(), QueryError> {
         let must_park = self.is_mariadb() && !is_writable && self.status.count("enabled_events") > 0;
         let limit = self.role.timeout / 6;
         let result = if must_park {
@@ -120,9 +121,10 @@ impl Database {
         // The agent needs the event scheduler, because its own scheduled event makes MariaDB read-only when the master's lease expires.
         // Start the scheduler as soon as none of the application's events could run by mistake.
         if self.status.text("scheduler_state") == "OFF" && !self.is_unfinished() {
-            let is_clear = !must_park || self.query(&self.sql("events", &[]), self.role.timeout / 2, call)?.count("enabled_events") == 0;
+            let is_clear =
+                !must_park || self.query_typed(&self.sql("events", &[]), self.role.timeout / 2, call)?.count("enabled_events") == 0;
             if is_clear {
-                self.query(&self.sql("scheduler", &[]), self.role.timeout / 2, call)?;
+                self.query_typed(&self.sql("scheduler", &[]), self.role.timeout / 2, call)?;
             }
         }
         self.events.problem = result.err().map(|why| format!("cannot move the application's scheduled events to the master: {why}"));

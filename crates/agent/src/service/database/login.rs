@@ -18,18 +18,6 @@ const LOCAL_INTERVAL: Duration = Duration::from_secs(20);
 const PEER_INTERVAL: Duration = Duration::from_secs(60);
 /// Short, because a reload waits for the trial login without answering systemd's watchdog.
 const TRIAL_LIMIT: Duration = Duration::from_secs(3);
-/// Errors about the account, its password or its privileges, and syntax errors in custom statements.
-const MISTAKE_CODES: [&str; 16] =
-    ["1044", "1045", "1064", "1130", "1142", "1227", "1370", "1524", "1698", "1820", "1862", "2059", "2061", "3118", "3955", "4151"];
-
-/// Whether a database client failed because of the agent's configuration, and not because the server is unhealthy.
-pub(super) fn is_misconfiguration(error: &str) -> bool {
-    let client_errors = ["defaults file", "defaults handling", "config file", "unknown variable", "unknown option", "(os error 2)"];
-    match error.split_once(": ERROR ") {
-        Some((_, rest)) => MISTAKE_CODES.iter().any(|code| rest.starts_with(code)),
-        None => client_errors.iter().any(|text| error.contains(text)),
-    }
-}
 
 /// A periodic login that runs in the background, so that it cannot delay a lease renewal.
 #[derive(Default)]
@@ -40,16 +28,16 @@ pub(super) struct LoginTrial {
 }
 
 impl LoginTrial {
-    fn poll(&mut self, interval: Duration, connect: impl FnOnce() -> Result<Client, String>) {
+    fn poll(&mut self, interval: Duration, connect: impl FnOnce() -> Result<Client, QueryError>) {
         if let Some(result) = self.running.as_mut().and_then(|client| client.receive().transpose()) {
             self.running = None;
             // The health check reports a server that is down.
-            self.problem = result.err().map(String::from).filter(|why| is_misconfiguration(why));
+            self.problem = result.err().filter(QueryError::is_misconfiguration).map(String::from);
         }
         let interval = if self.problem.is_some() { interval / 10 } else { interval };
         if self.started.is_none_or(|at| Moment::now() >= at + interval) {
             self.started = Some(Moment::now());
-            self.running = connect().inspect_err(|why| self.problem = Some(why.clone())).ok();
+            self.running = connect().inspect_err(|why| self.problem = Some(why.to_string())).ok();
             self.running.iter_mut().for_each(|client| client.send(""));
         }
     }
@@ -83,7 +71,8 @@ impl Database {
     /// Fails if an agent that started with this configuration could not run its health check. A reload calls this first.
     pub fn try_configuration(&mut self) -> Result<(), String> {
         self.password()?;
-        self.read_status_within(TRIAL_LIMIT, &Call::PLAIN).map(drop)
+        self.read_status_within(TRIAL_LIMIT, &Call::PLAIN)?;
+        Ok(())
     }
 
     /// Returns the reason why the client cannot log in to a running database, after `prepare` has set the client's environment.
@@ -95,8 +84,8 @@ impl Database {
         prepare(&mut command);
         let session = format!("{};;", self.dialect.session());
         match Client::start(command, self.dialect.product).map(|mut client| client.query(&session, TRIAL_LIMIT, &|| false)) {
-            Err(why) | Ok(Err(QueryError::Unreachable(why))) => Some(why),
-            Ok(result) => result.err().map(String::from).filter(|why| is_misconfiguration(why)),
+            Err(why) | Ok(Err(why @ QueryError::Unreachable(_))) => Some(why.to_string()),
+            Ok(result) => result.err().filter(QueryError::is_misconfiguration).map(String::from),
         }
     }
 
@@ -125,6 +114,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_missing_client_is_a_misconfiguration_but_another_missing_file_is_not() {
+        let started = Client::start(Command::new("/nonexistent/mysql"), "MySQL");
+        assert!(started.is_err_and(|why| why.is_misconfiguration()));
+        assert!(!QueryError::from("cannot write a file: No such file or directory (os error 2)".to_owned()).is_misconfiguration());
+    }
+
+    #[test]
     fn an_unhealthy_server_is_not_a_misconfiguration() {
         for (printed, expected) in [
             ("ERROR 1045 (28000): Access denied for user 'amdin'@'localhost' (using password: YES)", true),
@@ -136,7 +132,7 @@ mod tests {
             ("ERROR 2002 (HY000): Can't connect to local server through socket", false),
             ("", false),
         ] {
-            assert_eq!(is_misconfiguration(&classify("MySQL", printed).to_string()), expected, "{printed}");
+            assert_eq!(classify("MySQL", printed).is_misconfiguration(), expected, "{printed}");
         }
     }
 }

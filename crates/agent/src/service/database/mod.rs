@@ -43,7 +43,7 @@ use crate::role::rule::Lease;
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
 use adoption::Adoption;
-use client::{Client, Row};
+use client::{Client, QueryError, Row};
 use dialect::{Dialect, Sections};
 use process::ServerProcess;
 
@@ -88,8 +88,8 @@ pub(crate) struct Database {
     audit: audit::Audit,
     /// The trial logins to the local database and to a peer.
     logins: [login::LoginTrial; 2],
-    /// Why the last health check or demotion failed, if it did.
-    last_error: Option<String>,
+    /// Whether the last health check or demotion failed because of the agent's configuration.
+    is_misconfigured: bool,
     /// The result of the last search of the binary log for errant transactions.
     verdict: Option<mend::Verdict>,
     events: events::Events,
@@ -124,7 +124,7 @@ impl Database {
             status: Row::default(),
             audit: audit::Audit::default(),
             logins: Default::default(),
-            last_error: None,
+            is_misconfigured: false,
             verdict: None,
             events: events::Events::default(),
             outgoing_copy: None,
@@ -168,17 +168,17 @@ impl Database {
     }
 
     /// Connects without selecting the schema `paddock_agent`, which does not exist before `setup`.
-    fn connect_without_schema(&self, options: &[&str]) -> Result<Client, String> {
+    fn connect_without_schema(&self, options: &[&str]) -> Result<Client, QueryError> {
         let mut command = self.local(&self.settings.client);
         command.arg(format!("--init-command={}", self.dialect.session())).args(options);
         Client::start(command, self.dialect.product)
     }
 
-    fn connect(&self) -> Result<Client, String> {
+    fn connect(&self) -> Result<Client, QueryError> {
         self.connect_without_schema(&["--database=paddock_agent"])
     }
 
-    fn connect_to(&self, peer: &Address) -> Result<Client, String> {
+    fn connect_to(&self, peer: &Address) -> Result<Client, QueryError> {
         let mut command = self.remote(&self.settings.client, peer, REPLICATION_USER, &self.password()?);
         command.arg(format!("--init-command={}", self.dialect.peer_session()));
         Client::start(command, self.dialect.product)
@@ -189,6 +189,11 @@ impl Database {
     }
 
     fn query(&mut self, statements: &str, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
+        self.query_typed(statements, limit, call).map_err(String::from)
+    }
+
+    /// Like `query`, for callers that need the cause of a failure.
+    fn query_typed(&mut self, statements: &str, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let abort_at = Moment::now() + self.role.timeout / 5;
         let cancelled = || {
@@ -286,7 +291,7 @@ impl Database {
 /// These methods make the database read-only, and store the deadline until which it may accept writes (the lease).
 impl Database {
     /// Makes the server read-only, killing clients that block the change. Calls `has_answered` whenever the server shows that it is alive.
-    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), String> {
+    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), QueryError> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let mut second = None;
         let mut refusal = None;
@@ -294,13 +299,15 @@ impl Database {
         client.send(&self.sql("demote", &[]));
         while client.receive()?.is_none() {
             if is_over() {
-                return Err(refusal.unwrap_or_else(|| format!("{} did not become read-only in time", self.dialect.product)));
+                return Err(
+                    refusal.unwrap_or_else(|| QueryError::Failed(format!("{} did not become read-only in time", self.dialect.product)))
+                );
             } else if Moment::now() >= kill_at && refusal.is_none() {
                 second = second.or_else(|| self.connect().ok());
                 let error =
                     second.as_mut().and_then(|second| second.query(&self.sql("stop_clients", &[]), self.role.timeout, is_over).err());
                 second.take_if(|_| error.is_some());
-                refusal = error.map(String::from).filter(|why| login::is_misconfiguration(why));
+                refusal = error.filter(QueryError::is_misconfiguration);
                 second.iter().for_each(|_| has_answered());
             }
         }
@@ -319,9 +326,9 @@ impl Database {
         self.outgoing_copy.iter().for_each(|outgoing_copy| outgoing_copy.abort("its database was demoted"));
         // Try twice, because the first attempt may use a connection from before a server restart.
         let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over, &|| answered.set(Moment::now())) };
-        let result = attempt().or_else(|why| if is_over() || login::is_misconfiguration(&why) { Err(why) } else { attempt() });
-        self.last_error = result.clone().err();
-        let result = result.or_else(|why| if self.has_demoted_itself(&is_over) { Ok(()) } else { Err(why) });
+        let result = attempt().or_else(|why| if is_over() || why.is_misconfiguration() { Err(why) } else { attempt() });
+        self.is_misconfigured = result.as_ref().is_err_and(QueryError::is_misconfiguration);
+        let result = result.or_else(|why| if self.has_demoted_itself(&is_over) { Ok(()) } else { Err(why.to_string()) });
         self.stuck_since = result.is_err().then(|| self.stuck_since.unwrap_or_else(Moment::now));
         result
     }
@@ -365,10 +372,10 @@ impl Service for Database {
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         let was_healthy = std::mem::take(&mut self.is_healthy);
         let probe = self.examine(call);
-        self.last_error = probe.as_ref().err().cloned();
+        self.is_misconfigured = probe.as_ref().is_err_and(QueryError::is_misconfiguration);
         // A cancelled health check does not indicate that the server is unhealthy.
         self.is_healthy = probe.is_ok() || (was_healthy && (call.cancelled)());
-        probe
+        probe.map_err(String::from)
     }
 
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
@@ -430,7 +437,7 @@ impl Service for Database {
     }
 
     fn is_locked_out(&self) -> bool {
-        self.last_error.as_deref().is_some_and(login::is_misconfiguration)
+        self.is_misconfigured
     }
 
     fn login_problem(&mut self, call: &Call<'_>) -> Option<String> {

@@ -95,7 +95,7 @@ impl Database {
     fn ask_peer(&self, peer: &Address, limit: Duration) -> Result<Answer, String> {
         match self.connect_to(peer)?.query(&self.sql("facts", &[]), limit, &|| false) {
             Ok(facts) => return Ok(Answer::Accepted(peer.clone(), Box::new(facts))),
-            Err(QueryError::LoginRefused(_)) => {}
+            Err(QueryError::LoginRefused { .. }) => {}
             // An interrupted `setup` has created the account, but has not granted its privileges.
             Err(why) if why.is_table_access_denied() => return Ok(Answer::Refused),
             Err(why) => return Err(format!("cannot query the peer {peer}: {why}")),
@@ -121,7 +121,7 @@ impl Database {
     /// Reads a peer's settings as the agent's replication user or, if the peer is this server's replication source, with the credentials
     /// and TLS settings of that replication.
     pub(super) fn read_peer(&self, peer: &Address, own: &Row) -> Option<Row> {
-        let ask = |client: Result<Client, String>| client.ok()?.query(&self.sql("adoption", &[]), self.role.timeout, &|| false).ok();
+        let ask = |client: Result<Client, QueryError>| client.ok()?.query(&self.sql("adoption", &[]), self.role.timeout, &|| false).ok();
         ask(self.connect_to(peer)).or_else(|| {
             let source = self.source_of(own).filter(|source| is_same_server(source, peer))?;
             let (user, password) = self.source_login(own)?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::adoption::Adoption;
-use super::client::Row;
+use super::client::{QueryError, Row};
 use super::{Call, ClockSample, Database, copy};
 use crate::records::names::one_line;
 use crate::service::Probe;
@@ -16,7 +16,7 @@ const FREE_BYTES_MIN: u64 = 1 << 20;
 const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
 
 impl Database {
-    pub(super) fn examine(&mut self, call: &Call<'_>) -> Result<Probe, String> {
+    pub(super) fn examine(&mut self, call: &Call<'_>) -> Result<Probe, QueryError> {
         self.resume_swap(call)?;
         self.require_filled()?;
         self.status = self.read_status(call)?;
@@ -87,19 +87,19 @@ impl Database {
         dirs.into_iter().flatten().find(is_full).map_or(Ok(()), |dir| Err(format!("the disk of {} is full", dir.display())))
     }
 
-    pub(super) fn read_status(&mut self, call: &Call<'_>) -> Result<Row, String> {
+    pub(super) fn read_status(&mut self, call: &Call<'_>) -> Result<Row, QueryError> {
         self.read_status_within(self.role.timeout / 2, call)
     }
 
-    pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, String> {
+    pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
         let was_connected = self.client.is_some();
         let statements =
             self.sql("position check events copy_request uptime persisted busy commits adopted", &[("instance", &fastrand::u32(1..))]);
         let began = Moment::now();
-        self.query(&statements, limit, call).or_else(|why| {
+        self.query_typed(&statements, limit, call).or_else(|why| {
             // Retry once after a quick failure, because an operator may just have killed the agent's connection.
             if was_connected && Moment::now() < began + limit / 3 && !(call.cancelled)() {
-                self.query(&statements, limit, call)
+                self.query_typed(&statements, limit, call)
             } else {
                 Err(why)
             }
@@ -109,7 +109,7 @@ impl Database {
     /// Recreates the scheduled event that makes MariaDB read-only on lease expiry, whenever its next run may be too late: after the clock
     /// was set back, after a restart, and after a rebuild copied the event from a host with a different clock. Fails on a master if the
     /// event stops running.
-    fn ensure_lease_event(&mut self, old: ClockSample, is_writable: bool, call: &Call<'_>) -> Result<(), String> {
+    fn ensure_lease_event(&mut self, old: ClockSample, is_writable: bool, call: &Call<'_>) -> Result<(), QueryError> {
         let reading = self.reading;
         let is_new = reading.instance != old.instance;
         if is_new || reading.ticks != old.ticks || self.status.text("scheduler_state") != "ON" {
@@ -120,9 +120,13 @@ impl Database {
         // enforce, and a backup's locks may block the event there.
         let is_late = is_writable && silence > EVENT_SILENCE_MAX;
         if is_new || reading.clock_ms < old.clock_ms || is_late || self.status.text("has_event") != "1" {
-            self.query(&self.sql("event", &[]), self.role.timeout / 2, call).inspect_err(|_| self.reading = old)?;
+            self.query_typed(&self.sql("event", &[]), self.role.timeout / 2, call).inspect_err(|_| self.reading = old)?;
         }
         let was_silent = is_writable && old.at.since(self.ticked_at) > self.role.timeout;
-        if was_silent { Err("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()) } else { Ok(()) }
+        if was_silent {
+            Err(QueryError::Failed("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 }

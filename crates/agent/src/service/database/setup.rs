@@ -310,7 +310,7 @@ impl Database {
         if let Some(address) = &self.role.address
             && peers::resolve(&address.host).first().is_some_and(|ip| !ip.is_loopback() && TcpListener::bind((*ip, 0)).is_ok())
             && has_account(own, address)
-            && let Err(QueryError::LoginRefused(_)) = self.connect_to(address)?.query("", self.role.hook_timeout, &|| false)
+            && let Err(QueryError::LoginRefused { .. }) = self.connect_to(address)?.query("", self.role.hook_timeout, &|| false)
         {
             return Err(format!("{} does not have the replication user's password", self.settings.password_file.display()));
         }

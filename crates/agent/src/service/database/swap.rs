@@ -228,7 +228,7 @@ impl Database {
         self.control_server("start", &swap.start, call)?;
         let deadline = Moment::now() + self.role.hook_timeout * 2;
         while let Err(why) = self.connect()?.query("", self.role.hook_timeout, call.cancelled) {
-            if matches!(why, QueryError::LoginRefused(_)) || Moment::now() >= deadline || (call.cancelled)() {
+            if matches!(why, QueryError::LoginRefused { .. }) || Moment::now() >= deadline || (call.cancelled)() {
                 return Err(self.explain_login_after_copy(why));
             }
             std::thread::sleep(POLL_INTERVAL);
