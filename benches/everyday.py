@@ -11,8 +11,8 @@ from measure import head, medians, number, row, say
 
 # Arguments of `paddock bench`.
 LOADS = {
-    "set, 200 a second": "set -c 30 -o 1 --rate 200",
-    "90 % reads, 3,000 a second": "mixed:90 -c 300 -o 1 --rate 3000",
+    "set, 200 per second": "set -c 30 -o 1 --rate 200",
+    "90 % reads, 3,000 per second": "mixed:90 -c 300 -o 1 --rate 3000",
     "set 9×1": "set -c 9 -o 1",
     "multi of 10 sets, 9×1": "multi:10 -c 9 -o 1",
     "set of 100 KB, 9×1": "set -c 9 -o 1 --size 100000 --keys 100",
@@ -53,8 +53,8 @@ def table(contenders: Mapping[str, Contender], rounds: int, seconds: float) -> l
     """The contenders are `paddock`, `java` and optionally `released`."""
     for arguments in LOADS.values():
         run(contenders["java"], arguments, seconds)
-    titles = ("CPU time of one, µs", "work per CPU second, to ZooKeeper", "p50, µs", "p99, µs")
-    lines: list[str] = head("three servers; Paddock / ZooKeeper", *titles)
+    titles = ("CPU time per operation, µs", "CPU efficiency relative to ZooKeeper", "p50, µs", "p99, µs")
+    lines: list[str] = head("workload on three servers (Paddock / ZooKeeper)", *titles)
     ratios = []
     for title, arguments in LOADS.items():
         found = medians(rounds, {name: functools.partial(run, each, arguments, seconds) for name, each in contenders.items()})
@@ -68,4 +68,4 @@ def table(contenders: Mapping[str, Contender], rounds: int, seconds: float) -> l
         each.settle()
     found = medians(rounds, {name: functools.partial(idle, each) for name, each in contenders.items()})
     (own,), (other,) = found["paddock"], found["java"]
-    return [*lines, row("a second without any client", f"{number(own)} / {number(other)}", f"{other / own:.1f}", "", "")]
+    return [*lines, row("one idle second", f"{number(own)} / {number(other)}", f"{other / own:.1f}", "", "")]
