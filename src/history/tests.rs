@@ -106,7 +106,7 @@ fn the_feed_has_the_committed_changes_of_the_subtree_only() {
 }
 
 #[test]
-fn a_purged_beginning_is_refused_with_the_oldest_zxid() {
+fn a_purged_start_position_is_refused_with_the_oldest_zxid() {
     let log = Log::sample();
     let mut bytes = log_header().to_vec();
     put_record(&mut bytes, &txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid: 20, time: 20_000, type_: -1 }, &error().1, None));
@@ -132,7 +132,7 @@ fn a_report_has_earlier_values_and_the_beginning_of_a_deletion() {
 }
 
 #[test]
-fn the_turns_of_a_lock_are_no_deletion_but_a_failed_deleteall_is() {
+fn lock_releases_are_not_reported_as_a_deletion_but_a_failed_deleteall_is() {
     let lock = (0..3).flat_map(|_| [(1, create("/app/lock", "")), (1, delete("/app/lock"))]);
     let report = Log::new(lock.chain([(2, delete("/app/x/1")), (2, delete("/app/y/1"))]).collect()).report(false, 9);
     assert_eq!(["zxid", "path", "isWhole"].map(|key| column(&report["deletions"], key)), [json!(["0x7"]), json!(["/app"]), json!([false])]);
@@ -149,7 +149,7 @@ fn without_a_snapshot_an_undo_knows_only_what_the_log_has_created() {
 }
 
 #[test]
-fn a_state_is_exact_or_refused_with_what_there_is() {
+fn a_past_state_is_exact_or_refused_with_the_available_range() {
     let log = Log::sample();
     let at = |root: &str, moment| {
         let mut subtree = Subtree::below(root, 1000);
@@ -173,7 +173,7 @@ fn a_state_is_exact_or_refused_with_what_there_is() {
 }
 
 #[test]
-fn a_snapshot_with_traces_of_later_txns_is_no_earlier_state() {
+fn a_fuzzy_snapshot_is_not_used_for_an_earlier_state() {
     let mut subtree = Subtree::below("/app", 1000);
     subtree.reset(true);
     subtree.znode("/other", None, -1, StatPersisted { pzxid: 8, ..StatPersisted::default() }).expect("small");

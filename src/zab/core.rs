@@ -579,7 +579,7 @@ mod tests {
     /// The server has all committed txns, but lost its leader before NEWLEADER. It must vote, as it would after a restart, because the next
     /// election may need it.
     #[test]
-    fn who_has_a_database_again_votes() {
+    fn a_server_votes_once_it_has_a_database_again() {
         let epoch = Some(Epoch(1));
         let lost = Recovered { accepted_epoch: epoch, current_epoch: epoch, is_uninitialized: true, ..Recovered::default() };
         let mut server = Server::start(lost);

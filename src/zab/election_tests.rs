@@ -140,7 +140,7 @@ fn an_observer_behind_followers_waits_for_the_word_of_the_leader() {
 
 /// Two servers lose their leader a moment apart. The first server's vote arrives while the second is still following.
 #[test]
-fn whoever_backs_a_worse_vote_in_the_same_round_is_told_the_better_one() {
+fn a_worse_vote_in_the_same_round_is_answered_with_the_better_vote() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     assert_eq!(voter.hear(&mut election, 1, &looking(vote(1, 2, 4), 1), 20), None);
@@ -151,7 +151,7 @@ fn whoever_backs_a_worse_vote_in_the_same_round_is_told_the_better_one() {
 
 /// While a reachable server may still send a better vote, a vote is final after 200 ms without one, and no later.
 #[test]
-fn a_quorum_waits_for_those_who_have_not_spoken() {
+fn a_quorum_waits_for_servers_that_have_not_voted() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     assert_eq!(voter.hear(&mut election, 3, &looking(vote(3, 2, 5), 1), 10), None);
@@ -225,7 +225,7 @@ fn zookeeper_261_a_server_without_a_database_is_not_counted() {
 
 /// The server believes that it is an observer, because the reconfiguration that made it a voter was lost with its database.
 #[test]
-fn whoever_has_no_vote_does_not_back_itself() {
+fn a_non_voter_does_not_vote_for_itself() {
     let mut voter = Voter::new();
     let (mut election, _) = Election::begin(Vote::NONE, 0, &mut voter.election_context(), &mut Vec::new());
     assert_eq!(voter.hear(&mut election, 1, &looking(vote(2, 2, 5), 1), 1), None);
@@ -233,7 +233,7 @@ fn whoever_has_no_vote_does_not_back_itself() {
 }
 
 #[test]
-fn observers_and_strangers_have_no_voice() {
+fn votes_of_observers_and_unknown_servers_are_ignored() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     for (from, leader) in [(9, 3), (8, 3), (3, 9), (3, 8)] {
@@ -243,7 +243,7 @@ fn observers_and_strangers_have_no_voice() {
 }
 
 #[test]
-fn a_vote_is_said_again_less_and_less_often() {
+fn a_vote_is_resent_with_backoff() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     let mut said = Vec::new();

@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_in_no_list_follows() {
+    fn a_server_outside_the_configuration_follows() {
         let mut membership = Membership::new(Configuration { observers: set([9]), ..configuration(0, [1, 2, 3]) });
         assert!(membership.observes(ServerId(9)) && !membership.observes(ServerId(8)) && !membership.observes(ServerId(1)));
         membership.propose(configuration(7, [1, 2, 9]));

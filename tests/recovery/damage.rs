@@ -194,7 +194,7 @@ fn every_file_missing_or_cut_short() {
 }
 
 #[test]
-fn every_file_forbidden() {
+fn permission_denied_on_every_file() {
     let rest = rest(Compression::None, true);
     let dir = PathBuf::from("/data/version-2");
     for path in rest.names().into_iter().chain([dir]) {
@@ -232,7 +232,7 @@ fn log_files_of_another_user() {
 }
 
 #[test]
-fn files_that_nobody_expects() {
+fn unexpected_files() {
     let rest = rest(Compression::None, true);
     let header = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
     let next = format!("log.{:x}", rest.last.0 + 1);

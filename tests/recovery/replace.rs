@@ -399,7 +399,7 @@ fn what_another_server_did_meanwhile_stays() {
 
 /// If the snapshot of an interrupted installation becomes corrupt, recovery must not delete the old history.
 #[test]
-fn a_rotten_snapshot_does_not_replace_anything() {
+fn a_corrupt_snapshot_does_not_replace_anything() {
     let rest = rest(15, setup(Compression::None, DATA_DIR));
     let mut image = rest.image.clone();
     image.files.insert("/data/version-2/paddock-install.5".into(), Arc::new(b"ZKSN and then nothing of sense".to_vec()));
@@ -414,7 +414,7 @@ fn a_rotten_snapshot_does_not_replace_anything() {
 
 /// A refused truncation, and a snapshot that cannot be loaded, must leave the state and the files unchanged.
 #[test]
-fn what_is_refused_leaves_everything_as_it_is() {
+fn a_refused_operation_changes_nothing() {
     let rest = rest(16, setup(Compression::None, DATA_DIR));
     let state = rest.history.state(rest.last).expect("the last state");
     let sim = SimFileSystem::from_image(&rest.image);

@@ -136,24 +136,24 @@ fn environment(name: &str) -> Option<u64> {
 }
 
 #[test]
-fn clients_may_believe_what_they_are_told() {
+fn client_guarantees_hold_under_faults() {
     believe("what_they", Variant { changes: false, has_disk_stores: false, has_harm: false });
 }
 
 #[test]
-fn clients_may_believe_it_while_members_change() {
+fn client_guarantees_hold_while_members_change() {
     believe("while_members", Variant { changes: true, has_disk_stores: false, has_harm: false });
 }
 
 #[test]
-fn clients_may_believe_it_with_disk_stores() {
+fn client_guarantees_hold_with_disk_stores() {
     for changes in [false, true] {
         believe("disk_stores", Variant { changes, has_disk_stores: true, has_harm: false });
     }
 }
 
 #[test]
-fn clients_may_believe_it_when_disks_are_harmed() {
+fn client_guarantees_hold_when_disks_are_harmed() {
     for has_disk_stores in [false, true] {
         believe("harmed", Variant { changes: false, has_disk_stores, has_harm: true });
     }

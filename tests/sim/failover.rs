@@ -231,7 +231,7 @@ fn pauses_and_slow_disks_cause_no_election() {
 }
 
 #[test]
-fn a_minority_with_bad_cables_unseats_no_leader() {
+fn a_minority_with_faulty_links_causes_no_leader_change() {
     Scene::each(as_it_is, |scene| {
         let minority = scene.others[scene.others.len() / 2..].to_vec();
         scene.cut(&[scene.leader], &minority);
@@ -312,7 +312,7 @@ fn long_round_trips_widen_the_lease() {
 }
 
 #[test]
-fn beside_a_java_member_the_old_limits_hold() {
+fn zookeeper_timeouts_apply_with_a_java_member() {
     let prepare = |world: &mut World| {
         let java = world.random.pick(&[0, world.nodes.len() - 1]).expect("a follower or the observer");
         world.nodes[java].is_java = true;

@@ -107,7 +107,7 @@ fn a_leader_whose_path_drops_large_packets_lets_another_try() {
 }
 
 #[test]
-fn one_link_that_stands_still_unseats_a_leader_only_if_its_path_is_at_fault() {
+fn one_stalled_link_changes_the_leader_only_if_the_leaders_network_is_at_fault() {
     Scene::some(with_health, |scene| {
         let follower = scene.followers()[0];
         let is_its_link = |stream: &usize| scene.world.network.streams[*stream].ends[0].node == follower;
@@ -123,7 +123,7 @@ fn one_link_that_stands_still_unseats_a_leader_only_if_its_path_is_at_fault() {
 }
 
 #[test]
-fn links_that_are_busy_do_not_stand_still() {
+fn busy_links_do_not_count_as_stalled() {
     Scene::some(with_health, |scene| {
         scene.world.infect(scene.leader, Sickness::FilteredPort);
         for _ in 0..60 {
@@ -212,7 +212,7 @@ fn nothing_changes_if_all_disks_hang_or_are_slow() {
 }
 
 #[test]
-fn a_sick_leader_stays_while_every_quorum_needs_it() {
+fn an_unhealthy_leader_stays_while_every_quorum_needs_it() {
     for sickness in [Sickness::HungDisk, Sickness::Far(100), Sickness::Throttled(500)] {
         Scene::some(with_health, |scene| {
             scene.followers()[..scene.voters().len() / 2].iter().for_each(|&node| scene.world.crash(node, true));
@@ -224,7 +224,7 @@ fn a_sick_leader_stays_while_every_quorum_needs_it() {
 }
 
 #[test]
-fn a_sick_leader_stays_if_its_followers_reach_only_it() {
+fn an_unhealthy_leader_stays_if_its_followers_cannot_reach_each_other() {
     Scene::some(with_health, |scene| {
         scene.cut(&scene.followers(), &scene.followers());
         scene.pass(5000);
@@ -287,7 +287,7 @@ fn a_dead_link_between_followers_is_replaced_before_it_is_needed() {
 }
 
 #[test]
-fn the_lead_leaves_a_throttled_or_distant_member_once() {
+fn leadership_moves_once_from_a_throttled_or_distant_member() {
     for (sickness, cause) in
         [(Sickness::Throttled(500), MoveCause::Cpu), (Sickness::Throttled(1000), MoveCause::Cpu), (Sickness::Far(100), MoveCause::Distance)]
     {
@@ -317,7 +317,7 @@ fn brief_faults_and_faults_of_all_members_move_no_leader() {
 }
 
 #[test]
-fn the_lead_goes_to_the_higher_priority_unless_that_member_is_far() {
+fn leadership_moves_to_a_higher_priority_member_unless_it_is_distant() {
     Scene::some(with_health, |scene| {
         let (old, near, far) = (scene.leader, scene.followers()[0], scene.followers()[1]);
         (scene.world.hosts[near].priority, scene.world.hosts[far].priority) = (Some(2), Some(3));
@@ -357,7 +357,7 @@ fn a_preferred_server_that_reconnects_must_follow_for_another_minute() {
 }
 
 #[test]
-fn one_key_keeps_the_lead_where_it_is() {
+fn one_setting_disables_leader_placement() {
     Scene::some(with_health, |scene| {
         let preferred = scene.followers()[0];
         (scene.world.hosts[scene.leader].keeps_lead, scene.world.hosts[preferred].priority) = (true, Some(2));
@@ -383,7 +383,7 @@ fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
 
 /// Simulates a CPU limit that only a leader's load reaches.
 #[test]
-fn a_fault_that_follows_the_lead_moves_it_at_most_every_five_minutes() {
+fn a_fault_that_affects_every_leader_moves_leadership_at_most_every_five_minutes() {
     Scene::each_of(1, with_health, |scene| {
         let mut moved_ms = Vec::new();
         let (seconds, moves) = if crate::environment("SIM_SEEDS").is_some() { (3600, 12) } else { (400, 2) };
@@ -401,7 +401,7 @@ fn a_fault_that_follows_the_lead_moves_it_at_most_every_five_minutes() {
 }
 
 #[test]
-fn beside_a_java_member_the_lead_is_not_placed() {
+fn leader_placement_is_off_with_a_java_member() {
     let prepare = |world: &mut World| {
         with_health(world);
         world.nodes[0].is_java = true;
@@ -413,7 +413,7 @@ fn beside_a_java_member_the_lead_is_not_placed() {
 }
 
 #[test]
-fn a_sick_leader_gives_way_though_it_hears_only_one_of_the_others() {
+fn an_unhealthy_leader_steps_down_even_if_it_hears_from_only_one_server() {
     for (sickness, ms) in [(Sickness::FilteredPort, 3000), (Sickness::HungDisk, 5000)] {
         Scene::each_of(1, with_health, |scene| {
             let (leader, unheard) = (scene.leader, scene.followers()[0]);

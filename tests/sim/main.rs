@@ -176,7 +176,7 @@ fn invariants_hold_when_harm_strikes_all_members() {
 }
 
 #[test]
-fn invariants_hold_while_members_are_half_alive() {
+fn invariants_hold_under_gray_failures() {
     hold_in(40, run_with_sickness);
 }
 
@@ -223,12 +223,12 @@ fn a_voter_does_not_miss_the_count_for_a_leader_that_has_stepped_down() {
 }
 
 #[test]
-fn a_hostile_leader_breaks_no_promise() {
+fn invariants_hold_with_a_hostile_leader() {
     attacks("a_hostile_leader", hostile_leader::run);
 }
 
 #[test]
-fn hostile_learners_break_no_promise() {
+fn invariants_hold_with_hostile_learners() {
     attacks("hostile_learners", hostile_learners::run);
 }
 

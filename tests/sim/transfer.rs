@@ -84,7 +84,7 @@ fn a_transfer_to_any_voter_passes_over_those_that_are_about_to_stop() {
 }
 
 #[test]
-fn a_transfer_needs_a_voter_that_is_there() {
+fn a_transfer_needs_an_available_voter() {
     Scene::each(as_it_is, |scene| {
         let (observer, follower) = (scene.world.nodes.len() - 1, scene.others[0]);
         for asked in [scene.leader, follower, observer] {
@@ -111,7 +111,7 @@ fn a_transfer_does_not_wait_for_a_slow_disk() {
 }
 
 #[test]
-fn a_transfer_never_goes_to_the_weight_0() {
+fn a_transfer_never_chooses_a_server_with_weight_0() {
     let prepare = |world: &mut World| {
         let voters = (1..world.nodes.len() as i64).map(ServerId);
         let verifier = QuorumVerifier::Hierarchical { groups: [(1, voters.map(|sid| (sid, i64::from(sid.0 > 1))).collect())].into() };
@@ -121,7 +121,7 @@ fn a_transfer_never_goes_to_the_weight_0() {
 }
 
 #[test]
-fn a_java_member_joins_the_successor_but_is_none() {
+fn a_java_member_follows_the_successor_but_cannot_be_the_successor() {
     Scene::each(
         |world| world.nodes[0].is_java = true,
         |scene| {
@@ -155,7 +155,7 @@ fn a_transfer_needs_a_quorum_that_knows_transfers() {
 
 /// The leader crashes during a transfer. The remaining servers elect a leader, although only some were told about the transfer.
 #[test]
-fn a_transfer_that_reaches_some_ends_in_an_election() {
+fn a_transfer_that_reaches_only_some_servers_ends_in_an_election() {
     Scene::each(as_it_is, |scene| {
         let (leader, to) = (scene.leader, scene.others[0]);
         scene.world.network.latency_max_ms = 20;

@@ -192,7 +192,7 @@ fn failures_name_their_cause() {
 }
 
 #[test]
-fn a_client_of_a_trusted_realm_gets_in_by_the_second_kdc() {
+fn a_client_of_a_trusted_realm_authenticates_through_the_second_kdc() {
     let mut realm = Realm::start();
     realm.run("other = Kdc(kdc.folder / 'b', 'B').start(); kdc.trust(other); other.keytab('keys', 'hbase/node')");
     realm.run("import socket; closed = socket.socket(); closed.bind(('127.0.0.1', 0))");

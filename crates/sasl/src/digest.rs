@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_counts_for_one_password_nonce_and_port() {
+    fn a_response_is_valid_for_only_one_password_nonce_and_port() {
         const NAME: &str = "a\",b\\";
         let passwords = [(NAME.to_owned(), "ö€".to_owned())].into();
         let response = |user, password| respond(Port::Client, user, password, &challenge(Port::Client, "n")).expect("valid");

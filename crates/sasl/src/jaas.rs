@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_told_by_line_and_without_its_text() {
+    fn a_syntax_error_reports_the_line_number_but_not_the_text() {
         for (rest, expected) in [
             ("user_a=\"hidden;\n};", "f:2: a quote is not closed"),
             ("user_a=\"hidden\"\n};", "f:3: expected an option, or ;"),

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_archiver_that_stores_is_ready() {
+    fn an_archiver_is_ready_only_while_it_stores_txns() {
         let is_ready = |has_stored: bool, lag_seconds: i64, interval_seconds| {
             let (complete_ms, interval) = ((now_ms() - 1000 * lag_seconds).into(), Duration::from_secs(interval_seconds));
             ArchiveMetrics { has_stored: has_stored.into(), complete_ms, interval, ..ArchiveMetrics::default() }.is_ready()

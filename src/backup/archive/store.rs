@@ -240,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_line_is_written_while_another_archiver_tidies() {
+    fn a_new_timeline_is_written_while_another_archiver_cleans_up() {
         let dir = tempfile::tempdir().expect("a directory");
         let store = ObjectStore::Folder(dir.path().join("archive"));
         let name = |line: u32| format!("{}{line:06}/start.json", super::super::catalog::LINE_PREFIX);

@@ -129,7 +129,7 @@ fn time_of(count: usize) -> Moment {
 }
 
 #[test]
-fn every_moment_has_exactly_its_txns() {
+fn every_restore_point_has_exactly_its_txns() {
     let written = twelve();
     for count in 0..=12 {
         assert_eq!(written.count(time_of(count)), Ok(count));
@@ -144,7 +144,7 @@ fn every_moment_has_exactly_its_txns() {
 }
 
 #[test]
-fn no_damage_gives_a_wrong_state_and_verify_finds_all_that_costs_a_moment() {
+fn corruption_never_restores_a_wrong_state_and_verify_detects_every_lost_restore_point() {
     let written = twelve();
     let moments: Vec<_> = (0..=12).map(|count| (time_of(count), count)).collect();
     for file in written.files().into_iter().filter(|file| !file.ends_with(catalog::MARKER)) {
@@ -165,7 +165,7 @@ fn no_damage_gives_a_wrong_state_and_verify_finds_all_that_costs_a_moment() {
 }
 
 #[test]
-fn a_hole_costs_only_the_moments_up_to_the_next_base_and_a_damaged_base_none() {
+fn a_gap_loses_restore_points_only_until_the_next_base_and_a_corrupt_base_loses_none() {
     let written = twelve();
     let part = written.files().into_iter().rfind(|file| file.to_string_lossy().contains("snapshot.")).expect("a part");
     fs::write(part, "rot").expect("writable");
@@ -177,7 +177,7 @@ fn a_hole_costs_only_the_moments_up_to_the_next_base_and_a_damaged_base_none() {
 }
 
 #[test]
-fn the_second_of_two_archivers_goes_on_behind_the_first() {
+fn a_second_archiver_continues_after_the_first() {
     let written = Written::new().segment(1, 2);
     let resume =
         |written: &Written| LineTail::resume(&written.store, &catalog::lines(&written.store).expect("readable")[0]).expect("sound");
@@ -191,7 +191,7 @@ fn the_second_of_two_archivers_goes_on_behind_the_first() {
 }
 
 #[test]
-fn retention_keeps_every_moment_from_its_limit_on() {
+fn pruning_keeps_every_restore_point_in_the_retention_period() {
     for limit in 0..=13 {
         let written = twelve();
         let Moment::Time(from_ms) = time_of(limit) else { unreachable!() };
@@ -205,7 +205,7 @@ fn retention_keeps_every_moment_from_its_limit_on() {
 }
 
 #[test]
-fn lines_are_told_apart_and_the_last_state_before_a_loss_stays() {
+fn timelines_stay_separate_and_the_last_state_before_a_loss_is_kept() {
     let restored = Written::new().segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     assert_eq!([Moment::End, Moment::Zxid(Zxid(4)), time_of(5)].map(|moment| restored.count(moment)), [Ok(3), Ok(4), Ok(5)]);
     assert!(restored.refusal(time_of(8)).contains("line-000002 covers"), "it lies in the gap");
@@ -219,7 +219,7 @@ fn lines_are_told_apart_and_the_last_state_before_a_loss_stays() {
 }
 
 #[test]
-fn a_line_that_began_beside_another_is_neither_restored_nor_lets_the_other_be_removed() {
+fn an_overlapping_timeline_is_not_restored_and_does_not_cause_pruning_of_the_other() {
     let written = Written::new().segment(1, 9).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     let begin_at = |ms: i64| written.store.replace(&LineId(2).start(), format!(r#"{{"began_ms":{ms}}}"#).as_bytes()).expect("writable");
     begin_at(1_008_000);
@@ -242,7 +242,7 @@ fn a_clock_that_was_ahead_makes_no_overlap() {
 }
 
 #[test]
-fn only_a_known_copy_that_has_purged_its_log_is_an_heir() {
+fn only_a_known_copy_that_has_purged_its_log_proves_the_same_ensemble() {
     let written = Written::new().segment(1, 5);
     let succession = |purged| Succession::new(&written.store, LineId(1), String::new(), purged).expect("readable");
     let member = |id: Option<&str>, log_after| MemberCopy { id: id.map(str::to_owned), log_after: Zxid(log_after) };
@@ -255,7 +255,7 @@ fn only_a_known_copy_that_has_purged_its_log_is_an_heir() {
 }
 
 #[test]
-fn an_archive_without_a_record_keeps_what_it_has() {
+fn an_archive_without_a_recorded_retention_period_keeps_its_contents() {
     let (written, day_ms) = (twelve(), 86_400_000);
     let harmless = |age_ms: i64| retention::harmless(&written.store, 1_000_000 + age_ms).map(retention::words).ok();
     assert_eq!([harmless(-5), harmless(day_ms), harmless(30 * day_ms + 1)], ["7d", "7d", "31d"].map(|days| Some(days.to_owned())));

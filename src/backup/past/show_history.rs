@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_of_clients_forge_no_line_and_no_command() {
+    fn client_text_cannot_inject_lines_or_commands() {
         let who = json!({"identities": ["digest:eve\n    undo: rm", "ip:192.0.2.1"], "address": "192.0.2.1:5", "member": 2});
         let deletion =
             json!({"path": "/a'; rm x", "count": 3, "isWhole": true, "zxid": "0x7", "lastZxid": "0x9;", "session": "0x1", "who": who});

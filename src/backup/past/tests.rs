@@ -320,7 +320,7 @@ fn jobs(world: &mut World, numbers: std::ops::Range<u32>) {
 }
 
 #[test]
-fn an_accident_stands_out_from_the_routine_around_it() {
+fn an_accidental_deletion_is_distinguished_from_routine_deletions() {
     let mut world = World::new();
     world.plant(1, &["/settings", "/settings/db", "/jobs", "/jobs/live", "/jobs/live/a", "/queue", "/single"]);
     jobs(&mut world, 0..20);
@@ -344,7 +344,7 @@ fn an_accident_stands_out_from_the_routine_around_it() {
 }
 
 #[test]
-fn a_large_deletion_of_an_application_and_a_wiped_queue_are_no_routine() {
+fn a_large_deletion_by_an_application_and_a_wiped_queue_are_not_routine() {
     let mut world = World::new();
     jobs(&mut world, 0..5);
     world.plant(1, &["/jobs/large", "/queue"]);
@@ -355,7 +355,7 @@ fn a_large_deletion_of_an_application_and_a_wiped_queue_are_no_routine() {
 }
 
 #[test]
-fn a_cleaner_is_routine_only_if_it_comes_back_over_time() {
+fn a_cleanup_job_is_routine_only_if_it_recurs() {
     for (pause_ms, expected) in [(3_600_000, vec![]), (1_000, vec!["/jobs"])] {
         let mut world = World::new();
         for (session, job) in (CULPRIT..).zip(["/jobs/a", "/jobs/b", "/jobs/c", "/jobs/d", "/jobs/e"]) {
@@ -370,7 +370,7 @@ fn a_cleaner_is_routine_only_if_it_comes_back_over_time() {
 }
 
 #[test]
-fn the_deletion_of_an_older_session_is_no_call_of_a_script() {
+fn a_deletion_by_an_older_session_is_not_attributed_to_a_script() {
     let mut world = World::new();
     world.plant(1, &["/app", "/app/own", "/app/a", "/app/b", "/app/c", "/app/d"]);
     world.delete(2, &["/app/own"]);
@@ -382,7 +382,7 @@ fn the_deletion_of_an_older_session_is_no_call_of_a_script() {
 }
 
 #[test]
-fn a_few_top_level_paths_are_undone_apart_and_many_together() {
+fn a_few_top_level_paths_are_undone_separately_and_many_together() {
     for (roots, expected) in [(&["/test", "/shop"][..], &["/test", "/shop"][..]), (&["/a", "/b", "/c", "/d"], &["/"])] {
         let mut world = World::new();
         world.plant(1, roots);

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_link_is_dialed_again_ever_more_rarely() {
+    fn a_silent_link_is_reconnected_with_backoff() {
         let mut contact = Contact::default();
         pulsed(&mut contact, 0, 0);
         let mut pulses_until_redial = || {

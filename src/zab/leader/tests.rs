@@ -123,7 +123,7 @@ fn observers_beyond_a_limit_on_synchronizations_are_disconnected() {
 
 /// Server 1 elects server 2 while server 3 is unreachable. Then server 3 connects with a better vote, and server 1 switches to it.
 #[test]
-fn whose_voters_change_their_minds_does_not_wait_for_them() {
+fn a_leader_does_not_wait_for_voters_that_changed_their_vote() {
     let vote = |from: i64, leader: i64, round: i64| {
         let vote = Vote { leader: ServerId(leader), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
         let notification = Notification { state: ServerState::Looking, vote, election_epoch: round, version: 2, config: None };
@@ -193,7 +193,7 @@ fn a_follower_without_weight_that_is_ahead_ends_no_leadership() {
 /// The server voted for itself, and then lost its database but kept its epoch files. Its peers still elect it with that vote, and must not
 /// adopt the empty database.
 #[test]
-fn who_lost_its_database_leads_nobody() {
+fn a_server_that_lost_its_database_does_not_lead() {
     let epoch = Some(Epoch(3));
     let lost = Recovered { accepted_epoch: epoch, current_epoch: epoch, is_uninitialized: true, ..Recovered::default() };
     let mut zab = Zab::start(settings(), lost, 0, &mut Vec::new());
@@ -397,7 +397,7 @@ fn zookeeper_1277_alone_the_next_epoch_begins_at_once() {
 
 /// No epoch follows `Epoch::LAST`, so a leader that accepted it could never lead again.
 #[test]
-fn who_has_promised_the_last_epoch_is_left_out() {
+fn a_learner_that_accepted_the_last_epoch_is_excluded() {
     let vote = Vote { leader: ServerId(3), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
     let notification = Notification { state: ServerState::Looking, vote, election_epoch: 1, version: 2, config: None };
     let mut zab = Zab::start(settings(), recovered(), 0, &mut Vec::new());

@@ -95,7 +95,7 @@ const LOST: Output = Output::Role(RoleChange::Looking { reason: Reason::LeaderLo
 
 /// A proxy takes the connection before a Java leader has opened its port, and drops it.
 #[test]
-fn a_link_that_ends_before_a_word_came_over_it_is_made_again() {
+fn a_link_that_closes_before_the_first_packet_is_reconnected() {
     let mut zab = registered();
     let mut now_ms = 0;
     for number in 1.. {
@@ -184,7 +184,7 @@ fn a_vote_for_the_next_round_that_came_a_little_early_counts() {
 
 /// A leader always rejects a learner that is ahead within the leader's own epoch, as in ZooKeeper's `TruncateTest.testTruncate`.
 #[test]
-fn who_is_turned_away_behind_its_promise_waits_before_it_comes_again() {
+fn a_learner_rejected_after_accepting_the_epoch_waits_before_reconnecting() {
     let mut zab = promised();
     assert!(handled(&mut zab, Input::LeaderDisconnected(LinkId(1)), 5).contains(&LOST));
     let again_ms = zab.wake_ms().expect("it will look again");
@@ -266,7 +266,7 @@ fn what_is_proposed_for_another_epoch_than_the_leaders_is_not_logged() {
 }
 
 #[test]
-fn what_a_leader_says_before_it_is_its_turn_is_kept_within_bounds() {
+fn buffering_of_early_leader_packets_is_bounded() {
     let mut zab = registered();
     assert_eq!(hears(&mut zab, Packet::LeaderInfo { epoch: Epoch(1), version: 0x1_0000, is_paddock: false }), None);
     let chunk = proposal(1, 1, 1 << 20);

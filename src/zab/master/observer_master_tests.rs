@@ -181,7 +181,7 @@ fn an_observer_that_is_ahead_is_waited_for() {
 
 /// An observer whose last zxid this follower never reaches does not belong to this ensemble.
 #[test]
-fn who_claims_what_never_comes_is_given_up() {
+fn an_observer_whose_zxid_is_never_reached_is_disconnected() {
     let mut follower = Follower::serving();
     follower.introduced(true, zxid(400));
     for tick in 1..=11 {

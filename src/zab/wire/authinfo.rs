@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_come_out_as_they_went_in() {
+    fn pairs_round_trip() {
         let pairs = [("ip", "::1"), ("digest", "bób:x")];
         let expected = pairs.map(|(scheme, id)| (scheme.to_owned(), id.to_owned()));
         assert_eq!(texts(&AuthInfo::of(pairs.into_iter())), expected);

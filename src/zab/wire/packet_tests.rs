@@ -58,7 +58,7 @@ fn every_packet() -> Vec<Packet> {
 }
 
 #[test]
-fn every_packet_comes_back_as_it_was() {
+fn every_packet_round_trips() {
     for packet in every_packet() {
         let mut bytes = Vec::new();
         packet.encode(&mut bytes);

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_field_comes_back_alone() {
+    fn each_field_round_trips_independently() {
         let none = Pulse::default();
         for pulse in [
             none,

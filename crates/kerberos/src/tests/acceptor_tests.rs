@@ -16,7 +16,7 @@ fn checked(change: impl Fn(&mut Ticket, &mut Authenticator)) -> crate::Result<()
 }
 
 #[test]
-fn times_may_be_off_by_the_clock_skew_and_no_more() {
+fn timestamps_are_accepted_only_within_the_clock_skew() {
     checked(|ticket, authenticator| (ticket.start, authenticator.time) = (3900, 3900)).unwrap();
     checked(|ticket, authenticator| (ticket.end, authenticator.time) = (3300, 3300)).unwrap();
     assert_fails(checked(|_, authenticator| authenticator.time = 3901), "clock skew…01:05:01Z for alice@A and 1970-01-01T01:00:00Z here");
@@ -47,7 +47,7 @@ fn a_full_replay_cache_admits_new_requests_and_no_replay() {
 }
 
 #[test]
-fn a_client_that_fills_the_replay_cache_ahead_of_time_locks_out_no_other() {
+fn filling_the_replay_cache_with_future_timestamps_does_not_lock_out_other_clients() {
     let mut cache = ReplayCache::new(3);
     for request in 0..4 {
         cache.insert("ahead", &[request], 300, 0, 300).unwrap();

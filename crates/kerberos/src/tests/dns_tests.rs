@@ -43,7 +43,7 @@ fn faulty_name_server(fault: fn(&mut Message)) -> SocketAddr {
 }
 
 #[test]
-fn kdcs_come_by_priority_from_the_records_of_either_protocol() {
+fn kdcs_from_udp_or_tcp_srv_records_are_ordered_by_priority() {
     for name in [UDP, TCP] {
         let server = name_server(name, vec![srv(20, 100, "c.example.test."), srv(10, 0, "b.example.test."), srv(10, 1, "a.example.test.")]);
         assert_eq!(dns::kdcs(&[server], "EXAMPLE.TEST").unwrap(), ["a.example.test:750", "b.example.test:750", "c.example.test:750"]);
@@ -55,7 +55,7 @@ fn kdcs_come_by_priority_from_the_records_of_either_protocol() {
 }
 
 #[test]
-fn the_weight_is_the_chance_to_come_first() {
+fn the_srv_weight_sets_the_probability_of_being_tried_first() {
     let is_first = |_: &u32| dns::in_order(vec![srv(0, 10, "light."), srv(0, 30, "heavy.")]).unwrap()[0] == "heavy:750";
     // 1500 are expected, with a standard deviation of 19.
     assert!((1350..1650).contains(&(0..2000).filter(is_first).count()));

@@ -41,7 +41,7 @@ fn load(text: &str) -> crate::Result<Config> {
 }
 
 #[test]
-fn krb5_conf_is_read_as_people_write_it() {
+fn common_krb5_conf_syntax_is_parsed() {
     for text in [KRB5_CONF.to_owned(), format!("\u{feff}{}", KRB5_CONF.replace('\n', " \r\n"))] {
         let config = load(&text).unwrap();
         assert_eq!(config.principal("a/b").unwrap().to_string(), "a/b@EXAMPLE.COM");
@@ -54,7 +54,7 @@ fn krb5_conf_is_read_as_people_write_it() {
 }
 
 #[test]
-fn mistakes_in_krb5_conf_are_named() {
+fn errors_in_krb5_conf_are_reported() {
     assert_fails(load("[realms]\n\n}"), "krb5.conf, line 3");
     assert_fails(load("include FOLDER/krb5.conf"), "includes itself");
     assert_fails(load("include FOLDER/absent"), "cannot read…absent");
@@ -64,7 +64,7 @@ fn mistakes_in_krb5_conf_are_named() {
 }
 
 #[test]
-fn kdcs_are_listed_as_java_takes_them() {
+fn kdc_lists_are_parsed_as_in_java() {
     assert_eq!(load("[realms]\nA = {\nkdc = a,b:1 , c\nkdc = d\te\n}").unwrap().kdcs("A"), ["a", "b:1", "c", "d", "e"]);
     assert_eq!(config::split_flag("a:10.0.0.1:c:750:d"), ["a", "10.0.0.1", "c:750", "d"]);
     for (lines, searches) in

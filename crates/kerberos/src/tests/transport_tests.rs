@@ -41,7 +41,7 @@ fn the_next_kdc_is_asked_after_one_that_does_not_answer() {
 }
 
 #[test]
-fn a_refusal_of_the_request_is_the_answer_of_the_realm() {
+fn a_rejection_by_one_kdc_is_final() {
     assert_eq!(send(&[kdc(Some(error(29))), kdc(Some(error(6)))], "").unwrap(), error(6));
 }
 

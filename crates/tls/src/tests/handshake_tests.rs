@@ -33,7 +33,7 @@ fn what_java_accepts_is_accepted() {
 }
 
 #[test]
-fn leniency_gives_no_trust() {
+fn lenient_validation_still_rejects_untrusted_certificates() {
     let folder = Folder::new();
     for (key_store, trust_store, expected) in [
         ("foreign.pem", "ca.crt", "unknown CA"),
@@ -52,7 +52,7 @@ fn leniency_gives_no_trust() {
 }
 
 #[test]
-fn the_certificates_of_a_key_entry_give_a_server_no_trust() {
+fn a_server_does_not_trust_the_certificates_of_a_key_entry() {
     let folder = Folder::new();
     folder.add("openssl/stores");
     for store in ["good.p12", "ec.p12", "rsa.jks", "key-password.jks"] {
@@ -65,7 +65,7 @@ fn the_certificates_of_a_key_entry_give_a_server_no_trust() {
 }
 
 #[test]
-fn many_cas_of_one_name_cost_bounded_work() {
+fn path_building_is_bounded_when_many_cas_share_a_name() {
     let folder = Folder::new();
     let ca = folder.certificate("loop.crt");
     let variants = (0..=255).map(|last| [&ca[..ca.len() - 1], &[last]].concat());
@@ -145,7 +145,7 @@ fn client_certificates_are_needed_wanted_or_not_asked_for() {
 }
 
 #[test]
-fn versions_and_suites_go_by_javas_names() {
+fn protocol_versions_and_cipher_suites_use_java_names() {
     const CBC: &str = "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA";
     const GCM: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let folder = Folder::new();

@@ -30,7 +30,7 @@ fn replace(folder: &Folder, server: &Tls, name: &str) -> Result<(), Error> {
 }
 
 #[test]
-fn only_a_newer_list_with_the_signature_of_its_ca_gives_trust_back() {
+fn only_a_newer_crl_signed_by_its_ca_lifts_a_revocation() {
     let folder = Folder::new();
     folder.join("live", &["gone.crl"]);
     assert_outcome("at the start", Tls::load(with_list(&folder, "forged.crl")), "does not have the signature of that CA");
@@ -53,7 +53,7 @@ fn only_a_newer_list_with_the_signature_of_its_ca_gives_trust_back() {
 }
 
 #[test]
-fn the_list_of_a_ca_outside_the_trust_store_is_verified_with_the_chain_of_a_peer() {
+fn the_crl_of_a_ca_outside_the_trust_store_is_verified_with_the_peers_chain() {
     let folder = Folder::new();
     folder.add("openssl/lists-of-middle");
     assert_client(&folder, &load(&with_list(&folder, "forged.crl")), "gone", "does not have the signature of that CA");
@@ -72,7 +72,7 @@ fn the_list_of_a_ca_outside_the_trust_store_is_verified_with_the_chain_of_a_peer
 }
 
 #[test]
-fn a_required_list_must_be_of_the_peers_ca() {
+fn a_required_crl_must_be_issued_by_the_peers_ca() {
     let folder = Folder::new();
     for (list, require_crl, expected) in
         [("gone.crl", true, "accepted"), ("foreign.crl", true, "names no distribution point"), ("foreign.crl", false, "accepted")]
@@ -155,7 +155,7 @@ fn distribution_points_are_followed_within_bounds() {
 }
 
 #[test]
-fn a_server_neither_blocks_for_a_list_nor_asks_for_that_of_a_stranger() {
+fn a_server_neither_blocks_on_a_crl_nor_downloads_one_for_an_untrusted_peer() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let point = format!("http://{}", silent.local_addr().expect("an address"));
     let folder = Folder::new();

@@ -7,7 +7,7 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use super::*;
 
 #[test]
-fn stores_open_by_their_content_and_only_with_their_password() {
+fn the_store_format_is_detected_and_the_password_is_required() {
     let folder = Folder::new();
     let mut stores = files_of("openssl/stores");
     assert!(stores.len() > 10, "the test sees the stores");
@@ -82,7 +82,7 @@ fn work_for_a_store_is_bounded() {
 }
 
 #[test]
-fn ber_strings_may_come_in_pieces() {
+fn constructed_ber_strings_are_accepted() {
     let mut fields = asn1::Reader(&[0x30, 0x80, 0x24, 0x80, 4, 1, 7, 4, 2, 0, 0, 0, 0, 2, 1, 5, 0, 0]).sequence().expect("ends");
     assert_eq!((fields.octets(), fields.number(), fields.is_empty()), (Some(vec![7, 0, 0]), Some(5), true));
 }

@@ -19,7 +19,7 @@ fn expired(tls: &Tls) -> Vec<String> {
 }
 
 #[test]
-fn own_certificates_are_tried_as_peers_would() {
+fn local_certificates_are_validated_as_a_peer_would_validate_them() {
     let folder = Folder::new();
     folder.join("both.pem", &["client.pem", "server.pem"]);
     folder.join("weak-too.crt", &["ca.crt", "weak.crt"]);
@@ -53,7 +53,7 @@ fn a_client_presents_the_key_from_a_ca_that_the_server_names() {
 }
 
 #[test]
-fn a_renewal_that_members_would_refuse_is_not_taken() {
+fn a_renewed_certificate_that_members_would_reject_is_not_loaded() {
     let folder = Folder::new();
     folder.join("live", &["good.pem"]);
     folder.join("trusted", &["ca.crt"]);
