@@ -23,7 +23,7 @@ use crate::tree::stat::OwnerKind;
 const PAUSE_MS_MAX: i64 = 30_000;
 /// Up to this many top-level paths of one session, or sessions of one script, are listed as separate deletions. If there are more, they are
 /// merged into one deletion with one undo command.
-const APART_MAX: usize = 3;
+const LISTED_SEPARATELY_MAX: usize = 3;
 /// Deletions below a znode count as routine after this many rounds of creating and deleting.
 const ROUNDS_MIN: u64 = 3;
 /// The minimum time between two rounds if the sessions only delete. Faster repetition could equally be a faulty script.
@@ -122,7 +122,7 @@ impl Deletion {
 
     /// Whether the deletion is routine regardless of other deletions: a consumer removed queue items, or an application removed a single
     /// znode.
-    fn is_plain_work(&self) -> bool {
+    fn is_always_routine(&self) -> bool {
         (self.record.is_sequential && self.steps_back * 4 < self.record.count) || (self.record.count == 1 && self.is_resident)
     }
 
@@ -290,7 +290,7 @@ impl DeletionFinder {
         let Some(work) = self.sessions.get_mut(&session) else { return };
         let mut parts: Vec<_> = std::mem::take(&mut work.run).into_values().filter(|part| part.lasting > 0).collect();
         parts.sort_by_key(|part| part.first.zxid);
-        if parts.len() > APART_MAX && !self.lists_routine && !parts.iter().all(Deletion::is_plain_work) {
+        if parts.len() > LISTED_SEPARATELY_MAX && !self.lists_routine && !parts.iter().all(Deletion::is_always_routine) {
             parts.split_off(1).iter().for_each(|part| parts[0].join(part));
         }
         if let [only] = &mut parts[..] {
@@ -312,13 +312,13 @@ impl DeletionFinder {
         }
         let has_path = self.has_path(&deletion);
         let place = self.places.entry(deletion.key()).or_default();
-        if !deletion.is_plain_work() {
+        if !deletion.is_always_routine() {
             place.count(&deletion);
         }
         if deletion.last.time < self.since_ms {
             return;
         }
-        deletion.record.is_routine = !has_path && (deletion.is_plain_work() || place.is_usual(&deletion));
+        deletion.record.is_routine = !has_path && (deletion.is_always_routine() || place.is_usual(&deletion));
         if deletion.record.is_routine && !self.lists_routine {
             return place.add_routine(&deletion);
         }
@@ -389,7 +389,7 @@ fn join_series(deletions: Vec<Deletion>) -> Vec<Deletion> {
             }
         }
     }
-    for series in all.iter_mut().filter(|series| series.len() > APART_MAX) {
+    for series in all.iter_mut().filter(|series| series.len() > LISTED_SEPARATELY_MAX) {
         for call in series.split_off(1) {
             let first = &mut series[0];
             first.earlier_calls.push((first.last_call, first.last.zxid));

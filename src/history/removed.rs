@@ -148,7 +148,7 @@ impl Removed {
                         keep(&mut znodes, change.path, state.known(change.path))
                     }
                     // Ignore ephemeral znodes of the same name: deleting one does not show that the original should stay deleted.
-                    ZnodeAction::Delete { .. } if state.get(change.path).is_some_and(SubtreeZnode::is_lasting) => {
+                    ZnodeAction::Delete { .. } if state.get(change.path).is_some_and(SubtreeZnode::outlives_session) => {
                         deleted_again.extend(znodes.get(change.path).map(|_| change.path.to_owned()));
                     }
                     ZnodeAction::Create { kind: OwnerKind::Ephemeral(_), .. } => {}
@@ -200,7 +200,9 @@ impl Removed {
 /// decreases, because the undo may also restore children from before the znode was recreated.
 fn keep(znodes: &mut Subtree, path: &str, later: Option<&SubtreeZnode>) {
     let earlier = znodes.get(path);
-    let Some(later) = later.filter(|later| later.is_lasting() || !earlier.is_some_and(SubtreeZnode::is_lasting)) else { return };
+    let Some(later) = later.filter(|later| later.outlives_session() || !earlier.is_some_and(SubtreeZnode::outlives_session)) else {
+        return;
+    };
     let counter = later.counter.max(earlier.map_or(0, |earlier| earlier.counter));
     znodes.put(path, Some(SubtreeZnode { counter, ..later.clone() }));
 }

@@ -19,7 +19,7 @@ const TXN_BYTES_MAX: usize = 16 << 20;
 /// The memory limit for reconstructing the previous values.
 const VALUE_BYTES_MAX: usize = 64 << 20;
 /// Reading starts this long before the requested time, to include the start of a deletion that was already in progress.
-const LEAD_MS: i64 = 600_000;
+const LOOKBACK_MS: i64 = 600_000;
 
 /// What a report is about.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
 pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
     let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
     let mut found = Findings { query, first_ms: None, txns: VecDeque::new(), kept_changes: 0, kept_bytes: 0, total: 0, deletions };
-    let from_ms = query.since_ms.map(|since_ms| since_ms.saturating_sub(LEAD_MS));
+    let from_ms = query.since_ms.map(|since_ms| since_ms.saturating_sub(LOOKBACK_MS));
     let mut failure = None;
     let mut notes = source.replay(from_ms, &mut |payload| failure = found.take(payload).err().or(failure.take()))?;
     notes.extend(failure);

@@ -60,7 +60,7 @@ impl Files {
     }
 
     /// Finds the newest log file that starts at or before `moment`.
-    fn start_by(&self, moment: Moment) -> Result<Option<LogStart>, String> {
+    fn log_start_for(&self, moment: Moment) -> Result<Option<LogStart>, String> {
         let is_later = |start: &LogStart| start.after >= self.last || moment.excludes(start.after.next(), start.time_ms);
         self.log.starts(Zxid::ZERO).map_err(text)?.rfind(|start| !start.as_ref().is_ok_and(is_later)).transpose().map_err(text)
     }
@@ -69,7 +69,7 @@ impl Files {
     /// member that is missing earlier txns.
     fn resolve(&mut self, moment: Moment) -> Result<Moment, String> {
         let Moment::Time(_) = moment else { return Ok(moment) };
-        let after = self.start_by(moment)?.map_or(Zxid::ZERO, |start| start.after);
+        let after = self.log_start_for(moment)?.map_or(Zxid::ZERO, |start| start.after);
         let mut later = None;
         let mut visit = |zxid, payload: &[u8]| {
             later = moment.excludes(zxid, txn_time_ms(payload)).then_some(zxid);

@@ -42,7 +42,7 @@ pub struct SubtreeZnode {
 
 impl SubtreeZnode {
     /// Whether the znode outlives the session that created it.
-    pub(super) fn is_lasting(&self) -> bool {
+    pub(super) fn outlives_session(&self) -> bool {
         !matches!(self.kind, OwnerKind::Ephemeral(_))
     }
 }

@@ -17,7 +17,7 @@ use crate::sim_fs::{Image, SimFileSystem};
 const COPIES: u64 = 300;
 
 /// A running server with its expected history.
-struct Life {
+struct ServerRun {
     sim: SimFileSystem,
     server: Server,
     history: History,
@@ -27,7 +27,7 @@ struct Life {
     purges: bool,
 }
 
-impl Life {
+impl ServerRun {
     fn new(seed: u64) -> (Self, Setup) {
         let (sim, mut random) = (SimFileSystem::new(), Random(seed));
         let setup = Setup::random(&mut random);
@@ -37,7 +37,7 @@ impl Life {
     }
 
     /// Runs `steps` rounds of client writes, snapshots and purges.
-    fn go_on(&mut self, steps: u64) {
+    fn run_workload(&mut self, steps: u64) {
         for _ in 0..steps {
             for _ in 0..self.random.below(4) {
                 self.server.client(&mut self.random, &mut self.history);
@@ -86,7 +86,7 @@ impl Life {
                 count => bytes.extend_from_slice(&buffer[..count]),
             }
             let steps = self.random.below(3);
-            self.go_on(steps);
+            self.run_workload(steps);
             self.purges = false;
         }
     }
@@ -103,8 +103,8 @@ fn a_copy_of_a_running_server_has_all_that_was_acknowledged_before() {
     let copies = std::env::var("COPIES").map_or(COPIES, |copies| copies.parse().expect("COPIES is a number"));
     let mut ahead = 0;
     for seed in 0..copies {
-        let (mut life, setup) = Life::new(seed);
-        life.go_on(5 + seed % 40);
+        let (mut life, setup) = ServerRun::new(seed);
+        life.run_workload(5 + seed % 40);
         let acknowledged = life.acknowledged;
         let image = life.copy(&setup);
         let sim = SimFileSystem::from_copy(&image);

@@ -16,7 +16,7 @@ use super::stride::stride;
 use crate::sim_fs::{Disk, Faults, Image, SimFileSystem, images};
 
 /// A data directory of a stopped server, and its expected state.
-struct Rest {
+struct StoppedServer {
     image: Image,
     setup: Setup,
     last: Zxid,
@@ -24,12 +24,12 @@ struct Rest {
 }
 
 /// Builds a standalone server's data directory from two runs. The second run ends in a clean stop if `is_clean`, and else in a kill.
-fn rest(compression: Compression, is_clean: bool) -> Rest {
+fn rest(compression: Compression, is_clean: bool) -> StoppedServer {
     rest_of(false, compression, is_clean)
 }
 
 /// Like `rest`, but optionally for an ensemble member, which begins an epoch at the start and in the middle of each run.
-fn rest_of(is_member: bool, compression: Compression, is_clean: bool) -> Rest {
+fn rest_of(is_member: bool, compression: Compression, is_clean: bool) -> StoppedServer {
     let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };
     let setup = Setup { is_member, ..Setup::new(log, compression, 1000) };
     let (sim, mut history, mut random) = (SimFileSystem::new(), History::new(), Random(7));
@@ -54,7 +54,7 @@ fn rest_of(is_member: bool, compression: Compression, is_clean: bool) -> Rest {
     }
     let last = history.last();
     let image = Image { files: sim.files(), dirs: vec!["/".into(), "/data".into(), "/data/version-2".into()] };
-    Rest { image, setup, last, state: history.state(last).expect("the last state") }
+    StoppedServer { image, setup, last, state: history.state(last).expect("the last state") }
 }
 
 /// Result of a start.
@@ -64,7 +64,7 @@ enum Outcome {
     Refused,
 }
 
-impl Rest {
+impl StoppedServer {
     fn start(&self, sim: &SimFileSystem) -> Result<(Zxid, State), StorageError> {
         let (_, start) = inspect_and_recover(&self.setup, sim)?;
         Ok((start.report.last_zxid, State::of(&start.tree, start.sessions.iter().copied())))

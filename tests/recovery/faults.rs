@@ -31,7 +31,7 @@ enum End {
     Stopped,
 }
 
-struct Life {
+struct ServerRun {
     sim: SimFileSystem,
     setup: Setup,
     history: History,
@@ -48,7 +48,7 @@ fn setup(seed: u64) -> Setup {
 
 const NOW: Now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
 
-impl Life {
+impl ServerRun {
     fn new(seed: u64, fault: Option<(u64, Fault)>) -> Self {
         let sim = SimFileSystem::new();
         sim.set_faults(Faults { at_change: fault, ..Faults::default() });
@@ -142,7 +142,7 @@ impl Life {
 }
 
 fn live(seed: u64, change: u64, fault: Fault) -> End {
-    let mut life = Life::new(seed, Some((change, fault)));
+    let mut life = ServerRun::new(seed, Some((change, fault)));
     let what = format!("seed {seed}, {fault:?} at change {change}");
     let end = match life.run() {
         Err(error) => {
@@ -159,7 +159,7 @@ fn live(seed: u64, change: u64, fault: Fault) -> End {
 
 /// Injects each of `faults` at the file system changes of a run, one at a time.
 fn sweep(seed: u64, faults: &[Fault]) {
-    let mut untroubled = Life::new(seed, None);
+    let mut untroubled = ServerRun::new(seed, None);
     untroubled.run().expect("no fault");
     let changes = untroubled.sim.change_count();
     let (mut stopped, mut went_on, mut untouched) = (0, 0, 0);

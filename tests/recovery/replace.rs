@@ -28,7 +28,7 @@ const SECOND_CUT_ONCE_IN: usize = 7;
 const INSPECTED_ONCE_IN: usize = 8;
 
 /// A data directory of a stopped server.
-struct Rest {
+struct StoppedServer {
     image: Image,
     setup: Setup,
     history: History,
@@ -51,7 +51,7 @@ fn member(setup: Setup) -> Setup {
 }
 
 /// Builds a data directory with several log files and snapshots by running a server three times.
-fn rest(seed: u64, setup: Setup) -> Rest {
+fn rest(seed: u64, setup: Setup) -> StoppedServer {
     let (sim, mut history, mut random) = (SimFileSystem::new(), History::new(), Random(seed));
     for run in 0..3 {
         let (mut server, _) = Server::start(Arc::new(sim.clone()), &setup, NOW).expect("a sound disk");
@@ -74,11 +74,11 @@ fn rest(seed: u64, setup: Setup) -> Rest {
     }
     let dirs = ["/", "/data", "/data/version-2", "/logs", "/logs/version-2"].map(Into::into).to_vec();
     let last = history.last();
-    Rest { image: Image { files: sim.files(), dirs }, setup, history, last, found: RefCell::default() }
+    StoppedServer { image: Image { files: sim.files(), dirs }, setup, history, last, found: RefCell::default() }
 }
 
 /// Returns a member's directory after its first start with a disk store, and the store's zxid. Later txns in the log are uncommitted.
-fn rest_with_disk_store(seed: u64, setup: Setup) -> (Rest, Zxid) {
+fn rest_with_disk_store(seed: u64, setup: Setup) -> (StoppedServer, Zxid) {
     let mut rest = rest(seed, member(setup));
     rest.setup.store = Some(rest.setup.random_store(&mut Random(seed)));
     let sim = SimFileSystem::from_image(&rest.image);
@@ -110,14 +110,14 @@ type Opened = (Directories, Option<Arc<DiskStore>>);
 
 /// An operation that replaces the history.
 #[derive(Clone)]
-enum Act {
+enum HistoryChange {
     Truncate(Zxid),
     Install(Zxid, Vec<u8>),
 }
 
-impl Act {
+impl HistoryChange {
     /// Performs the operation, and returns the new state, or `None` if the operation was refused.
-    fn run(&self, fs: &Arc<dyn FileSystem>, (directories, store): &Opened, rest: &Rest) -> Result<Option<Restored>, StorageError> {
+    fn run(&self, fs: &Arc<dyn FileSystem>, (directories, store): &Opened, rest: &StoppedServer) -> Result<Option<Restored>, StorageError> {
         let mut journal = rest.setup.journal(fs, directories, store.clone(), rest.last);
         match self {
             Self::Truncate(to) => match journal.truncate(*to, rest.last)? {
@@ -137,7 +137,7 @@ impl Act {
 
 /// Checks recovery at the crash points of one operation on one data directory.
 struct Check<'a> {
-    rest: &'a Rest,
+    rest: &'a StoppedServer,
     old: Found,
     new: Found,
     random: Random,
@@ -147,7 +147,7 @@ struct Check<'a> {
 }
 
 impl<'a> Check<'a> {
-    fn new(rest: &'a Rest, new: Found) -> Self {
+    fn new(rest: &'a StoppedServer, new: Found) -> Self {
         let old = (rest.last, rest.history.state(rest.last).expect("the last state"));
         Self { rest, old, new, random: Random(1), images: Cell::new(0), outcomes: Cell::new((0, 0)) }
     }
@@ -200,7 +200,7 @@ impl<'a> Check<'a> {
     }
 
     /// Runs `act` without faults, and checks the images that a power cut during or after it could leave.
-    fn power_cuts(&mut self, act: &Act, what: &str) {
+    fn power_cuts(&mut self, act: &HistoryChange, what: &str) {
         let (sim, fs) = self.sim();
         let directories = self.open(&fs);
         let opening = sim.take_journal();
@@ -237,7 +237,7 @@ impl<'a> Check<'a> {
     }
 
     /// Injects `fault` at each file system change of `act` in turn. Recovery must then find either the old or the new history.
-    fn faults(&mut self, act: &Act, fault: Fault, no_links: bool, what: &str) {
+    fn faults(&mut self, act: &HistoryChange, fault: Fault, no_links: bool, what: &str) {
         let mut change = 0;
         loop {
             let (sim, fs) = self.sim();
@@ -278,9 +278,9 @@ fn places() -> [Setup; 5] {
 }
 
 /// Returns a truncation, with its expected result, for every zxid from zero to the second-to-last txn.
-fn targets(rest: &Rest) -> impl Iterator<Item = (Act, Found)> {
+fn targets(rest: &StoppedServer) -> impl Iterator<Item = (HistoryChange, Found)> {
     let ends = rest.history.ends(rest.last.previous());
-    ends.into_iter().map(|to| (Act::Truncate(to), (to, rest.history.state(to).expect("it was"))))
+    ends.into_iter().map(|to| (HistoryChange::Truncate(to), (to, rest.history.state(to).expect("it was"))))
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn installations_survive_power_cuts() {
         // Snapshot zxids: the first txn, the middle, between the newest snapshot and the log's end, the last txn, and a later epoch.
         for zxid in [ends[1], ends[ends.len() / 2], ends[ends.len() - 2], rest.last, Zxid(0x9_0000_0007)] {
             let mut check = Check::new(&rest, (zxid, state));
-            check.power_cuts(&Act::Install(zxid, bytes.clone()), &format!("{seed}, {zxid} installed"));
+            check.power_cuts(&HistoryChange::Install(zxid, bytes.clone()), &format!("{seed}, {zxid} installed"));
             images += check.images.get();
         }
         starts += rest.found.borrow().len();
@@ -320,7 +320,7 @@ fn installations_survive_power_cuts() {
 fn truncations_and_installations_survive_faults() {
     let rest = rest(11, setup(Compression::None, "/logs"));
     let (bytes, (_, state)) = stream(12);
-    let install = (Act::Install(Zxid(3), bytes), (Zxid(3), state));
+    let install = (HistoryChange::Install(Zxid(3), bytes), (Zxid(3), state));
     let acts: Vec<_> = targets(&rest).filter(|(_, (to, _))| to.0 % 3 == 1).chain([install]).collect();
     for (act, new) in acts {
         for fault in [Fault::Error, Fault::Short(5), Fault::Full(0), Fault::Full(20)] {
@@ -341,7 +341,7 @@ fn replacements_with_a_disk_store_survive_power_cuts_and_faults() {
         assert_eq!(find(&rest.setup, &sim, false).expect("a sound disk"), check.old);
     }
     acts.drain(1..acts.len() - 1);
-    acts.extend([stored.previous(), stored, Zxid(0x9_0000_0007)].map(|zxid| (Act::Install(zxid, bytes.clone()), (zxid, state))));
+    acts.extend([stored.previous(), stored, Zxid(0x9_0000_0007)].map(|zxid| (HistoryChange::Install(zxid, bytes.clone()), (zxid, state))));
     for (act, new) in acts {
         let what = format!("{} with a disk store", new.0);
         Check::new(&rest, new).power_cuts(&act, &what);
@@ -356,7 +356,7 @@ fn replacements_with_a_disk_store_survive_power_cuts_and_faults() {
 fn installations_without_links_survive_kills() {
     let rest = rest(13, setup(Compression::None, DATA_DIR));
     let (bytes, (_, state)) = stream(14);
-    let act = Act::Install(Zxid(2), bytes);
+    let act = HistoryChange::Install(Zxid(2), bytes);
     Check::new(&rest, (Zxid(2), state)).faults(&act, Fault::Error, true, "no links");
 }
 
@@ -376,7 +376,7 @@ fn what_another_server_did_meanwhile_stays() {
     let (rest, (bytes, _)) = (rest(17, member(setup(Compression::None, "/logs"))), stream(18));
     let (ends, last) = (rest.history.ends(rest.last), Zxid(0x9_0000_0001));
     let middle = ends[ends.len() / 2];
-    for act in [Act::Truncate(middle), Act::Install(middle, bytes)] {
+    for act in [HistoryChange::Truncate(middle), HistoryChange::Install(middle, bytes)] {
         let check = Check::new(&rest, (middle, rest.history.state(middle).expect("it was")));
         let (sim, fs) = check.sim();
         act.run(&fs, &check.open(&fs), &rest).expect("a sound disk");

@@ -184,7 +184,7 @@ impl Workload {
         match self.random.below(40) {
             0 => return self.change_store(server),
             1..12 if self.setup.store.is_none() => return self.change_store(server),
-            1 | 2 if self.setup.is_member => return self.take_back(server),
+            1 | 2 if self.setup.is_member => return self.truncate_uncommitted(server),
             3 if self.setup.is_member => return self.outrun_log(server),
             4..8 => server.flush().map_err(told)?,
             8..20 => self.counts.purged += server.purge().map_err(told)? as u64,
@@ -205,7 +205,7 @@ impl Workload {
     }
 
     /// Restarts a member with uncommitted txns, flushes, and then truncates them. This works only if they have not reached the engine.
-    fn take_back(&mut self, mut server: Server) -> Result<Server, Violation> {
+    fn truncate_uncommitted(&mut self, mut server: Server) -> Result<Server, Violation> {
         let (now, to) = (server.now(), self.acked);
         (0..3).for_each(|_| server.client(&mut self.random, &mut self.history));
         server.log_alone().and_then(|()| server.close()).map_err(told)?;

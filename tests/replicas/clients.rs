@@ -34,7 +34,7 @@ pub enum Reconfigs {
 }
 
 /// A pending request of a client.
-enum Asked {
+enum PendingRequest {
     Write { parts: Vec<Part>, since: Zxid },
     Sync { known: BTreeSet<String> },
     Read(Read),
@@ -49,7 +49,7 @@ struct Client {
     cell: Option<Arc<SessionCell>>,
     connection: Option<(usize, ConnectionId)>,
     /// The pending requests with their xids, oldest first.
-    asked: VecDeque<(i32, Asked)>,
+    asked: VecDeque<(i32, PendingRequest)>,
     asked_ms: i64,
     xid: i32,
     seen: Zxid,
@@ -185,14 +185,14 @@ impl Clients {
         for _ in 0..writes {
             let sent = self.write(index, connection, world);
             world.receive(node, connection, sent);
-            if matches!(self.clients[index].asked.back(), Some((_, Asked::Close))) {
+            if matches!(self.clients[index].asked.back(), Some((_, PendingRequest::Close))) {
                 return;
             }
         }
-        let is_behind_write = matches!(self.clients[index].asked.back(), Some((_, Asked::Write { .. })));
+        let is_behind_write = matches!(self.clients[index].asked.back(), Some((_, PendingRequest::Write { .. })));
         if only_reads || (is_behind_write && world.random.chance(30)) {
             let (read, session) = (requests::read(&mut world.random), self.clients[index].cell.as_ref().expect("it has a session").id());
-            let xid = self.number(index, Asked::Read(read.clone()));
+            let xid = self.number(index, PendingRequest::Read(read.clone()));
             world.receive(node, connection, Sent::Read(Reading { session, xid, read }));
         }
     }
@@ -201,10 +201,10 @@ impl Clients {
     fn write(&mut self, index: usize, connection: ConnectionId, world: &mut World) -> Sent {
         let session = Arc::clone(self.clients[index].cell.as_ref().expect("it has a session"));
         let (op, body, asked) = match world.random.between(0, 99) {
-            0 => (OpCode::CLOSE_SESSION, Vec::new(), Asked::Close),
+            0 => (OpCode::CLOSE_SESSION, Vec::new(), PendingRequest::Close),
             1..25 => {
                 let body = records::SyncRequest { path: Some("/".into()) }.to_vec();
-                (OpCode::SYNC, body, Asked::Sync { known: self.acknowledged.clone() })
+                (OpCode::SYNC, body, PendingRequest::Sync { known: self.acknowledged.clone() })
             }
             _ => {
                 self.next_name += 1;
@@ -216,16 +216,16 @@ impl Clients {
                     _ => requests::write(&mut world.random, self.next_name),
                 };
                 let (op, body) = requests::encode(&parts);
-                (op, body, Asked::Write { parts, since: self.newest })
+                (op, body, PendingRequest::Write { parts, since: self.newest })
             }
         };
         let (xid, identities) = (self.number(index, asked), [Identity::new("ip", "10.0.0.1")].into());
         Sent::Write(Request { connection, session, xid, op, body: body.into(), identities })
     }
 
-    fn number(&mut self, index: usize, asked: Asked) -> i32 {
+    fn number(&mut self, index: usize, asked: PendingRequest) -> i32 {
         let client = &mut self.clients[index];
-        if matches!(asked, Asked::Close) {
+        if matches!(asked, PendingRequest::Close) {
             client.closing = client.session;
         }
         client.xid += 1;
@@ -270,7 +270,7 @@ impl Clients {
             }
             Told::Read { xid, zxid, frame } => {
                 self.check_alive(index, world);
-                let Some(Asked::Read(read)) = self.replied(index, xid, zxid) else { panic!("the answer to no read") };
+                let Some(PendingRequest::Read(read)) = self.replied(index, xid, zxid) else { panic!("the answer to no read") };
                 let found = read.decode(&frame);
                 self.clients[index].watches.answered(&read, &found, zxid);
                 self.promises.reads.push((zxid, read, found));
@@ -298,7 +298,7 @@ impl Clients {
     }
 
     /// Checks the order of a reply, and returns the request that it answers.
-    fn replied(&mut self, index: usize, xid: i32, zxid: Zxid) -> Option<Asked> {
+    fn replied(&mut self, index: usize, xid: i32, zxid: Zxid) -> Option<PendingRequest> {
         let client = &mut self.clients[index];
         assert!(zxid >= client.seen, "session order: the zxid of a session goes back from {} to {zxid}", client.seen);
         client.seen = zxid;
@@ -311,22 +311,22 @@ impl Clients {
     fn answered(
         &mut self,
         index: usize,
-        (xid, asked): (i32, Asked),
+        (xid, asked): (i32, PendingRequest),
         (zxid, answer): (Zxid, Answer),
         children: &[String],
         world: &mut World,
     ) {
         match asked {
-            Asked::Write { parts, since } => self.written(index, (xid, parts), (zxid, since), answer, world.local_sessions),
-            Asked::Sync { known } => {
+            PendingRequest::Write { parts, since } => self.written(index, (xid, parts), (zxid, since), answer, world.local_sessions),
+            PendingRequest::Sync { known } => {
                 let missing: Vec<_> = known.iter().filter(|name| !children.contains(name)).collect();
                 assert!(answer.is_ok() && missing.is_empty(), "a sync shows what was acknowledged before it: {missing:?}");
             }
-            Asked::Close => {
+            PendingRequest::Close => {
                 self.promises.closed.extend(self.clients[index].session.take().map(|session| (zxid, session)));
                 self.lost(index, world);
             }
-            Asked::Read(_) => panic!("a read is answered as if it were a write"),
+            PendingRequest::Read(_) => panic!("a read is answered as if it were a write"),
         }
     }
 

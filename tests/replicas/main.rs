@@ -137,25 +137,25 @@ fn environment(name: &str) -> Option<u64> {
 
 #[test]
 fn client_guarantees_hold_under_faults() {
-    believe("what_they", Variant { changes: false, has_disk_stores: false, has_harm: false });
+    check_seeds("under_faults", Variant { changes: false, has_disk_stores: false, has_harm: false });
 }
 
 #[test]
 fn client_guarantees_hold_while_members_change() {
-    believe("while_members", Variant { changes: true, has_disk_stores: false, has_harm: false });
+    check_seeds("while_members", Variant { changes: true, has_disk_stores: false, has_harm: false });
 }
 
 #[test]
 fn client_guarantees_hold_with_disk_stores() {
     for changes in [false, true] {
-        believe("disk_stores", Variant { changes, has_disk_stores: true, has_harm: false });
+        check_seeds("disk_stores", Variant { changes, has_disk_stores: true, has_harm: false });
     }
 }
 
 #[test]
 fn client_guarantees_hold_when_disks_are_harmed() {
     for has_disk_stores in [false, true] {
-        believe("harmed", Variant { changes: false, has_disk_stores, has_harm: true });
+        check_seeds("harmed", Variant { changes: false, has_disk_stores, has_harm: true });
     }
 }
 
@@ -167,7 +167,7 @@ fn a_wrong_tree_is_noticed_although_the_first_digest_is_old() {
 
 #[test]
 fn health_checks_recovery_reconfiguration_and_connections_work_together() {
-    believe_runs("together", Variant { changes: true, has_disk_stores: false, has_harm: true }, interactions::run);
+    check_seeds_with("together", Variant { changes: true, has_disk_stores: false, has_harm: true }, interactions::run);
 }
 
 /// In these runs a proposed configuration needs a server that has no weight yet, and that votes for itself.
@@ -178,11 +178,11 @@ fn a_server_that_is_about_to_get_weight_can_be_elected() {
     }
 }
 
-fn believe(test: &str, variant: Variant) {
-    believe_runs(test, variant, run);
+fn check_seeds(test: &str, variant: Variant) {
+    check_seeds_with(test, variant, run);
 }
 
-fn believe_runs(test: &str, variant: Variant, run: fn(u64, Variant, bool) -> [usize; 5]) {
+fn check_seeds_with(test: &str, variant: Variant, run: fn(u64, Variant, bool) -> [usize; 5]) {
     if let Some(seed) = environment("REPLICA_SEED") {
         println!("seed {seed}: {:?}", run(seed, variant, environment("REPLICA_TRACE").is_some()));
         return;

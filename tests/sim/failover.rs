@@ -176,7 +176,7 @@ impl Scene {
     }
 }
 
-fn as_it_is(_: &mut World) {}
+fn default_setup(_: &mut World) {}
 
 /// Gives a slow clock to the last voter, which is elected first, and fast clocks to the other servers.
 fn with_slow_leader(world: &mut World) {
@@ -197,7 +197,7 @@ fn a_lease_on_a_slow_clock_ends_before_the_fastest_election() {
 
 #[test]
 fn an_unplugged_leader_is_replaced_and_all_learners_move() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         scene.unplug_leader();
         scene.expect_new_leader_within(600);
         scene.pass(500);
@@ -207,7 +207,7 @@ fn an_unplugged_leader_is_replaced_and_all_learners_move() {
 
 #[test]
 fn a_stopped_leader_is_replaced() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         scene.pause(scene.leader, 2000);
         scene.expect_new_leader_within(1500);
         scene.pass(2000);
@@ -217,7 +217,7 @@ fn a_stopped_leader_is_replaced() {
 
 #[test]
 fn pauses_and_slow_disks_cause_no_election() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         scene.world.nodes.iter_mut().for_each(|node| node.disk_max_ms = 2000);
         scene.world.after(1, Event::Workload);
         let all = (0..scene.world.nodes.len()).collect();
@@ -232,7 +232,7 @@ fn pauses_and_slow_disks_cause_no_election() {
 
 #[test]
 fn a_minority_with_faulty_links_causes_no_leader_change() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let minority = scene.others[scene.others.len() / 2..].to_vec();
         scene.cut(&[scene.leader], &minority);
         scene.expect_all_serving_for(3000);
@@ -245,7 +245,7 @@ fn a_minority_with_faulty_links_causes_no_leader_change() {
 
 #[test]
 fn a_minority_renews_no_lease() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let mut minority = scene.others.split_off(scene.others.len() / 2 + 1);
         minority.push(scene.leader);
         scene.cut(&minority, &scene.others.clone());
@@ -256,7 +256,7 @@ fn a_minority_renews_no_lease() {
 /// Grants wait in the socket of a paused leader.
 #[test]
 fn old_grants_renew_no_lease() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         scene.world.network.latency_max_ms = 20;
         let leader = scene.leader;
         let is_grant = |event: &Event| matches!(event, Event::Answer { node, input: Input::Signal { .. }, .. } if *node == leader);
@@ -274,7 +274,7 @@ fn old_grants_renew_no_lease() {
 /// The replica uses `heard_of_ms` to disconnect its clients before the new leader can expire their sessions.
 #[test]
 fn a_learner_of_a_replaced_leader_knows_that_it_is_isolated() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let observer = scene.others.pop().expect("the last server");
         scene.cut(&[scene.leader, observer], &scene.others.clone());
         scene.expect_new_leader_within(600);
@@ -299,7 +299,7 @@ fn a_follower_that_leaves_keeps_its_grant() {
 
 #[test]
 fn long_round_trips_widen_the_lease() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         for latency_max_ms in [50, 100, 200, 400] {
             scene.world.network.latency_max_ms = latency_max_ms;
             scene.expect_all_serving_for(2000);

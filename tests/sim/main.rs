@@ -70,7 +70,7 @@ fn harm_all_and_recover(mut world: World) -> (u64, usize, usize) {
 }
 
 /// Like `run`, with gray failures and health checks. The pulse interval is a tenth of syncLimit.
-fn run_with_sickness(seed: u64, trace: bool) -> (u64, usize, usize) {
+fn run_with_gray_failures(seed: u64, trace: bool) -> (u64, usize, usize) {
     let has_common_harm = seed % 19 < 4;
     let mut world = World::new(seed, !has_common_harm && seed % 13 < 3, trace);
     if has_common_harm {
@@ -152,37 +152,37 @@ fn environment(name: &str) -> Option<u64> {
 
 #[test]
 fn invariants_hold_under_every_fault() {
-    hold(|seed, trace| run(seed, false, trace));
+    check_seeds(|seed, trace| run(seed, false, trace));
 }
 
 #[test]
 fn invariants_hold_while_members_change() {
-    hold(|seed, trace| run(seed, true, trace));
+    check_seeds(|seed, trace| run(seed, true, trace));
 }
 
 #[test]
 fn invariants_hold_with_fast_failover() {
-    hold(run_with_failover);
+    check_seeds(run_with_failover);
 }
 
 #[test]
 fn invariants_hold_when_disks_and_trees_are_harmed() {
-    hold(run_with_harm);
+    check_seeds(run_with_harm);
 }
 
 #[test]
 fn invariants_hold_when_harm_strikes_all_members() {
-    hold(run_with_common_harm);
+    check_seeds(run_with_common_harm);
 }
 
 #[test]
 fn invariants_hold_under_gray_failures() {
-    hold_in(40, run_with_sickness);
+    check_seed_count(40, run_with_gray_failures);
 }
 
 #[test]
 fn invariants_hold_when_one_server_survives_a_disaster() {
-    hold(world::survivor::run);
+    check_seeds(world::survivor::run);
 }
 
 /// In these seeds a voter does not know a proposed member, and ends each election just before that member's better vote arrives.
@@ -247,11 +247,11 @@ fn attacks(name: &str, run: fn(u64) -> usize) {
 }
 
 /// Runs the fixed seeds and the fresh ones.
-fn hold(run: fn(u64, bool) -> (u64, usize, usize)) {
-    hold_in(FIXED_SEEDS, run);
+fn check_seeds(run: fn(u64, bool) -> (u64, usize, usize)) {
+    check_seed_count(FIXED_SEEDS, run);
 }
 
-fn hold_in(fixed: u64, run: fn(u64, bool) -> (u64, usize, usize)) {
+fn check_seed_count(fixed: u64, run: fn(u64, bool) -> (u64, usize, usize)) {
     if let Some(seed) = environment("SIM_SEED") {
         let (events, txns, changes) = run(seed, environment("SIM_TRACE").is_some());
         println!("seed {seed}: {events} events, {txns} txns, {changes} proposals of other members");

@@ -92,14 +92,14 @@ impl World {
         }
         self.await_service(&all);
         self.stop_workload();
-        self.await_that("all servers have the same data", Self::is_at_rest);
+        self.wait_until("all servers have the same data", Self::is_at_rest);
         all.iter().for_each(|&node| self.checkers.at_rest(node, &self.nodes[node].state));
     }
 
     fn back_up(&mut self) -> Vec<Disk> {
         self.await_writes();
         self.stop_workload();
-        self.await_that("all servers are at rest", |world| world.is_at_rest() && !world.nodes.iter().any(|node| node.disk.is_busy()));
+        self.wait_until("all servers are at rest", |world| world.is_at_rest() && !world.nodes.iter().any(|node| node.disk.is_busy()));
         self.after(1, Event::Workload);
         self.nodes.iter().map(|node| node.disk.clone()).collect()
     }
@@ -163,7 +163,7 @@ impl World {
 
     /// The survivor rejoins or asks for a decision, and the other servers keep their leader from then on.
     fn await_verdict(&mut self, survivor: usize, others: &[usize]) {
-        self.await_that("the survivor rejoins or gives advice", |world| world.all_serve(&[survivor]) || world.has_diverged(survivor));
+        self.wait_until("the survivor rejoins or gives advice", |world| world.all_serve(&[survivor]) || world.has_diverged(survivor));
         self.run_until(self.now + 2000);
         self.await_service(others);
         let epoch = self.served_epoch();
@@ -232,17 +232,17 @@ impl World {
         condition(self)
     }
 
-    fn await_that(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
+    fn wait_until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         assert!(self.reaches(10_000, condition), "Liveness: expected that {what}: {}", self.describe());
     }
 
     fn await_service(&mut self, nodes: &[usize]) {
-        self.await_that(&format!("{nodes:?} serve"), |world| world.all_serve(nodes));
+        self.wait_until(&format!("{nodes:?} serve"), |world| world.all_serve(nodes));
     }
 
     fn await_writes(&mut self) {
         let wanted = self.checkers.committed().len() + self.random.between(3, 20) as usize;
-        self.await_that("writes are acknowledged", |world| world.checkers.acknowledged() >= wanted);
+        self.wait_until("writes are acknowledged", |world| world.checkers.acknowledged() >= wanted);
         self.run_until(self.now + 50);
     }
 

@@ -4,7 +4,7 @@ use paddock::ids::ServerId;
 use paddock::zab::{Configuration, FailoverEvent, Input, QuorumVerifier, TRANSFER_LIMIT_MS, TransferRefusal};
 
 use super::super::{Event, World};
-use super::{Scene, as_it_is};
+use super::{Scene, default_setup};
 
 /// Shorter than any election timer or lease grant, so a transfer within this time has waited for neither.
 const QUICK_MS: i64 = 100;
@@ -58,7 +58,7 @@ impl Scene {
 
 #[test]
 fn each_member_moves_the_leader_to_each_voter_without_a_wait() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         scene.world.after(1, Event::Workload);
         let count = scene.world.nodes.len();
         for (asked, to) in (0..count).flat_map(|asked| (0..count - 1).map(move |to| (asked, to))) {
@@ -71,7 +71,7 @@ fn each_member_moves_the_leader_to_each_voter_without_a_wait() {
 
 #[test]
 fn a_transfer_to_any_voter_passes_over_those_that_are_about_to_stop() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let (leader, staying) = (scene.leader, scene.others[0]);
         scene.others[1..].iter().for_each(|&node| scene.world.tell(node, Input::Leaving));
         scene.pass(10);
@@ -85,7 +85,7 @@ fn a_transfer_to_any_voter_passes_over_those_that_are_about_to_stop() {
 
 #[test]
 fn a_transfer_needs_an_available_voter() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let (observer, follower) = (scene.world.nodes.len() - 1, scene.others[0]);
         for asked in [scene.leader, follower, observer] {
             scene.expect_refusal(asked, Some(observer), TransferRefusal::Observer);
@@ -101,7 +101,7 @@ fn a_transfer_needs_an_available_voter() {
 
 #[test]
 fn a_transfer_does_not_wait_for_a_slow_disk() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let slow = scene.others[0];
         scene.world.nodes[slow].disk_max_ms = 1_000_000;
         scene.world.after(1, Event::Workload);
@@ -139,7 +139,7 @@ fn a_java_member_follows_the_successor_but_cannot_be_the_successor() {
 
 #[test]
 fn a_transfer_needs_a_quorum_that_knows_transfers() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         if scene.others.len() < 5 {
             return;
         }
@@ -156,7 +156,7 @@ fn a_transfer_needs_a_quorum_that_knows_transfers() {
 /// The leader crashes during a transfer. The remaining servers elect a leader, although only some were told about the transfer.
 #[test]
 fn a_transfer_that_reaches_only_some_servers_ends_in_an_election() {
-    Scene::each(as_it_is, |scene| {
+    Scene::each(default_setup, |scene| {
         let (leader, to) = (scene.leader, scene.others[0]);
         scene.world.network.latency_max_ms = 20;
         scene.ask(leader, Some(to));

@@ -23,7 +23,7 @@ const PREAUTH_REQUIRED: i64 = 25;
 const RENEWABLE: u32 = der::flag(8);
 const RENEW: u32 = der::flag(30);
 /// The maximum number of realms on the trust path from a client to a service.
-const HOPS_MAX: usize = 8;
+const REALM_HOPS_MAX: usize = 8;
 
 /// Gets a ticket-granting ticket with the client's key.
 pub fn log_in(config: &Config, keytab: &Keytab, client: &Principal) -> Result<Credential> {
@@ -51,10 +51,10 @@ pub fn log_in(config: &Config, keytab: &Keytab, client: &Principal) -> Result<Cr
 
 /// Gets a ticket for a service, which may be in another realm.
 pub fn service_ticket(config: &Config, mut tgt: Credential, service: &Principal) -> Result<Credential> {
-    for _ in 0..HOPS_MAX {
+    for _ in 0..REALM_HOPS_MAX {
         match tgt.service.granting_realm() {
-            Some(realm) if realm == service.realm => return ask_tgs(config, &tgt, service, 0),
-            Some(realm) => tgt = ask_tgs(config, &tgt, &Principal::ticket_granting(&service.realm, realm), 0)?,
+            Some(realm) if realm == service.realm => return request_from_tgs(config, &tgt, service, 0),
+            Some(realm) => tgt = request_from_tgs(config, &tgt, &Principal::ticket_granting(&service.realm, realm), 0)?,
             None => break,
         }
     }
@@ -63,10 +63,10 @@ pub fn service_ticket(config: &Config, mut tgt: Credential, service: &Principal)
 
 /// Extends a renewable ticket-granting ticket, as `kinit -R` does.
 pub fn renew(config: &Config, tgt: &Credential) -> Result<Credential> {
-    ask_tgs(config, tgt, &tgt.service, RENEW | RENEWABLE)
+    request_from_tgs(config, tgt, &tgt.service, RENEW | RENEWABLE)
 }
 
-fn ask_tgs(config: &Config, tgt: &Credential, service: &Principal, options: u32) -> Result<Credential> {
+fn request_from_tgs(config: &Config, tgt: &Credential, service: &Principal, options: u32) -> Result<Credential> {
     let request = Request { kind: TGS_REQ, client: &tgt.client, service, nonce: crypto::random_number()? };
     let body = request.body(options, if options & RENEW == 0 { tgt.end } else { tgt.renew_until }, &config.enctypes()?);
     let key = &tgt.session_key;

@@ -106,7 +106,7 @@ fn latin_1_or_utf_8(text: &str) -> Vec<u8> {
     text.chars().map(u8::try_from).collect::<Result<_, _>>().unwrap_or_else(|_| text.into())
 }
 
-fn is_same(one: &str, other: &str) -> bool {
+fn constant_time_eq(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn verify(port: Port, passwords: &BTreeMap<String, String>, nonce: &s
     }
     // Compute the hash for unknown users too, so that timing does not reveal which users exist.
     let password = passwords.get(name).map(String::as_str);
-    let is_proven = is_same(&response.proof(password.unwrap_or_default(), "AUTHENTICATE")?, response.get("response")?);
+    let is_proven = constant_time_eq(&response.proof(password.unwrap_or_default(), "AUTHENTICATE")?, response.get("response")?);
     match password {
         None => refuse("unknown user: the server's JAAS section has no user_ option with this name"),
         Some(_) if !is_proven => refuse("wrong password"),
@@ -159,7 +159,7 @@ pub(crate) fn verify(port: Port, passwords: &BTreeMap<String, String>, nonce: &s
 
 /// Checks the server's last message.
 pub(crate) fn verify_server(expected: &str, message: &[u8]) -> Result<(), Error> {
-    let is_proven = is_same(Directives::parse(message)?.get("rspauth")?, expected);
+    let is_proven = constant_time_eq(Directives::parse(message)?.get("rspauth")?, expected);
     if is_proven { Ok(()) } else { Err(Error::new("the server does not know the password: it may be an impostor")) }
 }
 

@@ -180,7 +180,7 @@ impl<'a> Certificate<'a> {
     }
 
     /// The path length constraint, or `u32::MAX` if it is unlimited. `None` unless the certificate has `CA:TRUE`.
-    pub(crate) fn cas_below_max(&self) -> Option<u32> {
+    pub(crate) fn path_length_limit(&self) -> Option<u32> {
         let mut fields = self.extension(BASIC_CONSTRAINTS)?.sequence()?;
         fields.flag(BOOLEAN).then_some(())?;
         if fields.is_empty() { Some(u32::MAX) } else { fields.number() }
@@ -188,7 +188,7 @@ impl<'a> Certificate<'a> {
 
     /// Whether this certificate may issue others. A version 1 certificate has no extensions, so it counts as a CA if it is self-issued.
     pub(crate) fn is_ca(&self) -> bool {
-        (self.cas_below_max().is_some() && self.allows(CERTIFICATE_SIGNING)) || (self.is_version_1 && self.is_self_issued())
+        (self.path_length_limit().is_some() && self.allows(CERTIFICATE_SIGNING)) || (self.is_version_1 && self.is_self_issued())
     }
 
     /// Checks that the certificate is valid at `now`. The error includes the remedy.

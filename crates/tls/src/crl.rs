@@ -149,7 +149,7 @@ fn is_in_scope(scope: &[u8], certificate: &Certificate<'_>) -> Option<bool> {
     let is_for_some_reasons_only = fields.take(0x83).is_some();
     let _is_indirect = fields.flag(0x84);
     let is_for_attributes_only = fields.flag(0x85);
-    let is_other_kind = if certificate.cas_below_max().is_some() { is_for_peers_only } else { is_for_cas_only };
+    let is_other_kind = if certificate.path_length_limit().is_some() { is_for_peers_only } else { is_for_cas_only };
     Some(is_named && !is_other_kind && !is_for_some_reasons_only && !is_for_attributes_only && fields.is_empty())
 }
 

@@ -17,11 +17,11 @@ use crate::refusal::Refusal;
 use crate::store::Contents;
 
 /// A cached list that is older than this is downloaded again when it is next needed, as in Java.
-const FRESH: Duration = Duration::from_secs(30);
+const REFRESH_AGE: Duration = Duration::from_secs(30);
 /// The delay before a failed download is retried, if no valid list is cached.
 const RETRY: Duration = Duration::from_secs(2);
 /// How long a handshake waits for a newer list if the cached list is still valid.
-const PATIENCE: Duration = Duration::from_secs(1);
+const REFRESH_WAIT: Duration = Duration::from_secs(1);
 const URLS_PER_CERTIFICATE_MAX: usize = 4;
 const THREADS_MAX: usize = 8;
 const POINTS_MAX: usize = 1024;
@@ -92,12 +92,12 @@ impl Downloads {
         let at = known.unwrap_or(points.len() - 1);
         let point = &mut points[at];
         let valid = point.list.clone().filter(|list| list.check_current(now()).is_ok());
-        let is_due = known.is_none() || point.since.elapsed() > if valid.is_some() { FRESH } else { RETRY };
+        let is_due = known.is_none() || point.since.elapsed() > if valid.is_some() { REFRESH_AGE } else { RETRY };
         if is_due && has_free_thread && !point.is_running {
             self.start(point);
         }
         match (valid, &point.failure) {
-            (Some(_), _) if can_wait && point.is_running && point.since.elapsed() < PATIENCE => Ok(None),
+            (Some(_), _) if can_wait && point.is_running && point.since.elapsed() < REFRESH_WAIT => Ok(None),
             (None, Some(failure)) if !point.is_running => Err(failure.clone()),
             (valid, _) => Ok(valid),
         }

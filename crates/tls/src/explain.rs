@@ -20,17 +20,17 @@ pub fn explain(error: &io::Error) -> String {
         Error::PeerIncompatible(why) => format!(
             "no protocol version, cipher suite or signature algorithm in common ({}); the peer needs TLS 1.3, or TLS 1.2 with ECDHE \
              and GCM or ChaCha20: CBC suites are not offered",
-            in_words(why)
+            variant_as_words(why)
         ),
         Error::AlertReceived(alert) => {
-            format!("the peer refused the connection (TLS alert: {}); {}", in_words(alert), alert_remedy(*alert))
+            format!("the peer refused the connection (TLS alert: {}); {}", variant_as_words(alert), alert_remedy(*alert))
         }
         other => other.to_string(),
     })
 }
 
 /// Spells a rustls variant as words, such as `unknown ca` for `UnknownCA`. These enums do not implement `Display`.
-fn in_words(variant: &impl std::fmt::Debug) -> String {
+fn variant_as_words(variant: &impl std::fmt::Debug) -> String {
     let mut words = String::new();
     let mut previous = 'A';
     for letter in format!("{variant:?}").chars() {

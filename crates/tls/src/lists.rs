@@ -16,7 +16,7 @@ use crate::refusal::Refusal;
 /// The maximum number of lists that stay in force after they were removed from the files.
 const RETAINED_MAX: usize = 16;
 /// The maximum number of failed signature checks that are cached per list.
-const STRANGERS_MAX: usize = 16;
+const FAILED_SIGNERS_MAX: usize = 16;
 
 #[derive(Debug)]
 struct List {
@@ -44,7 +44,7 @@ impl List {
         let is_signed = self.crl.verify(ca).is_ok();
         if is_signed {
             self.signer.get_or_init(|| ca.encoded.to_vec());
-        } else if strangers.len() < STRANGERS_MAX {
+        } else if strangers.len() < FAILED_SIGNERS_MAX {
             strangers.push(ca.public_key.to_vec());
         }
         is_signed

@@ -11,7 +11,7 @@ use crate::policies::{self, Policies};
 use crate::refusal::Refusal;
 
 /// The extensions that may be critical. Each is checked here.
-const UNDERSTOOD: [&str; 9] = [
+const SUPPORTED_EXTENSIONS: [&str; 9] = [
     certificate::KEY_USAGE,
     certificate::EXTENDED_KEY_USAGE,
     certificate::ALT_NAMES,
@@ -43,7 +43,7 @@ pub fn validate(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), Refus
     }
     let mut policies = Policies::new(chain.len());
     for (depth, certificate) in chain.iter().enumerate().rev() {
-        check_alone(certificate, purpose.now)?;
+        check_certificate(certificate, purpose.now)?;
         policies.add(certificate, depth == 0).map_err(|what| Refusal::invalid(certificate, what))?;
         if depth > 0 {
             check_issuer(certificate, &chain[1..depth])?;
@@ -58,13 +58,13 @@ pub fn validate(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), Refus
     check_names(anchor, chain, common_name).map_err(Refusal::Unsupported)
 }
 
-fn check_alone(certificate: &Certificate<'_>, now: i64) -> Result<(), Refusal> {
+fn check_certificate(certificate: &Certificate<'_>, now: i64) -> Result<(), Refusal> {
     if now > certificate.not_after {
         return Err(CertificateError::Expired.into());
     } else if now < certificate.not_before {
         return Err(CertificateError::NotValidYet.into());
     }
-    match certificate.extensions.iter().find(|extension| extension.is_critical && !UNDERSTOOD.contains(&extension.oid.as_str())) {
+    match certificate.extensions.iter().find(|extension| extension.is_critical && !SUPPORTED_EXTENSIONS.contains(&extension.oid.as_str())) {
         Some(unknown) => Err(Refusal::invalid(certificate, &format!("has the unknown critical extension {}", unknown.oid))),
         None => Ok(()),
     }
@@ -72,7 +72,7 @@ fn check_alone(certificate: &Certificate<'_>, now: i64) -> Result<(), Refusal> {
 
 /// `below` are the CAs between `ca` and the peer's certificate.
 fn check_issuer(ca: &Certificate<'_>, below: &[&Certificate<'_>]) -> Result<(), Refusal> {
-    let Some(cas_max) = ca.cas_below_max().filter(|_| ca.allows(CERTIFICATE_SIGNING)) else {
+    let Some(cas_max) = ca.path_length_limit().filter(|_| ca.allows(CERTIFICATE_SIGNING)) else {
         return Err(Refusal::invalid(ca, "is not a CA; it needs CA:TRUE and keyCertSign"));
     };
     if below.iter().filter(|lower| !lower.is_self_issued()).count() > cas_max as usize {

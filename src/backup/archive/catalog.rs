@@ -162,7 +162,7 @@ impl ArchiveLine {
     }
 
     /// The index of the segment that would contain the first txn after `zxid`.
-    pub(super) fn segment_behind(&self, zxid: Zxid) -> usize {
+    pub(super) fn segment_after(&self, zxid: Zxid) -> usize {
         self.segments.partition_point(|(after, _)| *after <= zxid).saturating_sub(1)
     }
 

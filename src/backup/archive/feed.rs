@@ -14,9 +14,9 @@ use crate::ids::Zxid;
 pub(super) const SILENCE_FIRST: Duration = Duration::from_secs(4);
 const SILENCE_MAX: Duration = Duration::from_secs(64);
 /// How long all members must lack the archive's last txn before a gap is declared. A follower may lag briefly.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Replaces `PATIENCE` while some members do not answer. The wait is limited, because no write is archived until a new timeline starts.
-const PATIENCE_WITH_ABSENT: Duration = Duration::from_secs(20);
+const GAP_WAIT: Duration = Duration::from_secs(3);
+/// Replaces `GAP_WAIT` while some members do not answer. The wait is limited, because no write is archived until a new timeline starts.
+const GAP_WAIT_WITH_UNREACHABLE: Duration = Duration::from_secs(20);
 const ONE_TXN: &str = "&limit=1";
 const COPY_BYTES_MAX: usize = 64;
 
@@ -57,7 +57,7 @@ pub(super) struct MemberCopy {
 /// Reads the next page from the current member, and adapts the read timeout `silence_max`.
 pub(super) fn read(members: &mut FeedMembers, cursor: FeedCursor, silence_max: &mut Duration) -> Result<LogPage, FeedFailure> {
     let started = Instant::now();
-    let page = members.ask(|member| request(member, cursor, "", *silence_max)).inspect_err(|_| be_patient(members, silence_max))?;
+    let page = members.ask(|member| request(member, cursor, "", *silence_max)).inspect_err(|_| extend_timeout(members, silence_max))?;
     *silence_max = (2 * started.elapsed()).clamp(SILENCE_FIRST, SILENCE_MAX);
     Ok(page)
 }
@@ -73,7 +73,7 @@ pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Re
         };
         Ok(MemberCopy { id: copy_of(&head), log_after: log_after.unwrap_or_default() })
     });
-    probed.inspect_err(|_| be_patient(members, silence_max))
+    probed.inspect_err(|_| extend_timeout(members, silence_max))
 }
 
 /// Returns the copy ids of the members whose history contains `cursor`.
@@ -85,7 +85,7 @@ fn copy_of(head: &AnswerHead) -> Option<String> {
     head.get("paddock-copy").filter(|id| id.len() <= COPY_BYTES_MAX).map(str::to_owned)
 }
 
-fn be_patient(members: &FeedMembers, silence_max: &mut Duration) {
+fn extend_timeout(members: &FeedMembers, silence_max: &mut Duration) {
     if members.failures().is_some() {
         *silence_max = (2 * *silence_max).min(SILENCE_MAX);
     }
@@ -93,7 +93,7 @@ fn be_patient(members: &FeedMembers, silence_max: &mut Duration) {
 
 /// The reason, if no member can continue the history.
 pub(super) fn gap(members: &FeedMembers) -> Option<String> {
-    let patience = if members.all_are(FeedFault::Apart) { PATIENCE } else { PATIENCE_WITH_ABSENT };
+    let patience = if members.all_are(FeedFault::Apart) { GAP_WAIT } else { GAP_WAIT_WITH_UNREACHABLE };
     let apart = members.failures()?.into_iter().find(|failure| failure.0 == FeedFault::Apart)?;
     (members.apart_since?.elapsed() >= patience).then(|| apart.to_string())
 }

@@ -35,13 +35,13 @@ impl Archive {
         match (catalog::is_archive(&store)?, &store) {
             (true, _) => {}
             (false, ObjectStore::Folder(_)) => return Ok(None),
-            (false, ObjectStore::Bucket(..)) => return Err(Self::none_in(&store)),
+            (false, ObjectStore::Bucket(..)) => return Err(Self::not_an_archive(&store)),
         }
         let lines = catalog::lines(&store)?.into_iter().map(|line| line.end(&store).map(|end| (line, end))).collect::<Result<_>>()?;
         Ok(Some(Self { store, lines }))
     }
 
-    pub(super) fn none_in(place: &dyn std::fmt::Display) -> BackupError {
+    pub(super) fn not_an_archive(place: &dyn std::fmt::Display) -> BackupError {
         BackupError::new(format!("{place} is not an archive: it has no {}. Give the target of `paddock archive`", catalog::MARKER))
     }
 
@@ -127,7 +127,7 @@ impl Archive {
     /// Passes each txn after `from` to `visit`, until `visit` returns false.
     fn walk(&self, (line, end): (&ArchiveLine, LineEnd), from: Zxid, visit: &mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>) -> Result<()> {
         let mut chain = SegmentChain { store: &self.store, line, reached: from, last_stored: from, visit };
-        for group in line.segments[line.segment_behind(from)..].chunks(FETCHED_AT_ONCE) {
+        for group in line.segments[line.segment_after(from)..].chunks(FETCHED_AT_ONCE) {
             let objects = thread::scope(|scope| {
                 let fetch = |&(after, _): &(Zxid, u64)| scope.spawn(move || self.store.get(&line.id.segment(after)));
                 let threads: Vec<_> = group.iter().map(fetch).collect();
@@ -186,7 +186,7 @@ impl Archive {
     fn line_with<'a>(&self, zxid: Zxid, lines: &[&'a (ArchiveLine, LineEnd)]) -> Result<Option<&'a (ArchiveLine, LineEnd)>> {
         let mut found = Vec::new();
         for &entry @ (line, _) in lines {
-            let Some(&(after, _)) = line.segments.get(line.segment_behind(Zxid(zxid.0 - 1))) else { continue };
+            let Some(&(after, _)) = line.segments.get(line.segment_after(Zxid(zxid.0 - 1))) else { continue };
             let heads = catalog::heads(&self.store, line.id, after)?.unwrap_or_default();
             found.extend(heads.into_iter().find(|head| head.zxid() == zxid).map(|head| (head, entry)));
         }
@@ -285,7 +285,7 @@ impl HistorySource for Archive {
 
     fn follow(&mut self, first: Zxid, txn: &mut crate::history::TxnVisitor<'_>) -> std::result::Result<(), String> {
         let (line, end) = self.line_of(Moment::Before(first)).map_err(|error| error.to_string())?;
-        let before = line.segments.get(line.segment_behind(Zxid(first.0 - 1))).map_or(first, |(after, _)| *after);
+        let before = line.segments.get(line.segment_after(Zxid(first.0 - 1))).map_or(first, |(after, _)| *after);
         let mut visit =
             |logged: &LoggedTxn<'_>| if logged.head.zxid() < first { Ok(true) } else { txn(logged.payload).map_err(BackupError::Other) };
         self.walk((line, *end), before, &mut visit).map_err(|error| error.to_string())
@@ -298,7 +298,7 @@ impl HistorySource for Archive {
         // Bases are the only places whose times are known without reading the log.
         'lines: for (line, end) in self.lines.iter().rev() {
             let mut first = line.segments.len();
-            let places = line.bases.iter().rev().map(|base| (line.segment_behind(base.snapshot.zxid), base.from_ms)).chain([(0, i64::MAX)]);
+            let places = line.bases.iter().rev().map(|base| (line.segment_after(base.snapshot.zxid), base.from_ms)).chain([(0, i64::MAX)]);
             for (index, from_ms) in places {
                 bytes += line.segments[index..first].iter().map(|(_, bytes)| bytes).sum::<u64>();
                 first = index;

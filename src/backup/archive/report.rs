@@ -13,7 +13,7 @@ use crate::history::Moment;
 use crate::{console, times};
 
 fn open(location: &Path) -> Result<Archive> {
-    Archive::open(location)?.ok_or_else(|| Archive::none_in(&location.display()))
+    Archive::open(location)?.ok_or_else(|| Archive::not_an_archive(&location.display()))
 }
 
 pub(super) fn list(location: &Path) -> Result<BackupReport> {

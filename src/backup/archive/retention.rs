@@ -56,7 +56,7 @@ pub(super) fn prune(store: &ObjectStore, from_ms: i64, now_ms: i64) -> Result<us
         let is_replaced = newest.is_some_and(|(id, highest, its_end)| {
             id > line.id && (highest >= line.highest(end) || line.bases.is_empty()) && !end.overlaps(its_end)
         });
-        let names = if is_replaced && end.complete_ms < from_ms { all_of(line) } else { old_of(line, from_ms, now_ms) };
+        let names = if is_replaced && end.complete_ms < from_ms { all_objects(line) } else { expired_objects(line, from_ms, now_ms) };
         names.iter().try_for_each(|name| store.remove(name))?;
         removed += names.len();
     }
@@ -64,20 +64,20 @@ pub(super) fn prune(store: &ObjectStore, from_ms: i64, now_ms: i64) -> Result<us
     Ok(removed)
 }
 
-fn all_of(line: &ArchiveLine) -> Vec<String> {
+fn all_objects(line: &ArchiveLine) -> Vec<String> {
     let bases = line.bases.iter().map(|base| line.id.manifest(base));
     let parts = line.parts.iter().map(|&(snapshot, index, _)| line.id.part(snapshot, index));
     let segments = line.segments.iter().map(|&(after, _)| line.id.segment(after));
     bases.chain(parts).chain(segments).chain([line.id.progress(), line.id.start()]).collect()
 }
 
-fn old_of(line: &ArchiveLine, from_ms: i64, now_ms: i64) -> Vec<String> {
+fn expired_objects(line: &ArchiveLine, from_ms: i64, now_ms: i64) -> Vec<String> {
     let (old, kept) = line.bases.split_at(line.bases.iter().rposition(|base| base.from_ms <= from_ms).unwrap_or(0));
     let is_needed = |snapshot: SnapshotId| {
         kept.iter().any(|base| base.snapshot == snapshot)
             || (snapshot.taken_ms > now_ms - ABANDONED_MS && old.iter().all(|base| base.snapshot != snapshot))
     };
     let parts = line.parts.iter().filter(|part| !is_needed(part.0)).map(|&(snapshot, index, _)| line.id.part(snapshot, index));
-    let segments = &line.segments[..kept.first().map_or(0, |base| line.segment_behind(base.snapshot.zxid))];
+    let segments = &line.segments[..kept.first().map_or(0, |base| line.segment_after(base.snapshot.zxid))];
     old.iter().map(|base| line.id.manifest(base)).chain(parts).chain(segments.iter().map(|&(after, _)| line.id.segment(after))).collect()
 }

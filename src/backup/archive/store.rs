@@ -24,9 +24,9 @@ const ABANDONED_AGE: Duration = Duration::from_secs(3600);
 /// How many times a write may create its directory, which another archiver removes whenever it is empty.
 const FOLDER_ATTEMPTS: u32 = 100;
 /// How long a reader retries a request. This is long, because a failed restore must start over.
-const READER_PATIENCE: Duration = Duration::from_secs(180);
+const READER_RETRY_TIME: Duration = Duration::from_secs(180);
 /// How long the archiver retries a request. This is short, because its main loop also retries, and must read the feed and count failures.
-const ARCHIVER_PATIENCE: Duration = Duration::from_secs(2);
+const ARCHIVER_RETRY_TIME: Duration = Duration::from_secs(2);
 
 pub(super) enum ObjectStore {
     Folder(PathBuf),
@@ -56,14 +56,14 @@ impl ObjectStore {
     pub(super) fn new(location: &Path) -> Result<Self> {
         fn notice(why: &str) {
             static ONCE: Once = Once::new();
-            let seconds = READER_PATIENCE.as_secs();
+            let seconds = READER_RETRY_TIME.as_secs();
             ONCE.call_once(|| crate::console::message(format_args!("paddock: {why}. Each request is retried for up to {seconds} s")));
         }
-        Self::with(location, Limits { patience: READER_PATIENCE, bytes_max: OBJECT_BYTES_MAX, notice })
+        Self::with(location, Limits { patience: READER_RETRY_TIME, bytes_max: OBJECT_BYTES_MAX, notice })
     }
 
     pub(super) fn for_archiver(location: &Path) -> Result<Self> {
-        Self::with(location, Limits { patience: ARCHIVER_PATIENCE, bytes_max: OBJECT_BYTES_MAX, notice: |_| {} })
+        Self::with(location, Limits { patience: ARCHIVER_RETRY_TIME, bytes_max: OBJECT_BYTES_MAX, notice: |_| {} })
     }
 
     fn with(location: &Path, limits: Limits) -> Result<Self> {

@@ -90,7 +90,7 @@ impl LineTail {
         tail.read_ms = tail.stored_ms;
         if let Some(&base) = line.bases.last() {
             tail.base = Some((base, line.parts.iter().filter(|part| part.0 == base.snapshot).map(|part| part.2).sum()));
-            tail.log_bytes = line.segments[line.segment_behind(base.snapshot.zxid)..].iter().map(|(_, bytes)| bytes).sum();
+            tail.log_bytes = line.segments[line.segment_after(base.snapshot.zxid)..].iter().map(|(_, bytes)| bytes).sum();
         }
         Ok(tail)
     }

@@ -119,7 +119,7 @@ impl Written {
 const SECOND_EPOCH: i64 = 2 << 32;
 
 /// Twelve txns, with bases after 0, 6 and 9 txns. The last base is at the start of an epoch.
-fn twelve() -> Written {
+fn archive_of_twelve_txns() -> Written {
     let written = Written::new().segment(1, 3).segment(4, 6).base(Zxid(6)).segment(7, 9);
     written.base(Epoch(2).zxid()).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 2).segment(SECOND_EPOCH + 3, SECOND_EPOCH + 3)
 }
@@ -130,7 +130,7 @@ fn time_of(count: usize) -> Moment {
 
 #[test]
 fn every_restore_point_has_exactly_its_txns() {
-    let written = twelve();
+    let written = archive_of_twelve_txns();
     for count in 0..=12 {
         assert_eq!(written.count(time_of(count)), Ok(count));
     }
@@ -145,7 +145,7 @@ fn every_restore_point_has_exactly_its_txns() {
 
 #[test]
 fn corruption_never_restores_a_wrong_state_and_verify_detects_every_lost_restore_point() {
-    let written = twelve();
+    let written = archive_of_twelve_txns();
     let moments: Vec<_> = (0..=12).map(|count| (time_of(count), count)).collect();
     for file in written.files().into_iter().filter(|file| !file.ends_with(catalog::MARKER)) {
         let sound = fs::read(&file).expect("readable");
@@ -166,7 +166,7 @@ fn corruption_never_restores_a_wrong_state_and_verify_detects_every_lost_restore
 
 #[test]
 fn a_gap_loses_restore_points_only_until_the_next_base_and_a_corrupt_base_loses_none() {
-    let written = twelve();
+    let written = archive_of_twelve_txns();
     let part = written.files().into_iter().rfind(|file| file.to_string_lossy().contains("snapshot.")).expect("a part");
     fs::write(part, "rot").expect("writable");
     assert_eq!(written.count(Moment::End), Ok(12));
@@ -193,7 +193,7 @@ fn a_second_archiver_continues_after_the_first() {
 #[test]
 fn pruning_keeps_every_restore_point_in_the_retention_period() {
     for limit in 0..=13 {
-        let written = twelve();
+        let written = archive_of_twelve_txns();
         let Moment::Time(from_ms) = time_of(limit) else { unreachable!() };
         retention::prune(&written.store, from_ms, from_ms).expect("removable");
         let first = [9, 6, 0].into_iter().find(|base| *base <= limit).expect("the first base");
@@ -256,7 +256,7 @@ fn only_a_known_copy_that_has_purged_its_log_proves_the_same_ensemble() {
 
 #[test]
 fn an_archive_without_a_recorded_retention_period_keeps_its_contents() {
-    let (written, day_ms) = (twelve(), 86_400_000);
+    let (written, day_ms) = (archive_of_twelve_txns(), 86_400_000);
     let harmless = |age_ms: i64| retention::harmless(&written.store, 1_000_000 + age_ms).map(retention::words).ok();
     assert_eq!([harmless(-5), harmless(day_ms), harmless(30 * day_ms + 1)], ["7d", "7d", "31d"].map(|days| Some(days.to_owned())));
     for keep in [Duration::from_millis(1500), Duration::from_secs(5400), retention::KEEP_MAX] {

@@ -103,14 +103,14 @@ impl UndoScope {
 
 /// The deleted znodes that the undo does not recreate, grouped by reason.
 #[derive(Default)]
-struct Left {
+struct SkippedZnodes {
     back: Vec<String>,
     existing: Vec<String>,
     below_ephemeral: Vec<String>,
     deleted_again: Vec<String>,
 }
 
-impl Left {
+impl SkippedZnodes {
     fn new(plan: &Plan, left: Vec<(String, LeftOut)>, wanted: &UndoScope) -> Self {
         let created: BTreeSet<_> = plan.writes().map(|(path, _)| path).collect();
         let mut sorted = Self { deleted_again: wanted.deleted_again.difference(&created).cloned().collect(), ..Self::default() };
@@ -175,7 +175,7 @@ impl Recreated {
     }
 }
 
-fn notes(wanted: &UndoScope, left: &Left, recreated: &Recreated, created: &[String]) -> Vec<String> {
+fn notes(wanted: &UndoScope, left: &SkippedZnodes, recreated: &Recreated, created: &[String]) -> Vec<String> {
     let parents = created.iter().filter(|path| wanted.ancestors.contains(*path)).count();
     let notes = [
         (parents, "of the znodes are ancestors that were deleted separately; they are recreated in their last state"),
@@ -259,7 +259,7 @@ pub(in crate::backup) fn undo(arguments: &UndoArguments) -> Result<(BackupReport
     let read_present = || in_session(&servers, |session| wanted.deleted.read_present(session));
     let mut present = read_present()?;
     let (mut plan, left) = wanted.deleted.plan(present.clone(), !arguments.skip_counters).map_err(BackupError::Other)?;
-    let mut left = Left::new(&plan, left, &wanted);
+    let mut left = SkippedZnodes::new(&plan, left, &wanted);
     let denied = in_session(&servers, |session| plan.remove_denied(session))?;
     console::status("");
     if !arguments.json {

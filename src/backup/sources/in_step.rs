@@ -17,7 +17,7 @@ use crate::server::is_without_leader;
 use crate::storage::directory::{WAITING_NAME, waiting_line};
 
 /// Time that a member gets to finish an election.
-const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
+const ELECTION_WAIT: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time limit of the session.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
@@ -37,9 +37,9 @@ pub(in crate::backup) type Access = std::result::Result<(Host, Transport), Strin
 pub(in crate::backup) fn check(source: &DataPaths, access: &Access) -> Result<Currency> {
     let started = Instant::now();
     loop {
-        match look(source, access) {
+        match check_once(source, access) {
             Ok(currency) => return Ok(currency),
-            Err(_) if started.elapsed() < PATIENCE => thread::sleep(PAUSE),
+            Err(_) if started.elapsed() < ELECTION_WAIT => thread::sleep(PAUSE),
             Err(why) => {
                 return Err(BackupError::new(format!(
                     "this member is not in sync with a leader, and may lack acknowledged writes: {why}. Back up another member, or the \
@@ -51,7 +51,7 @@ pub(in crate::backup) fn check(source: &DataPaths, access: &Access) -> Result<Cu
 }
 
 /// Checks the member once. The error explains why it is out of sync.
-fn look(source: &DataPaths, access: &Access) -> std::result::Result<Currency, String> {
+fn check_once(source: &DataPaths, access: &Access) -> std::result::Result<Currency, String> {
     let by_files = |otherwise| match waiting_line(&source.data_dir) {
         Some(line) => Err(format!("{} says: {line}", source.data_dir.join(WAITING_NAME).display())),
         None if is_without_leader(&source.options().snap_dir) => Err("it runs without a leader".to_owned()),

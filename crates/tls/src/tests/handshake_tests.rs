@@ -6,7 +6,7 @@ use super::*;
 
 /// Presents `key_store` to an endpoint with the options `judge`, both as client and as server, in TLS 1.2 and TLS 1.3.
 #[track_caller]
-fn assert_judged(folder: &Folder, key_store: &str, judge: &Options, expected: &str) {
+fn assert_validation(folder: &Folder, key_store: &str, judge: &Options, expected: &str) {
     for version in ["TLSv1.2", "TLSv1.3"] {
         let peer = Options { protocols: vec![version.to_owned()], ..folder.options(key_store, "ca.crt") };
         assert_outcome(key_store, handshake(&load(judge), &peer), expected);
@@ -18,7 +18,7 @@ fn assert_judged(folder: &Folder, key_store: &str, judge: &Options, expected: &s
 fn what_java_accepts_is_accepted() {
     let folder = Folder::new();
     for key_store in ["good.pem", "v1.pem", "as-ca.pem", "policy.pem", "below.pem"] {
-        assert_judged(&folder, key_store, &folder.options("good.pem", "ca.crt"), "accepted");
+        assert_validation(&folder, key_store, &folder.options("good.pem", "ca.crt"), "accepted");
     }
     for (key_store, trust_store) in [
         ("below.pem", "middle.crt"),
@@ -28,7 +28,7 @@ fn what_java_accepts_is_accepted() {
         ("rsa.jks", "trust.p12"),
         ("rsa.jks", "rsa.der"),
     ] {
-        assert_judged(&folder, key_store, &folder.options("good.pem", trust_store), "accepted");
+        assert_validation(&folder, key_store, &folder.options("good.pem", trust_store), "accepted");
     }
 }
 
@@ -47,7 +47,7 @@ fn lenient_validation_still_rejects_untrusted_certificates() {
         ("outside.pem", "ca.crt", "outside the name constraints"),
         ("sha1.pem", "ca.crt", "such as SHA-1"),
     ] {
-        assert_judged(&folder, key_store, &folder.options("good.pem", trust_store), expected);
+        assert_validation(&folder, key_store, &folder.options("good.pem", trust_store), expected);
     }
 }
 
@@ -120,7 +120,7 @@ fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
         ("below.pem", "ca.crt", "middle.crl", "is revoked"),
         ("below.pem", "middle.crt", "middle.crl", "unknown CA"),
     ] {
-        assert_judged(
+        assert_validation(
             &folder,
             key_store,
             &Options { crl_file: Some(folder.path(crl)), ..folder.options("good.pem", trust_store) },
