@@ -7,7 +7,7 @@ pub struct Choices<'a> {
 }
 
 impl<'a> Choices<'a> {
-    /// The choices that `bytes` encode.
+    /// Wraps the fuzzer's input, from which all choices are read.
     #[must_use]
     pub fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
@@ -31,7 +31,7 @@ impl<'a> Choices<'a> {
         usize::from(self.byte()) % n
     }
 
-    /// One of the items.
+    /// Picks one of the items.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> T {
         of[self.below(of.len())]
     }

@@ -3,7 +3,7 @@
 use paddock::replica::Restored;
 use paddock::tree::stat::OwnerRules;
 
-/// Seed of the hashes: scenarios are the same in every run.
+/// A fixed hash seed, which makes scenarios reproducible.
 pub const SEED: u64 = 7;
 
 /// TTL znodes are enabled, so that all kinds of owners occur.

@@ -37,7 +37,7 @@ use crate::restore::{self, RULES, SEED};
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 /// How long to wait for a response to bytes that the server may not answer.
 const MOMENT: Duration = Duration::from_millis(1);
-/// The limit on frames: low, so that inputs reach it.
+/// The maximum frame size, which is small so that fuzzed inputs can exceed it.
 const FRAME_BYTES_MAX: usize = 4096;
 /// Maximum number of steps in a scenario.
 const STEPS_MAX: usize = 300;

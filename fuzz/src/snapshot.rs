@@ -43,7 +43,7 @@ pub fn sealed(body: &[u8], codec: Compression, sections: Sections) -> (Arc<dyn F
     (fs, path)
 }
 
-/// Loads a snapshot as a start does.
+/// Loads a snapshot in the same way as server startup.
 ///
 /// # Errors
 /// When the file is damaged.
@@ -55,7 +55,7 @@ pub fn load(fs: &Arc<dyn FileSystem>, path: &Path, codec: Compression) -> Result
     Ok(target.finish())
 }
 
-/// Appends the next znodes, about `bytes` bytes of them; true when all are written.
+/// Appends about `bytes` bytes of serialized znodes to `body`. Returns true once all znodes are written.
 pub fn slice(state: &DataTree, walk: &WalkId, bytes: usize, body: &mut Vec<u8>) -> bool {
     let mut out = Vec::new();
     let walked = state.continue_snapshot(walk, bytes, &mut out);
@@ -64,7 +64,7 @@ pub fn slice(state: &DataTree, walk: &WalkId, bytes: usize, body: &mut Vec<u8>) 
     walked == Walked::Whole
 }
 
-/// The snapshot of a tree.
+/// Serializes a tree as a snapshot.
 #[must_use]
 pub fn written(mut state: DataTree, sessions: &[(SessionId, i32)], codec: Compression) -> (Arc<dyn FileSystem>, PathBuf) {
     let mut body = Vec::new();

@@ -13,7 +13,7 @@ use crate::memory_fs::MemoryFs;
 use crate::requests::small_tree;
 use crate::restore;
 
-/// Maximum length of a field: low, so that inputs reach it.
+/// The maximum field length, which is small so that fuzzed inputs can exceed it.
 const FIELD_BYTES_MAX: u32 = 300;
 const ZXID: Zxid = Zxid(7);
 

@@ -8,9 +8,9 @@ use super::view::{ConnectionSessionView, ConnectionView};
 /// How much of a connection is shown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Detail {
-    /// As in `stat`.
+    /// The short format of the `stat` command.
     Brief,
-    /// As in `cons`.
+    /// The detailed format of the `cons` command.
     Full,
 }
 

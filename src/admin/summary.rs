@@ -73,7 +73,7 @@ pub struct Values {
     pub max: i64,
     /// How many values.
     pub count: u64,
-    /// Their sum.
+    /// The sum of the values.
     pub sum: i64,
 }
 

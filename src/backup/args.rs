@@ -1,4 +1,4 @@
-//! Arguments of `paddock backup` and `paddock restore`, and the source that they name.
+//! Parses the arguments of `paddock backup` and `paddock restore`, and resolves them to a backup source or a restore target.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ use crate::storage::directory::is_of_member;
 use crate::times::Times;
 use crate::{config, console, proto};
 
-/// Snapshots of the server whose log a backup includes: as many as a server keeps by default.
+/// By default, a backup includes the log since the third newest snapshot, because a server retains three snapshots by default.
 const HISTORY_DEFAULT: usize = 3;
 
 const SERVER_HELP: &str = "Source: the ensemble with these client addresses. Its leader sends the data over its quorum port";
@@ -149,7 +149,7 @@ pub(super) fn znode_path(text: &str) -> std::result::Result<String, &'static str
     proto::path::is_valid(text).then(|| text.to_owned()).ok_or(why)
 }
 
-/// The first and the last ms of the time that an option names. It warns at once of a time that may be meant as a local one.
+/// Parses a time option into the first and last millisecond that it covers. Prints a warning if the user may have meant local time.
 pub(super) fn time_option(option: &str, text: &str) -> Result<(i64, i64)> {
     let times = Times::local();
     let span = times.read(text, now_ms()).map_err(|why| BackupError::Arguments(format!("{option} {text}: {why}")))?;
@@ -164,18 +164,18 @@ pub(super) fn time_option(option: &str, text: &str) -> Result<(i64, i64)> {
 pub(super) struct DataPaths {
     pub(super) data_dir: PathBuf,
     pub(super) data_log_dir: PathBuf,
-    /// Whether the directory of the log was given, and not assumed to be the data directory.
+    /// Whether the log directory was specified, instead of defaulting to the data directory.
     pub(super) is_log_dir_given: bool,
-    /// The configuration and the audit log that it names. They may lie in a data directory.
+    /// The configuration file and the audit log, either of which may be inside a data directory.
     pub(super) other_files: Vec<PathBuf>,
     /// Number of `server` lines in the configuration.
     pub(super) member_count: usize,
     /// Whether the server is a member of an ensemble; `None` without a configuration.
     pub(super) is_member: Option<bool>,
     client_ports: LocalPorts,
-    /// `leaderServes`.
+    /// Whether the leader accepts clients (`leaderServes`).
     pub(super) leader_serves: bool,
-    /// `snapshot.trust.empty`.
+    /// Whether a log without a snapshot is accepted (`snapshot.trust.empty`).
     pub(super) trust_empty: bool,
     pub(super) form: SnapshotSections,
 }
@@ -191,7 +191,7 @@ impl DataPaths {
         }
     }
 
-    /// The directories of a configuration. It may be one with which only ZooKeeper starts.
+    /// Reads the directories from a zoo.cfg, even if the file has settings that only ZooKeeper accepts.
     pub(super) fn of_config(file: &Path) -> Result<Self> {
         let examined = config::examine(file, &config::environment()).map_err(BackupError::new)?;
         let config::Settings { storage, ensemble, logs, .. } = &examined.settings;
@@ -224,9 +224,9 @@ impl DataPaths {
         RecoveryOptions { is_member, ..RecoveryOptions::new(&self.data_dir, &self.data_log_dir, self.trust_empty) }
     }
 
-    /// The way to the client port of the server.
+    /// Returns the address and transport for connecting to the server's client port, or the reason why that is impossible.
     pub(super) fn access(&self, connect: &ConnectArguments) -> Access {
-        // The host is mostly localhost, which certificates rarely name.
+        // Skip host name verification, because the host is usually localhost, which certificates rarely include.
         let transport = TlsArguments { tls_any_host: connect.tls.is_on(), ..connect.tls.clone() }.transport()?;
         let (host, transport) = match self.client_ports.clone().choose(transport.is_tls()) {
             Some((host, false)) => (host, Transport::default()),
@@ -238,13 +238,13 @@ impl DataPaths {
         Ok((host, connect.sasl.add_to(transport)?))
     }
 
-    /// Whether the files are those of a member, by its configuration or by their look.
+    /// Whether the data belongs to an ensemble member. Without a configuration, this is inferred from the data directory.
     pub(super) fn is_of_member(&self) -> bool {
         self.is_member.unwrap_or_else(|| is_of_member(&self.data_dir))
     }
 }
 
-/// Where the data comes from.
+/// The source from which a backup reads its data.
 pub(super) enum BackupSource {
     Directory(DataPaths),
     Ensemble(LeaderSearch, Transport),
@@ -252,7 +252,7 @@ pub(super) enum BackupSource {
 }
 
 impl BackupSource {
-    /// The sections of snapshots that the servers of this source read.
+    /// Returns the optional snapshot sections that the source's servers expect.
     pub(super) fn form(&self) -> SnapshotSections {
         match self {
             Self::Directory(directories) => directories.form,
@@ -304,7 +304,7 @@ impl Arguments {
 }
 
 impl RestoreArguments {
-    /// Up to where to restore.
+    /// Returns the restore point that `--to-zxid`, `--before-zxid` or `--to-time` selects.
     pub(super) fn moment(&self) -> Result<Moment> {
         let wrong = |option: &str, text: &str, why: &str| BackupError::Arguments(format!("{option} {text}: {why}"));
         match (&self.to_zxid, &self.before_zxid, &self.to_time) {

@@ -55,7 +55,7 @@ impl SavedEpochs {
 /// A file of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
-    /// Its path in the backup.
+    /// The file's path within the backup.
     name: String,
     bytes: u64,
     sha256: String,

@@ -13,7 +13,7 @@ const CORE_SHARE: f64 = 0.25;
 const DECAY: f64 = 63.0 / 64.0;
 /// A timer that fires at least this late indicates that the process was stalled.
 const STALL: Duration = Duration::from_millis(2);
-/// How long the threads keep pausing between reads after the process has stalled, which may mean that its CPU quota ran out.
+/// How long disk reads stay throttled after a process stall, which may mean that the CPU quota ran out.
 const AFTER_STALL: Duration = Duration::from_secs(30);
 /// The length of a pause, and also the CPU time per core that reads may use between pauses. A much shorter pause would not help, because
 /// KVM charges an idle core for its first 200 µs (`halt_poll_ns`).

@@ -23,7 +23,7 @@ pub struct AuthRules {
     pub digest_algorithm: DigestAlgorithm,
     /// `user:hash` of the super user.
     pub super_digest: Option<String>,
-    /// The names that the ensemble scheme accepts, or all names; the outer `None` disables the scheme.
+    /// The names that the `ensemble` scheme accepts. `Some(None)` accepts every name, and `None` disables the scheme.
     pub ensemble: Option<Option<BTreeSet<String>>>,
     /// The x509 scheme, if it is enabled.
     pub x509: Option<X509Rules>,
@@ -34,7 +34,7 @@ pub struct AuthRules {
 /// Settings of the x509 scheme.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct X509Rules {
-    /// The part of a certificate that is its id.
+    /// The certificate field from which the client's ACL id is taken.
     pub identity: IdentitySource,
     /// The id of the super user.
     pub super_user: Option<String>,
@@ -158,10 +158,10 @@ impl AuthRules {
         }
     }
 
-    /// The ACL to store for the one that a client sent (`PrepRequestProcessor.fixupACL`).
+    /// Validates a client's ACL, removes duplicates and expands `auth` entries, like `PrepRequestProcessor.fixupACL`.
     ///
     /// # Errors
-    /// INVALIDACL for an empty list, an invalid entry, or too many entries; MARSHALLINGERROR where Java meets a null.
+    /// INVALIDACL for an empty list, an invalid entry, or too many entries; MARSHALLINGERROR where ZooKeeper would dereference a null.
     pub fn fix_up<'a>(&self, acl: Option<Vec<Acl<'a>>>, identities: &[Identity]) -> Result<Vec<Acl<'a>>, ErrorCode> {
         let distinct = distinct(acl.unwrap_or_default())?;
         if let [Acl { id: Id { scheme: Some(scheme), id: Some(id) }, .. }] = &distinct[..]
@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(fixed, [record(31, &Identity::new("digest", "u:h"))]);
     }
 
-    /// Java drops repeated entries before it expands `auth`, and only compares what has the same permissions.
+    /// ZooKeeper removes duplicate entries before it expands `auth`, and compares ids only between entries with equal permissions.
     #[test]
     fn repeated_entries_count_once() {
         let who = [Identity::new("digest", "u:h")];

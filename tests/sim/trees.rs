@@ -18,7 +18,7 @@ pub(super) struct Trees {
     pub(super) sent: BTreeMap<usize, u64>,
     /// Every digest offset that each epoch's leader has had. A server may begin to serve with any of them.
     offered: BTreeSet<(Epoch, u64)>,
-    /// The digest offsets of corrupted followers, which their observers may inherit.
+    /// The corruptions injected into non-leaders, as epoch and digest offset. An observer may copy such a tree from a follower.
     relayed: BTreeSet<(Epoch, u64)>,
 }
 
@@ -116,7 +116,7 @@ impl World {
         disk.last_replayed().is_some_and(|txn| self.stamp_of(txn) != disk.wrong_by)
     }
 
-    /// A member begins to serve only with the tree of its leader.
+    /// Asserts that a server starts serving with its leader's tree. An observer may instead have a corrupt follower's tree.
     pub(super) fn check_served_tree(&mut self, node: usize, epoch: Epoch) {
         let tree = (epoch, self.nodes[node].tree.wrong_by);
         if self.is_leading(node) {

@@ -249,7 +249,7 @@ fn parse_size(text: &str) -> Result<usize, String> {
     paddock_console::size::parse(text).map(|bytes| bytes as usize)
 }
 
-/// A time of a week at most. A number without a unit counts in seconds.
+/// Parses a duration of at most one week. The default unit is seconds.
 fn parse_duration(text: &str) -> Result<Duration, String> {
     duration::parse_with(text, Some(Duration::from_secs(1)), DURATION_MAX)
 }

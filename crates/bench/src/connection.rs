@@ -24,7 +24,7 @@ use super::workload::OperationKind;
 /// Pause after all servers have refused, in ns; it doubles up to the maximum.
 const RETRY_PAUSE: u64 = 10_000_000;
 const RETRY_PAUSE_MAX: u64 = 500_000_000;
-/// Never, in ns of the run's clock.
+/// A deadline that is never reached.
 const NEVER: u64 = u64::MAX;
 /// Any xid will do: no other request is in flight during a login.
 const SASL_XID: i32 = 1;
@@ -33,9 +33,9 @@ const SASL_XID: i32 = 1;
 #[derive(Clone, Copy, Debug)]
 pub struct Sent {
     xid: i32,
-    /// Its kind.
+    /// The kind of operation.
     pub kind: OperationKind,
-    /// When its latency begins, in ns of the run's clock.
+    /// The time from which the request's latency is measured, in ns since the event loop was created.
     pub since: u64,
 }
 
@@ -52,7 +52,7 @@ enum SessionPhase {
 /// One connection of the run. The event loop calls `ready` and `sweep`; a load calls `send` in its callbacks.
 #[derive(Debug, Default)]
 pub struct LoadConnection {
-    /// Its number in the event loop.
+    /// The connection's index in the event loop.
     pub index: usize,
     phase: SessionPhase,
     socket: Option<Stream>,

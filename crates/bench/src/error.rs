@@ -42,7 +42,7 @@ pub enum BenchError {
         /// Why the last attempt failed.
         last: String,
     },
-    /// The operating system refused something.
+    /// A system call failed.
     #[error("{what}: {source}")]
     System {
         /// The operation that failed.

@@ -76,7 +76,7 @@ pub struct ConnectionCounts {
 }
 
 impl LoopContext {
-    /// Now, in ns since the event loop was made.
+    /// Returns the time since the event loop was created, in ns.
     #[must_use]
     pub fn now(&self) -> u64 {
         self.base.elapsed().as_nanos() as u64
@@ -151,7 +151,7 @@ impl EventLoop {
         Ok(Self { context, connections, events: Vec::with_capacity(EVENTS_MAX), next_sweep: 0 })
     }
 
-    /// Now, in ns since the event loop was made.
+    /// Returns the time since the event loop was created, in ns.
     #[must_use]
     pub fn now(&self) -> u64 {
         self.context.now()
@@ -175,7 +175,7 @@ impl EventLoop {
         self.connections.iter().map(LoadConnection::outstanding).sum()
     }
 
-    /// The reason of the latest broken connection.
+    /// The cause of the most recent connection failure.
     #[must_use]
     pub fn last_failure(&self) -> &str {
         &self.context.last_failure

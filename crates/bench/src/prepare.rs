@@ -47,7 +47,7 @@ pub fn open_tree(servers: &Servers, plan: &RunPlan, path: &str) -> Result<Layout
         kept_tree::create_parents(&mut session, &root)?;
     }
     let present = kept_tree::count_keys(&mut session, &root, plan.keys)?;
-    // A session that cannot be closed ends by its timeout.
+    // Ignore a failure to close the session, because the session then expires.
     let _ = session.close();
     if present < plan.keys && plan.workload != Workload::Fill {
         let why = format!("{root} has {present} of {} keys: run the workload fill with the same --tree and --keys first", plan.keys);
@@ -83,7 +83,7 @@ pub fn create_all(mut session: Session, plan: &RunPlan, layout: &Layout) -> Resu
     if plan.workload == Workload::Delete {
         create(&mut session, plan.connections as u64, b"", |connection, path| layout.made_folder(connection as usize, 0, path))?;
     }
-    // A session that cannot be closed ends by its timeout.
+    // Ignore a failure to close the session, because the session then expires.
     let _ = session.close();
     Ok(())
 }
@@ -125,7 +125,7 @@ pub fn remove(servers: &Servers, plan: &RunPlan, root: &str) -> Result<(), Sessi
     loop {
         let removed = open(servers, plan).and_then(|mut session| {
             remove_all(&mut session, root)?;
-            // A session that cannot be closed ends by its timeout.
+            // Ignore a failure to close the session, because the session then expires.
             let _ = session.close();
             Ok(())
         });

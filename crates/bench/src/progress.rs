@@ -27,7 +27,7 @@ impl ProgressLine {
         Self { is_on, began: None, printed: 0, latencies: latencies(DIGITS), failures: 0 }
     }
 
-    /// An operation took `latency` ns.
+    /// Records an operation that took `latency` ns.
     pub fn record(&mut self, latency: u64) {
         if self.is_on {
             self.latencies.saturating_record(latency);

@@ -15,7 +15,7 @@ const QUANTILES: [(&str, f64); 5] = [("p50", 0.5), ("p90", 0.9), ("p95", 0.95), 
 /// Maximum number of pauses in the table; JSON has all.
 const PAUSES_MAX: usize = 10;
 
-/// A time in ns as text in µs, with few digits.
+/// Formats a duration in nanoseconds as rounded microseconds.
 #[must_use]
 pub fn micros(nanos: u64) -> String {
     if nanos < 100_000 { format!("{:.1}", nanos as f64 / 1e3) } else { format!("{}", (nanos + 500) / 1_000) }
@@ -40,7 +40,7 @@ pub fn headline(plan: &RunPlan, target: &str) -> String {
     line
 }
 
-/// The table of one result.
+/// Formats a run's throughput and latencies as a text table.
 #[must_use]
 pub fn table(outcome: &RunResult) -> String {
     let mut text = format!("{:<10} {:>10} {:>11}", "", "ops/s", "count");
@@ -165,7 +165,7 @@ fn ratios(a: &RunResult, b: &RunResult) -> Vec<(String, f64)> {
     ratios
 }
 
-/// The table of two results: both, and the ratios.
+/// Formats two results and their ratios as text tables.
 #[must_use]
 pub fn compare_table(targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> String {
     let mut text = String::new();

@@ -21,7 +21,7 @@ pub fn latencies(digits: u8) -> Histogram<u64> {
 /// The latencies of one kind of operation.
 #[derive(Clone, Debug)]
 pub struct Row {
-    /// In ns.
+    /// The latencies in ns.
     pub latencies: Histogram<u64>,
     /// Time in which operations of this kind were in flight, in ns; zero where that is the whole measurement.
     pub active: u64,

@@ -66,7 +66,7 @@ struct SteadyLoad<'a> {
 /// Runs a steady workload on znodes that exist already.
 ///
 /// # Errors
-/// When the connections cannot be opened, or all are lost for long.
+/// When the connections cannot be opened, or all are lost and none reconnects in time.
 pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResult, BenchError> {
     let mut event_loop = EventLoop::new(servers, plan, plan.connections)?;
     let mut stream = SteadyLoad::new(plan, layout);

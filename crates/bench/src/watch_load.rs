@@ -26,11 +26,11 @@ const LOOK_EVERY: u64 = 100_000_000;
 /// State of a watcher.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WatcherState {
-    /// Its watch is not set yet.
+    /// The watch is not registered yet.
     Arming,
-    /// Its watch is set.
+    /// The watch is registered.
     Armed,
-    /// It was notified.
+    /// The watcher has received the event.
     Told,
 }
 
@@ -164,7 +164,7 @@ impl Load for WatchLoad {
     fn opened(&mut self, connection: &mut LoadConnection, now: u64) {
         connection.send(&Request::Sync(&self.path), OperationKind::Aside, now);
         if connection.index < self.watchers.len() {
-            // A watch of the lost connection is gone with it.
+            // The server drops a connection's watches when the connection is lost.
             if self.watchers[connection.index] == WatcherState::Armed && self.set_at.is_some() {
                 self.stats.fail(OperationKind::Event, CONNECTION_LOSS);
             }

@@ -44,13 +44,13 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// Whether it runs in rounds instead of a steady stream.
+    /// Whether the workload runs in rounds instead of sending requests continuously.
     #[must_use]
     pub fn is_in_rounds(self) -> bool {
         matches!(self, Self::Watch | Self::Sessions)
     }
 
-    /// Whether it uses the keys.
+    /// Whether the workload accesses the key znodes.
     #[must_use]
     pub fn uses_keys(self) -> bool {
         !matches!(self, Self::Create | Self::Delete | Self::Watch | Self::Sessions)
@@ -130,9 +130,9 @@ pub enum OperationKind {
     Delete,
     /// multi.
     Multi,
-    /// From a set to the notification of one watcher.
+    /// The time from a setData until one watcher is notified.
     Event,
-    /// From a set to the notification of the last watcher.
+    /// The time from a setData until the last watcher is notified.
     Last,
     /// From the start of the connection to an open session.
     Open,

@@ -29,13 +29,13 @@ pub enum Event {
 /// How a znode has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// It was created.
+    /// The znode was created.
     Created,
-    /// It was deleted.
+    /// The znode was deleted.
     Deleted,
-    /// It has new data.
+    /// The znode's data changed.
     Data,
-    /// Its list of children changed.
+    /// The znode's list of children changed.
     Children,
     /// A type of event that ZooKeeper 3.9 does not have.
     Other(i32),

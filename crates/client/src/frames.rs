@@ -27,7 +27,7 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 pub struct Ticket {
     /// The session to resume, or none.
     pub session: SessionId,
-    /// Its password.
+    /// The session's password.
     pub password: [u8; PASSWORD_BYTES],
     /// The newest zxid seen.
     pub last_zxid: Zxid,

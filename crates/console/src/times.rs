@@ -31,19 +31,19 @@ impl Times {
         Self(TimeZone::UTC)
     }
 
-    /// As in the lines of `TxnLogToolkit`.
+    /// Formats a time as ZooKeeper's `TxnLogToolkit` does.
     #[must_use]
     pub fn short(&self, ms: i64) -> String {
         self.format(ms, SHORT)
     }
 
-    /// As `java.util.Date` prints it.
+    /// Formats a time as `java.util.Date` does.
     #[must_use]
     pub fn long(&self, ms: i64) -> String {
         self.format(ms, LONG)
     }
 
-    /// As in the lines of `PurgeTxnLog`.
+    /// Formats a time as ZooKeeper's `PurgeTxnLog` does.
     #[must_use]
     pub fn medium(&self, ms: i64) -> String {
         self.format(ms, MEDIUM)

@@ -63,7 +63,7 @@ pub struct Options {
 pub struct RealmFlags {
     /// The default realm.
     pub realm: String,
-    /// Its KDCs, separated by colons.
+    /// The realm's KDCs, separated by colons.
     pub kdcs: String,
 }
 

@@ -15,9 +15,9 @@ pub const WORDS: [&str; 6] = ["srvr", "ruok", "mntr", "conf", "envi", "hash"];
 /// The state of one server, as it reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
-    /// Its client address, as given.
+    /// The member's client address, as the user gave it.
     pub address: String,
-    /// Its id, if known.
+    /// The member's server id, if known.
     pub id: Option<ServerId>,
     /// Why it does not answer, if so.
     pub silence: Option<String>,
@@ -76,7 +76,7 @@ impl Member {
         }
     }
 
-    /// Its mode, while it has one.
+    /// The member's mode, such as leader or follower, if it reports one.
     #[must_use]
     pub fn mode(&self) -> Option<&str> {
         self.status.as_ref().map(|status| status.mode.as_str())
@@ -94,7 +94,7 @@ impl Member {
         matches!(self.mode(), Some("leader" | "follower" | "observer" | "standalone"))
     }
 
-    /// Its last zxid, if known.
+    /// The member's last zxid, if known.
     #[must_use]
     pub fn zxid(&self) -> Option<Zxid> {
         self.status.as_ref().and_then(|status| status.zxid)
@@ -106,7 +106,7 @@ impl Member {
         Kind::parse(self.status.as_ref().map_or("", |status| &status.version))
     }
 
-    /// Its release, if it is a ZooKeeper server.
+    /// The member's release, if it is a ZooKeeper server.
     #[must_use]
     pub fn release(&self) -> Option<Release> {
         if let Kind::Java(release) = self.kind() { Some(release) } else { None }
@@ -130,7 +130,7 @@ impl Member {
         self.numbers.as_ref()?.number(&format!("zk_{name}"))
     }
 
-    /// Its name in the report.
+    /// The member's name in the report.
     #[must_use]
     pub fn name(&self) -> String {
         self.id.map_or_else(|| self.address.clone(), |id| format!("server {id} ({})", self.address))

@@ -11,7 +11,7 @@ const LINES_MAX: usize = 4096;
 pub struct Membership {
     /// The server lines, groups and weights.
     pub members: Members,
-    /// Its version: 0 unless it was changed at run time.
+    /// The configuration version, which is 0 unless the ensemble was reconfigured at run time.
     pub version: i64,
 }
 

@@ -24,9 +24,9 @@ const TWIN_TRIES: u32 = 10;
 /// Lag of a member behind the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Lag {
-    /// It has reached the zxid of the leader.
+    /// The member has reached the leader's zxid.
     None,
-    /// It did not reach it in time; its own zxid, if known.
+    /// The member did not reach the leader's zxid in time. Holds the member's zxid, if known.
     Behind(Option<Zxid>),
 }
 

@@ -137,7 +137,7 @@ pub(crate) fn one_line(text: &str) -> String {
 #[error("{message}")]
 pub struct Error {
     message: String,
-    /// The same files may work later.
+    /// Whether a later attempt may succeed with the same files.
     pub(crate) is_temporary: bool,
 }
 

@@ -58,7 +58,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(in crate::backup) enum LeaderSearch {
     /// The client addresses of its servers.
     Clients(Vec<Host>),
-    /// Their quorum addresses. Only the leader listens there.
+    /// The members' quorum addresses. Only the leader listens on its quorum address.
     Quorum(Vec<Host>),
 }
 

@@ -28,7 +28,7 @@ pub const PATH_BYTES_MAX: usize = 4096;
 const NAME_PUNCTUATION: &str = "-_.:@=,+%[]";
 const OWN_FILE: &str = "/proc/self/exe";
 
-/// A template that compiles.
+/// A template whose syntax has been validated.
 pub struct Template {
     source: String,
     /// The last rendering. It is reused while all its function calls return the same values, so that an idle agent spawns no processes.

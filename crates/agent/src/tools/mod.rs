@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-/// One of the commands. Its help is the comment of its arguments.
+/// A command that needs no agent. clap takes each help text from the doc comment of the variant's argument struct.
 #[derive(Subcommand)]
 #[allow(missing_docs)]
 pub enum Tool {

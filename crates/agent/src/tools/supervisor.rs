@@ -106,10 +106,10 @@ fn command(role: &str, lease: Lease, program: &[OsString]) -> Command {
 /// Internal: runs the program of `lock` or `elect`.
 #[derive(Args)]
 pub struct Arguments {
-    /// Supervises, with deadlines from this file descriptor.
+    /// Supervises the program, and reads its deadlines from this file descriptor.
     #[arg(long)]
     pipe: Option<u32>,
-    /// Becomes the program, as a child of this process.
+    /// Executes the program in place of this process. The value is the pid of the expected parent.
     #[arg(long, required_unless_present = "pipe")]
     parent: Option<i32>,
     /// When the last successful lock renewal was sent, in ms since boot.

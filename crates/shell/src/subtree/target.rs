@@ -60,14 +60,14 @@ pub(super) enum BatchError {
     /// The server refuses a znode.
     #[error("cannot write {path}: {code}")]
     Refused {
-        /// Its full path.
+        /// The znode's full path.
         path: String,
         code: ErrorCode,
     },
     /// A znode exists and differs.
     #[error("{path} exists and has {what}")]
     Differs {
-        /// Its full path.
+        /// The znode's full path.
         path: String,
         /// A description of the difference.
         what: &'static str,
@@ -81,7 +81,7 @@ enum Comparison {
     Missing,
     /// The znode exists. Each field is true if that part differs.
     There { data: bool, acl: bool },
-    /// It cannot be read.
+    /// The znode cannot be read.
     Refused(ErrorCode),
 }
 

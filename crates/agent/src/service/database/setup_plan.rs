@@ -3,7 +3,7 @@
 //! Accounts are created only on the server from which the others replicate, because they would be errant transactions anywhere else. The
 //! only writable server is never overwritten. Each refusal names the step that the operator must take instead.
 
-/// A database, as far as `setup` needs to know it.
+/// The facts about a database on which `setup` bases its plan.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ServerState {
     pub is_writable: bool,

@@ -30,11 +30,11 @@ pub struct Deleted {
 /// A znode that exists now.
 #[derive(Clone, Debug, Default)]
 pub struct PresentZnode {
-    /// Its stat.
+    /// The znode's stat.
     pub stat: Stat,
     /// Whether it can be read, and has the data that was deleted.
     pub has_past_data: bool,
-    /// Its ACL; empty if that cannot be read.
+    /// The znode's ACL, or an empty list if the ACL cannot be read.
     pub acl: Vec<Acl<'static>>,
 }
 
@@ -54,7 +54,7 @@ impl PresentZnode {
 pub enum LeftOut {
     /// The znode exists with its original data, for example after an earlier undo.
     IsBack,
-    /// It exists with other data, or cannot be read.
+    /// The znode exists with different data, or cannot be read.
     Exists,
     /// An ancestor is an ephemeral znode now.
     BelowEphemeral,

@@ -24,12 +24,12 @@ pub use plan::{Options, Plan, RestoreCounts};
 pub struct PastZnode {
     /// The data, or `None` for null data.
     pub data: Option<Vec<u8>>,
-    /// Its ACL.
+    /// The znode's ACL.
     pub acl: Arc<[Acl<'static>]>,
-    /// Its kind.
+    /// The kind of znode.
     pub kind: ZnodeKind,
     /// The number of its next sequential child.
     pub counter: i32,
-    /// When it was created, ms since 1970.
+    /// When the znode was created, in ms since 1970.
     pub created_ms: i64,
 }
