@@ -2,7 +2,7 @@
 //! "Deletions").
 //!
 //! ```text
-//!   deletes of a session ──► run ──► a deletion for each top-level path ──► routine or unusual ──► series of calls joined
+//!   a session's deletes ──► split at pauses ──► group by top-level path ──► classify ──► merge the sessions of one script
 //! ```
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
@@ -51,12 +51,12 @@ fn top_level(path: &str) -> &str {
     path.match_indices('/').nth(1).map_or(path, |(slash, _)| &path[..slash])
 }
 
-/// Deletes of one session, or of a series of sessions.
+/// Deletes that are reported and undone together. They come from one session, or from the successive sessions of one script.
 #[derive(Clone)]
 struct Deletion {
     first: TxnHeader,
     last: TxnHeader,
-    /// The zxid ranges of all sessions of a series except the last, whose range starts at `last_call`.
+    /// If a script used several sessions, the zxid range of each except the last. The last range starts at `last_call`.
     earlier_calls: Vec<(i64, i64)>,
     last_call: i64,
     record: DeletionRecord,
@@ -65,7 +65,7 @@ struct Deletion {
     previous_path: String,
     /// How often a deleted name sorted before the sibling deleted just before it. A queue consumer deletes its items in order.
     steps_back: u64,
-    /// Whether the session has written below the same top-level path, as an application does and a shell does not.
+    /// Whether the session also wrote below the same top-level path, which suggests an application rather than an operator's shell.
     is_resident: bool,
     /// Whether the session had just been opened, which is typical of a command run by a script.
     is_call: bool,
@@ -109,12 +109,12 @@ impl Deletion {
         self.last = if other.last.zxid > self.last.zxid { other.last } else { self.last };
     }
 
-    /// The znode that has lost children.
+    /// Returns the path of the znode whose children were deleted.
     fn place(&self) -> &str {
         if self.record.is_whole { parent(&self.record.path) } else { &self.record.path }
     }
 
-    /// The key that groups the deletions of one routine. Top-level znodes belong to different applications, so their deletions are also
+    /// The key that groups recurring deletions. Top-level znodes belong to different applications, so their deletions are also
     /// grouped by session.
     fn key(&self) -> PlaceKey {
         (self.place().to_owned(), self.is_resident, if self.place() == "/" { self.first.client_id } else { 0 })
@@ -191,12 +191,12 @@ pub(super) struct FoundDeletions {
     pub(super) listed: Vec<TxnEntry<DeletionRecord>>,
     /// The number of earlier deletions that are not listed.
     pub(super) omitted: usize,
-    /// The routines with the latest deletions.
+    /// Summaries of the recurring cleanups that deleted znodes most recently.
     pub(super) routines: Vec<RoutineRecord>,
     pub(super) omitted_routines: usize,
 }
 
-/// The search for deletions at or below a path.
+/// Collects the deletions at or below a path while the log is scanned.
 #[derive(Default)]
 pub(super) struct DeletionFinder {
     path: String,

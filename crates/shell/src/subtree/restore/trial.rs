@@ -81,7 +81,7 @@ impl Plan {
         self.try_size(session)
     }
 
-    /// A free path at which this session may create a znode. There may be none if the restore creates nothing.
+    /// Returns an unused path at which this session may create a test znode. There may be none if the restore creates nothing.
     fn trial_place(&self, session: &mut Session) -> Result<Option<String>, String> {
         let first = self.writes.iter().find(|(_, write)| *write == Write::Create).map(|(path, _)| path.as_str());
         let place = full_path(&self.base, first.unwrap_or(TRIAL_PATH));
@@ -96,7 +96,7 @@ impl Plan {
         }
     }
 
-    /// Tests whether the current ACL of `guard` grants `need`. A wrong version makes a safe test, because servers check the ACL first.
+    /// Tests whether the znode `guard` currently grants `need`. A wrong version makes a safe test, because servers check the ACL first.
     pub(super) fn try_present(&self, session: &mut Session, guard: &str, path: &str, need: Need) -> Result<Option<ErrorCode>, String> {
         let guard = full_path(&self.base, guard);
         let full = full_path(&self.base, path);
@@ -111,7 +111,7 @@ impl Plan {
         }
     }
 
-    /// Tests whether the earlier ACL of `guard` grants `need`, using a temporary znode with that ACL at `place`.
+    /// Tests whether the ACL to be restored on the znode `guard` grants `need`, using a temporary znode with that ACL at the path `place`.
     pub(super) fn try_past(&self, session: &mut Session, place: &str, guard: &str, need: Need) -> Result<Option<ErrorCode>, String> {
         let parts = match need {
             Need::Valid | Need::Delete | Need::Admin => Vec::new(),
