@@ -31,7 +31,7 @@ pub enum Failure {
     /// Any other reason, as a text for the user.
     #[error("{0}")]
     Message(String),
-    /// A result that is no error but has an exit code, as the difference that `diff` finds: nothing more is printed.
+    /// Sets the exit status without printing an error, for example when `diff` has found a difference.
     #[error("exit code {0}")]
     Code(u8),
     /// A failure with an exit code of its own.

@@ -87,7 +87,7 @@ pub(in crate::server) fn start(node: &Arc<Node>, snapshots: &Snapshots, interval
         if let Err(reason) = pass(&node, &snapshots, &pace) {
             tracing::info!(reason, "the scrub is postponed");
         }
-        // Each pass also lists all old files.
+        // Enforce a minimum pause, because even a pass that reads little has to list all files in the data directories.
         let rest_min = listing_interval(&[snapshots.directories.snap_dir(), snapshots.directories.log_dir()]).min(interval / 2);
         rest = rest_after(read.load(Relaxed), started.elapsed(), interval).max(rest_min);
     };
