@@ -26,6 +26,7 @@ class Scene:
         # With equal histories, the follower with the largest id wins the next election, so a fault there is the most harmful.
         *others, self.successor = (host for host in self.hosts if host is not self.leader)
         self.follower = self.random.choice(others)
+        self.reporter = self.random.choice(self.hosts)
         self.verdict = self.random.choice(["drop", "reject", "reject with tcp reset"])
 
     def restart(self, host, settings):
@@ -183,6 +184,8 @@ def missing_server_line(scene):
 
 
 def leader_lacks_a_server_line(scene):
+    """The leader answers no query from the server that it does not list."""
+    scene.reporter = scene.successor
     del scene.leader.settings[f"server.{scene.successor.sid}"]
     yield
     yield scene.full - 1
@@ -193,7 +196,8 @@ FAULTS = (
     dead_address, name_of_another_server, ca_rotation_misses_a_host, one_host_lacks_the_new_ca, wrong_password, extra_server_line,
     missing_server_line, leader_lacks_a_server_line, firewall_keeps_a_restarted_voter_out, partition_between_followers,
 )
-CASES = [(fault, count) for count in (5, 3) for fault in FAULTS]
+# A server that lists only itself and the leader cannot join, so that fault is not hidden.
+CASES = [(fault, count) for count in (5, 3) for fault in FAULTS if (fault, count) != (missing_server_line, 3)]
 
 
 def run(folder, fault, count, seed):
@@ -203,10 +207,9 @@ def run(folder, fault, count, seed):
         next(steps)
         network.start(scene.leader, last=scene.successor)
         expected = next(steps)
-        reporter = scene.random.choice(scene.hosts)
 
         def check_table():
-            table = reporter.table()
+            table = scene.reporter.table()
             is_checked = all(check["outcome"] != "not-checked" for check in table["checks"])
             # A check uses the previous address if a name lookup is slow. All other faults must be seen at the first attempt.
             if table["tolerated_failures"] > expected and is_checked and fault not in (dead_address, name_of_another_server):

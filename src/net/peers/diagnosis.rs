@@ -116,6 +116,13 @@ impl Peers {
         *self.quorum.join_attempt.lock() = None;
     }
 
+    /// The configuration in the last vote of the server `sid`.
+    pub(crate) fn voted_members(&self, sid: ServerId) -> Option<Members> {
+        let peer = self.election.peer(sid)?;
+        let state = peer.state.lock();
+        state.members.clone()
+    }
+
     /// Describes each connected server whose last vote listed other voters than `own` does.
     pub(crate) fn membership_mismatches(&self, own: &Members) -> Vec<(ServerId, String)> {
         let mut mismatches = Vec::new();
