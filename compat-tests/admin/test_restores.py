@@ -7,6 +7,7 @@ import itertools
 import signal
 import time
 
+import pytest
 from testkit import same, sync, wait_for, zk
 
 from .rig import BY_IP, SECONDS, ask, peak_mib, snapshot
@@ -26,12 +27,13 @@ def fill(rig, server, value):
 
 
 def backup_of_epoch(rig, epoch):
-    """Snapshot and tree of another ensemble, which has seen many elections."""
+    """Snapshot, tree and lock holder of another ensemble, which has seen many elections."""
     server = rig.ensemble(count=1, settings={"standaloneEnabled": "false", "reconfigEnabled": "true"}).servers[1]
     server.stop()
     (server.data_dir / "version-2/acceptedEpoch").write_text(str(epoch - 1))
-    fill(rig, server.start(), b"backup").create("/lock", flags=zk.EPHEMERAL)
-    return snapshot(server), tree(server)
+    holder = fill(rig, server.start(), b"backup")
+    holder.create("/lock", flags=zk.EPHEMERAL)
+    return snapshot(server), tree(server), holder
 
 
 def write_until_closed(client, name, acknowledged):
@@ -53,9 +55,12 @@ def restore_under_load(rig, target, serving, backup):
 
 
 def expect_expired(rig, server, client):
-    with contextlib.suppress(zk.Expired):
-        rig.client(server, session=client.session)
-        raise AssertionError("a session has survived the restore")
+    def is_expired():
+        # The server closes the connection until it has committed the end of the session.
+        with pytest.raises((zk.Expired, zk.Closed)) as refusal:
+            rig.client(server, session=client.session)
+        return refusal.type is zk.Expired
+    wait_for(is_expired, "the end of the session", SECONDS)
 
 
 def next_zxid(rig, server):
@@ -70,6 +75,7 @@ def test_a_restored_standalone_server_reuses_no_zxid(rig):
     holder.create("/lock", flags=zk.EPHEMERAL)
     backup, expected = snapshot(server), tree(server)
     restore_under_load(rig, server, [server], backup)
+    assert "lock" in rig.client(server).children("/"), "the holder may rely on its lock until it reconnects"
     expect_expired(rig, server, holder)
     same((tree(server), sorted(rig.client(server).children("/"))), (expected, ["app", "zookeeper"]))
     seen = next_zxid(rig, server)
@@ -79,7 +85,7 @@ def test_a_restored_standalone_server_reuses_no_zxid(rig):
 
 
 def test_the_leader_restores_every_member(rig):
-    backup, expected = backup_of_epoch(rig, 40)
+    backup, expected, former_holder = backup_of_epoch(rig, 40)
     ensemble = rig.ensemble(count=4, observer=4, settings={"reconfigEnabled": "true"})
     leader, (follower, away, observer) = ensemble.servers[ensemble.leader()], (ensemble.servers[sid] for sid in ensemble.followers())
     holder = fill(rig, follower, b"old")
@@ -93,6 +99,7 @@ def test_the_leader_restores_every_member(rig):
     leader.start()
     ensemble.wait_all_serving(SECONDS)
     expect_expired(rig, follower, holder)
+    expect_expired(rig, follower, former_holder)
     for server in ensemble.servers.values():
         client = rig.client(server)
         same((tree(server), sorted(client.children("/"))), (expected, ["app", "zookeeper"]))
@@ -101,10 +108,11 @@ def test_the_leader_restores_every_member(rig):
 
 
 def test_a_snapshot_after_a_restore_is_newer_than_its_znodes(rig):
-    backup, expected = backup_of_epoch(rig, 40)
+    backup, expected, holder = backup_of_epoch(rig, 40)
     standalone = rig.server()
     ask(standalone, "restore", BY_IP, backup).expect(200)
     same(tree(standalone), expected)
+    expect_expired(rig, standalone, holder)
     # This one has no ephemeral, whose removal would be a txn anyway.
     backup, ensemble = snapshot(standalone), rig.ensemble(count=2)
     leader = ensemble.servers[ensemble.leader()]
@@ -113,7 +121,7 @@ def test_a_snapshot_after_a_restore_is_newer_than_its_znodes(rig):
 
 
 def test_a_restore_that_no_quorum_took_does_not_come_back(rig):
-    backup, _ = backup_of_epoch(rig, 40)
+    backup, *_ = backup_of_epoch(rig, 40)
     ensemble = rig.ensemble()
     leader, followers = ensemble.servers[ensemble.leader()], [ensemble.servers[sid] for sid in ensemble.followers()]
     fill(rig, leader, b"old")
