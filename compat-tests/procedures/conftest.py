@@ -1,6 +1,7 @@
 """The options of the seeded sequences, and the record that lets an interrupted run continue."""
 import functools
 import hashlib
+import os
 import pathlib
 from collections.abc import Generator, Iterator
 
@@ -48,6 +49,9 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 def _share_cores_and_ports(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """With a scheduler group for each server, the sequences would starve other work. They also need more ports in total than there are."""
     monkeypatch.setattr(servers, "own_sessions", False)
+    # Each parallel sequence gets one scheduler group instead.
+    if "PYTEST_XDIST_WORKER" in os.environ and os.getpgrp() != os.getpid():
+        os.setsid()
     yield
     servers.kill_all()
     servers.release_ports()
