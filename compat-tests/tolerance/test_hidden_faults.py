@@ -178,6 +178,7 @@ def extra_server_line(scene):
 
 
 def missing_server_line(scene):
+    scene.reporter = scene.random.choice([host for host in scene.hosts if host is not scene.follower])
     yield
     scene.restart(scene.successor, {f"server.{scene.follower.sid}": None})
     yield 0
@@ -241,6 +242,18 @@ def test_the_ensemble_survives_what_status_promises(tmp_path, seed, fault, count
 @pytest.mark.parametrize(("number", "fault", "count"), [(number, *CASES[number % len(CASES)]) for number in range(RUNS)])
 def test_every_fault_on_three_and_five_servers(tmp_path, seed, number, fault, count):
     run(tmp_path, fault, count, seed + number)
+
+
+@pytest.mark.slow
+def test_a_server_that_a_follower_does_not_list_promises_no_more_than_holds(tmp_path):
+    """The reporter gets no answers from that follower, and sees it alternately as serving and as unresponsive."""
+    with Network(tmp_path, 5) as network:
+        leader, reporter, *_, last = network.hosts
+        del last.settings["server.2"]
+        network.start(leader, last)
+        assert max(reporter.table()["tolerated_failures"] for _ in range(4)) <= 1
+        leader.kill()
+        last.wait_until_it_runs("cli", "create", "-s", "/after")
 
 
 @pytest.mark.slow

@@ -45,8 +45,6 @@ struct MemberStates {
     tick_time: i64,
     /// The `server`, `group` and `weight` lines. `None` on a standalone server.
     configuration: Option<String>,
-    /// The lines in the leader's last vote. A leader reports no state if it runs ZooKeeper, or does not list the reporting server.
-    leader_configuration: Option<String>,
     states: BTreeMap<i64, Value>,
     /// The members that have repeated their connection checks for this request.
     #[serde(default)]
@@ -139,9 +137,8 @@ impl MemberStates {
         for outcome in outdated.flat_map(|(_, report)| report.outcomes.values_mut()).filter(|outcome| **outcome == CheckOutcome::Passed) {
             *outcome = CheckOutcome::NotChecked;
         }
-        let voted = self.leader_configuration.as_ref().and_then(|text| Members::parse(text.as_bytes()).ok()).map(|(members, _)| members);
-        let leader_members =
-            self.leader_state().and_then(report).and_then(|report| report.members()).or(voted).unwrap_or_else(|| members.clone());
+        let leader_report = self.leader_state().or_else(|| self.states.get(&self.leader_id?)).and_then(report);
+        let leader_members = leader_report.and_then(|report| report.members()).unwrap_or_else(|| members.clone());
         let verifier = match self.configuration {
             Some(_) => tolerance::quorum_rule(&leader_members),
             None => QuorumVerifier::majority([ServerId(self.server_id)]),
@@ -383,16 +380,8 @@ mod tests {
             (3, json!({"mode": "follower"})),
         ]);
         let configuration = Some(lines.to_owned());
-        let report = MemberStates {
-            server_id: 1,
-            leader_id: Some(2),
-            client_port: 0,
-            tick_time: 2000,
-            configuration,
-            states,
-            leader_configuration: None,
-            checked_by: vec![1],
-        };
+        let report =
+            MemberStates { server_id: 1, leader_id: Some(2), client_port: 0, tick_time: 2000, configuration, states, checked_by: vec![1] };
         report.summarize().expect("a valid configuration")
     }
 
@@ -433,7 +422,6 @@ mod tests {
                 tick_time: 2000,
                 configuration,
                 states,
-                leader_configuration: None,
                 checked_by: Vec::new(),
             };
             let summary = report.summarize().expect("a valid configuration");

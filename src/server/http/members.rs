@@ -135,14 +135,18 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
     }
     let checked_by = if request.query("check") == Some("true") { checks::run_everywhere(node).await } else { Vec::new() };
     let answers = ask_all(services, json!({"ask": "state", "withZxid": true})).await.into_iter();
-    let states = answers.map(|(id, answer)| (id.to_string(), answer.unwrap_or_else(|silence| json!({"silence": word(silence)}))));
+    let states = answers.map(|(id, answer)| {
+        let mut state = answer.unwrap_or_else(|silence| json!({"silence": word(silence)}));
+        // With dynamic reconfiguration, the last vote may be outdated, and all members adopt the leader's configuration anyway.
+        if state["checks"].is_null() && !settings.ensemble.reconfig_enabled {
+            state["checks"] = json!(checks::report_from_vote(node, crate::ids::ServerId(id)));
+        }
+        (id.to_string(), state)
+    });
     let leader = node.ensemble.as_ref().map(Ensemble::status).and_then(|status| status.serving.and(status.leader));
-    // With dynamic reconfiguration, the last vote may be outdated, and this server has adopted the leader's configuration anyway.
-    let leader_members = leader.filter(|_| !settings.ensemble.reconfig_enabled).and_then(|id| node.peers()?.voted_members(id));
     Ok(json!({
         "server_id": settings.ensemble.server_id,
         "leader_id": leader.map(|id| id.0),
-        "leader_configuration": leader_members.map(|members| members.text(0)),
         "client_port": if settings.network.has_client_port { settings.network.client_port } else { 0 },
         "tick_time": settings.session.tick_time_ms,
         "configuration": node.ensemble.as_ref().map(|ensemble| ensemble.members.current().text(0)),

@@ -138,6 +138,14 @@ pub(in crate::server) fn report(node: &Node) -> Option<CheckReport> {
     Some(CheckReport { configuration: members.text(0), outcomes, is_running: state.finished_round < state.requested_round })
 }
 
+/// Substitutes for the report of a member that sends none, because it runs ZooKeeper or an older release, or does not list this server.
+pub(in crate::server) fn report_from_vote(node: &Node, id: ServerId) -> Option<CheckReport> {
+    let members = node.peers()?.voted_members(id)?;
+    let voters = tolerance::voters_with_weight(&tolerance::quorum_rule(&members));
+    let outcomes = voters.into_iter().filter(|&other| other != id).map(|other| (other.0, CheckOutcome::NotChecked)).collect();
+    Some(CheckReport { configuration: members.text(0), outcomes, is_running: false })
+}
+
 /// The ensemble's failure tolerance; `None` unless this server leads.
 pub(in crate::server) fn failure_tolerance(node: &Node, tick_ms: i32) -> Option<FailureTolerance> {
     let ensemble = node.ensemble.as_ref().filter(|ensemble| ensemble.status().serving == Some(ServerState::Leading))?;
