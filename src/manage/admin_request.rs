@@ -42,6 +42,9 @@ fn response(exchange: Exchange, command: &str) -> Result<Value, String> {
     match (status, body["error"].as_str()) {
         (200, None) if body["command"] == command => Ok(body),
         (401 | 403, Some(reason)) => Err(format!("{reason}. To authenticate, set {AUTHORIZATION}='digest USER:PASSWORD'")),
+        (403, None) => {
+            Err("the server refused the request (HTTP 403). Use an IP address, or add this name to admin.allowedHosts".to_owned())
+        }
         (_, Some(reason)) if !reason.starts_with("Unknown command") => Err(reason.to_owned()),
         _ => Err(format!("the server did not accept the command {command} (HTTP {status}). Use a member that runs Paddock 0.5.0 or newer")),
     }
