@@ -8,8 +8,8 @@ from .checks import Watcher
 from .holder import LockHolder
 from .machines import Machine
 
-# These procedures can give a quorum intact older files.
-MAY_HIDE_LOSS = {"restore", "restore_one_and_empty_the_others", "standalone_and_back"}
+# These procedures can give a quorum intact older files. With forceSync=no, a power cut can look like an unfinished write.
+MAY_HIDE_LOSS = {"restore", "restore_one_and_empty_the_others", "standalone_and_back", "power_cut"}
 # These procedures change the files of a quorum, but never put a write at risk.
 HARMLESS = {"replace_disks_in_turn"}
 

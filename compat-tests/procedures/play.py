@@ -57,7 +57,9 @@ class Player:
 
     def check(self, whole_trees=None):
         self.watcher.check(self.step, self.procedure_name, bool(whole_trees))
-        self.rule.check()
+        # The last check follows no procedure. It can only add corrupt values that an operator has accepted, which discard no txn.
+        if not whole_trees:
+            self.rule.check()
 
     def acknowledge(self, paths):
         self.watcher.acknowledged |= paths
