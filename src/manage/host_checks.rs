@@ -117,6 +117,9 @@ fn directory(key: &str, dir: &Path, may_create: bool) -> Option<String> {
     if !existing.is_dir() {
         return Some(format!("{} is not a directory. Correct {key}", existing.display()));
     }
+    if let Some(link) = dir.ancestors().find(|path| path.is_symlink() && matches!(path.try_exists(), Ok(false))) {
+        return Some(format!("{} is a symbolic link whose target is missing. Mount the data volume, or correct {key}", link.display()));
+    }
     match dir.try_exists() {
         Ok(false) if !may_create => return Some(StorageError::MissingDirectory { path: dir.to_owned() }.to_string()),
         Ok(_) => {}
@@ -169,6 +172,22 @@ fn ownership_advice(dir: &Path, existing: &Path, user: u32) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_symbolic_link_is_an_obstacle_only_while_its_target_is_missing() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let link = folder.path().join("link");
+        let target = folder.path().join("target");
+        std::os::unix::fs::symlink(&target, &link).expect("a link");
+        let dirs = [link.join(VERSION_DIR), link.join("data").join(VERSION_DIR)];
+        for dir in &dirs {
+            assert!(directory("dataDir", dir, true).expect("an obstacle").contains("symbolic link"));
+        }
+        fs::create_dir(&target).expect("created");
+        for dir in &dirs {
+            assert_eq!(directory("dataDir", dir, true), None);
+        }
+    }
 
     #[test]
     fn advice_changes_no_directory_above_the_configured_one() {
