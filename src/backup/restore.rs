@@ -355,7 +355,8 @@ fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     let sessions = match keeps_sessions {
         true => "the sessions continue. If any server has run since the backup, restore again without --keep-sessions",
         false => {
-            "Paddock ends all sessions when it starts on this data. ZooKeeper does not, so stop all clients before you start ZooKeeper"
+            "Paddock 0.6.0 or later ends all sessions when it starts on this data. Older versions and ZooKeeper do not, so stop all \
+             clients before you start one of those"
         }
     };
     let option = if keeps_sessions { "--keep-sessions".to_owned() } else { format!("--to-zxid {last}") };
