@@ -1,11 +1,13 @@
 """Commands use a default port only if it belongs to the named ensemble. The ports are in the test's own network namespace."""
 import os
+import pathlib
+import re
 import socket
 import socketserver
 import threading
 
 import pytest
-from testkit import HOST, digest, four_letter, run_paddock, servers, stage, wait_for
+from testkit import HOST, digest, four_letter, released_debug, run_paddock, servers, stage, wait_for
 
 pytestmark = pytest.mark.usefixtures("own_network")
 
@@ -82,6 +84,57 @@ def test_no_command_uses_the_default_client_port_of_another_ensemble(rig):
         run(*command, PADDOCK_ADMIN_SERVER=own)
     run("cli", "--server", "localhost:2181", "get", "/a", PADDOCK_ADMIN_SERVER=other)
     run(*bench, "localhost:2181", PADDOCK_ADMIN_SERVER=other)
+
+
+@pytest.fixture(scope="session")
+def old_program():
+    """The last release, which has neither `identity` nor `whoi`."""
+    return pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve()
+
+
+def start_old(server, program):
+    server.program = program
+    server.settings["paddock.store"] = "memory"
+    return server.start()
+
+
+def test_no_command_changes_another_ensemble_if_the_admin_server_is_old(rig, old_program):
+    first = start_old(rig.server(DEFAULT_PORT | {"clientPort": 2181}, start=False), old_program)
+    new = rig.server(DEFAULT_PORT)
+    old = start_old(rig.server(start=False), old_program)
+    client = rig.client(first)
+    expire = ["expire-session", client.session[0]]
+    assert "another ensemble" in run(*expire, "--config", new.config_path, code=1)
+    assert "could not be matched" in run(*expire, code=1, PADDOCK_SERVER=old.address)
+    assert "warning" in run("sessions", PADDOCK_SERVER=old.address)
+    assert "nothing was done" in run("cli", "create", "/x", code=1, PADDOCK_ADMIN_SERVER=f"{HOST}:{old.settings['admin.serverPort']}")
+    run("cli", "create", "/x", PADDOCK_ADMIN_SERVER=f"{HOST}:8080")
+    client.create("/still-connected")
+    run(*expire, "--config", first.config_path)
+
+
+def test_a_new_member_names_the_old_admin_server_of_its_ensemble(rig, old_program):
+    members = rig.ensemble(settings=DEFAULT_PORT | {"paddock.store": "memory"}).servers.values()
+    new, *_, old = sorted(members, key=lambda member: "Started AdminServer" in member.log_text())
+    old.stop()
+    start_old(old, old_program)
+    run("expire-session", rig.client(old).session[0], "--config", new.config_path)
+
+
+def test_only_an_option_restores_znodes_into_another_ensemble(rig, monkeypatch):
+    monkeypatch.setenv("PADDOCK_ADMIN_AUTHORIZATION", "digest super:s")
+    source = rig.server({"admin.changes.enabled": "true", "DigestAuthenticationProvider.superDigest": digest("super:s")})
+    other = rig.server()
+    for command in (["create", "/app"], ["create", "/app/key", "value"], ["deleteall", "/app"]):
+        run("cli", "--server", source.address, *command)
+    history = ["--admin-server", f"{HOST}:{source.settings['admin.serverPort']}"]
+    deletion = re.search(r"--deletion ((\w+)\S*)", run("history", "/app", *history))
+    for command in (["undo", "/app", "--deletion", deletion[1]], ["restore", "--path", "/app", "--before-zxid", deletion[2]]):
+        assert "with --server" in run(*command, *history, code=1, PADDOCK_SERVER=other.address)
+        assert "app" not in run("cli", "--server", other.address, "ls", "/")
+        run(*command, *history, "--dry-run", PADDOCK_SERVER=source.address)
+        run(*command, *history, "-y", "--server", other.address, PADDOCK_SERVER=other.address)
+        run("cli", "--server", other.address, "deleteall", "/app")
 
 
 def test_an_invalid_admin_port_is_reported(rig):

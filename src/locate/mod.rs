@@ -27,6 +27,8 @@ pub(crate) const ADMIN_DEFAULT: &str = "127.0.0.1:8080";
 pub(crate) const GIVEN_TWICE: &str = "the server is given twice, by its zoo.cfg and by --server; give one";
 /// Commands that work with any ZooKeeper-compatible server and cannot read `zoo.cfg`. Their `--config` is translated to `--server` here.
 const CLIENT_COMMANDS: [&str; 6] = ["cli", "bench", "lock", "elect", "watch", "render"];
+/// The client commands that never write.
+const READING_COMMANDS: [&str; 2] = ["watch", "render"];
 
 /// A command that needs only a client port waits at most this long for an AdminServer.
 const CLIENT_PORT_CHECK_LIMIT: Duration = Duration::from_secs(3);
@@ -109,6 +111,31 @@ impl Args for IsDefault {
     }
 }
 
+/// Whether `--server` comes from its variable. This field must precede the one for `--server`, whose value clap removes from the matches.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct IsServerFromVariable(pub(crate) bool);
+
+impl FromArgMatches for IsServerFromVariable {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.value_source("server") == Some(ValueSource::EnvVariable)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for IsServerFromVariable {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
+}
+
 // `--admin-server`. A command gives it a default with `mut_arg`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AdminArguments {
@@ -137,7 +164,7 @@ impl AdminArguments {
         self.checked_addresses(config, false)
     }
 
-    /// Like [`Self::addresses`], for a command that changes the ensemble. A possible load balancer is then an error instead of a warning.
+    /// Like [`Self::addresses`], for a command that changes the ensemble. An uncertain match is then an error instead of a warning.
     pub(crate) fn addresses_to_change(&self, config: Option<&Path>) -> Result<Vec<Address>, LocateError> {
         self.checked_addresses(config, true)
     }
@@ -148,7 +175,9 @@ impl AdminArguments {
             let address = self.parse(&self.url_in(file, &examined)?)?;
             let hosts = Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()).map(|(host, _)| host));
             let verdict = same_ensemble::compare(&address, &hosts, Some(&examined), &self.tls);
-            enforce(verdict, &address, &file.display().to_string(), true)?;
+            // A file never names a load balancer.
+            let is_strict = is_change || verdict == EnsembleMatch::MaybeBalanced;
+            enforce(verdict, &address, &file.display().to_string(), is_strict)?;
             return Ok(vec![address]);
         }
         let addresses = match &self.admin_server[..] {
@@ -207,7 +236,7 @@ fn enforce(verdict: EnsembleMatch, admin: &Address, named: &str, is_strict: bool
     let admin = admin.origin();
     let problem = match verdict {
         EnsembleMatch::Accepted => return Ok(()),
-        EnsembleMatch::OtherPort(port) => {
+        EnsembleMatch::OtherPort(port) if !is_strict => {
             console::message(format_args!("paddock: warning: the server at {admin} has the client port {port}, which is not in {named}"));
             return Ok(());
         }
@@ -216,7 +245,7 @@ fn enforce(verdict: EnsembleMatch, admin: &Address, named: &str, is_strict: bool
             return Ok(());
         }
         EnsembleMatch::Different => "belongs to another ensemble than",
-        EnsembleMatch::Unconfirmed | EnsembleMatch::MaybeBalanced => "could not be matched to any server in",
+        EnsembleMatch::Unconfirmed | EnsembleMatch::MaybeBalanced | EnsembleMatch::OtherPort(_) => "could not be matched to any server in",
     };
     Err(LocateError::Config(format!(
         "the AdminServer at {admin} {problem} {named}, so nothing was done. Name the right one with --admin-server, without --config. \
@@ -225,7 +254,7 @@ fn enforce(verdict: EnsembleMatch, admin: &Address, named: &str, is_strict: bool
 }
 
 /// Stops a command that would use the default client port, although the AdminServer variable names a different ensemble.
-pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), LocateError> {
+pub(crate) fn check_default_client_port(tls: &TlsArguments, may_change: bool) -> Result<(), LocateError> {
     let Some(urls) = variable(ADMIN_VARIABLE) else { return Ok(()) };
     let host = Host { name: "localhost".to_owned(), port: servers::DEFAULT_PORT };
     let hosts = [host.clone()];
@@ -235,13 +264,35 @@ pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), Locate
         let admin = Address::parse(first_reachable(&candidates, &tls), &tls).ok()?;
         Some(same_ensemble::compare(&admin, &hosts, None, &tls))
     };
-    if time_limit::run(CLIENT_PORT_CHECK_LIMIT, compare).flatten() != Some(EnsembleMatch::Different) {
-        return Ok(());
-    }
+    let problem = match time_limit::run(CLIENT_PORT_CHECK_LIMIT, compare).flatten() {
+        Some(EnsembleMatch::Different) => "belongs to another ensemble than",
+        Some(EnsembleMatch::OtherPort(_)) if may_change => "could not be matched to any server in",
+        Some(EnsembleMatch::OtherPort(_)) => {
+            console::message(format_args!("paddock: warning: using the server at {host}, which may not belong to {ADMIN_VARIABLE}={urls}"));
+            return Ok(());
+        }
+        _ => return Ok(()),
+    };
     Err(LocateError::Config(format!(
-        "the server at {host} belongs to another ensemble than {ADMIN_VARIABLE}={urls}, so nothing was done. Name a client port with \
+        "the server at {host} {problem} {ADMIN_VARIABLE}={urls}, so nothing was done. Name a client port with \
          --server or {SERVER_VARIABLE}"
     )))
+}
+
+/// Stops a command that would write the history of `source` into another ensemble. `hosts` come from the variable for `--server`.
+pub(crate) fn check_restore_target(source: &Address, hosts: &[Host], tls: &TlsArguments) -> Result<(), LocateError> {
+    let origin = source.origin();
+    match same_ensemble::compare(source, hosts, None, tls) {
+        EnsembleMatch::Accepted => Ok(()),
+        EnsembleMatch::Different => Err(LocateError::Config(format!(
+            "the AdminServer at {origin} belongs to another ensemble than {SERVER_VARIABLE}, so nothing was written. Name the servers \
+             to write to with --server"
+        ))),
+        EnsembleMatch::Unconfirmed | EnsembleMatch::MaybeBalanced | EnsembleMatch::OtherPort(_) => {
+            console::message(format_args!("paddock: warning: the target in {SERVER_VARIABLE} may not belong to the ensemble of {origin}"));
+            Ok(())
+        }
+    }
 }
 
 /// The host and port of a listener, or `None` if it is bound to all addresses.
@@ -292,12 +343,12 @@ pub fn with_config_option(program: Command) -> Command {
 /// When the file has no client port, the command line names a server too, or the default port belongs to another ensemble than the
 /// named one.
 pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateError> {
-    let Some((_, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
+    let Some((name, matches)) = program.subcommand().filter(|(command, _)| CLIENT_COMMANDS.contains(command)) else { return Ok(None) };
     let Some(file) = matches.get_one::<PathBuf>("config") else {
         // `bench` also takes its servers as a positional argument.
         let has_positional = matches!(matches.try_get_one::<String>("servers"), Ok(Some(_)));
         if !has_positional && matches.value_source("server").is_none_or(|source| source == ValueSource::DefaultValue) {
-            check_default_client_port(&TlsArguments::from_arg_matches(matches).unwrap_or_default())?;
+            check_default_client_port(&TlsArguments::from_arg_matches(matches).unwrap_or_default(), !READING_COMMANDS.contains(&name))?;
         }
         return Ok(None);
     };

@@ -4,17 +4,17 @@
 //! port with the ids that the AdminServer knows. Addresses decide only for a server that reports no id, for example because it is down.
 //! Nothing here needs a quorum or credentials. An unreachable AdminServer passes, because the command itself reports that failure.
 
-use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::admin::identity::{ANY_HOST, INSTANCE_PREFIX, MemberIdentity, ServerIdentity};
 use crate::client::admin_server::{Address, Exchange};
-use crate::client::servers::Host;
+use crate::client::servers::{self, Host};
 use crate::client::tls_args::TlsArguments;
 use crate::client::words::{self, Answer};
-use crate::config::Examined;
+use crate::config::{Examined, HostPort};
 
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(super) enum EnsembleMatch {
 /// Compares the ensemble of `admin` with that of the client ports `hosts`. `file` is the configuration that names these ports, if any.
 pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> EnsembleMatch {
     let Some(response) = ask(admin, "identity") else { return EnsembleMatch::Accepted };
-    let Ok(identity) = serde_json::from_value::<ServerIdentity>(response) else { return compare_port(admin, hosts) };
+    let Ok(identity) = serde_json::from_value::<ServerIdentity>(response) else { return compare_old_server(admin, hosts, file, tls) };
     if let Some(verdict) = file.and_then(|file| compare_file(&identity, file)) {
         return verdict;
     }
@@ -66,6 +66,44 @@ fn ask(admin: &Address, command: &str) -> Option<Value> {
 fn instance_id(host: &Host, tls: &TlsArguments) -> Option<String> {
     let Answer::Text(text) = words::ask_host(host, &tls.transport().ok()?, "whoi") else { return None };
     text.lines().find_map(|line| line.strip_prefix(INSTANCE_PREFIX)).map(str::to_owned)
+}
+
+/// For an AdminServer without the `identity` command, which is ZooKeeper or Paddock before 0.6.0.
+fn compare_old_server(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> EnsembleMatch {
+    let view = ask(admin, "voting_view").unwrap_or_default();
+    // A server without a quorum may not report its voters.
+    let Some(voters) = view["current_config"].as_object() else { return compare_port(admin, hosts) };
+    let lines: Vec<_> = file.iter().flat_map(|file| file.members.servers.values()).collect();
+    let known: Vec<&str> =
+        voters.values().filter_map(|voter| voter["server_addresses"].as_array()).flatten().filter_map(Value::as_str).collect();
+    let is_known = |address: HostPort| known.contains(&address.to_string().as_str());
+    let mut addresses = lines.iter().flat_map(|member| &member.addresses);
+    if addresses.any(|address| is_known(HostPort { host: address.host.clone(), port: address.quorum_port })) {
+        return EnsembleMatch::Accepted;
+    }
+    if lines.len() > 1 && (voters.is_empty() || !known.is_empty()) {
+        return EnsembleMatch::Different;
+    }
+    // A server that answers `whoi` is newer, so it is another process. If either is standalone, they cannot share an ensemble.
+    let is_either_standalone = voters.is_empty() || (file.is_some() && lines.is_empty());
+    if is_either_standalone && hosts.iter().any(|host| instance_id(host, tls).is_some()) {
+        return EnsembleMatch::Different;
+    }
+    let mut clients = voters.values().filter_map(voter_client_address);
+    if clients.any(|client| hosts.iter().any(|host| host.port == client.port && is_same_host(host, &client.name))) {
+        return EnsembleMatch::Accepted;
+    }
+    compare_port(admin, hosts)
+}
+
+/// The client address in an entry of `voting_view`. A wildcard address is replaced by the host of the voter's quorum address.
+fn voter_client_address(voter: &Value) -> Option<Host> {
+    let parse = |address: &Value| -> Option<Host> { servers::parse(address.as_str()?).ok()?.0.pop() };
+    let mut client = parse(&voter["client_address"])?;
+    if client.name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
+        client.name = parse(&voter["server_addresses"][0])?.name;
+    }
+    Some(client)
 }
 
 fn compare_port(admin: &Address, hosts: &[Host]) -> EnsembleMatch {
@@ -122,6 +160,14 @@ mod tests {
     use std::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn a_voter_that_listens_on_all_addresses_has_the_host_of_its_quorum_address() {
+        for (written, expected) in [("0.0.0.0:2182", Some("zk2:2182")), ("[::1]:2182", Some("[::1]:2182")), ("", None)] {
+            let voter = serde_json::json!({"client_address": written, "server_addresses": ["zk2:2888"]});
+            assert_eq!(voter_client_address(&voter).map(|host| host.to_string()).as_deref(), expected);
+        }
+    }
 
     #[test]
     fn a_server_without_an_instance_id_is_recognized_by_its_address() {

@@ -161,7 +161,7 @@ impl Status {
             Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()))),
             None => {
                 if self.server.is_none() && self.wants_details() {
-                    check_default_client_port(&self.tls)?;
+                    check_default_client_port(&self.tls, false)?;
                 }
                 let (hosts, _) = servers::parse(connect.server()).map_err(|error| LocateError::Arguments(error.to_string()))?;
                 Ok(hosts.into_iter().map(|host| (host, self.tls.is_on())).collect())

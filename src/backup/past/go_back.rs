@@ -16,7 +16,7 @@ use crate::client::session::{self, Session};
 use crate::console;
 use crate::history::removed::SYSTEM;
 use crate::history::{Moment, Subtree, SubtreeZnode};
-use crate::locate::ADMIN_VARIABLE;
+use crate::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::proto::path::is_within;
 use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
 use crate::times;
@@ -58,6 +58,8 @@ pub(in crate::backup) struct SubtreeArguments {
     /// Leaves the counters of sequential znodes as they are, so new ones may sort before the restored ones.
     #[arg(long, requires = "path")]
     skip_counters: bool,
+    #[command(flatten)]
+    is_server_from_variable: IsServerFromVariable,
     #[command(flatten)]
     pub(in crate::backup) session: SessionArguments,
 }
@@ -188,6 +190,12 @@ pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, momen
         (None, Some(urls), _) => Past::open(&place_of(urls, tls)?, tls)?,
         (None, None, Some(paths)) => Past::of_server(paths)?,
     };
+    if let Past::Member(source) = &past
+        && config.is_none()
+        && own.is_server_from_variable.0
+    {
+        check_restore_target(source, &servers.0, tls)?;
+    }
     console::status("reading the history");
     let (subtree, last) = past.subtree(path, moment)?;
     let (znodes, ephemerals) = to_restore(subtree, path);

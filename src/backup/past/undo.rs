@@ -18,7 +18,7 @@ use crate::console;
 use crate::history::Subtree;
 use crate::history::records::quoted;
 use crate::history::removed::{DeletionId, Removed};
-use crate::locate::ADMIN_VARIABLE;
+use crate::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::shell::subtree::restore::{Deleted, DeniedWrites, LeftOut, Plan, PresentZnode};
 
 /// The exit status if ACLs denied some of the writes, but not all.
@@ -72,6 +72,8 @@ pub struct UndoArguments {
     /// Prints the result as JSON.
     #[arg(long)]
     pub(in crate::backup) json: bool,
+    #[command(flatten)]
+    is_server_from_variable: IsServerFromVariable,
     #[command(flatten)]
     session: SessionArguments,
 }
@@ -203,6 +205,12 @@ fn open(arguments: &UndoArguments) -> Result<(Past, Servers)> {
             return Err(BackupError::Arguments("give the source of the history: --config, --admin-server or --from".to_owned()));
         }
     };
+    if let Past::Member(source) = &past
+        && config.is_none()
+        && arguments.is_server_from_variable.0
+    {
+        check_restore_target(source, &servers.0, tls)?;
+    }
     Ok((past, servers))
 }
 
