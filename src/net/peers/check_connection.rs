@@ -104,7 +104,8 @@ async fn request_token(election: &ElectionLinks, addresses: &[HostPort], port: C
         AsyncReadExt::chain(&input[..], &mut reader).read_exact(&mut reply).await?;
         Ok::<_, io::Error>(reply)
     };
-    timeout(limit, exchange).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    let silence = "the port accepted the connection, but its reply did not arrive. Check for packet loss and for differing MTUs";
+    timeout(limit, exchange).await.unwrap_or_else(|_| Err(io::Error::other(silence)))
 }
 
 /// Replies to a check connection that has passed authentication, and closes it.
