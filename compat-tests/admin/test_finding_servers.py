@@ -47,6 +47,9 @@ def test_no_command_uses_the_admin_server_of_another_ensemble(rig, tmp_path):
     second.config_path.write_text(second.config_text().replace(str(second.data_dir), str(first.data_dir)))
     assert_refused("belongs to another ensemble")
     second.stop()
+    # With that server stopped, the file describes the first server after an edit of its client address.
+    run("sessions", "--config", second.config_path)
+    second.config_path.write_text(second.config_text())
     assert_refused("could not be matched")
     # The namespace has no route to this address, which stands for a load balancer without a ready backend.
     assert "may not belong" in run("status", "--ensemble", PADDOCK_SERVER="192.0.2.2:2181")

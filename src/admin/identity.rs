@@ -1,6 +1,8 @@
 //! What a server reports about itself, so that a command can tell whether a client port and an AdminServer belong to the same ensemble.
 
 use std::hash::{BuildHasher, RandomState};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
@@ -16,9 +18,15 @@ pub(crate) fn instance_id() -> &'static str {
     &ID
 }
 
+/// The device and inode numbers of a directory. Unlike its path, they differ between the volumes of two containers.
+pub(crate) fn directory_id(dir: &Path) -> Option<(u64, u64)> {
+    dir.metadata().ok().map(|found| (found.dev(), found.ino()))
+}
+
 /// The response to the AdminServer's `identity` command.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct ServerIdentity {
+    pub(crate) data_dir_id: Option<(u64, u64)>,
     pub(crate) secure_client_port: Option<u16>,
     /// The responding server comes first.
     pub(crate) members: Vec<MemberIdentity>,

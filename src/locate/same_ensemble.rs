@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::admin::identity::{ANY_HOST, INSTANCE_PREFIX, MemberIdentity, ServerIdentity};
+use crate::admin::identity::{ANY_HOST, INSTANCE_PREFIX, MemberIdentity, ServerIdentity, directory_id};
 use crate::client::admin_server::{Address, Exchange};
 use crate::client::servers::{self, Host};
 use crate::client::tls_args::TlsArguments;
@@ -42,7 +42,10 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
     // A server logs plaintext on its TLS port as a client's fault.
     let mut askable = hosts.iter().filter(|host| tls.is_on() || Some(host.port) != identity.secure_client_port);
     let Some(id) = askable.find_map(|host| instance_id(host, tls)) else {
-        return if hosts.is_empty() { EnsembleMatch::Accepted } else { compare_addresses(&identity.members, hosts) };
+        // The file's client port may have been edited since the server started.
+        let data_dir_id = file.and_then(|file| directory_id(&file.settings.storage.data_dir));
+        let has_same_data = data_dir_id.is_some() && data_dir_id == identity.data_dir_id;
+        return if hosts.is_empty() || has_same_data { EnsembleMatch::Accepted } else { compare_addresses(&identity.members, hosts) };
     };
     let has_id = |member: &MemberIdentity| member.instance_id.as_ref() == Some(&id);
     if identity.members.iter().any(has_id) {

@@ -157,7 +157,7 @@ pub(super) async fn identity(services: &Services, request: &Request) -> Result<V
             client_addresses: client_addresses(member, &listeners),
         });
     }
-    Ok(json!(ServerIdentity { secure_client_port: settings.tls.secure_client_port, members }))
+    Ok(json!(ServerIdentity { data_dir_id: services.data_dir_id, secure_client_port: settings.tls.secure_client_port, members }))
 }
 
 /// `None` for a host that stands for all addresses.

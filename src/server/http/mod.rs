@@ -48,6 +48,8 @@ pub(super) struct Services {
     pub(super) settings: Settings,
     /// The runtime of the client connections.
     pub(super) clients: Handle,
+    /// Read at startup, because the `identity` command must not wait for a hung disk.
+    data_dir_id: Option<(u64, u64)>,
     snapshots: Snapshots,
     certificates: Arc<Certificates>,
     reloader: Arc<Reloader>,
@@ -73,6 +75,7 @@ pub(super) fn start(snapshots: &Snapshots, reloader: &Arc<Reloader>, settings: &
         view: Arc::clone(view),
         context: Arc::clone(context),
         settings: settings.clone(),
+        data_dir_id: crate::admin::identity::directory_id(&settings.storage.data_dir),
         snapshots: snapshots.clone(),
         certificates: Arc::clone(certificates),
         reloader: Arc::clone(reloader),
