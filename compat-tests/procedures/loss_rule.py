@@ -8,8 +8,10 @@ from .checks import Watcher
 from .holder import LockHolder
 from .machines import Machine
 
-# These procedures can give a quorum intact older files. With forceSync=no, a power cut can look like an unfinished write.
-MAY_HIDE_LOSS = {"restore", "restore_one_and_empty_the_others", "standalone_and_back", "power_cut"}
+# These procedures can give a quorum intact older files.
+MAY_HIDE_LOSS = {"restore", "restore_one_and_empty_the_others", "standalone_and_back"}
+# With forceSync=no, no file records where the log must end.
+MAY_HIDE_UNSYNCED_LOSS = {"power_cut", "delete_last_log"}
 # These procedures change the files of a quorum, but never put a write at risk.
 HARMLESS = {"replace_disks_in_turn"}
 
@@ -74,7 +76,8 @@ class LossRule:
         lost = self.watcher.acknowledged - serving[0].holds - self.lost if serving else set()
         self.lost |= lost
         may_lose = bool(lost or record["waits"]) or (self.is_quorum(self.harmed) and record["procedure"] not in HARMLESS)
-        is_hidden = self.is_new_ensemble or (may_lose and (self.is_loss_hidden or record["procedure"] in MAY_HIDE_LOSS))
+        hiding = MAY_HIDE_LOSS if self.fleet.layout["force_sync"] else MAY_HIDE_LOSS | MAY_HIDE_UNSYNCED_LOSS
+        is_hidden = self.is_new_ensemble or (may_lose and (self.is_loss_hidden or record["procedure"] in hiding))
         if record.get("was_emptied") or (is_hidden and record["procedure"] not in HARMLESS):
             self.stored_at_start.clear()
             self.stop_client()
