@@ -2,7 +2,7 @@
 import os
 
 import pytest
-from testkit import Server, run_paddock, zk
+from testkit import Server, Writer, run_paddock, zk
 
 
 def tear_the_last_batch(server):
@@ -31,3 +31,9 @@ def test_the_next_server_starts_without_the_torn_batch(tmp_path, next_kind):
         run_paddock("migrate", "files", "--config", server.config_path, "--release", server.version, "--to", "java")
     with Server(next_kind, tmp_path, clean=False) as restarted, zk.Client(restarted.host, restarted.port, 40_000) as client:
         assert sorted(client.children("/")) == ["acknowledged", "zookeeper"]
+
+
+def test_an_append_during_a_verification_is_not_a_torn_batch(server):
+    with Writer([server], pause=0.001):
+        for _ in range(20):
+            run_paddock("log", "verify", server.data_dir / "version-2/log.1")

@@ -33,8 +33,10 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
                 LogEntry::Record { offset, payload, .. } => (offset, payload),
                 LogEntry::End(LogEnd::Clean { .. }) => break,
                 LogEntry::End(LogEnd::Broken { offset, reason }) => {
-                    console::message(format_args!("paddock: {name} is corrupt at byte {offset}: {reason}"));
-                    code = DAMAGED;
+                    if !log.has_grown_at(offset)? {
+                        console::message(format_args!("paddock: {name} is corrupt at byte {offset}: {reason}"));
+                        code = DAMAGED;
+                    }
                     break;
                 }
             };

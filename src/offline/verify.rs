@@ -76,6 +76,9 @@ pub fn log(fs: &dyn FileSystem, path: &Path) -> Result<LogFacts, StorageError> {
             LogEntry::End(LogEnd::Clean { .. }) => break,
             LogEntry::End(LogEnd::Broken { offset, reason }) => (offset, reason),
         };
+        if log.has_grown_at(offset)? {
+            break;
+        }
         let Some((next, zxid)) = log.find_record(offset + 1, last.unwrap_or(Zxid::ZERO))? else {
             let reason = format!("{reason}; no transaction follows, so it may be the unfinished last write of a server that was killed");
             facts.faults.push(Fault { offset, reason });

@@ -213,6 +213,13 @@ impl LogReader {
         Ok(RawEntry::Record(RawRecord { offset, payload, payload_offset: from, stored: header.checksum, checksum, has_end }))
     }
 
+    /// Whether the invalid bytes at `offset` have become a valid record since they were read, because a server is appending to the file.
+    pub(crate) fn has_grown_at(&mut self, offset: u64) -> Result<bool, StorageError> {
+        self.window.clear();
+        self.len = self.file.len().context("stat", &self.path)?;
+        Ok(self.record_at(offset)?.is_ok())
+    }
+
     /// Searches from offset `from` for a valid record with a zxid above `known`, and returns its offset and zxid.
     ///
     /// # Errors
