@@ -1,11 +1,12 @@
 """The fixtures of the AdminServer's tests."""
 import contextlib
 import ctypes
+import os
 import pathlib
 import subprocess
 
 import pytest
-from testkit import stage
+from testkit import released_debug, stage
 
 from .rig import OUTER_ADDRESS, Rig
 
@@ -32,3 +33,9 @@ def own_network():
             yield
         finally:
             assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+
+
+@pytest.fixture(scope="session")
+def old_program():
+    """The last release, which has neither `identity` nor `whoi`."""
+    return pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve()

@@ -1,13 +1,12 @@
 """Commands use a default port only if it belongs to the named ensemble. The ports are in the test's own network namespace."""
 import os
-import pathlib
 import re
 import socket
 import socketserver
 import threading
 
 import pytest
-from testkit import HOST, digest, four_letter, released_debug, run_paddock, servers, stage, wait_for
+from testkit import HOST, digest, four_letter, run_paddock, servers, stage, wait_for
 
 pytestmark = pytest.mark.usefixtures("own_network")
 
@@ -87,12 +86,6 @@ def test_no_command_uses_the_default_client_port_of_another_ensemble(rig):
         run(*command, PADDOCK_ADMIN_SERVER=own)
     run("cli", "--server", "localhost:2181", "get", "/a", PADDOCK_ADMIN_SERVER=other)
     run(*bench, "localhost:2181", PADDOCK_ADMIN_SERVER=other)
-
-
-@pytest.fixture(scope="session")
-def old_program():
-    """The last release, which has neither `identity` nor `whoi`."""
-    return pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve()
 
 
 def start_old(server, program):

@@ -4,6 +4,7 @@ import contextlib
 import gzip
 import http.client
 import itertools
+import shutil
 import signal
 import time
 
@@ -105,6 +106,25 @@ def test_the_leader_restores_every_member(rig):
         same((tree(server), sorted(client.children("/"))), (expected, ["app", "zookeeper"]))
         assert client.get_data("/zookeeper/config")[0] == members
         assert next_zxid(rig, server) >> 32 > 40 and "digest mismatch" not in server.log_text().lower()
+
+
+def test_no_session_resumes_under_an_older_leader_after_a_restore(rig, old_program):
+    ensemble = rig.ensemble()
+    leader = ensemble.servers[ensemble.leader()]
+    followers = [ensemble.servers[sid] for sid in ensemble.followers()]
+    for follower in followers:
+        follower.stop()
+        shutil.rmtree(follower.data_dir / "version-2")
+        follower.remove_store()
+        follower.program = old_program
+        follower.settings["paddock.store"] = "memory"
+        follower.start()
+    holder = rig.client(leader)
+    holder.create("/lock", flags=zk.EPHEMERAL)
+    ask(leader, "restore", BY_IP, snapshot(leader)).expect(200)
+    ensemble.wait_all_serving(SECONDS)
+    leader.kill()
+    expect_expired(rig, ensemble.servers[ensemble.leader(SECONDS)], holder)
 
 
 def test_a_snapshot_after_a_restore_is_newer_than_its_znodes(rig):

@@ -34,6 +34,7 @@ impl Upload {
         settings: &DatabaseSettings,
         store: Option<&DiskStore>,
         seed: u64,
+        skips_sessions: bool,
     ) -> Result<Self, String> {
         let explain = |error| match error {
             StorageError::SnapshotDamaged { reason, .. } | StorageError::SnapshotNoTree { reason, .. } => {
@@ -47,7 +48,8 @@ impl Upload {
         let sections = read_snapshot(fs.as_ref(), path, compression, &mut note_newest).map_err(explain)?;
         let last_zxid = sections.last_zxid.unwrap_or_default().max(Zxid(newest));
         let (generation, (mut tree, sessions)) = if let Some(store) = store {
-            store.load_upload(path, compression, last_zxid).map(|(generation, state)| (Some(generation), state)).map_err(explain)?
+            let (generation, state) = store.load_upload(path, compression, last_zxid, skips_sessions).map_err(explain)?;
+            (Some(generation), state)
         } else {
             let mut target = settings.empty_state(seed);
             target.reset(true);
@@ -57,6 +59,7 @@ impl Upload {
         };
         tree.set_fuzzy(false);
         tree.get("/").ok_or("the snapshot has no root znode")?;
+        let sessions = if skips_sessions { Vec::new() } else { sessions };
         Ok(Self { tree, sessions, last_zxid, generation })
     }
 

@@ -24,6 +24,7 @@ const PROGRESS_STEP: u64 = 500_000;
 pub(super) struct StoreLoad<'a> {
     dir: &'a StoreDir,
     loader: Option<Loader>,
+    pub(super) skips_sessions: bool,
     target: WithRecent,
     /// The generation being built, if any. An existing generation receives replayed txns only when they no longer fit in memory, because
     /// they may still be truncated.
@@ -52,6 +53,7 @@ impl<'a> StoreLoad<'a> {
         Self {
             dir,
             loader: None,
+            skips_sessions: false,
             committed: Zxid::ZERO,
             target,
             built: None,
@@ -133,7 +135,7 @@ pub(in crate::database) fn write_through(tree: &mut DataTree) {
 
 impl SnapshotVisitor for StoreLoad<'_> {
     fn session(&mut self, id: i64, timeout_ms: i32) {
-        if let Some(loader) = &mut self.loader {
+        if let Some(loader) = self.loader.as_mut().filter(|_| !self.skips_sessions) {
             loader.session(SessionId(id), timeout_ms);
         }
     }

@@ -224,9 +224,16 @@ impl DiskStore {
     }
 
     /// Like [`Self::load`], but for a snapshot that an operator has uploaded.
-    pub(super) fn load_upload(&self, path: &Path, compression: Compression, zxid: Zxid) -> Result<(Generation, State), StorageError> {
+    pub(super) fn load_upload(
+        &self,
+        path: &Path,
+        compression: Compression,
+        zxid: Zxid,
+        skips_sessions: bool,
+    ) -> Result<(Generation, State), StorageError> {
         let mut load = StoreLoad::new(&self.dir);
         load.reset(true);
+        load.skips_sessions = skips_sessions;
         read_snapshot(self.dir.fs.as_ref(), path, compression, &mut load)?;
         load.snapshot_loaded(zxid, Sections { digest: None, last_zxid: None });
         load.finish_build(Ok(RecoveryReport::default())).map(|(generation, loaded)| (generation, (loaded.tree, loaded.sessions)))

@@ -24,6 +24,7 @@ use crate::config::Settings;
 use crate::database::{Journal, Upload};
 use crate::ids::Zxid;
 use crate::net::peers;
+use crate::replica::Input;
 use crate::server::node::Node;
 use crate::server::process::fatal::fatal;
 use crate::storage::restored_epoch::{RAISED_MAX, of_clock};
@@ -43,8 +44,11 @@ pub(in crate::server) fn run(
     snapshots: &Snapshots,
     settings: &Settings,
     path: &Path,
+    has_older_member: bool,
 ) -> Result<(Zxid, PathBuf), RestoreError> {
-    let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, snapshots.store.as_deref(), fastrand::u64(..))
+    // A leader from before 0.6.0 ignores the loss record, and would let the snapshot's sessions resume.
+    let skips_sessions = has_older_member;
+    let mut upload = Upload::load(&snapshots.fs, path, &snapshots.settings, snapshots.store.as_deref(), fastrand::u64(..), skips_sessions)
         .map_err(RestoreError::Failed)?;
     let point = check(node)?;
     let last = upload.last_zxid;
@@ -80,12 +84,19 @@ fn is_confirmed(node: &Node, settings: &Settings, zxid: Zxid, reload_count: u64)
     let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
     let started = Instant::now();
     let limit = Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks;
-    // The next leader commits txns at once, to end the sessions.
-    let has_committed = || node.with_replica(|replica| replica.is_serving()) && node.shared.tree.read().last_zxid() != zxid;
-    while !has_committed() && started.elapsed() < limit {
-        std::thread::sleep(CONFIRM_POLL);
+    let wait_until = |is_reached: &dyn Fn() -> bool| {
+        while !is_reached() && started.elapsed() < limit {
+            std::thread::sleep(CONFIRM_POLL);
+        }
+        is_reached()
+    };
+    if !wait_until(&|| node.with_replica(|replica| replica.is_serving())) {
+        return false;
     }
-    has_committed() && node.reload_count.load(SeqCst) == reload_count
+    // Commit an empty txn in the new epoch. Without it, a backup taken now could have a last zxid below the zxids in its znodes.
+    node.with_replica(|replica| replica.write_empty_txn(node.clock.now()));
+    node.submit(vec![Input::Tick]);
+    wait_until(&|| node.shared.tree.read().last_zxid() != zxid) && node.reload_count.load(SeqCst) == reload_count
 }
 
 impl Prepared {

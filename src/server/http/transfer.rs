@@ -15,7 +15,9 @@ use super::authorization::require_transfer;
 use super::commands::{NOT_SERVING, answer, failure, name_in, respond};
 use super::ensemble_reports::current_leader;
 use super::json::{Fields, fields};
+use super::members::ask_others;
 use crate::admin::summary::Counter;
+use crate::net::peers::NoAnswer;
 use crate::server::disk::background_drop::BackgroundDrop;
 use crate::server::disk::restore;
 use crate::server::disk::restore_job::RestoreError;
@@ -133,9 +135,10 @@ impl Transfers {
             Ok(turn) => turn,
             Err(refusal) => return *refusal,
         };
+        let has_older_member = has_older_member(&services).await;
         match receive(&services, &mut request).await {
             // Once the upload is complete, the restore finishes even if the client disconnects.
-            Ok(upload) => blocking(move || turn.end(&services, restore_from(&services, &upload.into_inner()))).await,
+            Ok(upload) => blocking(move || turn.end(&services, restore_from(&services, &upload.into_inner(), has_older_member))).await,
             Err(refusal) => turn.end(&services, refusal),
         }
     }
@@ -195,9 +198,15 @@ async fn receive(services: &Services, request: &mut Request) -> Result<Backgroun
     Err(refusal)
 }
 
-fn restore_from(services: &Services, upload: &NamedTempFile) -> Response {
+/// Whether a connected member runs a release before 0.6.0, which introduced this query.
+async fn has_older_member(services: &Services) -> bool {
+    let answers = ask_others(services, &serde_json::json!({"ask": "identity"})).await;
+    answers.iter().any(|(_, answer)| matches!(answer, Err(NoAnswer::Unsupported)))
+}
+
+fn restore_from(services: &Services, upload: &NamedTempFile, has_older_member: bool) -> Response {
     let started = Instant::now();
-    match restore::run(&services.node, &services.snapshots, &services.settings, upload.path()) {
+    match restore::run(&services.node, &services.snapshots, &services.settings, upload.path(), has_older_member) {
         Ok((zxid, kept)) => {
             services.node.stats.metrics.summaries.restore_time.record(started.elapsed().as_millis() as i64);
             answer("restore", fields! { "last_zxid": zxid.0 }).with_header("previous_data", kept.display().to_string())
