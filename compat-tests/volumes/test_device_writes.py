@@ -58,10 +58,10 @@ def test_a_commit_reads_nothing_after_the_zeros_have_left_the_page_cache(disk):
     with client_on(disk) as client:
         write(client, 10, 5000)
         with open(newest_log(disk), "rb") as log:
-            assert os.lseek(log.fileno(), 0, os.SEEK_HOLE) > 250_000
+            assert os.lseek(log.fileno(), 0, os.SEEK_HOLE) > 160_000
             os.posix_fadvise(log.fileno(), 65_536, 0, os.POSIX_FADV_DONTNEED)
         before = disk.requests()
-        write(client, 30, 5000)
+        write(client, 20, 5000)
         # Allocating a block for another file can read a bitmap.
         assert disk.requests(before).reads < 3
 

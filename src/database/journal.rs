@@ -68,7 +68,7 @@ impl Journal {
     /// Continues after `last`, the last txn found by recovery.
     #[must_use]
     pub fn new(fs: Arc<dyn FileSystem>, directories: &Directories, settings: &DatabaseSettings, last: Zxid, seed: u64) -> Self {
-        let log = TxnLog::new(Arc::clone(&fs), directories.log_dir().to_path_buf(), settings.log.clone(), last);
+        let log = TxnLog::new(Arc::clone(&fs), directories.log_dir().to_path_buf(), settings.log.clone(), last).with_seed(seed);
         let due = SnapshotDue::new(settings.snap_count, settings.snap_bytes, seed);
         let options = settings.recovery_options(directories);
         let files = Arc::clone(directories.files());

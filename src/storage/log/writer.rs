@@ -100,7 +100,7 @@ impl TxnLog {
             fs,
             dir,
             may_zero: options.force_sync,
-            zeroing: Zeroing::default(),
+            zeroing: Zeroing::new(0),
             options,
             open: None,
             closed: None,
@@ -118,6 +118,11 @@ impl TxnLog {
     /// Sets the callback to run when a write fails because the disk is full. The write is then retried once.
     pub(crate) fn on_full_disk(&mut self, make_room: MakeRoom) {
         self.make_room = Some(make_room);
+    }
+
+    /// Makes this log zero its preallocated space at other offsets than a log with another `seed`.
+    pub(crate) fn with_seed(self, seed: u64) -> Self {
+        Self { zeroing: Zeroing::new(seed), ..self }
     }
 
     /// Turns off the zeroing of preallocated space (`paddock.zeroFillLog=false`). Must be called before the first commit.

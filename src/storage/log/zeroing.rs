@@ -8,7 +8,8 @@
 
 use std::ops::Range;
 
-/// The number of blocks that one commit zeroes. With 4 KiB blocks, that delays the commit by 2 ms on a volume with 125 MB/s.
+/// The most blocks that one commit zeroes. With 4 KiB blocks, that delays the commit by 2 ms on a volume with 125 MB/s. Each step is a
+/// random 50 to 100 % of this, so that the members of an ensemble zero during different commits, and a quorum is rarely delayed.
 const STEP_BLOCKS: u64 = 64;
 /// For a larger batch, writing each block twice can cost more than the journal commit that it saves.
 const SMALL_BATCH_BLOCKS: u64 = 12;
@@ -27,15 +28,19 @@ pub(super) struct Zeros {
 }
 
 /// Tracks the zeroed part of the open log file, and the sizes of the latest batches.
-#[derive(Default)]
 pub(super) struct Zeroing {
     /// The block size, or `None` if the open file is not to be zeroed.
     pub(super) block_bytes: Option<u64>,
     zeroed_to: u64,
     small_batches: u32,
+    random: fastrand::Rng,
 }
 
 impl Zeroing {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { block_bytes: None, zeroed_to: 0, small_batches: 0, random: fastrand::Rng::with_seed(seed) }
+    }
+
     pub(super) fn start_file(&mut self) {
         self.block_bytes = None;
         self.zeroed_to = 0;
@@ -56,7 +61,8 @@ impl Zeroing {
         if self.small_batches < SMALL_BATCHES_MIN {
             return Zeros::default();
         }
-        self.zeroed_to = (block_end + STEP_BLOCKS * block).min(allocated / block * block);
+        let step_blocks = self.random.u64(STEP_BLOCKS / 2..=STEP_BLOCKS);
+        self.zeroed_to = (block_end + step_blocks * block).min(allocated / block * block);
         Zeros { padding_bytes: 0, ahead: block_end..self.zeroed_to }
     }
 }
@@ -71,7 +77,7 @@ mod tests {
 
     /// Returns the number of batches that write a block for the first time, and the number of bytes that were zeroed ahead.
     fn cost(sizes: &[u64], allocated: u64) -> (usize, u64) {
-        let mut zeroing = Zeroing { block_bytes: Some(BLOCK), ..Zeroing::default() };
+        let mut zeroing = Zeroing { block_bytes: Some(BLOCK), ..Zeroing::new(1) };
         let mut position = 16;
         let mut written_to = BLOCK;
         let mut journal_commits = 0;
@@ -93,7 +99,7 @@ mod tests {
     #[test]
     fn small_batches_rarely_commit_the_journal() {
         let (journal_commits, zeroed_bytes) = cost(&[5000; 1000], 1 << 30);
-        assert!(journal_commits < 30, "{journal_commits}");
+        assert!(journal_commits < 45, "{journal_commits}");
         assert!(zeroed_bytes < 5_000_000 + STEP_BLOCKS * BLOCK);
     }
 
@@ -102,6 +108,16 @@ mod tests {
         for sizes in [vec![200; 100], vec![100_000; 100], [5000, 200, 200, 1_000_000].repeat(50)] {
             assert_eq!(cost(&sizes, 1 << 30).1, 0);
         }
+    }
+
+    #[test]
+    fn servers_with_the_same_log_zero_during_different_commits() {
+        let zeroing_commits = |seed| {
+            let mut zeroing = Zeroing { block_bytes: Some(BLOCK), ..Zeroing::new(seed) };
+            Vec::from_iter((0..2000).filter(|index| !zeroing.plan(index * 5000..(index + 1) * 5000, 1 << 30).ahead.is_empty()))
+        };
+        let [first, second] = [1, 2].map(zeroing_commits);
+        assert!(first.iter().filter(|index| second.contains(index)).count() < first.len() / 4);
     }
 
     proptest! {
