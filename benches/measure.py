@@ -171,7 +171,8 @@ def write_part(options, program, part, lines):
 
 def write_setup(path, peers):
     """Names version, commit and machine for the whole page."""
-    write(path, "setup", [f"All figures are of version {version()} at commit {commit()}, beside {peers}, on one machine:", f"{machine()}."])
+    versions = f"Unless stated otherwise, figures are of version {version()} at commit {commit()}, beside {peers}, on one machine:"
+    write(path, "setup", [versions, f"{machine()}."])
 
 
 def write(path, name, lines, names_its_version=False):
