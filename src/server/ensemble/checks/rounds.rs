@@ -20,11 +20,11 @@ use crate::zab::ServerState;
 /// The interval for checks that have failed or have no result yet.
 const TICK: Duration = Duration::from_secs(5);
 /// Passed checks are repeated after this time for each checked voter, so a server's idle CPU time does not grow with the ensemble.
-const PERIOD_PER_VOTER: Duration = Duration::from_secs(30);
+const PERIOD_PER_VOTER: Duration = Duration::from_secs(60);
 /// The same with TLS or SASL, whose handshakes take most of a check's CPU time.
-const SECURED_PERIOD_PER_VOTER: Duration = Duration::from_secs(90);
+const SECURED_PERIOD_PER_VOTER: Duration = Duration::from_secs(180);
 /// How often the leader collects the reports while no change is expected.
-const COLLECTION_PERIOD: Duration = Duration::from_secs(30);
+const COLLECTION_PERIOD: Duration = Duration::from_secs(60);
 
 /// Runs this member's checks. `is_secured` is true if connections between servers use TLS or SASL.
 pub(in crate::server) async fn run(node: Arc<Node>, settings: Settings, is_secured: bool) {
