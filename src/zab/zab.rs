@@ -759,11 +759,13 @@ impl Zab {
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
         let accepted = self.core.accepted_epoch;
+        // The only voter that remembers the last epoch may be missing from the new leader's first quorum.
+        let known = accepted.max(election.highest_reported_epoch());
         let may_lose_txns = election.may_lose_txns;
         if election.is_best {
             if may_lose_txns {
                 // Store the raised epoch now, because this server may restart and then form a quorum with voters unaware of the loss.
-                let epoch = self.core.eligibility.skip_epochs(self.stake().own, accepted);
+                let epoch = self.core.eligibility.skip_epochs(self.stake().own, known);
                 self.core.store_loss(epoch.zxid(), outputs);
                 if epoch > accepted {
                     self.core.store_accepted_epoch(epoch, outputs);
@@ -779,7 +781,7 @@ impl Zab {
         let leader_has_quorum = election.has_quorum_without(self.core.own, elected.vote.leader, &self.core.membership);
         self.core.eligibility.elected(backs_best);
         if backs_best && may_lose_txns {
-            let epoch = self.core.eligibility.skip_epochs(elected.vote.zxid.max(Zxid::ZERO), accepted.max(elected.vote.peer_epoch));
+            let epoch = self.core.eligibility.skip_epochs(elected.vote.zxid.max(Zxid::ZERO), known.max(elected.vote.peer_epoch));
             self.core.epoch_floor = self.core.epoch_floor.max(epoch);
             self.core.store_loss(epoch.zxid(), outputs);
         } else if leader_has_quorum && !election.has_heard_of_loss() {

@@ -222,6 +222,12 @@ fn a_voter_does_not_miss_the_count_for_a_leader_that_has_stepped_down() {
     run_with_common_harm(223_010_166_289_125, false);
 }
 
+/// With this seed, two of three voters lose their epoch files right after a recovery, and form the next quorum without the third.
+#[test]
+fn a_recovery_skips_an_epoch_that_only_a_corrupt_voter_remembers() {
+    run_with_common_harm(14_471, false);
+}
+
 #[test]
 fn invariants_hold_with_a_hostile_leader() {
     attacks("a_hostile_leader", hostile_leader::run);

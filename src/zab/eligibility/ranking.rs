@@ -52,6 +52,11 @@ impl Election {
         !self.not_intact.is_empty()
     }
 
+    /// The highest `currentEpoch` that a voter with corrupt data has reported during this election.
+    pub(in crate::zab) fn highest_reported_epoch(&self) -> Epoch {
+        self.holdings.values().map(|(_, report)| report.current_epoch).max().unwrap_or(Epoch(0))
+    }
+
     fn present(&self, sid: ServerId) -> Option<Present> {
         let (first_round, ballot) = *self.heard.get(&sid).filter(|(_, ballot)| ballot.state == ServerState::Looking)?;
         let claim = match ballot.vote.zxid {
