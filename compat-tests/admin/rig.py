@@ -6,7 +6,8 @@ import pathlib
 import re
 import socket
 
-from testkit import HOST, Ensemble, Server, free_port, zk
+import pytest
+from testkit import HOST, Ensemble, Server, free_port, wait_for, zk
 
 SECONDS = 60
 # In the namespace of the fixture `own_network`, the address that stands for another host.
@@ -84,3 +85,12 @@ def watch(client, path):
 
 def peak_mib(server):
     return int(re.search(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{server.pid}/status").read_text())[1]) / 1024
+
+
+def expect_expired(rig, server, client):
+    def is_expired():
+        # The server closes the connection until it has committed the end of the session.
+        with pytest.raises((zk.Expired, zk.Closed)) as refusal:
+            rig.client(server, session=client.session)
+        return refusal.type is zk.Expired
+    wait_for(is_expired, "the end of the session", SECONDS)

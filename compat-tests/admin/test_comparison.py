@@ -5,7 +5,7 @@ import time
 import pytest
 from testkit import sync, zk
 
-from .rig import BY_IP, ask, snapshot, watch
+from .rig import BY_IP, ask, expect_expired, snapshot, watch
 
 ALIASES = ("conf", "config", "cons", "env", "envi", "gtmk", "icfg", "isro", "lsnp", "lead", "mntr", "obsr", "srvr", "stat", "sysp", "wchc",
            "wchp", "wchs", "snap", "stmk", "crst", "orst", "srst")
@@ -70,8 +70,9 @@ def compare(java, paddock, role):
 
 def test_a_standalone_server_answers_like_zookeeper(rig):
     java, paddock = pair = [rig.server(SETTINGS, kind) for kind in ("java", "paddock")]
-    for server in pair:
-        use(rig, server, "standalone").create("/made-by", server.kind.encode())
+    clients = {server.kind: use(rig, server, "standalone") for server in pair}
+    for kind, client in clients.items():
+        client.create("/made-by", kind.encode())
     found = compare(java, paddock, "standalone")
     streams = [ask(server, "snapshot", BY_IP).expect(200) for server in pair]
     for stream, target, source in zip(streams, reversed(pair), pair, strict=True):
@@ -79,6 +80,8 @@ def test_a_standalone_server_answers_like_zookeeper(rig):
         restored = ask(target, "restore", BY_IP, stream.body).expect(200).json
         assert restored == {"last_zxid": int(stream.headers["last_zxid"], 16), "command": "restore", "error": None}
         assert rig.client(target).get_data("/made-by")[0] == source.kind.encode()
+    # A restored ephemeral znode remains until its owner reconnects.
+    expect_expired(rig, paddock, clients["java"])
     rig.client(paddock).create("/later")
     paddock.stop()
     paddock.kind = "java"

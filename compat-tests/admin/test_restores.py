@@ -8,10 +8,9 @@ import shutil
 import signal
 import time
 
-import pytest
 from testkit import same, sync, wait_for, zk
 
-from .rig import BY_IP, SECONDS, ask, peak_mib, snapshot
+from .rig import BY_IP, SECONDS, ask, expect_expired, peak_mib, snapshot
 
 
 def tree(server):
@@ -53,15 +52,6 @@ def restore_under_load(rig, target, serving, backup):
     for writer in writers:
         writer.result(SECONDS)
     same(set(acknowledged) - set(tree(rig.server({"dataDir": kept}))), set())
-
-
-def expect_expired(rig, server, client):
-    def is_expired():
-        # The server closes the connection until it has committed the end of the session.
-        with pytest.raises((zk.Expired, zk.Closed)) as refusal:
-            rig.client(server, session=client.session)
-        return refusal.type is zk.Expired
-    wait_for(is_expired, "the end of the session", SECONDS)
 
 
 def next_zxid(rig, server):
