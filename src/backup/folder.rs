@@ -23,7 +23,7 @@ const LOCK: &str = ".lock";
 /// The disk space that must remain free after a write.
 const SPARE_BYTES: u64 = 1 << 20;
 
-/// The folder, locked against a second `paddock backup`.
+/// The directory that holds the backups, locked against a concurrent `paddock backup`.
 pub(super) struct Folder {
     path: PathBuf,
     _lock: Box<dyn Lock>,
@@ -37,7 +37,7 @@ pub(super) struct Partial {
 }
 
 impl Folder {
-    /// Opens or creates the folder, and removes what a killed run has left.
+    /// Opens or creates the backup directory, and removes the temporary files of an interrupted run.
     pub(super) fn open(path: &Path) -> Result<Self> {
         fs::create_dir_all(path).map_err(|error| BackupError::io("create", path, &error))?;
         if path.join(manifest::NAME).exists() {
@@ -117,7 +117,7 @@ impl Partial {
         RecoveryOptions::new(&self.path, &self.path, false)
     }
 
-    /// A data directory for what a server sends. It does not become a part of the backup.
+    /// A temporary data directory for the data downloaded from a server. It is not included in the backup.
     pub(super) fn received(&self) -> RecoveryOptions {
         let path = self.path.join("received");
         RecoveryOptions::new(&path, &path, false)
@@ -146,7 +146,7 @@ impl Partial {
         fs::create_dir(&dir).map_err(|error| BackupError::io("create", &dir, &error))
     }
 
-    /// Checks that the disk has room for this many bytes more.
+    /// Fails unless the disk has enough free space for `bytes` more bytes.
     pub(super) fn check_room(&self, bytes: u64) -> Result<()> {
         check_room(&self.path, bytes)
     }
@@ -186,7 +186,7 @@ impl Drop for Partial {
     }
 }
 
-/// Checks that the disk of a directory has room for this many bytes more.
+/// Fails unless the disk that holds `dir` has enough free space for `bytes` more bytes.
 pub(super) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
     let Ok(disk) = statvfs(dir) else { return Ok(()) };
     let free = disk.f_bavail * disk.f_frsize;
@@ -196,7 +196,7 @@ pub(super) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
     Err(BackupError::new(format!("the disk of {} is too full: {bytes} bytes are needed, and {free} are free", dir.display())))
 }
 
-/// Makes all files below a directory durable, and their names.
+/// Fsyncs all files and directories below `dir`.
 pub(super) fn sync(dir: &Path) -> Result<()> {
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     for entry in entries.map_err(|error| BackupError::io("list", dir, &error))? {

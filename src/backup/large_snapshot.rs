@@ -29,13 +29,13 @@ impl LargeSnapshot {
     pub(super) fn read(snap_dir: &Path, last: Zxid, bytes_min: u64) -> Result<Option<Self>, StorageError> {
         let path = snap_dir.join(snapshot_name(last, Compression::None));
         let Some(bytes) = path.metadata().ok().map(|file| file.len()).filter(|bytes| *bytes > bytes_min) else { return Ok(None) };
-        // A server counts the root twice.
+        // Start at 1 to match a server's znode count, which includes the root twice.
         let mut summary = StateSummary { last, znodes: 1, sessions: 0, digest: 0 };
         read_snapshot(&RealFileSystem, &path, Compression::None, &mut summary)?;
         Ok(Some(Self { path, bytes, summary }))
     }
 
-    /// The same znodes and sessions under a later zxid.
+    /// Changes the snapshot's zxid to a later one, without changing its znodes or sessions.
     pub(super) fn at(mut self, zxid: Zxid) -> Self {
         self.summary.last = zxid;
         self

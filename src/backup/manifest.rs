@@ -25,7 +25,7 @@ const BYTES_MAX: u64 = 64 << 20;
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The two epochs of a member; none for a standalone server.
+/// A member's `acceptedEpoch` and `currentEpoch`. A standalone server has neither.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SavedEpochs {
     pub(super) accepted: Option<i64>,
@@ -151,7 +151,7 @@ impl Manifest {
         }
     }
 
-    /// A line for the operator.
+    /// Returns a one-line summary of the backup.
     pub(super) fn describe(&self) -> String {
         let bytes: u64 = self.files.iter().map(|file| file.bytes).sum();
         let Self { first, last, znodes, .. } = self;

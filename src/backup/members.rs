@@ -91,7 +91,8 @@ impl FeedMembers {
     /// Runs `request` against the current member. On failure, records the error and selects the next member.
     pub(super) fn ask<T>(&mut self, request: impl FnOnce(&Address) -> Result<T, FeedFailure>) -> Result<T, FeedFailure> {
         let mut outcome = request(&self.addresses[self.current]);
-        // `Apart` needs the check too, because the archiver would begin a new timeline from that server.
+        // Check the server's identity after a history mismatch (`Apart`) too, because the archiver would start a new timeline from that
+        // server.
         if matches!(outcome, Ok(_) | Err(FeedFailure(FeedFault::Apart, _))) {
             outcome = self.check_ensemble().and(outcome);
         }

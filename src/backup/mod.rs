@@ -5,7 +5,7 @@
 //! `manifest` lists its files with their checksums. `log_copy` adds an older snapshot and the log since then, so that `restore` can also
 //! go back to any transaction in between. `archive` is `paddock archive`, which copies every transaction as it comes.
 //!
-//! `past` has the commands that look back: `paddock undo`, `paddock restore --path`, `paddock history` and `paddock changes`.
+//! `past` implements the commands that read the history: `paddock undo`, `paddock restore --path`, `paddock history` and `paddock changes`.
 
 mod archive;
 mod args;
@@ -41,7 +41,7 @@ use crate::locate::LocateError;
 
 /// Wrong arguments.
 const INVALID_INVOCATION: u8 = 2;
-/// The change feed cannot go on without a gap.
+/// The exit status if the change feed cannot continue without a gap.
 const FEED_IS_GONE: u8 = 3;
 
 /// Why a backup or a restore failed: a text for the operator.
@@ -121,7 +121,7 @@ pub fn run_history(arguments: &HistoryArguments) -> ExitCode {
     finish(past::show_history::show(arguments), arguments.json)
 }
 
-/// Brings back what a deletion has removed. Exit codes as for [`run`], and 3 for a partial undo.
+/// Recreates the znodes that a deletion removed. Exit codes as for [`run`], and 3 for a partial undo.
 #[must_use]
 pub fn run_undo(arguments: &UndoArguments) -> ExitCode {
     match past::undo::undo(arguments) {

@@ -46,7 +46,7 @@ impl NewEpoch {
         Self { epoch, list: path.map(|path| (path, format!("{}\n{}\n", epoch.0, [targets, vec![&own]].concat().join("\n")))) }
     }
 
-    /// Adds the restore to the list. Returns false if there is none, or it cannot be written.
+    /// Records this restore in the backup directory's `.restores` file. Returns false if there is no such directory, or the write fails.
     pub(super) fn record(&self) -> bool {
         self.list.as_ref().is_some_and(|(path, text)| whole_file::write(&RealFileSystem, path, text.as_bytes()).is_ok())
     }
@@ -59,7 +59,7 @@ fn name_of(target: &DataPaths) -> String {
     format!("{} {:?}", host.trim(), path.components().collect::<PathBuf>())
 }
 
-/// The highest epoch in the data that was moved away.
+/// Returns the highest epoch in the old `version-2.*` directories that were moved aside within `data_dir`.
 fn moved_away(data_dir: &Path) -> Epoch {
     let entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
     let dirs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(MOVED_AWAY)).map(|entry| entry.path());

@@ -33,11 +33,11 @@ use crate::times;
 
 /// The folder in the data directory in which the new database is prepared.
 const TEMPORARY: &str = "paddock-restore.tmp";
-/// What may be in a data directory before a restore: files of an operator or of the file system.
+/// The entries that a data directory may contain and still count as empty for a restore.
 const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", TEMPORARY];
 /// Name prefixes that are also allowed, such as those of rotated audit and writer logs, and of data that was moved aside.
 const HARMLESS_PREFIXES: [&str; 5] = [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY];
-/// Notes about the old data, which a restore removes.
+/// Status files that describe the old data. A restore deletes them.
 const OUTDATED: [&str; 3] = [WAITING_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
 /// The maximum number of file names in the error for a non-empty directory.
 const LISTED_MAX: usize = 5;
@@ -47,7 +47,7 @@ pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
     crate::history::parse_zxid(text).ok()
 }
 
-/// The last txn to restore from a backup; `None` if it does not have the moment.
+/// Returns the last txn to restore for `moment`, or `None` if the backup does not cover `moment`.
 fn last_in_backup(moment: Moment, backup: &Path, manifest: &Manifest) -> Result<Option<Zxid>> {
     let around = || log_copy::around(&options(backup).log_dir, moment);
     let zxid = match moment {
@@ -258,7 +258,7 @@ fn move_command(dir: &Path) -> String {
 fn is_harmless(target: &DataPaths, dir: &Path, name: &str) -> bool {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
     let entry = absolute(&dir.join(name));
-    // The path itself, a folder above it, or a rotated file beside it.
+    // Whether `entry` is `path`, an ancestor of `path`, or a rotated copy such as `path.1`.
     let leads_to = |path: &PathBuf| {
         let path = absolute(path);
         path.starts_with(&entry)
@@ -278,7 +278,7 @@ fn names(dir: &Path) -> Result<Vec<String>> {
     }
 }
 
-/// Writes the database, reads it back as a start of the server would, and puts it in its place.
+/// Writes the database to a temporary directory, verifies it by reading it back, and renames it into place.
 fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, target: &DataPaths) -> Result<()> {
     let final_dir = target.options().snap_dir;
     let temporary = target.data_dir.join(TEMPORARY);
@@ -327,7 +327,7 @@ fn keep_private(parent: &Path, dir: &Path) -> Result<()> {
         .map_err(|error| BackupError::io("set the permissions of", dir, &error))
 }
 
-/// Gives the files to the owner of the data directory, as far as this process may.
+/// Changes the owner of the files in `dir` to the owner of the path `owner`, if this process has permission.
 fn give_away(owner: &Path, dir: &Path) -> Result<()> {
     use std::os::unix::fs::{MetadataExt, chown};
     let wanted = fs::metadata(owner).map_err(|error| BackupError::io("look for", owner, &error))?;
@@ -350,7 +350,7 @@ fn epoch_note(Epoch(epoch): Epoch, is_recorded: bool) -> String {
     format!("new transactions use epoch {epoch} or later, so that no zxid is reused{again}")
 }
 
-/// What else is to be done.
+/// Returns the operator's remaining steps after the restore.
 fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     let sessions = match keeps_sessions {
         true => "the sessions continue. If any server has run since the backup, restore again without --keep-sessions",

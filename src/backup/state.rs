@@ -87,7 +87,7 @@ impl LoadedState {
         Restored::new(fastrand::u64(..), OwnerRules::default(), true)
     }
 
-    /// The filled state, or the txn at which its digest is wrong.
+    /// Completes the state after its snapshot and txns were applied. On a digest mismatch, returns the zxid of the mismatch as the error.
     pub(super) fn finish(target: Restored) -> Result<Self, Zxid> {
         if let Some(zxid) = target.differs_at() {
             return Err(zxid);
@@ -108,7 +108,7 @@ impl LoadedState {
         Ok((Self { tree, sessions }, differs))
     }
 
-    /// The same znodes and sessions under a later zxid.
+    /// Changes the state's zxid to a later one, without changing its znodes or sessions.
     pub(super) fn at(mut self, zxid: Zxid) -> Self {
         self.tree.set_last_zxid(zxid);
         self
@@ -127,7 +127,7 @@ impl LoadedState {
         self.tree.snapshot_bytes()
     }
 
-    /// Writes it into a directory as a snapshot of exactly its last txn, and frees its memory.
+    /// Writes the state to `snap_dir` as a snapshot at exactly its last txn, and frees the state's memory.
     pub(super) fn write(mut self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let mut bytes = Vec::new();

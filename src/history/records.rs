@@ -192,7 +192,7 @@ pub(crate) struct WriterLine {
 #[serde(default)]
 pub(crate) struct Writers {
     pub(crate) lines: Vec<WriterLine>,
-    /// Why some members gave no lines.
+    /// The reasons why some members returned no client records.
     pub(crate) notes: Vec<String>,
     /// In the response of a single member, why that member could not read its records.
     pub(crate) error: Option<String>,

@@ -164,7 +164,7 @@ fn a_past_state_is_exact_or_refused_with_the_available_range() {
         assert_eq!(at("/app", moment), Ok((6, 3, Some(2))), "{moment}");
     }
     assert_eq!(at("/app", Moment::End), Ok((9, 0, None)));
-    // Without a snapshot nothing is known of "/".
+    // The query for "/" fails too, because the root cannot be rebuilt without a snapshot.
     for (root, moment) in [("/app", Moment::Before(Zxid(10))), ("/app", Moment::Time(9_000)), ("/app", Moment::Time(1)), ("/", Moment::End)]
     {
         assert!(at(root, moment).is_err_and(|why| why.contains("the log has transactions from 0x1 (")), "{moment}");

@@ -102,7 +102,8 @@ pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
     kept
 }
 
-/// Adds `who` to the changes and deletions of a report. `answer` has `lines`, and `notes` on the members that gave none.
+/// Adds the author (`who`) to each change and deletion in `report`. `answer` holds the client records in `lines`, and in `notes` the
+/// reasons why some members returned none.
 pub fn add_to(report: &mut Value, answer: &Value) {
     if let Ok(mut record) = ReportRecord::deserialize(&*report) {
         record.add_writers(Writers::deserialize(answer).unwrap_or_default());

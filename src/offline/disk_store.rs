@@ -19,7 +19,6 @@ use crate::storage::{
 };
 use crate::tree::disk::Head;
 
-/// `paddock snapshot take`.
 pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let (data_dir, data_log_dir, settings) = match (&arguments.config, &arguments.data_dir) {
         (Some(file), _) => {

@@ -8,7 +8,6 @@ use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
 use crate::storage::{FileSystem, compression_of, read_snapshot};
 
-/// Reads the outline of a snapshot.
 pub(super) fn outline(fs: &dyn FileSystem, file: &std::path::Path) -> Result<Outline, ToolError> {
     let mut outline = Outline::new();
     read_snapshot(fs, file, compression_of(fs, file)?, &mut outline)?;

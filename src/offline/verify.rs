@@ -29,9 +29,9 @@ const FAULTS_MAX: usize = 100;
 /// A corrupt record or a gap in a log file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fault {
-    /// Where it begins in the file, in bytes.
+    /// The byte offset in the file at which the fault starts.
     pub offset: u64,
-    /// What is wrong there.
+    /// A description of the fault.
     pub reason: String,
 }
 

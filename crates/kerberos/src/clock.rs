@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 pub use paddock_tls::asn1::{date as text, now};
 
-/// Seconds and microseconds.
+/// Returns the Unix time as seconds and the microseconds within the second.
 pub fn now_precise() -> (i64, i64) {
     let now = Timestamp::now();
     (now.as_second(), now.subsec_microsecond().into())

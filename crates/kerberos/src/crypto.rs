@@ -50,7 +50,7 @@ impl Enctype {
         Ok(known)
     }
 
-    /// Whether it is DES, triple DES or RC4.
+    /// Whether the encryption type `number` is DES, triple DES or RC4.
     pub fn is_weak(number: i64) -> bool {
         matches!(number, 1..=3 | 16 | 23 | 24)
     }

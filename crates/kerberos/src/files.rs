@@ -13,7 +13,7 @@ const BYTES_MAX: u64 = 16 << 20;
 
 pub fn read(what: &str, path: &Path) -> Result<Vec<u8>> {
     let read = || {
-        // Opening a FIFO would block.
+        // Check the file type first, because opening a FIFO would block.
         let metadata = fs::metadata(path)?;
         if !metadata.is_file() || metadata.len() > BYTES_MAX {
             return Err(io::Error::other(format!("not a regular file of at most {} MiB", BYTES_MAX >> 20)));

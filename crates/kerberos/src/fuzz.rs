@@ -78,7 +78,7 @@ fn texts(text: &str) {
     {
         assert_eq!(principal, again);
     }
-    // Nested repetitions take long to compile.
+    // Skip rules that may contain nested repetitions, because such regular expressions are slow to compile.
     if text.matches('{').count() < 2
         && let Ok(rules) = NameRules::parse(text)
     {

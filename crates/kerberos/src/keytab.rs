@@ -19,7 +19,7 @@ pub struct Entry {
     pub principal: Principal,
     pub version: u32,
     pub enctype: i64,
-    /// An error for encryption types that are not supported.
+    /// The key, or an error if its encryption type is not supported.
     pub key: Result<Key>,
 }
 

@@ -42,7 +42,7 @@ impl Login {
         let open =
             || KeytabFile::open(options, &config).and_then(|file| file.with(|keytab| keytab.keys(&principal).map(drop)).map(|()| file));
         let keytab = match options.use_keytab.then(open).transpose() {
-            // Java does not look at the keytab while the cache has a ticket.
+            // As in Java, an unusable keytab is not an error while the ticket cache has a ticket.
             Err(_) if ticket_cache.as_ref().is_some_and(|path| ticket_cache::read_tgt(path).is_ok()) => None,
             opened => opened?,
         };

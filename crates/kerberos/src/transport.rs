@@ -133,7 +133,7 @@ impl Requests {
         let sender = self.sender.clone();
         let work = move || {
             let reply = route.ask(&request, timeouts);
-            // Another KDC may have answered by now.
+            // Sending fails if another KDC has already answered, which is harmless.
             let _ = sender.send((route, reply));
         };
         match thread::Builder::new().name("kerberos-kdc".into()).spawn(work) {

@@ -28,7 +28,7 @@ impl Error {
         self.is_kdc_unreachable
     }
 
-    /// The name that the other end claimed.
+    /// The user name that the peer claimed.
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()

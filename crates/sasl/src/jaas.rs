@@ -97,13 +97,13 @@ impl Section {
         })
     }
 
-    /// Whether it has a `Krb5LoginModule`.
+    /// Whether the section has a `Krb5LoginModule`.
     #[must_use]
     pub fn is_kerberos(&self) -> bool {
         self.kerberos(None).is_some()
     }
 
-    /// The passwords of its `user_NAME` options, by name.
+    /// Returns the passwords from the section's `user_NAME` options, by user name.
     pub(crate) fn users(&self) -> Options {
         let options = self.modules.iter().flat_map(|(_, options)| options);
         options.filter_map(|(name, password)| Some((name.strip_prefix("user_")?.to_owned(), password.clone()))).collect()

@@ -93,7 +93,7 @@ impl File {
 }
 
 pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    // Opening a pipe would block.
+    // Check the file type first, because opening a FIFO would block.
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }

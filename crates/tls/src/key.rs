@@ -23,7 +23,7 @@ pub struct OwnKey {
     pub kind: KeyKind,
     roles: Vec<Role>,
     validity: std::ops::RangeInclusive<i64>,
-    /// The encoded issuers in its chain.
+    /// The encoded issuer names of the certificates in the key's chain.
     issuers: Vec<Vec<u8>>,
 }
 

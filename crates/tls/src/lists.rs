@@ -21,7 +21,7 @@ const FAILED_SIGNERS_MAX: usize = 16;
 #[derive(Debug)]
 struct List {
     crl: Crl,
-    /// The certificate of the CA that has signed it, once that is known.
+    /// The certificate of the CA that signed this list, once the signature has been verified.
     signer: OnceLock<Vec<u8>>,
     /// The public keys of CAs that have the issuer's name but did not sign this list. They are cached because a list can be megabytes long,
     /// which is too much to hash in every handshake.

@@ -107,7 +107,7 @@ impl Tls {
         self.current.lock().clone()
     }
 
-    /// The options that it was loaded with.
+    /// The options from which the configurations were built.
     pub fn options(&self) -> &Options {
         &self.options
     }

@@ -21,7 +21,7 @@ const WARNING_SECONDS_MAX: i64 = 14 * 86_400;
 pub struct Expiry {
     /// `key`, `trust` or `crl`.
     pub store: &'static str,
-    /// The file that holds it.
+    /// The file that contains the certificate or revocation list.
     pub file: PathBuf,
     /// The subject of a certificate, or the issuer of a list.
     pub subject: String,
@@ -66,7 +66,7 @@ pub struct Stores {
     pub trust: Arc<Trust>,
     /// Lines for the log.
     pub warnings: Vec<String>,
-    /// One for each entry of `trust`.
+    /// The expiry date of each entry of `trust`.
     trust_expiries: Vec<Expiry>,
     list_expiries: Vec<Expiry>,
 }

@@ -44,7 +44,7 @@ pub struct Entry {
     /// Whether the entry is a trust anchor. Only CAs qualify, so that the holder of an ordinary trusted certificate cannot issue
     /// certificates for other identities.
     is_anchor: bool,
-    /// Whether a peer, or this server, was trusted because of it.
+    /// Whether a peer's certificate, or this server's, has been accepted because of this entry.
     pub is_used: AtomicBool,
 }
 

@@ -33,7 +33,7 @@ const LOG_PER_BASE: u64 = 4;
 const BASE_PAUSE_FIRST: Duration = Duration::from_secs(1);
 const BASE_PAUSE_MAX: Duration = Duration::from_secs(600);
 const RETENTION_PERIOD_MAX: Duration = Duration::from_secs(3600);
-/// A failure that goes on is logged again after this time.
+/// The interval at which a persistent failure is logged again.
 const REPEAT_PERIOD: Duration = Duration::from_secs(60);
 
 struct Archiver<'a> {
@@ -65,11 +65,11 @@ enum ArchiverPhase {
 
 /// The result of the retention thread.
 struct Upkeep {
-    /// The timeline that was being written, and the copy ids of the members that have its history.
+    /// The timeline that the archiver was writing, and the ids of the members' data copies that contain that timeline's history.
     copies: Option<(LineId, Vec<String>)>,
-    /// The newest timeline that remains after pruning.
+    /// The newest timeline (a gapless sequence of txns) in the archive after expired objects were deleted, or the error from the cleanup.
     newest: Result<ArchiveLine>,
-    /// Whether the line that was followed had a base.
+    /// Whether the timeline that the archiver was writing had a base snapshot when the retention thread started.
     had_base: bool,
 }
 
@@ -80,7 +80,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
     let _http = arguments.metrics.map(|address| metrics.serve(address)).transpose()?;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {
-        // A second signal does not wait for a target that hangs.
+        // Exit immediately on a second signal, because a clean shutdown blocks if the archive's storage hangs.
         signal_hook::flag::register_conditional_shutdown(signal, 1, Arc::clone(&stop)).map_err(BackupError::new)?;
         signal_hook::flag::register(signal, Arc::clone(&stop)).map_err(BackupError::new)?;
     }
@@ -110,7 +110,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
 }
 
 impl Archiver<'_> {
-    /// Returns whether there is more to do at once.
+    /// Runs one step of the current phase. Returns true if the next step should run without a pause.
     fn step(&mut self) -> Result<bool> {
         let is_busy = match self.phase {
             ArchiverPhase::Joining => return self.join(),
@@ -155,7 +155,8 @@ impl Archiver<'_> {
         let Some(mut phase) = self.note_target(found)? else { return Ok(false) };
         self.members.forget_failures();
         if let ArchiverPhase::Following(tail) = &mut phase {
-            // A copy of the members' files can continue the log too, if it was made after the last txn.
+            // Compare the ids of the members' data copies. A matching log is not enough, because a clone made after the last archived txn
+            // matches too.
             let is_own = |member: &MemberCopy| member.id.is_none() || tail.copies.has(member);
             match if tail.copies.0.is_empty() { Some(true) } else { self.find_member(is_own)? } {
                 None => return Ok(false),
@@ -199,12 +200,12 @@ impl Archiver<'_> {
         Ok(false)
     }
 
-    /// Begins the next line once it is known that the archive is this ensemble's, and that nobody writes the last line.
+    /// Starts the next timeline once the archive is known to belong to this ensemble, and no archiver is writing the previous timeline.
     fn succeed(&mut self) -> Result<bool> {
         let ArchiverPhase::Succeeding(last) = std::mem::replace(&mut self.phase, ArchiverPhase::Joining) else { return Ok(true) };
         let Some(has_grown) = self.note_target(last.has_grown(&self.store))? else { return Ok(false) };
         match has_grown {
-            // It may be the last write of a second archiver of this ensemble.
+            // Retry instead of failing, because the new data may be the final write of a second archiver of this ensemble.
             true if self.has_worked => return Ok(false),
             true => return Err(owner::still_written(&self.store, last.line, &last.why)),
             false => {}
@@ -225,7 +226,7 @@ impl Archiver<'_> {
         Ok(false)
     }
 
-    /// Makes the target an archive, and reads where it ends.
+    /// Initializes the archive if necessary, and finds the position from which to continue.
     fn open_target(&self) -> Result<ArchiverPhase> {
         let store = &*self.store;
         let marker = catalog::marker_text();
@@ -317,7 +318,7 @@ impl Archiver<'_> {
             }
             is_busy &= self.note(ArchiveTask::Write, written).is_some();
         }
-        // What was read of the old history exists nowhere else, so it is stored first.
+        // After a gap, store the buffered txns before ending the timeline, because the members no longer have them.
         let Some(why) = gap.filter(|_| !tail.has_news()) else {
             self.phase = ArchiverPhase::Following(tail);
             return Ok(is_busy);
@@ -327,7 +328,7 @@ impl Archiver<'_> {
         self.end_line(tail.line, why, Some(tail.cursor.zxid).filter(|_| !tail.is_confirmed))
     }
 
-    /// Returns the bytes that were read.
+    /// Reads the next page of the change feed into `tail`, and returns its size in bytes.
     fn read(&mut self, tail: &mut LineTail) -> Result<usize> {
         let asked_ms = now_ms();
         let page = feed::read(&mut self.members, tail.cursor, &mut self.silence_max);
@@ -380,7 +381,7 @@ impl Archiver<'_> {
                 && tail.line == line
             {
                 tail.copies.add(copies.iter().map(String::as_str));
-                // Somebody may have removed the line or its bases, or another archiver may have begun a later one.
+                // The timeline or its base snapshots may have been deleted, or another archiver may have started a later timeline.
                 if newest.is_some_and(|newest| newest.id != line || (had_base && newest.bases.is_empty())) {
                     self.phase = ArchiverPhase::Joining;
                 }

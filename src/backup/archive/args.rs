@@ -133,7 +133,7 @@ fn retention(text: &str) -> Result<Duration, String> {
     }
     match text {
         "forever" => Ok(KEEP_MAX),
-        // Some programs take 0 for "keep all", and others for "keep nothing".
+        // A retention of 0 is ambiguous: it means "keep everything" in some programs, and "keep nothing" in others.
         _ => Some(duration::parse_retention(text, KEEP_MAX)?)
             .filter(|keep| !keep.is_zero())
             .ok_or_else(|| "write a time such as 7d, or forever".to_owned()),

@@ -71,7 +71,7 @@ impl LocalSnapshot {
     }
 
     pub(super) fn check(file: Scratch, zxid: Zxid) -> Result<Self> {
-        // A server counts the root twice.
+        // Start at 1 to match a server's znode count, which includes the root twice.
         let mut summary = StateSummary { last: zxid, znodes: 1, sessions: 0, digest: 0 };
         let sections = read_snapshot(&RealFileSystem, &file.path(), compression_of(&RealFileSystem, &file.path())?, &mut summary)?;
         if sections.last_zxid.is_some_and(|last| last != zxid) {
@@ -108,7 +108,7 @@ impl LocalSnapshot {
     }
 }
 
-/// Replaces the state of `target` by that of a base.
+/// Replaces the state of `target` with the content of a base snapshot.
 pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut impl Restore) -> Result<()> {
     let manifest = line.manifest(base);
     let parts = store.get_json(&manifest)?["parts"].as_u64().filter(|parts| *parts > 0);

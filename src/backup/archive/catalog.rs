@@ -1,7 +1,7 @@
 //! Lists the contents of an archive. Object names are the only index, so a crash cannot leave the index inconsistent with the content.
 //!
-//! A *line* is a gapless transaction history. Each segment is named after the txn that precedes it. Two archivers that continue the same
-//! line therefore try to create the same object, and one of them fails.
+//! A *timeline* (`line` in identifiers) is a gapless transaction history. Each segment is named after the txn that precedes it. Two
+//! archivers that continue the same timeline therefore try to create the same object, and one of them fails.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,7 @@ pub(super) struct SnapshotId {
     pub(super) taken_ms: i64,
 }
 
-/// A snapshot that is complete, and belongs to the history of its line.
+/// A snapshot that is complete, and belongs to the history of its timeline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Base {
     pub(super) snapshot: SnapshotId,
@@ -93,7 +93,7 @@ pub(super) struct Base {
     pub(super) from_ms: i64,
 }
 
-/// The objects of a line. All lists are sorted, the oldest first.
+/// The objects of a timeline. All lists are sorted, the oldest first.
 #[derive(Default, Debug)]
 pub(super) struct ArchiveLine {
     pub(super) id: LineId,
@@ -108,20 +108,20 @@ pub(super) struct ArchiveLine {
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct LineEnd {
     pub(super) last: Zxid,
-    /// The line has all txns up to this time.
+    /// The timeline has all txns up to this time.
     pub(super) complete_ms: i64,
     /// The timeline's start time, or the previous timeline's end as recorded at that start, whichever is later.
     pub(super) began_ms: Option<i64>,
 }
 
 impl LineEnd {
-    /// Whether this line went on after a later one began. One ensemble cannot have written both.
+    /// Whether this timeline was still being written after `later` began. If so, they come from different ensembles.
     pub(super) fn overlaps(self, later: Self) -> bool {
         later.began_ms.is_some_and(|began_ms| self.complete_ms.saturating_sub(began_ms) > OVERLAP_MS_MAX)
     }
 }
 
-/// The lines of an archive, the oldest first. Objects with other names are ignored.
+/// The timelines of an archive, the oldest first. Objects with other names are ignored.
 pub(super) fn lines(store: &ObjectStore) -> Result<Vec<ArchiveLine>> {
     let mut lines = BTreeMap::new();
     for (name, bytes) in store.list()? {
@@ -175,7 +175,7 @@ impl ArchiveLine {
             Some(read) => read?,
         };
         let last = [zxid_of(&progress["last_zxid"]), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
-        // A further txn of the same millisecond may be missing.
+        // Subtract 1 ms from the last txn's time, because a later txn with the same timestamp may not be archived.
         let complete_ms = progress["complete_ms"].as_i64().max(head.map(|head| head.time_ms().saturating_sub(1)));
         let start = store.get_json(&self.id.start())?;
         let began_ms = start["began_ms"].as_i64().max(start["previous_ms"].as_i64());

@@ -20,11 +20,11 @@ const GAP_WAIT_WITH_UNREACHABLE: Duration = Duration::from_secs(20);
 const ONE_TXN: &str = "&limit=1";
 const COPY_BYTES_MAX: usize = 64;
 
-/// A place in a history.
+/// A position in the change feed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FeedCursor {
     pub(super) zxid: Zxid,
-    /// `None` if the zxid is that of a snapshot whose txn is in no log.
+    /// The header of the txn at this position. `None` if the position comes from a snapshot whose last txn is in no log.
     pub(super) head: Option<TxnHead>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct LogPage {
     pub(super) anchor: Option<TxnHead>,
     pub(super) records: Vec<u8>,
     pub(super) last: Option<TxnHead>,
-    /// The member's zxid, if it has nothing beyond this page.
+    /// The member's last zxid, if the member has no txns after this page.
     pub(super) exhausts: Option<Zxid>,
     /// The id of the member's copy of the data.
     pub(super) copy: Option<String>,
@@ -91,7 +91,7 @@ fn extend_timeout(members: &FeedMembers, silence_max: &mut Duration) {
     }
 }
 
-/// The reason, if no member can continue the history.
+/// Returns the reason for a gap in the archive, if no member can supply the txns after the last archived txn.
 pub(super) fn gap(members: &FeedMembers) -> Option<String> {
     let patience = if members.all_are(FeedFault::Apart) { GAP_WAIT } else { GAP_WAIT_WITH_UNREACHABLE };
     let apart = members.failures()?.into_iter().find(|failure| failure.0 == FeedFault::Apart)?;

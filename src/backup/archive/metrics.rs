@@ -27,11 +27,11 @@ const LAG_MAX: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct ArchiveMetrics {
     pub(super) interval: Duration,
-    /// Whether this process has written to a line that can be restored.
+    /// Whether this process has written to a timeline that can be restored.
     pub(super) has_stored: AtomicBool,
     /// The archive can be restored up to this time.
     pub(super) complete_ms: AtomicI64,
-    /// When the present line began, if there was one before.
+    /// When the current timeline began, if it is not the archive's first.
     pub(super) gap_ms: AtomicI64,
     pub(super) written_bytes: AtomicU64,
     pub(super) failures: [AtomicU64; TASK_NAMES.len()],

@@ -1,4 +1,4 @@
-//! `paddock archive`: a continuous copy of the history of an ensemble, in a folder or in an object store.
+//! `paddock archive`: continuously copies an ensemble's transaction history to a directory or an object store.
 //!
 //! `archiver` reads the members' change feed (`feed`) and writes it to a `store` in segments, and `base` adds periodic snapshots. `catalog`
 //! indexes the objects by name, and `retention` removes old ones. `reader` rebuilds the state at a point in time, and `report` lists and

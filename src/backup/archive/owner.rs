@@ -1,8 +1,9 @@
 //! Prevents an archiver from writing to another ensemble's archive. Addresses cannot identify the owner, because a recovery drill may have
 //! the same addresses as production and share part of its history.
 //!
-//! Each member has an id for its copy of the data, and each line (gapless history) records the ids that it was read from. An archiver
-//! continues a line only from one of these copies. Any other source requires `--take-over`, which never ends a line that is still growing.
+//! Each member has an id for its copy of the data, and each timeline (gapless history) records the ids that it was read from. An archiver
+//! continues a timeline only from one of these copies. Any other source requires `--take-over`, which never ends a timeline that is still
+//! growing.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +31,7 @@ const CLOCK_DIFFERENCE_MAX_MS: i64 = 300_000;
 pub(super) struct KnownCopies(pub(super) Vec<String>);
 
 impl KnownCopies {
-    /// From the objects `start.json` and `progress.json`.
+    /// Reads the copy ids from the contents of a timeline's `start.json` and `progress.json`.
     pub(super) fn of(notes: [&Value; 2]) -> Self {
         let mut copies = Self::default();
         copies.add(notes.iter().filter_map(|note| note["copies"].as_array()).flatten().filter_map(Value::as_str));
@@ -50,7 +51,7 @@ impl KnownCopies {
     }
 }
 
-/// A line that the members cannot continue, while the archiver finds out whether it may begin the next one.
+/// A timeline that the members cannot continue. The archiver holds this state while it checks whether it may start the next timeline.
 pub(super) struct Succession {
     pub(super) line: LineId,
     pub(super) why: String,
@@ -84,7 +85,7 @@ impl Succession {
         self.copies.has(member) && self.purged.is_none_or(|last| member.log_after >= last)
     }
 
-    /// Whether an archiver of the line would have written by now.
+    /// Whether enough time has passed that another archiver, if one were still writing this timeline, would have updated it.
     pub(super) fn has_waited(&self) -> bool {
         Instant::now() >= self.quiet_until
     }

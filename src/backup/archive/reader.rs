@@ -21,15 +21,15 @@ const REST_OF_SECOND_MS: i64 = 999;
 /// Without `--since`, a replay goes back until it covers this many bytes of stored log.
 const REPLAY_BYTES: u64 = 256 << 20;
 
-/// An archive as it was when it was opened. An archiver may go on writing it.
+/// An archive's contents as listed when it was opened. An archiver may still be writing to the archive.
 pub(in crate::backup) struct Archive {
     pub(super) store: ObjectStore,
-    /// The oldest first.
+    /// The timelines and their end positions, oldest first.
     pub(super) lines: Vec<(ArchiveLine, LineEnd)>,
 }
 
 impl Archive {
-    /// `None` if the location is a folder that holds no archive.
+    /// Opens an archive for reading. Returns `None` if `location` is a directory without an archive.
     pub(in crate::backup) fn open(location: &Path) -> Result<Option<Self>> {
         let store = ObjectStore::new(location)?;
         match (catalog::is_archive(&store)?, &store) {
@@ -45,7 +45,7 @@ impl Archive {
         BackupError::new(format!("{place} is not an archive: it has no {}. Give the target of `paddock archive`", catalog::MARKER))
     }
 
-    /// What the operator of a restored ensemble must know about its archiver.
+    /// Returns the advice to start a restored ensemble's archiver with `--take-over`.
     pub(in crate::backup) fn take_over_note(&self) -> Option<String> {
         let (last, _) = self.lines.last()?;
         Some(format!(
@@ -59,7 +59,8 @@ impl Archive {
         self.lines.iter().map(|(line, end)| line.highest(*end).epoch()).max().unwrap_or_default()
     }
 
-    /// The whole tree at a moment, checked against the digest of its last txn, and notes on damage that did not matter.
+    /// Rebuilds the tree at `moment`, and verifies it against the last txn's digest. Also returns notes on any corruption that did not
+    /// affect the result.
     pub(in crate::backup) fn state_at(&self, moment: Moment) -> Result<(LoadedState, Vec<String>)> {
         let mut target = LoadedState::begin();
         let (last, notes) = self.rebuild_into(moment, &mut target)?;
@@ -203,7 +204,7 @@ impl Archive {
         BackupError::new(format!("{} has no state {moment}. {}", self.store, self.contents()))
     }
 
-    /// The first and the last second to which a line can be restored, if there is one.
+    /// The first and the last second to which a timeline can be restored, if there is one.
     pub(super) fn period(line: &ArchiveLine, end: LineEnd) -> Option<(i64, i64)> {
         let from_ms = line.bases.iter().map(|base| base.from_ms).min()?;
         let to_ms = end.complete_ms.saturating_sub(REST_OF_SECOND_MS);
@@ -235,9 +236,9 @@ impl Archive {
 struct SegmentChain<'a> {
     store: &'a ObjectStore,
     line: &'a ArchiveLine,
-    /// Nothing up to here is missing.
+    /// The zxid up to which the history has no gap.
     reached: Zxid,
-    /// The last txn of the last segment, which names the next one.
+    /// The last zxid in the segment that was read last. The next segment is named after this zxid.
     last_stored: Zxid,
     visit: &'a mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>,
 }
@@ -295,7 +296,7 @@ impl HistorySource for Archive {
         let mut starts = Vec::new();
         let mut notes = Vec::new();
         let mut bytes = 0;
-        // Bases are the only places whose times are known without reading the log.
+        // Start the replay at a base snapshot, because only their times are known without reading the log.
         'lines: for (line, end) in self.lines.iter().rev() {
             let mut first = line.segments.len();
             let places = line.bases.iter().rev().map(|base| (line.segment_after(base.snapshot.zxid), base.from_ms)).chain([(0, i64::MAX)]);

@@ -152,7 +152,7 @@ impl ObjectStore {
         }
     }
 
-    /// Removes the files of killed writers, and the folders of lines that have no object left.
+    /// Removes temporary files left by killed processes, and the directories of empty timelines.
     pub(super) fn tidy(&self) -> Result<()> {
         let Self::Folder(root) = self else { return Ok(()) };
         for (name, data) in entries(root)? {
@@ -160,7 +160,7 @@ impl ObjectStore {
             if is_old && name.starts_with(TEMPORARY) {
                 self.remove(&name)?;
             } else if name.starts_with(super::catalog::LINE_PREFIX) {
-                // This fails unless it is empty.
+                // Ignore the error: `remove_dir` is expected to fail for a directory that still has objects.
                 let _ = fs::remove_dir(root.join(name));
             }
         }

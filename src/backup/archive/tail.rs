@@ -24,14 +24,14 @@ const IN_FLIGHT_MS: i64 = 1000;
 #[derive(Default)]
 pub(super) struct LineTail {
     pub(super) line: LineId,
-    /// When the line began, if there was one before; else 0.
+    /// When this timeline began, or 0 if it is the archive's first.
     pub(super) gap_ms: i64,
-    /// The addresses from which the line was last read.
+    /// The addresses from which the timeline was last read.
     pub(super) members: Vec<String>,
     pub(super) copies: KnownCopies,
     /// The write interval. It is recorded so that another archiver knows how long to wait for signs of activity.
     pub(super) interval: Duration,
-    /// Whether a member has shown this process that it has the line's history.
+    /// Whether a member has confirmed to this process that its history matches the timeline.
     pub(super) is_confirmed: bool,
     /// The last txn that was read.
     pub(super) cursor: FeedCursor,
@@ -61,7 +61,7 @@ impl LineTail {
         Self { line, gap_ms, cursor, stored: cursor.zxid, ..Self::default() }
     }
 
-    /// `None` if another archiver has begun this line.
+    /// Starts a timeline in the archive. Returns `None` if another archiver has already started it.
     pub(super) fn create(store: &ObjectStore, line: LineId, cursor: FeedCursor, copy: Option<&str>) -> Result<Option<Self>> {
         let began_ms = now_ms();
         let head = cursor.head.map(|head| STANDARD.encode(head.0));
@@ -126,7 +126,7 @@ impl LineTail {
         self.has_news() && (self.is_full() || has_base || self.written.is_none_or(|written| written.elapsed() >= self.interval))
     }
 
-    /// Stores what was read, and notes the progress. Returns the bytes of the new segment.
+    /// Writes the buffered txns as a segment, and updates `progress.json`. Returns the segment's size in bytes.
     pub(super) fn write(&mut self, store: &ObjectStore) -> Result<u64> {
         let mut bytes = 0;
         if !self.records.is_empty() {
@@ -171,7 +171,8 @@ impl LineTail {
         self.offered.is_some()
     }
 
-    /// Makes the offered snapshot a base once the stored log reaches it. The ensemble may have been replaced while it was taken.
+    /// Writes the manifest that makes an uploaded snapshot usable for restores. Waits until the feed has confirmed the snapshot and all
+    /// buffered txns are stored, because the ensemble may have been replaced while the snapshot was taken.
     pub(super) fn finish_base(&mut self, store: &ObjectStore) -> Result<Option<StoredSnapshot>> {
         let Some((snapshot, true)) = self.offered.as_ref().filter(|_| self.records.is_empty()) else { return Ok(None) };
         // The leader's clock may be ahead of this one.
@@ -182,7 +183,7 @@ impl LineTail {
         Ok(self.offered.take().map(|(snapshot, _)| snapshot))
     }
 
-    /// The time up to which the line can be restored, if it can at all.
+    /// The latest time to which the timeline can be restored, or `None` if it cannot be restored yet.
     pub(super) fn restorable_ms(&self) -> Option<i64> {
         self.base.map(|(base, _)| self.stored_ms.max(base.snapshot.taken_ms - IN_FLIGHT_MS))
     }

@@ -1,4 +1,4 @@
-//! Archives that are written here without a server, then damaged, pruned and restored. The stage `archive` runs the archiver itself.
+//! Tests corruption, pruning and restores on archives that are written without a server. The `archive` stage tests the archiver process.
 
 use std::fs;
 use std::path::PathBuf;

@@ -145,7 +145,7 @@ impl SkippedZnodes {
     }
 }
 
-/// What the deleted znodes that exist again have lost, apart from their data.
+/// The ACL and sequence counter problems of deleted znodes that a client has already recreated.
 #[derive(Default)]
 struct Recreated {
     lost_acls: Vec<LostAcl>,

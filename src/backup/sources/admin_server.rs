@@ -23,7 +23,7 @@ use crate::storage::{RealFileSystem, compression_of};
 const SILENCE_MAX: Duration = Duration::from_secs(300);
 /// The number of attempts to get a snapshot without concurrent writes.
 const ATTEMPTS: u32 = 5;
-/// The server refuses a snapshot 0.3 s after another one.
+/// The pause between attempts. ZooKeeper rejects a snapshot request within 0.3 s of the previous one.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a request failed.

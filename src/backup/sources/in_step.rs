@@ -30,7 +30,7 @@ pub(in crate::backup) enum Currency {
     Unknown(String),
 }
 
-/// How to reach the client port of a member, or why there is no way.
+/// How to connect to a member's client port, or the reason why that is impossible.
 pub(in crate::backup) type Access = std::result::Result<(Host, Transport), String>;
 
 /// Fails if the member is known to be out of sync with the leader.
@@ -92,7 +92,7 @@ fn sync(host: &Host, transport: &Transport, deadline: Instant) -> std::result::R
     let mut session = Session::open(std::slice::from_ref(host), options)?;
     session.sync("/")?;
     let zxid = session.ticket().last_zxid;
-    // A session that cannot be closed ends by its timeout.
+    // Ignore a failed close, because the session expires anyway.
     let _ = session.close();
     Ok(zxid)
 }

@@ -99,7 +99,7 @@ fn quorum_addresses(ensemble: &LeaderSearch, transport: &Transport) -> Result<Ve
     let mut session = Session::open(clients, options).map_err(unavailable)?;
     let server = session.server();
     let (data, _) = session.get(CONFIG_PATH, false).map_err(unavailable)?;
-    // A session that cannot be closed ends by its timeout.
+    // Ignore a failed close, because the session expires anyway.
     let _ = session.close();
     let hosts = voters(&String::from_utf8_lossy(&data.unwrap_or_default()), server.map(|server| server.ip().to_string()).as_deref());
     if hosts.is_empty() {

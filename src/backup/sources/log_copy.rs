@@ -33,7 +33,7 @@ pub(in crate::backup) fn copy(source: &DataPaths, partial: &Partial, summary: &S
     while let Some(snapshot) = snapshots.pop() {
         match copy_since(source, partial, summary.last, &snapshot) {
             Ok(()) => {}
-            // Purged meanwhile, or damaged.
+            // A source file is corrupt, or was purged during the copy.
             Err(CopyError::Source) => {
                 partial.clear()?;
                 continue;
@@ -63,7 +63,7 @@ impl From<StorageError> for CopyError {
 
 fn copy_since(source: &DataPaths, partial: &Partial, last: Zxid, snapshot: &SnapshotName) -> std::result::Result<(), CopyError> {
     let from = source.options();
-    // Open files can be read to the end, also when the server removes them meanwhile.
+    // Open the files before copying, so that they stay readable even if the server purges them.
     let image = File::open(from.snap_dir.join(&snapshot.name)).map_err(|_| CopyError::Source)?;
     let logs = open_logs(&from.log_dir, snapshot.zxid, last)?;
     let log_bytes: u64 = logs.iter().map(|(_, used)| used).sum();
@@ -110,7 +110,7 @@ fn open_logs(dir: &Path, base: Zxid, last: Zxid) -> std::result::Result<Vec<(Log
     needed.map(|(_, name)| Ok((LogReader::open(&RealFileSystem, &dir.join(name))?, used_bytes(&dir.join(name))))).collect()
 }
 
-/// The last txn of a log up to a moment, and the first after it.
+/// Returns the last txn in the log at or before `moment`, and the first txn after `moment`.
 pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
     let files = list_logs(&RealFileSystem, dir)?.into_iter().map(|(_, name)| LogReader::open(&RealFileSystem, &dir.join(name)));
     let mut last = None;

@@ -94,7 +94,7 @@ fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, To
             refuse_running_server(&examined.settings.network)?;
             translate_all(&fs, &directories, &settings, *release)?
         }
-        // ZooKeeper takes a batch whose blocks survived only in part for corruption. Paddock's startup recovery truncates that batch.
+        // ZooKeeper treats a partly written last batch as corruption, whereas Paddock's startup recovery truncates it.
         Target::Java if let Some((log, _)) = torn_batch(fs.as_ref(), &options.log_dir)? => {
             let directories = Directories::open(&fs, &storage.data_dir, &storage.data_log_dir, false)?;
             refuse_running_server(&examined.settings.network)?;

@@ -1,4 +1,4 @@
-//! Search for a single flipped bit in a record whose checksum is wrong: the usual damage of a disk or of memory.
+//! Searches a record with a checksum mismatch for a single flipped bit, the typical corruption from a faulty disk or faulty memory.
 
 /// The modulus of Adler-32.
 const MODULUS: i64 = 65_521;

@@ -1,4 +1,4 @@
-//! Diagnosis of a data directory: the first thing that keeps a server from starting, or that a start would repair, and what to do about it.
+//! Finds the first problem in a data directory that prevents startup or that startup would repair, and chooses a remedy.
 
 use std::path::{Path, PathBuf};
 
@@ -29,7 +29,7 @@ pub(super) enum Diagnosis {
 pub(super) struct RepairStep {
     /// What is wrong.
     pub(super) problem: String,
-    /// What is done about it, as a sentence.
+    /// A sentence that describes the repair.
     pub(super) remedy: String,
     /// The acknowledged data that this repair may lose.
     pub(super) loss: Option<String>,
@@ -168,7 +168,7 @@ fn epochs(error: StorageError) -> Result<RepairStep, ToolError> {
     Ok(RepairStep { problem, remedy, loss: Some(loss.to_owned()), is_optional: false, action })
 }
 
-/// Finds a remedy for an error that stops a start.
+/// Finds a remedy for an error that prevents the server from starting.
 fn explain(fs: &dyn FileSystem, place: &DataFolders, error: StorageError) -> Result<Diagnosis, ToolError> {
     let problem = error.to_string();
     let step = |action, remedy: String, loss: Option<String>| {

@@ -73,7 +73,7 @@ impl DataFolders {
         database::inspect_either(fs, &self.options, &self.settings, database::Extent::All)
     }
 
-    /// Snapshots, log and mark.
+    /// Lists the snapshots, the log files, and the files that record how far the log is synced.
     fn history_files(&self, fs: &dyn FileSystem) -> Result<Vec<PathBuf>, StorageError> {
         let RecoveryOptions { snap_dir, log_dir, .. } = &self.options;
         let snapshots = list_snapshots(fs, snap_dir)?.into_iter().map(|snapshot| snap_dir.join(snapshot.name));
@@ -87,7 +87,7 @@ impl DataFolders {
         std::iter::once(self.options.snap_dir.as_path()).chain(log_dir)
     }
 
-    /// The files of the synced mark and its witness, if they exist.
+    /// Lists the existing files that record how far the log is synced.
     fn mark_files(&self) -> Vec<PathBuf> {
         [WITNESS_NAME, MARK_NAME].iter().map(|name| self.options.log_dir.join(name)).filter(|path| path.exists()).collect()
     }
@@ -385,7 +385,7 @@ impl FileEditor<'_> {
 
     /// Records that acknowledged txns after `last` may have been discarded.
     fn record_loss(&self, fs: &dyn FileSystem, last: crate::ids::Zxid) -> Result<(), StorageError> {
-        // A zxid with the counter 0 would claim that its epoch is unused.
+        // In a loss record, a zxid with counter 0 means that its epoch had no txns. That is not known here, so record an unknown end.
         let record = if last.counter() == 0 { loss_record::UNKNOWN_END } else { last };
         loss_record::store(fs, &self.place.options.snap_dir, Some(record))?;
         self.keep_access(fs)
@@ -471,7 +471,7 @@ impl FileEditor<'_> {
         for path in paths {
             let target = self.target(path)?;
             if fs::rename(path, &target).is_err() {
-                // The copies may be on another disk than the log.
+                // Copy instead of renaming, because the `repair-N` directory may be on a different disk than the log.
                 self.copy(path)?;
                 fs::remove_file(path).context("remove", path)?;
             }

@@ -38,7 +38,7 @@ pub(super) fn run(
     let mut absent = absent_members(&members, own)?;
     let last = match diagnosis::diagnose(fs, change.place)? {
         Diagnosis::Sound(found) => {
-            // A generated or read-only file does not show reconfigurations.
+            // Also check the membership in the config znode, because a generated or read-only configuration file misses reconfigurations.
             let logged = found.tree.get(CONFIG).and_then(|znode| Members::parse(&znode.data()?).ok());
             if let Some((newer, _)) = logged.filter(|(_, version)| ensemble.reconfig_enabled && *version > ensemble.config_version) {
                 absent.extend(absent_members(&newer, own)?);

@@ -11,7 +11,8 @@ fn flush_on_standby(pair: &Pair, has_ordered_gtids: bool) {
     database.has_ordered_gtids = has_ordered_gtids;
 }
 
-/// A lossless pair that mends by itself. With ordered GTIDs that discards the binary log, and therefore requires `rebuild = "auto"`.
+/// Returns two lossless hosts that repair errant transactions automatically. With ordered GTIDs, the repair discards the binary log, and
+/// therefore requires `rebuild = "auto"`.
 fn self_mending(has_ordered_gtids: bool) -> Pair {
     settled(if has_ordered_gtids { "lossless = true\nrebuild = 'auto'" } else { LOSSLESS })
 }

@@ -135,7 +135,7 @@ struct TermState {
     token: Option<i64>,
     followed_at: Option<Moment>,
     failback_since: Option<Moment>,
-    /// Since when this replica has been eligible for the first term.
+    /// Since when this replica has been eligible to become the role's first master.
     eligible_since: Option<Moment>,
     /// When the promotion started to wait for the local disk. The record that names this host as master must be saved before a promotion.
     unsaved_since: Option<Moment>,
@@ -618,7 +618,7 @@ impl Planner<'_> {
         self.backoff.take_if(|(until, _)| at.now >= *until);
         let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| format!("{why}{}", probe.remark));
         match (self.divergence.clone(), self.backoff.clone()) {
-            // The hints name a rebuild, which needs an active holder.
+            // Add no hint without an active master, because the hints recommend a rebuild from the master.
             (Some(what), _) if self.view.active().is_none() => self.set(Condition::Diverged, Some(&what)),
             (Some(what), _) if state.known.is_passed_over => self.set(Condition::Diverged, Some(&(what + PASSED_OVER_HINT))),
             (Some(what), _) if self.role.rebuilds_itself && self.rebuild_cooldown.is_some() && self.mendable_since.is_none() => {
@@ -636,8 +636,8 @@ impl Planner<'_> {
         (step == Step::Claim && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
     }
 
-    /// Whether this replica still leaves the first term to its source, whose address the application may use. The wait is limited, because
-    /// the source may be ineligible, or a replica itself.
+    /// Whether this replica should wait so that its replication source, whose address the application may use, becomes the first master.
+    /// The wait is limited, because the source may be ineligible, or a replica itself.
     fn yields_first_term(&mut self, now: Moment, probe: &Probe) -> bool {
         let is_replica = matches!(probe.replication, Replication::From(_) | Replication::Connecting(_)) && !self.is_adopted_writer;
         let yields = is_replica && self.view.term.is_none() && self.role.prefer.is_none() && self.report.is_ready();

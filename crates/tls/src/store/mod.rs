@@ -30,7 +30,7 @@ pub enum Fault {
     KeyPassword,
 }
 
-/// Turns the `None` of a reader into a fault.
+/// Converts a parser's `None` into an error that reports a corrupt store.
 trait Intact<T> {
     fn intact(self) -> Result<T, Fault>;
 }

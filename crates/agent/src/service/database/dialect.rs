@@ -9,7 +9,7 @@ use crate::config::role::Flavor;
 
 /// The maximum depth to which the named blocks of statements in the agent's `.sql` files can include each other through `{name}`.
 const NESTING_MAX: usize = 3;
-/// Sections that earlier releases ran. A `statements` file may still define them.
+/// The names of SQL blocks that only earlier releases ran. An operator's `statements` file may still define them.
 const RETIRED: [&str; 2] = ["pause", "forget"];
 /// Session settings for the agent's queries. They override the server's defaults, so that results are comparable between hosts.
 const SESSION: &str = "SET sql_mode = '', autocommit = 1, time_zone = '+00:00', sql_safe_updates = 0, group_concat_max_len = 4000000";

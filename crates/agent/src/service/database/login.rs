@@ -16,7 +16,7 @@ use crate::system::clock::Moment;
 
 const LOCAL_INTERVAL: Duration = Duration::from_secs(20);
 const PEER_INTERVAL: Duration = Duration::from_secs(60);
-/// Short, because a reload waits for the trial login without answering systemd's watchdog.
+/// The timeout for testing the database credentials. It is short, because a reload cannot notify systemd's watchdog during the test.
 const TRIAL_LIMIT: Duration = Duration::from_secs(3);
 
 /// A periodic login that runs in the background, so that it cannot delay a lease renewal.
@@ -31,7 +31,7 @@ impl LoginTrial {
     fn poll(&mut self, interval: Duration, connect: impl FnOnce() -> Result<Client, QueryError>) {
         if let Some(result) = self.running.as_mut().and_then(|client| client.receive().transpose()) {
             self.running = None;
-            // The health check reports a server that is down.
+            // Keep only configuration errors, because the health check already reports a server that is down.
             self.problem = result.err().filter(QueryError::is_misconfiguration).map(String::from);
         }
         let interval = if self.problem.is_some() { interval / 10 } else { interval };

@@ -19,7 +19,7 @@ use crate::service::{Errant, Probe};
 use crate::system::clock::Moment;
 use crate::system::process::{Group, POLL, wait_readable};
 
-/// The number of empty transactions that the master gets within one query timeout.
+/// The number of empty transactions that are sent to the master in one query.
 const INJECT_BATCH: usize = 20;
 const ERRANT_MAX: usize = 1000;
 /// Lines of the database client's output are truncated to this length, because a single binary log event can be a gigabyte long.
@@ -40,9 +40,10 @@ fn is_harmless(statement: &str) -> bool {
 /// The result of a binary log scan, which is too expensive to repeat with every health check.
 pub(super) struct Verdict {
     term: u64,
-    /// The errant transactions, as `Position::beyond` lists them.
+    /// The errant transactions, which this standby has and the master lacks, in the format of `Position::beyond`.
     list: String,
-    /// Their GTIDs if they change no data, and otherwise the reason why they cannot be mended.
+    /// The GTIDs of the errant transactions if none of them changes data. Otherwise, the reason why the standby cannot be repaired without
+    /// a copy of the master's data.
     gtids: Result<Vec<String>, String>,
     scanned_at: Moment,
     /// When to repeat a scan that could not read the binary log.
@@ -164,13 +165,15 @@ impl Database {
     /// Brings `self.verdict` up to date, and returns this standby's position without its errant transactions.
     fn judge(&mut self, term: &Term, probe: &Probe, call: &Call<'_>) -> Result<Position, String> {
         let known = term.start.with(&term.position).with(&self.received_from(term.address.as_ref(), probe)?);
-        // The record of the adoption does not describe a master that was restored to an earlier state.
+        // `adopted` is the master's GTID history from when the agents started to manage it. Ignore that history if the master has since
+        // been restored to an earlier state.
         let adopted = self.status.position("adopted")?;
         let known = if known.covers(&adopted) { known.with(&adopted) } else { known };
         let old = self.verdict.take().filter(|old| old.term == term.number && old.retry_at.is_none_or(|at| Moment::now() < at));
         let Some(list) = probe.position.beyond(&known, term.origin) else { return Ok(probe.position.clone()) };
         self.verdict = Some(match old {
-            // Further transactions cannot make a data change harmless.
+            // Reuse the last scan if the errant transactions are the same, or if it ruled out a repair, which further transactions cannot
+            // change.
             Some(old) if old.list == list || old.gtids.is_err() => Verdict { list, ..old },
             _ => {
                 let own = &probe.position;
@@ -178,7 +181,7 @@ impl Database {
                     Search { holder: &known, origin: term.origin, own, errant: Vec::new(), is_in_errant: false, is_complete: false };
                 let began = Moment::now();
                 let result = self.scan(search, call);
-                // A large binary log that is corrupt at its end must not keep the server busy.
+                // Delay the next scan after a read error, so that a large binary log with a corrupt end does not keep the server busy.
                 let retry_at = result.is_err().then(|| Moment::now() + self.role.timeout + Moment::now().since(began) * 10);
                 Verdict { term: term.number, list, gtids: result.flatten(), scanned_at: Moment::now(), retry_at, injected: 0 }
             }
@@ -229,7 +232,7 @@ impl Database {
         let (errant, _) = self.harmless_errant(call)?;
         if self.is_mariadb() {
             if !has_holder {
-                // As in a promotion, a backup must not delay the failover.
+                // Kill the client sessions, so that a backup's locks cannot delay the failover.
                 self.end_sessions(call);
             } else if !self.status.text("locker").is_empty() {
                 return Err(format!("{}; the repair must wait for it", self.status.text("locker")));
@@ -279,7 +282,8 @@ impl Database {
         result.map(drop)
     }
 
-    /// Without a running receiver, a start would drop the relay log. Only `follow` may do that, because it also reports the loss.
+    /// Starts the replication applier if the receiver thread is running. With both threads stopped, starting one would discard the relay
+    /// log. Only `follow` may do that, because it also reports the loss.
     fn start_applier(&mut self) -> Result<(), String> {
         self.status = self.read_status(&Call::PLAIN)?;
         if !self.is_unfinished() && ["Yes", "Connecting", "Preparing"].contains(&self.status.text(self.dialect.receiver)) {

@@ -91,7 +91,7 @@ impl Facts<'_> {
         )
     }
 
-    /// Fails unless a transaction that is written here belongs to the history of all databases.
+    /// Fails unless transactions written on this database will replicate to all other databases.
     fn require_origin(&self) -> Result<(), String> {
         let Some(Source { address, is_writable, is_peer, .. }) = &self.source else { return Ok(()) };
         let first = format!("this database replicates from {address}; run `paddock agent setup {}` on that host first", self.role);

@@ -84,7 +84,7 @@ impl Database {
         if !is_due || self.tls_exchange.has_asked || self.tls().is_some() {
             return Ok(());
         }
-        // Before the first term, there is no lease that a slow answer could endanger.
+        // Wait longer before the first master is elected, because there is no lease yet that could expire during the query.
         let limit = self.role.timeout / if call.term.is_some() { 8 } else { 2 };
         for peer in &self.role.peers {
             let Ok(mut client) = self.connect_to(peer) else { break };
@@ -110,7 +110,7 @@ impl Database {
         self.sql("publish_tls", &[("settings", &self.encoded_tls())])
     }
 
-    /// Takes the next step: reads the view, and then updates it only if it differs.
+    /// Advances the background update of the view `paddock_agent.tls`: reads the view, then rewrites it if the TLS settings differ.
     fn publish_tls(&mut self) -> Result<(), String> {
         if let Some(mut client) = self.tls_exchange.running.take() {
             let Some(answer) = client.receive().transpose() else {
@@ -206,7 +206,7 @@ impl Database {
     }
 }
 
-/// A database that version 0.4.0 or earlier has set up has no view.
+/// Extracts the TLS settings from a query of `paddock_agent.tls`. That view is missing if version 0.4.0 or earlier set up the database.
 fn published_settings(answer: Result<Row, QueryError>) -> Result<String, String> {
     match answer {
         Err(why) if why.is_missing_object() => Ok(String::new()),
