@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_member_is_asked_after_a_failure_and_a_success_forgets_all() {
+    fn a_failure_selects_the_next_member_and_a_success_clears_all_failures() {
         let tls = crate::client::tls_args::TlsArguments::default();
         let mut members =
             FeedMembers::new([1, 2].map(|port| Address::parse(&format!("127.0.0.1:{port}"), &tls).expect("an address")).into());

@@ -303,8 +303,8 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, ta
         if found != expected {
             return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
         }
-        give_away(&target.data_dir, &prepared.snap_dir)?;
-        give_away(&target.data_log_dir, &target.options().log_dir)?;
+        copy_ownership(&target.data_dir, &prepared.snap_dir)?;
+        copy_ownership(&target.data_log_dir, &target.options().log_dir)?;
         sync(&temporary)?;
         for path in OUTDATED.iter().map(|name| target.data_dir.join(name)).filter(|path| path.exists()) {
             fs::remove_file(&path).map_err(|error| BackupError::io("remove", &path, &error))?;
@@ -328,7 +328,7 @@ fn keep_private(parent: &Path, dir: &Path) -> Result<()> {
 }
 
 /// Changes the owner of the files in `dir` to the owner of the path `owner`, if this process has permission.
-fn give_away(owner: &Path, dir: &Path) -> Result<()> {
+fn copy_ownership(owner: &Path, dir: &Path) -> Result<()> {
     use std::os::unix::fs::{MetadataExt, chown};
     let wanted = fs::metadata(owner).map_err(|error| BackupError::io("look for", owner, &error))?;
     for path in names(dir)?.into_iter().map(|name| dir.join(name)).chain([dir.to_path_buf()]) {

@@ -158,7 +158,7 @@ fn only_the_newest_backups_are_kept() {
 }
 
 #[test]
-fn no_backup_is_removed_for_one_that_ends_earlier() {
+fn a_backup_is_not_pruned_in_favor_of_one_with_a_lower_zxid() {
     let place = Place::new(3);
     place.append(4, 5);
     place.back_up(Some(1)).expect("a sound source");
@@ -177,7 +177,7 @@ fn no_backup_is_removed_for_one_that_ends_earlier() {
 }
 
 #[test]
-fn a_member_that_is_empty_or_waits_is_refused_and_any_other_gets_a_note() {
+fn backup_rejects_an_empty_or_waiting_member_and_warns_about_an_unverified_one() {
     let place = Place::new(0);
     place.join();
     fs::write(place.options("data").log_dir.join("log.1"), crate::storage::log_header()).expect("writable");
@@ -212,7 +212,7 @@ fn members_get_the_same_new_epoch_and_a_later_one_from_the_next_restore() {
 }
 
 #[test]
-fn a_standalone_server_goes_on_in_a_new_epoch() {
+fn a_restored_standalone_server_continues_in_a_new_epoch() {
     let place = Place::new(3);
     place.back_up(None).expect("a sound source");
     let mut last = Zxid::new(crate::ids::Epoch(100), 0);
@@ -259,7 +259,7 @@ fn a_backup_that_was_changed_is_refused() {
 }
 
 #[test]
-fn a_source_without_its_log_or_with_damage_is_refused() {
+fn a_source_with_a_missing_log_or_corruption_is_refused() {
     let place = Place::new(3);
     let log = place.options("data").log_dir.join("log.1");
     let mut bytes = fs::read(&log).expect("a log");
@@ -273,7 +273,7 @@ fn a_source_without_its_log_or_with_damage_is_refused() {
 }
 
 #[test]
-fn a_snapshot_that_is_not_loaded_is_summed_up_and_copied_all_the_same() {
+fn a_large_snapshot_is_summarized_and_copied_without_loading_it() {
     let place = Place::new(9);
     place.back_up(None).expect("a sound source");
     let large = super::large_snapshot::LargeSnapshot::read(&place.newest().join("version-2"), Zxid(9), 0).expect("sound").expect("there");

@@ -139,7 +139,7 @@ fn lock_releases_are_not_reported_as_a_deletion_but_a_failed_deleteall_is() {
 }
 
 #[test]
-fn without_a_snapshot_an_undo_knows_only_what_the_log_has_created() {
+fn without_a_snapshot_an_undo_finds_only_znodes_created_in_the_log() {
     let log = Log::new(vec![(1, create("/app/new", "1")), (1, set("/app/old", b"2")), (2, delete("/app/new")), (2, delete("/app/old"))]);
     let find =
         |root, id: &str| Removed::find(&mut log.files(), root, &id.parse().expect("a deletion"), 10_000).map(|found| found.to_json());

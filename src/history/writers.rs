@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_gets_the_line_of_the_connection_and_the_login_that_made_it() {
+    fn a_change_is_attributed_to_the_connection_and_identity_that_made_it() {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("paddock.writers.2"), line("0x1", 1, 1, "first") + &line("0x2", 1, 1, "other")).expect("writable");
         let newest = [line("0x1", 1, 5, "login"), "{\"torn\n".to_owned(), line("0x1", 30, 1, "moved")].concat();
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_with_many_lines_does_not_crowd_out_another() {
+    fn a_session_with_many_records_does_not_displace_other_sessions() {
         let lines = [json!({"session": "0x1"})].into_iter().chain((0..10_000).map(|xid| json!({"session": "0x2", "xid": xid})));
         let kept = Value::from(bounded(lines.collect()));
         assert!(kept.to_string().len() <= ANSWER_BYTES_MAX);

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_tree_is_damage() {
+    fn znodes_that_do_not_form_a_tree_are_reported_as_corruption() {
         let mut outline = Outline::new();
         outline.add("/a", 0).expect("a child of the root");
         for path in ["/a", "/b/c", "/a/", "a", "//a"] {

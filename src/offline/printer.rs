@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_reaches_a_terminal_that_it_acts_on() {
+    fn terminal_control_characters_are_escaped() {
         let text = "a\x1b[31m\u{202e}b\r\n\u{9b}1m";
         assert_eq!(one_line(text), "a\\u{1b}[31m\\u{202e}b\\r\\n\\u{9b}1m");
         assert_eq!(json_line(&serde_json::json!({ "a": "\u{9b}\u{1b}\u{202e}" })), "{\"a\":\"\\u009b\\u001b\\u202e\"}\n");

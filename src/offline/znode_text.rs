@@ -36,7 +36,7 @@ mod tests {
     use crate::proto::path::is_within;
 
     #[test]
-    fn names_that_begin_alike_are_no_descendants() {
+    fn a_shared_name_prefix_does_not_make_a_descendant() {
         for (path, top, expected) in
             [("/a/b", "/a", true), ("/a", "/a", true), ("/ab", "/a", false), ("", "/", true), ("/a", "/", true), ("/a", "/a/b", false)]
         {

@@ -222,7 +222,7 @@ fn a_valid_ticket_is_used_while_the_kdc_is_silent() {
 }
 
 #[test]
-fn clients_outlive_their_first_tickets() {
+fn clients_authenticate_after_their_first_tickets_expire() {
     let mut realm = Realm::start();
     realm.admin("modprinc -maxlife 12s alice");
     realm.run("kdc.ticket_cache('carol', 12); kdc.ticket_cache('bob', 12, renewable='1h')");

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_example_of_the_rfc() {
+    fn digests_match_the_rfc_example() {
         let text = br#"username="chris",realm="elwood.innosoft.com",nonce="OA6MG9tEQGm2hh", cnonce = "OA6MHXh6VqTrRk",,
             digest-uri="imap/elwood.innosoft.com",qop=auth"#;
         let proof = |method| Directives::parse(text).and_then(|response| response.proof("secret", method)).expect("complete");

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_means_the_same_however_it_is_saved() {
+    fn parsing_does_not_depend_on_the_file_encoding() {
         let marked = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
         let wide = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
         for bytes in [FILE.into(), FILE.replace('\n', "\r").into(), marked.clone().into(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_is_taken_once_it_is_whole() {
+    fn a_packet_is_decoded_only_when_complete() {
         for packet in [Packet::in_progress(vec![1, 2]), Packet::in_progress(Vec::new()), Packet { status: Status::Success, token: None }] {
             let bytes = packet.encode();
             assert!((0..bytes.len()).all(|end| Packet::decode(&bytes[..end]) == Ok(None)));

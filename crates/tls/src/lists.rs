@@ -25,7 +25,7 @@ struct List {
     signer: OnceLock<Vec<u8>>,
     /// The public keys of CAs that have the issuer's name but did not sign this list. They are cached because a list can be megabytes long,
     /// which is too much to hash in every handshake.
-    strangers: Mutex<Vec<Vec<u8>>>,
+    failed_signers: Mutex<Vec<Vec<u8>>>,
 }
 
 impl List {
@@ -37,15 +37,15 @@ impl List {
         if let Some(signer) = self.signer() {
             return signer.public_key == ca.public_key && self.crl.is_from(&ca.subject);
         }
-        let mut strangers = self.strangers.lock();
-        if !self.crl.is_from(&ca.subject) || strangers.iter().any(|key| key == ca.public_key) {
+        let mut failed_signers = self.failed_signers.lock();
+        if !self.crl.is_from(&ca.subject) || failed_signers.iter().any(|key| key == ca.public_key) {
             return false;
         }
         let is_signed = self.crl.verify(ca).is_ok();
         if is_signed {
             self.signer.get_or_init(|| ca.encoded.to_vec());
-        } else if strangers.len() < FAILED_SIGNERS_MAX {
-            strangers.push(ca.public_key.to_vec());
+        } else if failed_signers.len() < FAILED_SIGNERS_MAX {
+            failed_signers.push(ca.public_key.to_vec());
         }
         is_signed
     }
@@ -74,7 +74,7 @@ impl Lists {
     /// Adds the lists of one file, or refuses the file.
     pub fn add(&mut self, file: &File, crls: Vec<Crl>, context: &Context<'_>) -> Result<(), Error> {
         for crl in crls {
-            let list = List { crl, signer: OnceLock::new(), strangers: Mutex::default() };
+            let list = List { crl, signer: OnceLock::new(), failed_signers: Mutex::default() };
             let error = |what: &str| file.error(context.options, &format!("the revocation list of \"{}\" {what}", list.crl.issuer));
             if let Err(what) = list.crl.check_issued(context.now) {
                 return Err(error(&format!("{what}; check the clocks")).temporary());

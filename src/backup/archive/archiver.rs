@@ -210,12 +210,12 @@ impl Archiver<'_> {
             true => return Err(owner::still_written(&self.store, last.line, &last.why)),
             false => {}
         }
-        let is_heir = match last.has_waited() {
+        let proves_same_ensemble = match last.has_waited() {
             false => None,
             true if self.arguments.take_over == Some(last.line) => Some(true),
-            true => self.find_member(|member| last.is_heir(member))?,
+            true => self.find_member(|member| last.proves_same_ensemble(member))?,
         };
-        self.phase = match is_heir {
+        self.phase = match proves_same_ensemble {
             None => ArchiverPhase::Succeeding(last),
             Some(false) => return Err(owner::foreign(&self.store, last.line, &last.why)),
             Some(true) => {
@@ -310,7 +310,7 @@ impl Archiver<'_> {
         self.attend_to_base(&mut tail);
         let mut is_busy = !tail.is_full() && self.read(&mut tail)? >= BUSY_PAGE_BYTES;
         let gap = feed::gap(&self.members);
-        if tail.is_due() || (gap.is_some() && tail.has_news()) {
+        if tail.is_due() || (gap.is_some() && tail.has_unsaved_progress()) {
             let written = self.write(&mut tail);
             if let Err(BackupError::Damaged(why)) = &written {
                 log::warn(why);
@@ -319,7 +319,7 @@ impl Archiver<'_> {
             is_busy &= self.note(ArchiveTask::Write, written).is_some();
         }
         // After a gap, store the buffered txns before ending the timeline, because the members no longer have them.
-        let Some(why) = gap.filter(|_| !tail.has_news()) else {
+        let Some(why) = gap.filter(|_| !tail.has_unsaved_progress()) else {
             self.phase = ArchiverPhase::Following(tail);
             return Ok(is_busy);
         };
@@ -411,7 +411,7 @@ impl Archiver<'_> {
     fn finish(mut self) -> Result<()> {
         if let ArchiverPhase::Following(mut tail) = std::mem::replace(&mut self.phase, ArchiverPhase::Joining) {
             self.read(&mut tail)?;
-            if tail.has_news() {
+            if tail.has_unsaved_progress() {
                 self.write(&mut tail)?;
             }
             log::info(format_args!("stopped after transaction {}", tail.cursor.zxid));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::catalog::{Base, LineId, SnapshotId};
 use super::segment::{compress, decompress};
-use super::store::{ObjectStore, patiently};
+use super::store::{ObjectStore, with_retries};
 use crate::backup::sources::admin_server::{DownloadError, download};
 use crate::backup::state::StateSummary;
 use crate::backup::{BackupError, Result, now_ms};
@@ -94,7 +94,7 @@ impl LocalSnapshot {
                 break;
             }
             let object = compress(&[&part]);
-            if let Err(error) = patiently(PART_ATTEMPTS, PART_PAUSE, || store.create(&line.part(self.id, parts), &object)) {
+            if let Err(error) = with_retries(PART_ATTEMPTS, PART_PAUSE, || store.create(&line.part(self.id, parts), &object)) {
                 // Free the space for the log. Retention later removes any parts that remain.
                 let _ = (0..parts).try_for_each(|index| store.remove(&line.part(self.id, index)));
                 return Err(error);

@@ -81,7 +81,7 @@ impl Succession {
     }
 
     /// Whether `member` proves that the next timeline would belong to the same ensemble.
-    pub(super) fn is_heir(&self, member: &MemberCopy) -> bool {
+    pub(super) fn proves_same_ensemble(&self, member: &MemberCopy) -> bool {
         self.copies.has(member) && self.purged.is_none_or(|last| member.log_after >= last)
     }
 

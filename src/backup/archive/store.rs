@@ -173,7 +173,7 @@ impl ObjectStore {
 }
 
 /// Repeats a request while the target is unavailable.
-pub(super) fn patiently<T>(attempts: u32, pause: Duration, request: impl Fn() -> Result<T>) -> Result<T> {
+pub(super) fn with_retries<T>(attempts: u32, pause: Duration, request: impl Fn() -> Result<T>) -> Result<T> {
     for _ in 1..attempts {
         match request() {
             Err(BackupError::Unavailable(_)) => thread::sleep(pause),

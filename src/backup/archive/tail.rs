@@ -117,13 +117,13 @@ impl LineTail {
         self.records.len() >= SEGMENT_BYTES
     }
 
-    pub(super) fn has_news(&self) -> bool {
+    pub(super) fn has_unsaved_progress(&self) -> bool {
         self.answered.is_some()
     }
 
     pub(super) fn is_due(&self) -> bool {
         let has_base = matches!(self.offered, Some((_, true)));
-        self.has_news() && (self.is_full() || has_base || self.written.is_none_or(|written| written.elapsed() >= self.interval))
+        self.has_unsaved_progress() && (self.is_full() || has_base || self.written.is_none_or(|written| written.elapsed() >= self.interval))
     }
 
     /// Writes the buffered txns as a segment, and updates `progress.json`. Returns the segment's size in bytes.

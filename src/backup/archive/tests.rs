@@ -235,7 +235,7 @@ fn an_overlapping_timeline_is_not_restored_and_does_not_cause_pruning_of_the_oth
 }
 
 #[test]
-fn a_clock_that_was_ahead_makes_no_overlap() {
+fn clock_skew_is_not_mistaken_for_overlapping_timelines() {
     let ahead = Written { time_ms: crate::backup::now_ms() + 3_600_000, ..Written::new() };
     let written = ahead.segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     assert_eq!((written.count(Moment::End), written.verify()), (Ok(3), Ok(())));
@@ -247,8 +247,8 @@ fn only_a_known_copy_that_has_purged_its_log_proves_the_same_ensemble() {
     let succession = |purged| Succession::new(&written.store, LineId(1), String::new(), purged).expect("readable");
     let member = |id: Option<&str>, log_after| MemberCopy { id: id.map(str::to_owned), log_after: Zxid(log_after) };
     let members = [member(Some("own"), 9), member(Some("own"), 0), member(Some("restored"), 9), member(None, 9)];
-    assert_eq!(members.each_ref().map(|member| succession(Some(Zxid(5))).is_heir(member)), [true, false, false, false]);
-    assert_eq!(members.each_ref().map(|member| succession(None).is_heir(member)), [true, true, false, false]);
+    assert_eq!(members.each_ref().map(|member| succession(Some(Zxid(5))).proves_same_ensemble(member)), [true, false, false, false]);
+    assert_eq!(members.each_ref().map(|member| succession(None).proves_same_ensemble(member)), [true, true, false, false]);
     let watching = succession(None);
     assert_eq!(watching.has_grown(&written.store).ok(), Some(false));
     assert_eq!(watching.has_grown(&written.segment(6, 6).store).ok(), Some(true));

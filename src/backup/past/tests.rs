@@ -300,7 +300,7 @@ fn run(seed: u64) -> usize {
 }
 
 #[test]
-fn the_printed_undo_brings_back_what_was_deleted_and_nothing_else() {
+fn the_printed_undo_command_restores_exactly_the_deleted_znodes() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
     let seeds = number("UNDO_SEED").map_or(0..number("UNDO_CASES").unwrap_or(150), |seed| seed..seed + 1);
     let (cases, znodes) = (seeds.end - seeds.start, seeds.map(run).sum::<usize>());
@@ -392,7 +392,7 @@ fn a_few_top_level_paths_are_undone_separately_and_many_together() {
 }
 
 #[test]
-fn a_second_undo_does_not_queue_again_what_was_finished_since_the_first() {
+fn a_second_undo_does_not_recreate_items_consumed_since_the_first() {
     let mut world = World::new();
     world.plant(1, &["/app", "/app/job"]);
     world.delete_all(CULPRIT, "/app");

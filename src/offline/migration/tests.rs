@@ -105,7 +105,7 @@ fn changes() -> Vec<(OpCode, Body<'static>)> {
 }
 
 #[test]
-fn a_log_from_the_beginning_gets_its_first_snapshot() {
+fn a_complete_log_without_a_snapshot_gets_an_initial_snapshot() {
     let member = Member::with_log(0x2_0000_0001);
     assert!(matches!(member.tree(), Err(StorageError::SnapshotsMissing { .. })));
     let write = || write_first_snapshot(&member.fs, &member.options, &member.settings).expect("writable");
@@ -137,7 +137,7 @@ fn for_3_4_snapshot_and_log_give_the_same_tree_without_containers() {
 }
 
 #[test]
-fn for_3_5_the_tree_stays() {
+fn conversion_for_3_5_preserves_the_tree() {
     let member = Member::with_snapshots();
     let digest = member.tree().expect("sound").digest();
     assert_eq!(member.translate(V35).len(), 2);

@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistake_with_quotes_is_explained() {
+    fn a_quoting_error_is_explained() {
         let error = |line: &str| Section::parse(Path::new("f"), &format!("a = 1\r\n{line}\r\n")).err().unwrap();
         for (line, end) in [
             ("servers = 10.0.0.1:2181", r#"write servers = "10.0.0.1:2181""#),

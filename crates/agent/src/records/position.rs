@@ -249,14 +249,14 @@ mod tests {
     }
 
     #[test]
-    fn a_diverged_set_is_named() {
+    fn errant_transactions_of_a_gtid_set_are_listed() {
         let origin = crc32fast::hash(B.as_bytes()).into();
         assert_eq!(set("A:1-5,B:1-90").beyond(&set("A:1-5,B:1"), origin), None);
         assert_eq!(set("A:1-9:fix:1,B:1-90").beyond(&set("A:1-3:5-7"), origin).unwrap(), set("A:4:8-9,A:fix:1").as_str());
     }
 
     #[test]
-    fn positions_are_joined_and_cut() {
+    fn unions_and_shared_parts_of_positions_are_computed() {
         assert_eq!(set("A:1-5:9").with(&set("A:3-7,B:1")), set("A:1-7:9,B:1"));
         assert_eq!(at("0-1-5").with(&at("0-1-3,0-7-6")), at("0-1-5,0-7-6"));
         assert_eq!(at("0-7-6,0-2-8,0-9-10").applied_part(&at("0-1-9"), 2), at("0-7-6"));
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn diverged_transactions_are_named() {
+    fn errant_mariadb_transactions_are_listed() {
         assert_eq!(at("0-1-5").beyond(&at("0-1-3"), 2).unwrap(), "0-1-4 to 0-1-5");
         assert_eq!(at("0-1-3,0-2-90").beyond(&at("0-1-3"), 2), None);
         assert_eq!(at("0-2-90,0-1-91").beyond(&at("0-1-3"), 2).unwrap(), "0-1-91 to 0-1-91");

@@ -124,7 +124,7 @@ fn unknown_fields_and_missing_optional_ones_are_tolerated() {
 }
 
 #[test]
-fn a_wrong_field_is_named() {
+fn the_error_names_the_invalid_field() {
     let numbers = json!([null, -1, 1.0, "1", 1u64 << 53]);
     let term = json!({
         "term": numbers, "since_ms": numbers, "origin": numbers, "host": [null, "../x"], "site": ["a\u{1b}[2J", 1], "successor": [""],
@@ -145,7 +145,7 @@ fn a_wrong_field_is_named() {
 }
 
 #[test]
-fn foreign_text_becomes_one_line() {
+fn untrusted_text_is_reduced_to_one_line() {
     assert_eq!(with::<Candidate>(STANDBY, "reason", Some(json!(" a\nb "))).unwrap().reason.as_deref(), Some("a b"));
     assert_eq!(with::<HostReport>(HOST, "problems", Some(json!(["a\u{1b}b\u{202e}c"]))).unwrap().problems, ["a b c"]);
 }

@@ -12,7 +12,7 @@ fn with_writer(host: usize) -> Pair {
 }
 
 #[test]
-fn the_writer_of_an_adopted_pair_never_stops_and_gets_the_first_term() {
+fn an_existing_master_stays_writable_and_wins_the_first_election() {
     let mut pair = with_writer(B);
     // `b` is elected only because it was master before the agents started. Otherwise `a` would win the tie by its host name.
     pair.until(|world| {
@@ -25,7 +25,7 @@ fn the_writer_of_an_adopted_pair_never_stops_and_gets_the_first_term() {
 }
 
 #[test]
-fn an_adopted_writer_stays_on_without_its_peer_and_without_the_ensemble() {
+fn an_existing_master_stays_writable_without_its_peer_or_the_ensemble() {
     for cut in [A, B] {
         let mut pair = with_writer(B);
         pair.world().connections[cut].is_partitioned = true;
@@ -35,7 +35,7 @@ fn an_adopted_writer_stays_on_without_its_peer_and_without_the_ensemble() {
 }
 
 #[test]
-fn an_adopted_writer_is_demoted_when_another_host_has_a_term() {
+fn an_existing_master_is_demoted_when_another_host_is_elected() {
     let mut pair = with_writer(B);
     pair.world().connections[B].is_partitioned = true;
     pair.world().databases[A].failing.push("promote");
@@ -67,7 +67,7 @@ fn a_switch_waits_for_a_long_write_a_backup_and_lag() {
 }
 
 #[test]
-fn the_old_master_goes_on_if_its_successor_dies_before_it_is_on() {
+fn the_old_master_resumes_if_its_successor_dies_before_promotion() {
     let mut pair = settled(LOSSLESS);
     pair.world().ask(Action::Switch, B);
     pair.until(|world| world.view.number() == 2);
@@ -76,7 +76,7 @@ fn the_old_master_goes_on_if_its_successor_dies_before_it_is_on() {
 }
 
 #[test]
-fn what_a_lossless_standby_has_received_counts() {
+fn a_standby_with_unapplied_transactions_stays_in_sync_only_if_lossless() {
     for (keys, stays) in [(LOSSLESS, true), ("", false)] {
         let mut pair = settled(keys);
         pair.world().databases[B].applies_up_to = Some(1);
@@ -108,7 +108,7 @@ fn a_rebuild_that_does_not_help_is_not_repeated() {
 }
 
 #[test]
-fn the_master_names_a_peer_without_an_agent() {
+fn the_master_reports_a_peer_without_an_agent() {
     let mut pair = settled("");
     assert_eq!(pair.agent(A).problems.lock()["standby of db"], None);
     pair.world().connections[B].is_partitioned = true;

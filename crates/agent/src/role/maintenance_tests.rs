@@ -55,7 +55,7 @@ fn a_locked_out_master_is_fenced_if_its_znodes_are_deleted() {
 }
 
 #[test]
-fn a_flush_is_mended_while_the_standby_stays_ready() {
+fn an_errant_flush_is_repaired_while_the_standby_stays_ready() {
     for has_ordered_gtids in [false, true] {
         let mut pair = self_mending(has_ordered_gtids);
         flush_on_standby(&pair, has_ordered_gtids);
@@ -121,7 +121,7 @@ fn a_binary_log_is_not_discarded_if_rebuilds_are_manual() {
 }
 
 #[test]
-fn nothing_is_mended_during_a_pause_or_after_a_data_change() {
+fn errant_transactions_are_not_repaired_while_paused_or_if_they_changed_data() {
     let mut pair = settled("rebuild = 'auto'");
     pair.world().view.is_paused = true;
     flush_on_standby(&pair, true);
@@ -133,7 +133,7 @@ fn nothing_is_mended_during_a_pause_or_after_a_data_change() {
 }
 
 #[test]
-fn a_failing_mend_is_reported_and_retried_before_any_copy() {
+fn a_failed_repair_is_reported_and_retried_before_a_rebuild() {
     let mut pair = settled("rebuild = 'auto'");
     pair.world().databases[B].failing.push("mend");
     flush_on_standby(&pair, true);

@@ -65,7 +65,7 @@ fn the_last_master_gets_the_next_term_and_the_old_one_is_rebuilt() {
 }
 
 #[test]
-fn the_old_master_waits_for_the_host_with_the_better_copy() {
+fn the_old_master_waits_for_the_most_up_to_date_host() {
     for record_loss in RECORD_LOSSES {
         let (mut pair, backup) = failed_over(AUTO);
         lose_host(&mut pair.world(), B);
@@ -98,7 +98,7 @@ fn a_restore_is_noticed_by_a_host_that_was_lost_before_the_backup() {
 }
 
 #[test]
-fn a_standby_that_was_in_sync_at_the_time_of_the_backup_does_not_succeed() {
+fn a_standby_that_was_in_sync_only_at_backup_time_is_not_promoted() {
     for record_loss in RECORD_LOSSES {
         let mut pair = settled(AUTO);
         let backup = pair.world().backup();
@@ -134,7 +134,7 @@ fn a_lease_from_the_old_ensemble_ends_before_an_operator_can_promote_another_hos
 }
 
 #[test]
-fn after_an_operators_choice_no_term_repeats_and_the_better_copy_stays() {
+fn a_forced_promotion_reuses_no_term_and_preserves_the_newer_replica() {
     for (record_loss, has_forgotten) in RECORD_LOSSES.into_iter().flat_map(|record_loss| [(record_loss, false), (record_loss, true)]) {
         let (mut pair, backup) = failed_over(AUTO);
         lose_host(&mut pair.world(), B);
@@ -159,7 +159,7 @@ fn after_an_operators_choice_no_term_repeats_and_the_better_copy_stays() {
 }
 
 #[test]
-fn hosts_that_remember_nothing_are_stopped_by_each_others_data() {
+fn diverged_hosts_without_a_saved_term_are_not_promoted() {
     for record_loss in [0, 2, 3].map(|index| RECORD_LOSSES[index]) {
         let (mut pair, backup) = failed_over(AUTO);
         record_loss(&mut pair.world(), &backup);
@@ -172,7 +172,7 @@ fn hosts_that_remember_nothing_are_stopped_by_each_others_data() {
 }
 
 #[test]
-fn a_master_that_has_noticed_nothing_does_not_overwrite_the_better_copy() {
+fn a_master_unaware_of_a_restore_does_not_overwrite_a_newer_replica() {
     let (mut pair, backup) = failed_over(AUTO);
     lose_host(&mut pair.world(), B);
     pair.world().restore(&backup, false);
@@ -187,7 +187,7 @@ fn a_master_that_has_noticed_nothing_does_not_overwrite_the_better_copy() {
 }
 
 #[test]
-fn a_host_with_the_wrong_servers_unseats_no_master() {
+fn a_host_connected_to_the_wrong_ensemble_does_not_depose_the_master() {
     let (pair, _) = failed_over(LOSSLESS);
     let agent = pair.agent(B);
     let state = &mut *agent.candidacy.state.lock();
@@ -212,7 +212,7 @@ fn a_host_with_the_wrong_servers_unseats_no_master() {
 }
 
 #[test]
-fn a_last_holder_that_has_less_than_its_standby_is_not_promoted() {
+fn a_previous_master_that_is_behind_its_standby_is_not_promoted() {
     let mut pair = settled(LOSSLESS);
     pair.world().view.is_paused = true;
     assert!(pair.world().commit(A));
@@ -225,7 +225,7 @@ fn a_last_holder_that_has_less_than_its_standby_is_not_promoted() {
 }
 
 #[test]
-fn a_term_that_cannot_be_saved_is_not_promoted() {
+fn a_host_is_not_promoted_until_its_term_is_saved() {
     let mut pair = settled("");
     pair.world().connections[B].is_disk_stuck = true;
     pair.world().databases[A].kill();
@@ -236,7 +236,7 @@ fn a_term_that_cannot_be_saved_is_not_promoted() {
 }
 
 #[test]
-fn the_record_lists_the_last_changes() {
+fn the_term_record_lists_recent_master_changes() {
     let (mut pair, _) = failed_over(AUTO);
     heal(&mut pair.world());
     pair.until(is_in_sync(A));

@@ -218,7 +218,7 @@ fn no_long_run_has_two_active_hosts() {
 }
 
 #[test]
-fn a_successor_that_waits_less_is_caught() {
+fn the_model_detects_a_successor_that_is_promoted_too_early() {
     for told in [Duration::ZERO, S / 2] {
         assert!(search([100, 110], told).is_some());
         assert!(run_random(told).is_err());

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_made_is_named_and_tried_again() {
+    fn a_failure_to_create_the_directory_is_reported_and_retried() {
         let dir = tempfile::tempdir().unwrap();
         let below = dir.path().join("state");
         std::fs::write(&below, "").unwrap();

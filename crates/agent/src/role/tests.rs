@@ -27,7 +27,7 @@ fn standby(sequence: u64, instance: u64) -> Candidate {
 }
 
 #[test]
-fn a_standby_is_in_sync_once_it_has_all_that_it_did_not_acknowledge() {
+fn a_standby_is_in_sync_once_it_has_all_asynchronous_commits() {
     let mut standbys = Standbys::default();
     let mut list = BTreeMap::new();
     let mut listed = |holder, is_synchronous, report| {

@@ -241,7 +241,7 @@ fn a_host_without_a_quorum_is_not_rebuilt() {
 }
 
 #[test]
-fn the_role_goes_back_to_the_preferred_site_after_one_timeout() {
+fn the_role_fails_back_to_the_preferred_site_after_one_timeout() {
     let mut pair = settled("prefer = 'a'\nfailback = true");
     pair.world().ask(Action::Switch, B);
     pair.until(is_in_sync(A));
@@ -249,7 +249,7 @@ fn the_role_goes_back_to_the_preferred_site_after_one_timeout() {
 }
 
 #[test]
-fn an_agent_that_leaves_gives_the_role_back_and_does_not_take_it_again() {
+fn a_stopping_agent_releases_the_role_and_does_not_claim_it_again() {
     let mut pair = settled("");
     pair.world().databases[B].kill();
     *pair.agent(A).is_leaving.lock() = true;
@@ -295,7 +295,7 @@ fn a_promotion_waits_while_the_guard_runs_a_hook() {
 }
 
 #[test]
-fn what_the_guard_has_fenced_is_not_fenced_again() {
+fn a_service_fenced_by_the_guard_is_not_fenced_again() {
     let mut pair = settled("");
     pair.world().connections[A].is_partitioned = true;
     pair.world().databases[A].failing = vec!["demote"];
@@ -306,7 +306,7 @@ fn what_the_guard_has_fenced_is_not_fenced_again() {
 }
 
 #[test]
-fn a_promotion_that_outlasts_its_lease_is_cancelled_and_costs_no_pause() {
+fn a_promotion_that_outlasts_its_lease_is_cancelled_without_backoff() {
     let mut pair = settled("");
     pair.world().databases[B].slow.insert("promote", S);
     pair.world().databases[A].kill();
@@ -322,7 +322,7 @@ fn a_promotion_that_outlasts_its_lease_is_cancelled_and_costs_no_pause() {
 }
 
 #[test]
-fn the_report_tells_whether_commits_wait_and_a_host_with_another_key_is_named() {
+fn synchronous_commits_and_mismatched_lossless_settings_are_reported() {
     let mut pair = settled(LOSSLESS);
     let waits = |world: &World| NAMES.map(|name| world.view.candidates[name].is_synchronous);
     assert_eq!(waits(&pair.world()), [Some(true), None]);

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_library_holds_the_lock_alone_and_other_children_do_not_count() {
+    fn a_library_contender_is_exclusive_and_unrelated_children_are_ignored() {
         for other in ["_c_1-lock-0000000003", "ff__lock__0000000003", "ff__rlock__0000000003", "_c_1-latch-0000000003"] {
             assert_eq!(admitted(&["paddock-a-5-lock-0000000004", other, "notes", "item-0000000000", "€€€€"]), [3]);
         }

@@ -100,7 +100,7 @@ fn separators_within_a_component_stay_escaped() {
 }
 
 #[test]
-fn names_of_keys_may_differ_in_case_alone() {
+fn key_principals_are_compared_case_insensitively() {
     let is_same = |name| Principal::parse(name).unwrap().eq_ignore_case(&Principal::parse("a/b@R").unwrap());
     assert!(is_same("A/B@r"));
     assert_eq!(["a@R", "a/b/c@R", "a/c@R", "a/b@S", r"a\/b@R"].map(is_same), [false; 5]);

@@ -15,7 +15,7 @@ fn assert_validation(folder: &Folder, key_store: &str, judge: &Options, expected
 }
 
 #[test]
-fn what_java_accepts_is_accepted() {
+fn certificates_that_java_accepts_are_accepted() {
     let folder = Folder::new();
     for key_store in ["good.pem", "v1.pem", "as-ca.pem", "policy.pem", "below.pem"] {
         assert_validation(&folder, key_store, &folder.options("good.pem", "ca.crt"), "accepted");

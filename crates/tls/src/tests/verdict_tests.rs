@@ -72,7 +72,7 @@ fn a_renewed_certificate_that_members_would_reject_is_not_loaded() {
 }
 
 #[test]
-fn an_expired_entry_of_the_trust_store_is_trusted_and_counts_once_it_is_used() {
+fn an_expired_trust_store_entry_is_trusted_and_reported_once_used() {
     let folder = Folder::new();
     folder.join("trusted", &["former-expired.crt", "old.crt", "ca.crt"]);
     let server = load(&folder.options("good.pem", "trusted"));

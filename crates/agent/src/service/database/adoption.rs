@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_master_has_only_the_standbys_transactions_that_its_replication_has_passed() {
+    fn a_masters_history_includes_only_the_standby_transactions_that_it_replicated() {
         let columns = [("server_id", "2"), ("position", "0-2-20"), ("applied", "0-2-9")];
         let master = Row(columns.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
         let has_diverged = |gtids: &str, is_mutual: bool| {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn no_server_gets_two_modes_ahead() {
+    fn gtid_modes_of_the_servers_differ_by_at_most_one_step() {
         let all = "rpl_semi_sync_source,rpl_semi_sync_replica,clone";
         let steps = online_steps(&[server("a", "OFF_PERMISSIVE", all), server("b", "OFF", "rpl_semi_sync_source,rpl_semi_sync_replica")]);
         let short: Vec<_> =

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_login_is_told_from_a_server_that_is_down() {
+    fn an_authentication_failure_is_distinguished_from_a_server_that_is_down() {
         let is_refused = |text| matches!(classify("MariaDB", text), QueryError::LoginRefused { .. });
         assert!(is_refused("ERROR 1045 (28000): Access denied for user 'paddock_replication'@'db2' (using password: YES)"));
         assert!(is_refused("ERROR 2002 (HY000): Received error packet: 1130 - Host 'db2' is not allowed to connect"));
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_no_statement() {
+    fn error_messages_omit_the_sql_statement() {
         let printed = "-----\nCREATE USER u IDENTIFIED BY 'secret'\n-----\nERROR 1064 (42000) at line 1: bad syntax near 'secret'";
         assert_eq!(classify("MariaDB", printed).to_string(), "MariaDB: ERROR 1064 (42000) at line 1: bad syntax");
         assert!(!classify("MariaDB", "mariadb: unknown variable 'pasword=secret'").to_string().contains("secret"));

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_judged() {
+    fn server_versions_are_checked_for_support() {
         assert_eq!(MARIADB.check_version("10.11.19-MariaDB-0+deb12u1-log"), Ok(None));
         assert!(MARIADB.check_version("12.3.1-MariaDB").unwrap().unwrap().contains("not tested"));
         assert!(MARIADB.check_version("10.6.4-MariaDB").unwrap_err().contains("10.10"));
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_goes_before_a_section_of_its_name() {
+    fn a_placeholder_value_overrides_a_section_with_the_same_name() {
         assert!(Sections::load(&MARIADB, None).unwrap().sql("loaded", &[("position", &"0-1-2")]).contains("= '0-1-2'"));
     }
 

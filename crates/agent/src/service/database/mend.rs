@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn only_transactions_without_changes_pass() {
+    fn only_transactions_without_data_changes_are_repairable() {
         let start = [("Gtid_list", "[0-1-4]"), ("Gtid", "BEGIN GTID 0-1-5"), ("Write_rows_v1", "table_id: 9"), ("Gtid", "GTID 0-2-6")];
         let with = |last| search("0-1-9", "0-1-5,0-2-6", &[&start[..], &[last]].concat());
         assert_eq!(with(("Query", "use `shop`; flush privileges")), Ok((vec!["0-2-6".to_owned()], true)));
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn mysql_names_its_gtids_otherwise() {
+    fn the_scan_recognizes_mysql_gtids() {
         let uuid = "3e11fa47-71ca-11e1-9e33-c80aa9429562";
         let next = format!("SET @@SESSION.GTID_NEXT= '{uuid}:5'");
         let events = [("Previous_gtids", ""), ("Gtid", &next), ("Query", "BEGIN"), ("Query", "COMMIT"), ("Rotate", "bin.2;pos=4")];

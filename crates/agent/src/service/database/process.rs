@@ -119,7 +119,7 @@ mod tests {
     use super::Options;
 
     #[test]
-    fn the_last_option_counts_in_any_spelling() {
+    fn the_last_occurrence_of_an_option_wins_in_any_spelling() {
         for options in ["--read-only", "--read-only=0\n--loose_read_only=ON", "--read_only=NO_LOCK_NO_ADMIN"] {
             assert!(Options::parse(options).is_on("read-only"), "{options}");
         }

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_opens_only_unchanged_and_in_its_place() {
+    fn a_modified_or_reordered_frame_fails_decryption() {
         let seal = || FrameCipher::new(Some(&"k".repeat(32))).unwrap();
         let mut sender = seal();
         let [first, second] = [b"a row", b"other"].map(|plain| sender.close(plain).unwrap());

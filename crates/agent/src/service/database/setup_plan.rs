@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_names_its_source() {
+    fn setup_on_a_replica_advises_setting_up_its_source_first() {
         for own in [READER, WRITER] {
             for source in [Some(true), Some(false), None] {
                 assert!(replica(own, source, false).plan().unwrap_err().contains("db2:3306; run `paddock agent setup db` on that host"));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn mutual_replication_begins_on_the_writer() {
+    fn with_mutual_replication_setup_starts_on_the_writable_server() {
         assert_eq!(replica(WRITER, Some(false), true).plan(), Ok(Plan::Begin));
         assert_eq!(replica(READER, Some(false), true).plan(), Ok(Plan::Begin));
         assert!(replica(READER, Some(true), true).plan().is_err());
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_writer_is_never_overwritten_or_advised_to_be() {
+    fn setup_never_performs_or_advises_an_overwrite_of_the_only_writable_server() {
         for bits in 0..32 {
             let [has_replica, is_related, replaces_data, is_managed, has_diverged] = [1, 2, 4, 8, 16].map(|bit| bits & bit != 0);
             let plan = Facts { has_replica, is_related, replaces_data, is_managed, has_diverged, ..beside(WRITER, READER) }.plan();

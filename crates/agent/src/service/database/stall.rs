@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_busy_and_large_commits_are_no_stall() {
+    fn idleness_heavy_load_and_large_commits_are_not_stalls() {
         assert_eq!(verdict(0, |_| (0, 1, 1)), None);
         assert_eq!(verdict(0, |second| (7, second, 1)), None);
         assert_eq!(verdict(0, |second| (7 + second / 3, 1, 1)), None);

@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_started_in_the_middle_overwrites_nothing() {
+    fn a_server_started_during_the_swap_overwrites_neither_old_nor_new_data() {
         for stage in ["whole", "moving"] {
             let root = tempfile::tempdir().unwrap();
             let read = |path| fs::read_to_string(root.path().join(path)).unwrap();
