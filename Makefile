@@ -184,6 +184,10 @@ power-cuts: ## recovery from a million disk images that a power cut could leave
 sweeps: ## recovery from corruption at every byte, and from faults and power cuts at every file change; make test tries one in seven
 	SWEEP_STRIDE=1 $(CARGO) test --release --locked --test recovery -- damage faults replace
 
+.PHONY: coverage
+coverage: released-debug ## line coverage of the Rust tests and the process tests, in target/coverage; as root
+	tools/coverage
+
 mistakes: ## makes deliberate mistakes in a copy of the code; the tests must catch each
 	tests/mistakes/run
 

@@ -3,30 +3,15 @@
 #
 # The servers listen on loopback, on nine ports from FIRST_PORT (21810) on. Source tools/cache.sh first.
 
+# shellcheck source=tools/llvm.sh
+. tools/llvm.sh
+
 # Pipelined loads, and those that ensembles have every day. The servers start anew for each line, so that the recovery has counts too.
 training_loads=(
   "fill --tree /tree -k 100000;get;set;create;set -c 30 -o 1 --rate 2000;mixed:90 -c 300 -o 1 --rate 10000;set -c 9 -o 1;set -c 1 -o 1"
   "exists;children;children:1000 -c 9 -o 1 -k 5;delete;mixed -c 200 -o 1;multi;multi -c 9 -o 1;watch -c 500;sessions -c 500 -o 50"
   "get -c 1 -o 1;set -c 9 -o 1 -s 100000 -k 100;get -c 9 -o 1 -s 100000 -k 100"
 )
-
-fetch_llvm_tools() {
-  micromamba create -q -y -p "$PWD/llvm" --override-channels -c conda-forge "llvm-tools=$1"
-}
-
-# Puts the llvm-profdata of rustc's LLVM on the PATH: the system's, rustup's or conda-forge's. Fails if there is none.
-find_profdata() {
-  local llvm
-  llvm=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
-  PATH=$(rustc --print sysroot)/lib/rustlib/$(rustc --print host-tuple)/bin:$PATH
-  fits() { [[ $(llvm-profdata --version 2>/dev/null) = *"LLVM version $llvm."* ]]; }
-  fits && return
-  command -v rustup >/dev/null && rustup component add llvm-tools 2>/dev/null && hash -r && fits && return
-  command -v micromamba >/dev/null || return
-  # shellcheck disable=SC2154
-  PATH=$cache/llvm-tools-$llvm/llvm/bin:$PATH
-  fetched "llvm-tools-$llvm" fetch_llvm_tools "$llvm" && fits
-}
 
 # train PROGRAM FOLDER COUNT [LINE]: runs the loads on so many servers, with a further line in zoo.cfg.
 train() (
