@@ -97,5 +97,6 @@ def writing(space: Space, service: str, **options: object) -> Iterator[Writer]:
         try:
             space.wait("the first writes", lambda: writer.failure or writer.count > 5)
             yield writer
+            assert not writer.failure, repr(writer.failure)
         finally:
             writer.is_over.set()
