@@ -29,7 +29,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - run: compat-tests/packages/on-docker
+      - run: compat-tests/pytest compat-tests/packages/test_docker.py --long
 
   book:
     runs-on: ubuntu-24.04

@@ -1,4 +1,4 @@
-"""What `docker compose up` needs from a fresh clone. `on-docker` runs the command itself, but needs a Docker engine."""
+"""What `docker compose up` needs from a fresh clone. test_docker.py runs the command itself, but needs a Docker engine."""
 import re
 import subprocess
 

@@ -4,13 +4,8 @@ import os
 import re
 import signal
 import subprocess
-import sys
 
-import stage
-
-sys.path.insert(0, str(stage.TESTS / "clients"))
-
-import languages
+from testkit import languages, stage
 
 STEP = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.MULTILINE | re.DOTALL)
 END_OF_STEP = "-- end of a step --"

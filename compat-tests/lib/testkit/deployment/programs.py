@@ -8,8 +8,7 @@ import sys
 from testkit import debian, deps, stage
 
 PACKAGES = ("mariadb-server-core", "mariadb-client", "mariadb-client-core", "libmariadb3", "libaio1", "liburing2", "libnuma1", "libedit2",
-            "libncurses6", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1", "libfaketime",
-            "python3-pymysql", "mariadb-backup")
+            "libncurses6", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1", "libfaketime", "mariadb-backup")
 MYSQL = {"mysql-8.0": "8.0.33", "mysql-8.4": "8.4.2", "mysql-9": "9.6.0"}
 NEWER_MARIADB = "mariadb-11.8"
 KINDS = ("mariadb", NEWER_MARIADB, *MYSQL)

@@ -1,29 +1,41 @@
-#!/usr/bin/env python3
 """Runs `docker compose up` and the commands of docs/operating/containers.md on Docker, whose defaults differ from Podman's.
 
 The commands run in a clone of the last commit that is made as Git for Windows makes it. They build the image from source, and delete
-volumes, so this script needs a disposable Docker engine without volumes, containers or a `paddock` image.
+volumes, so these tests need a disposable Docker engine without volumes, containers or a `paddock` image.
 """
-import argparse
-import os
+import contextlib
 import pathlib
 import re
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
-
-import stage
-from testkit.deployment.commands import all_blocks_ran, attempt, manual, run
+import pytest
+from testkit import stage
+from testkit.deployment.commands import all_blocks_ran, attempt, manual, run, succeeds
 
 BUILD_SECONDS = 3 * 3600
 ENSEMBLE = "docker/compose-ensemble.yaml"
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _clone(tmp_path_factory):
+    stage.need("docker")
+    if not succeeds("docker", "info"):
+        pytest.skip("no Docker engine is running")
+    if any(run("docker", *words, "--quiet").strip() for words in (["volume", "ls"], ["ps", "--all"], ["images", "paddock"])):
+        pytest.skip("this Docker engine has volumes, containers or a paddock image: use a disposable engine")
+    clone = tmp_path_factory.mktemp("checkout")
+    run("git", "clone", "--quiet", "--config", "core.autocrlf=true", stage.ROOT, clone)
+    with contextlib.chdir(clone):
+        yield
 
 
 def compose(*words):
     return run("docker", "compose", *words, seconds=BUILD_SECONDS)
 
 
-def up_builds_the_image(service, *options):
+@pytest.mark.parametrize(("service", "options"), [("zoo", ()), ("zoo2", ("--file", ENSEMBLE))], ids=["standalone", "ensemble"])
+def test_compose_up_builds_and_starts_the_image(service, options):
     compose(*options, "up", "--wait")
     compose(*options, "exec", "-T", service, "zkCli.sh", "create", "/built")
     assert "tickTime=2000" in compose(*options, "run", "--rm", "-T", service, "config")
@@ -31,20 +43,20 @@ def up_builds_the_image(service, *options):
     run("docker", "image", "rm", "paddock")
 
 
-def one_server():
+def test_the_manuals_commands_start_one_server():
     build = re.search("`(docker build .*?)`", pathlib.Path("docs/operating/containers.md").read_text())[1]
     run(*build.split(), seconds=BUILD_SECONDS)
     assert "Mode: standalone" in run(*manual("containers", "One server"))
     assert "[zookeeper]" in run(*manual("containers", "One server", 1))
 
 
-def three_servers():
+def test_the_manuals_restore_works_and_deletes_nothing_without_a_backup(monkeypatch):
     def cli(*words):
         compose("up", "--wait")
         return compose("exec", "-T", "zoo2", "zkCli.sh", *words)
 
     run(*manual("containers", "Three servers"))
-    os.environ["COMPOSE_FILE"] = ENSEMBLE
+    monkeypatch.setenv("COMPOSE_FILE", ENSEMBLE)
     cli("create", "/before")
     run(*manual("containers", "Restart or upgrade"))
     # There is no backup yet. Unlike `bash -e`, an operator's shell continues after an error.
@@ -58,22 +70,5 @@ def three_servers():
     compose("down", "--volumes")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.parse_args()
-    if any(run("docker", *words, "--quiet").strip() for words in (["volume", "ls"], ["ps", "--all"], ["images", "paddock"])):
-        parser.error("this Docker engine has volumes, containers or a paddock image: use a disposable engine")
-    # The containers leave files that belong to root, which another user could not delete.
-    tests = stage.Stage("on-docker", keep=True)
-    run("git", "clone", "--quiet", "--config", "core.autocrlf=true", stage.ROOT, tests.work / "clone")
-    os.chdir(tests.work / "clone")
-    tests.case("compose up builds and starts one server", up_builds_the_image, "zoo")
-    tests.case("compose up builds and starts three servers", up_builds_the_image, "zoo2", "--file", ENSEMBLE)
-    tests.case("manual: one server", one_server)
-    tests.case("manual: restart, backup and restore, also without a backup", three_servers)
-    tests.case("manual: every block has run", all_blocks_ran, "containers")
-    tests.finish()
-
-
-if __name__ == "__main__":
-    main()
+def test_every_block_of_the_manual_has_run():
+    all_blocks_ran("containers")
