@@ -15,7 +15,7 @@ fn ask(word: &str, server: &FakeServer) -> String {
 }
 
 #[test]
-fn small_words() {
+fn short_four_letter_word_responses_match_zookeeper() {
     let server = FakeServer::empty();
     assert_eq!(ask("ruok", &server), "imok");
     assert_eq!(ask("isro", &server), "rw");
@@ -49,7 +49,7 @@ fn srvr_of_a_leader_shows_proposal_sizes() {
 }
 
 #[test]
-fn read_only_mode_shows() {
+fn read_only_mode_is_reported() {
     let mut server = FakeServer::empty();
     server.mode = Mode::ReadOnly;
     assert_eq!(ask("isro", &server), "ro");
@@ -94,7 +94,7 @@ fn conf_prints_every_setting() {
 }
 
 #[test]
-fn watch_words() {
+fn watch_commands_match_zookeeper() {
     let (empty, busy) = (FakeServer::empty(), FakeServer::busy());
     assert_eq!(ask("wchs", &empty), "0 connections watching 0 paths\nTotal watches:0\n");
     assert_eq!((ask("wchc", &empty), ask("wchp", &empty)), ("\n".to_owned(), "\n".to_owned()));
@@ -139,7 +139,7 @@ fn dump_of_local_sessions() {
 }
 
 #[test]
-fn resets_reset_what_they_name() {
+fn each_reset_command_clears_only_its_own_statistics() {
     let server = FakeServer::busy();
     server.metrics().counters.response_bytes.add(9);
     assert_eq!(ask("crst", &server), "Connection stats reset.\n");

@@ -92,7 +92,7 @@ mod tests {
         os.name os.arch os.version user.name user.home user.dir os.memory.free os.memory.max os.memory.total";
 
     #[test]
-    fn the_process_has_every_key_in_order() {
+    fn the_environment_lists_every_key_in_order() {
         let environment = Environment::of_process();
         let keys: Vec<_> = environment.entries.iter().map(|(key, _)| *key).collect();
         assert_eq!(keys, KEYS.split_whitespace().collect::<Vec<_>>());

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn gauges_print_what_the_server_says() {
+    fn gauges_print_the_current_server_values() {
         let text = mntr(&FakeServer::busy());
         for expected in [
             "zk_version\t3.9.6-test, built on never\nzk_server_state\tstandalone\nzk_ephemerals_count\t3\n",

@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_spares_the_trace_mask() {
+    fn a_reset_keeps_the_trace_mask() {
         let stats = ResettableStats::default();
         stats.packets_received.add(3);
         stats.packets_sent.add(2);

@@ -503,7 +503,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_lose_nothing() {
+    fn concurrent_updates_are_not_lost() {
         let summary = PercentileSummary::default();
         std::thread::scope(|scope| {
             for _ in 0..4 {
@@ -542,7 +542,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn percentiles_are_within_a_thirty_second(mut values in prop::collection::vec(0i64..100_000, 1..300)) {
+        fn percentile_error_is_at_most_1_in_32(mut values in prop::collection::vec(0i64..100_000, 1..300)) {
             let summary = PercentileSummary::default();
             values.iter().for_each(|v| summary.record(*v));
             values.sort_unstable();

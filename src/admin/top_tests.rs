@@ -55,7 +55,7 @@ fn column<'a>(top: &'a Value, table: &str, measure: &str) -> Vec<(&'a str, f64)>
 
 /// Each server gets 15,000 requests a second for 1,000 keys.
 #[test]
-fn the_ten_heaviest_keys_of_a_zipf_load_come_in_their_order() {
+fn the_top_ten_keys_of_a_zipf_load_are_ranked_correctly() {
     let bounds: Vec<f64> = (1..=1000)
         .scan(0.0, |sum, rank| {
             *sum += f64::from(rank).powf(-0.99);
@@ -81,7 +81,7 @@ fn the_ten_heaviest_keys_of_a_zipf_load_come_in_their_order() {
 
 /// Each round's cost is a multiple of several small periods, so a fixed countdown would always sample the same request.
 #[test]
-fn rates_are_right_for_any_mix_of_costs_and_after_a_sudden_flood() {
+fn rates_are_accurate_for_mixed_costs_and_after_a_load_spike() {
     let mut server = Server::new(4);
     for step in 0..200_000 {
         for (path, cost) in [("/small", 1), ("/large", 12), ("/middle", 3)] {
@@ -135,7 +135,7 @@ fn a_light_load_is_counted_exactly_by_each_key() {
 }
 
 #[test]
-fn no_secret_of_a_digest_login_is_shown() {
+fn digest_credentials_are_never_shown() {
     let mut server = Server::new(1);
     for credentials in ["alice:secret", "alice:other", "password-alone", &"p".repeat(TEXT_BYTES_MAX - 10), &"p".repeat(5000)] {
         let id = digest_id(AuthRules::default().digest_algorithm, credentials.as_bytes());
@@ -147,7 +147,7 @@ fn no_secret_of_a_digest_login_is_shown() {
 }
 
 #[test]
-fn hidden_paths_make_one_row_and_any_answer_of_a_server_is_taken() {
+fn hidden_paths_merge_into_one_row_and_malformed_responses_are_tolerated() {
     let (mut server, query) = (Server::new(1), query("by=path&seconds=1").expect("valid"));
     ["/hidden/a", "/hidden/b", "/hidden"].into_iter().for_each(|path| server.get(path, 1, 0));
     let parts = [(1, server.part(&query, 1000)), (2, json!({"total": "x", "path": [7, [null, [-1]], {}]})), (3, Value::Null)];
@@ -157,7 +157,7 @@ fn hidden_paths_make_one_row_and_any_answer_of_a_server_is_taken() {
 }
 
 #[test]
-fn a_row_by_events_has_the_requests_of_a_server_without_events() {
+fn sorting_by_events_includes_requests_from_servers_without_events() {
     let (mut written, mut watched, mut event) = (Server::new(1), Server::new(2), Vec::new());
     encode_event(&mut event, Zxid(1), EventType::NodeDataChanged, "/a");
     written.get("/a", 3, 0);
@@ -168,7 +168,7 @@ fn a_row_by_events_has_the_requests_of_a_server_without_events() {
 }
 
 #[test]
-fn a_part_is_small_whatever_the_paths() {
+fn a_server_summary_has_a_bounded_size_for_any_paths() {
     let (mut server, query) = (Server::new(1), query("seconds=60").expect("valid"));
     (0..3000).for_each(|number| server.get(&format!("/{number}{}", "\u{1}é".repeat(400)), 1, number * 10));
     let part = server.part(&query, 60_000);
@@ -187,7 +187,7 @@ fn a_wrong_parameter_is_named() {
 }
 
 #[test]
-fn json_has_no_character_that_steers_a_terminal() {
+fn json_output_has_no_terminal_control_characters() {
     let value = json!({"key": "/\u{1b}[2J\u{9b}\u{202e}\n"});
     let text = printable_json(&value);
     assert!(text.is_ascii() && !text.contains('\u{1b}'));

@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_default_is_what_status_needs() {
+    fn the_default_whitelist_allows_the_words_that_status_needs() {
         assert_eq!(allowed(&Whitelist::parse("", false)), ["hlth", "srvr", "whoi"]);
         assert_eq!(allowed(&Whitelist::parse("", true)), ["hlth", "isro", "srvr", "whoi"]);
     }

@@ -183,7 +183,7 @@ impl Member {
 }
 
 #[test]
-fn no_kill_during_a_repair_leaves_files_that_vote_with_less() {
+fn a_crash_during_a_repair_never_lets_the_server_vote_with_missing_txns() {
     let harms: [&[&str]; 6] = [
         &[],
         &["data"],
@@ -212,7 +212,7 @@ fn no_kill_during_a_repair_leaves_files_that_vote_with_less() {
 }
 
 #[test]
-fn a_step_that_finds_the_disk_full_is_repeated_but_no_sync() {
+fn operations_other_than_fsync_are_retried_on_a_full_disk() {
     for step in 0.. {
         let (mut member, failed, purges) = (Member::new(), Arc::new(Mutex::new(None)), Arc::new(AtomicUsize::new(0)));
         let (noted, counted, mut numbers) = (Arc::clone(&failed), Arc::clone(&purges), 0..);

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_given_count_alone_decides() {
+    fn an_explicit_snap_count_ignores_the_snapshot_size() {
         let mut due = SnapshotDue::new(Some(10), None, 7);
         assert!(!due.count(5, 1, || u64::MAX));
         assert!(due.count(6, 1, || u64::MAX));
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn without_one_a_large_tree_waits_for_a_long_log() {
+    fn without_snap_count_a_large_tree_delays_the_snapshot_until_the_log_is_large() {
         let mut due = SnapshotDue::new(None, None, 7);
         assert!(!due.count(1_000_000, 1000, || 1000));
         assert!(due.count(1, 1, || 1000));
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn few_large_txns_make_one_due_and_members_differ() {
+    fn log_size_triggers_a_snapshot_at_a_randomized_threshold() {
         let txns_until_due = |seed: u64, snapshot_mib: u64| {
             let mut due = SnapshotDue::new(None, None, seed);
             (1..2000).find(|_| due.count(1, 1 << 20, || snapshot_mib << 20))

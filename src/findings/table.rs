@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_findings_from_the_third_in_a_minute_until_a_quiet_minute() {
+    fn three_events_in_a_minute_are_a_finding_until_a_minute_passes_without_one() {
         let mut table = FindingTable::new();
         let expiry = Finding::new(Code::SessionExpired, "expired");
         for _ in 0..5 {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_grows_neither_the_table_nor_the_log() {
+    fn a_burst_of_events_grows_neither_the_table_nor_the_log() {
         let mut table = FindingTable::new();
         let mut lines = Vec::new();
         for number in 0..10_000 {

@@ -367,7 +367,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_on_every_address_is_asked_on_localhost() {
+    fn a_wildcard_address_is_contacted_through_localhost() {
         let mut settings = Settings::new(Path::new("/data"), 2190);
         let mut asked = |address: Option<&str>| {
             settings.network.client_port_address = address.map(str::to_owned);

@@ -72,7 +72,7 @@ mod tests {
     const CPU: Duration = Duration::from_micros(50);
 
     #[test]
-    fn threads_follow_the_wait_for_the_disk_and_the_cores() {
+    fn the_thread_count_scales_with_disk_latency_and_core_count() {
         let threads = |pace: &mut FetchPace, micros| {
             (0..1000).for_each(|_| pace.count_read(Instant::now(), Duration::from_micros(micros), CPU));
             pace.threads()

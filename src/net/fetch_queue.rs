@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_behind_long_reads_get_further_threads() {
+    fn jobs_blocked_by_slow_reads_get_additional_threads() {
         let queue = FetchQueue::new(4);
         let checked_limit = || {
             queue.lift_limit_if_stuck();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn each_job_is_taken_by_a_thread_within_the_limit_while_that_changes() {
+    fn every_job_runs_within_the_thread_limit_while_the_limit_changes() {
         let (queue, (taken, jobs)) = (Arc::new(FetchQueue::new(4)), mpsc::channel());
         // Thread 0 is not started, which simulates a thread stuck in a slow read.
         let threads = [1, 2, 3].map(|number| {

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_wildcard_of_ipv4_is_for_ipv6_too() {
+    async fn the_ipv4_wildcard_also_listens_on_ipv6() {
         let listener = bind(SocketAddr::from(([0, 0, 0, 0], 0)), 0).expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         assert!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.is_ok());
@@ -105,7 +105,7 @@ mod tests {
     /// A server that is accidentally started twice must detect the port conflict before it touches the data, even if the first instance is
     /// not yet listening.
     #[tokio::test]
-    async fn a_reserved_port_is_taken_and_closed() {
+    async fn a_reserved_port_cannot_be_bound_and_refuses_connections() {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let reserved = reserve(any).expect("a free port");
         let address = reserved.socket.local_addr().ok().and_then(|address| address.as_socket()).expect("bound");

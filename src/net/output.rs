@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_that_may_be_kept_is_used_again() {
+    fn a_buffer_within_the_size_limit_is_reused() {
         for (kept_bytes, is_kept) in [(KEPT_BYTES, false), (256 << 10, true)] {
             let mut output = OutputQueue::keeping(kept_bytes);
             output.queue().resize(40_000, 7);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn long_buffers_are_sealed_and_keep_their_place() {
+    fn full_buffers_are_sealed_and_sent_in_order() {
         let mut output = OutputQueue::default();
         output.queue().extend_from_slice(b"first");
         let first = output.begin_write().expect("something waits");

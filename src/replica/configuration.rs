@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_comes_back_and_what_is_none_is_none() {
+    fn configuration_text_round_trips_and_invalid_text_is_rejected() {
         let members = Members::of_lines(&[("server.1", "a:1:2;h:3"), ("server.2", "[::1]:1:2:observer;4")]);
         let made = configuration(&members, 0x1_0000_0005);
         assert_eq!((READER.parse)(&made.text), Some(made));

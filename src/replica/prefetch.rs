@@ -36,7 +36,7 @@ mod tests {
     use crate::zab::{AuthInfo, LinkId};
 
     #[test]
-    fn paths_are_found_behind_the_headers_and_short_records_have_none() {
+    fn paths_are_extracted_after_the_headers_unless_the_record_is_too_short() {
         let (mut payload, header) = (Vec::new(), TxnHeader { client_id: 1, cxid: 2, zxid: 3, time: 4, type_: 2 });
         txn::encode_into(&mut payload, &header, &Body::Delete(DeleteTxn { path: Some("/a/b".into()) }), None);
         let cut_short = (0..=payload.len()).map(|end| &payload[..end]);

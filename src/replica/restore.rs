@@ -271,7 +271,7 @@ mod tests {
 
     /// ZooKeeper recounts quota usage after loading a snapshot, and updates it incrementally during replay.
     #[test]
-    fn usage_is_recounted_behind_a_snapshot_and_not_behind_the_log() {
+    fn quota_usage_is_recounted_after_a_snapshot_but_not_after_log_replay() {
         let mut restored = Restored::new(1, OwnerRules::default(), true);
         for (index, (path, data)) in
             [("/a", "1"), ("/zookeeper/quota/a", ""), (&quota::limits_path("/a"), "count=9"), (&quota::stats_path("/a"), "")]
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_snapshot_of_java_promises_no_digest() {
+    fn the_zero_digest_in_zookeepers_first_snapshot_is_ignored() {
         let version = crate::tree::digest::DIGEST_VERSION;
         for (at, digest, mismatches) in [(0, 0, 0), (0, 1, 1), (7, 0, 1)] {
             let mut restored = Restored::new(1, OwnerRules::default(), true);
@@ -302,7 +302,7 @@ mod tests {
 
     /// A fuzzy snapshot from a ZooKeeper leader contains a later txn, so digests cannot match until that txn is replayed.
     #[test]
-    fn digests_count_from_the_end_of_a_fuzzy_snapshot() {
+    fn digests_are_verified_from_the_end_of_a_fuzzy_snapshot() {
         let mut sound = Restored::new(1, OwnerRules::default(), true);
         let anyone = || Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
         let body = |path: &'static str, parent_c_version| {

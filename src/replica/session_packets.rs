@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_comes_out_as_it_went_in() {
+    fn a_forwarded_request_round_trips() {
         let request = Forwarded { session: SessionId(7), cxid: -3, op: OpCode::CREATE, body: Bytes::from_static(b"body") };
         let identities: Arc<[Identity]> = [Identity::new("ip", "::1")].into();
         let mut client = LastClient::default();
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn touches_and_validity_have_the_sizes_of_the_wire() {
+    fn ping_and_revalidate_payloads_match_the_wire_format() {
         let both = [(SessionId(1), 4000), (SessionId(-2), 5000)];
         let ping = SessionPacket { kind: SessionPacketKind::Ping, zxid: Zxid(9), data: Some(touches(both.into_iter())), authinfo: None };
         assert_eq!(ping.data.as_ref().map(Bytes::len), Some(24));

@@ -286,7 +286,7 @@ mod tests {
 
     /// The vectors of docs/protocol/client.md §8.3.
     #[test]
-    fn digests_are_those_of_java() {
+    fn digests_match_zookeeper() {
         for (credentials, id) in [
             ("super:test", "super:D/InIHSb7yEEbrWz8b9l71RjZJU="),
             ("user:test", "user:tl+z3z0vO6PfPfEENfLF96E6pM0="),
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_another_ensemble_is_sent_away() {
+    fn a_client_of_another_ensemble_is_disconnected() {
         let verdict = |ensemble, name: Option<&'static [u8]>| {
             AuthRules { ensemble, ..AuthRules::default() }.authenticate(Some("ensemble"), name, IpAddr::from([127, 0, 0, 1]))
         };

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_and_odd_flags_fail_the_whole_multi() {
+    fn reads_and_invalid_flags_fail_the_whole_multi() {
         let read = records::GetDataRequest { path: Some("/a".into()), watch: false };
         assert_eq!(decode(OpCode::MULTI, &multi(4, &read)), Err(WriteError::NotInMulti(4)));
         for flags in [5, 6, 7, -1] {
@@ -222,7 +222,7 @@ mod tests {
 
     /// ZooKeeper constructs each op before it checks whether the multi mixes reads and writes.
     #[test]
-    fn a_null_acl_behind_a_read_comes_before_the_mixture() {
+    fn a_null_acl_error_takes_precedence_over_a_read_in_a_multi() {
         let read = records::GetDataRequest { path: Some("/a".into()), watch: false };
         let behind_read = |acl| {
             let mut body = records::MultiHeader { type_: 4, done: false, err: -1 }.to_vec();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_of_no_mode_come_before_a_null_acl() {
+    fn an_invalid_flags_error_takes_precedence_over_a_null_acl() {
         let create = |flags| records::CreateRequest { path: Some("/a".into()), data: None, acl: None, flags };
         for flags in [-1, 7] {
             assert_eq!(decode(OpCode::MULTI, &multi(1, &create(flags))), Err(WriteError::Flags(flags)));

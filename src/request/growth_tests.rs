@@ -162,7 +162,7 @@ fn full() -> Leader {
 }
 
 #[test]
-fn only_growth_is_refused_and_a_delete_makes_room() {
+fn only_growth_is_refused_and_a_delete_frees_memory() {
     let mut leader = full();
     assert!(!leader.write(create("/new", 5000, 0)) && !leader.write(set("/big", 105_000)));
     assert!(!leader.write(set_acl("/big", &"x".repeat(5000))));
@@ -175,7 +175,7 @@ fn only_growth_is_refused_and_a_delete_makes_room() {
 }
 
 #[test]
-fn a_tree_far_above_a_new_ceiling_has_a_reserve_too() {
+fn a_tree_far_above_a_new_memory_limit_still_has_a_reserve() {
     let mut leader = full();
     leader.ceiling.whole /= 2;
     assert!(!leader.write(create("/parent", 0, 0)) && !leader.write(create("/new", 1, 0)));
@@ -216,7 +216,7 @@ fn a_small_subtree_grows_while_a_large_one_has_filled_the_tree() {
 }
 
 #[test]
-fn the_sum_of_a_multi_counts() {
+fn a_multi_is_checked_by_its_total_growth() {
     let mut leader = full();
     assert!(!leader.write(Write::Multi(vec![create("/new", 120_000, 0), delete("/big")])));
     assert!(!leader.write(Write::Multi(vec![create("/lock", 0, LOCK), create("/new", 5000, 0)])), "a lock takes nothing else along");
@@ -226,7 +226,7 @@ fn the_sum_of_a_multi_counts() {
 }
 
 #[test]
-fn a_flood_leaves_the_steps_of_the_reserve_above_it() {
+fn exhausting_one_reserve_tier_leaves_the_higher_tiers_available() {
     let mut leader = full();
     assert_eq!(leader.flood(|_| create("/n", 0, SEQUENTIAL)), 1024);
     assert!(leader.write(set("/big", 100_001)) && leader.write(set_acl("/big", "operator")));

@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_has_its_own_changes_in_their_order() {
+    fn pending_changes_are_listed_per_owner_in_order() {
         let tree = DataTree::new(1, OwnerRules::default(), true);
         let mut overlay = Overlay::new(1, tree.digest());
         let root = overlay.record(&tree, "/").expect("the root exists");
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn pending_paths_stay_readable_and_applied_ones_go() {
+    fn pending_paths_stay_readable_and_applied_paths_are_freed() {
         let tree = DataTree::new(1, OwnerRules::default(), true);
         let mut overlay = Overlay::new(1, tree.digest());
         let root = overlay.record(&tree, "/").expect("the root exists");

@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closing_session_leaves_what_others_made_again() {
+    fn closing_a_session_keeps_znodes_recreated_with_another_owner() {
         let mut bench = Bench::new(WriteRules { close_session_txn: true, ..WriteRules::default() });
         for path in ["/mine", "/now-persistent", "/now-of-another", "/gone"] {
             bench.apply(create(path, b"", 1));
@@ -557,7 +557,7 @@ mod tests {
 
     /// A ZooKeeper leader keeps reusing the last sequence number.
     #[test]
-    fn u26_sequence_numbers_stand_still_at_their_end() {
+    fn u26_sequence_numbers_stop_at_their_maximum() {
         let mut bench = Bench::new(WriteRules::default());
         apply_create(&mut bench, "/a-2147483646", i32::MAX);
         for path in ["/a-2147483647", "/b-2147483647"] {
@@ -590,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_sequence_numbers_are_told_now_and_then() {
+    fn nearly_exhausted_sequence_numbers_cause_periodic_warnings() {
         let told = |numbers: std::ops::RangeInclusive<i32>| numbers.filter(|number| is_told(*number)).count();
         assert_eq!([told(0..=9), told(1_999_999_990..=2_000_000_010), told(i32::MAX - 10..=i32::MAX), told(-10..=0)], [0, 1, 1, 0]);
     }
@@ -659,7 +659,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_compares_with_the_data_that_is_pending() {
+    fn a_quota_check_measures_growth_from_the_pending_data() {
         let mut bench = Bench::new(WriteRules { enforce_quota: true, ..WriteRules::default() });
         bench.apply(create("/a", b"12345", 0));
         bench.apply(create("/zookeeper/quota/a", b"", 0));
@@ -674,7 +674,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_a_multi_nor_a_pipeline_passes_a_hard_quota() {
+    fn neither_a_multi_nor_pipelined_writes_exceed_a_hard_quota() {
         let mut bench = Bench::new(WriteRules { enforce_quota: true, ..WriteRules::default() });
         bench.apply(create("/a", b"", 0));
         bench.apply(create("/zookeeper/quota/a", b"", 0));
@@ -704,7 +704,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_skips_the_one_that_means_any() {
+    fn a_version_skips_the_wildcard_value_minus_one() {
         assert_eq!([i32::MAX, -3, -2, -1].map(|current| next_version(current, -1)), [Ok(i32::MIN), Ok(-2), Ok(0), Ok(0)]);
     }
 }

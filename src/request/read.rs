@@ -619,7 +619,7 @@ mod tests {
     }
 
     #[test]
-    fn undecodable_bodies_and_odd_modes_are_marshalling_errors() {
+    fn undecodable_bodies_and_invalid_modes_are_marshalling_errors() {
         let mut watches = WatchTable::new(1);
         for op in [3, 4, 6, 8, 9, 12, 17, 18, 22, 101, 103, 104, 105, 106] {
             assert_eq!(error(&answer(OpCode(op), &[0, 0, 0], &mut watches)), -5, "op {op}");
@@ -658,7 +658,7 @@ mod tests {
     }
 
     #[test]
-    fn a_null_in_set_watches_ends_it_there() {
+    fn set_watches_stops_at_the_first_null() {
         let mut watches = WatchTable::new(1);
         let request = records::SetWatches {
             relative_zxid: 5,

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_depends_on_the_readers() {
+    fn the_size_limit_depends_on_whether_all_members_run_paddock() {
         let limits = SizeLimits { java: Sizes::new(100, 200), paddock: Sizes::new(300, 600) };
         let check = |bytes: usize, readers: bool| limits.check(bytes, |sizes| sizes.request, &readers);
         assert_eq!([check(100, false), check(101, false), check(101, true)], [Ok(()), Err(100), Ok(())]);

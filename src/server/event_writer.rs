@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn many_watchers_do_not_block_the_turn() {
+    fn many_watchers_do_not_block_the_calling_thread() {
         let (slow, flushed) = Slow::new();
         let writer = EventWriter::start(Slow::flush).unwrap();
         let closed = slow.gate.lock();
@@ -94,14 +94,14 @@ mod tests {
     }
 
     #[test]
-    fn a_few_watchers_are_flushed_in_the_turn() {
+    fn a_few_watchers_are_flushed_on_the_calling_thread() {
         let (slow, flushed) = Slow::new();
         EventWriter::start(Slow::flush).unwrap().write(vec![slow; WRITTEN_IN_TURN_MAX]);
         assert_eq!(flushed.try_iter().filter(|&by| by == thread::current().id()).count(), WRITTEN_IN_TURN_MAX);
     }
 
     #[test]
-    fn a_full_queue_slows_the_turns_down() {
+    fn a_full_queue_applies_backpressure_to_the_caller() {
         let (slow, _flushed) = Slow::new();
         let (quick, flushed) = Slow::new();
         let writer = EventWriter::start(Slow::flush).unwrap();

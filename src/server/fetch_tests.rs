@@ -281,7 +281,7 @@ fn list(names: &[String]) -> Vec<u8> {
 }
 
 #[test]
-fn others_go_on_while_a_client_waits_for_the_disk_and_its_order_holds() {
+fn a_disk_read_blocks_no_other_client_and_preserves_request_order() {
     let server = DiskNode::new(&numbered(100, 1));
     let (mut cold, mut hot) = (server.client(50), server.client(60_000));
     let (stalled, fetches) = (server.engine.disk.write(), server.node.stats.fetches.fetches.value());
@@ -356,7 +356,7 @@ fn a_fetch_ends_with_its_connection() {
 }
 
 #[test]
-fn a_long_list_is_that_of_its_moment_and_keeps_its_place() {
+fn a_streamed_list_is_a_consistent_view_and_keeps_the_reply_order() {
     let mut names = numbered(12_000, 5);
     let server = DiskNode::new(&names);
     let (mut lister, mut other) = (server.client(30_000), server.client(30_000));
@@ -382,7 +382,7 @@ fn a_long_list_is_that_of_its_moment_and_keeps_its_place() {
 }
 
 #[test]
-fn a_list_waits_for_its_reader_but_not_forever() {
+fn a_streamed_list_waits_for_a_slow_client_until_a_timeout() {
     let names = numbered(100, 60_000);
     let server = DiskNode::new(&names);
     let (mut slow, mut gone) = (server.client(60_000), server.client(50));
@@ -394,7 +394,7 @@ fn a_list_waits_for_its_reader_but_not_forever() {
 }
 
 #[test]
-fn a_full_layer_stops_writes_and_no_reads() {
+fn a_full_write_buffer_blocks_writes_but_not_reads() {
     let server = DiskNode::new(&numbered(1, 1));
     let (mut writer, mut reader) = (server.client(30_000), server.client(30_000));
     server.fill_layer();
@@ -508,7 +508,7 @@ fn a_handover_and_a_digest_wait_behind_a_commit_but_no_heartbeat_does() {
 }
 
 #[test]
-fn the_end_of_a_learners_link_waits_for_no_fetch() {
+fn a_learner_disconnect_does_not_wait_for_a_fetch() {
     let server = DiskNode::new(&numbered(1, 1));
     let ((links, seen), _stalled) = (server.links(), server.engine.disk.write());
     let inputs = [Input::LearnerPacket(LinkId(1), forwarded(delete("/cold/0"))), Input::LearnerDisconnected(LinkId(1))];
@@ -517,7 +517,7 @@ fn the_end_of_a_learners_link_waits_for_no_fetch() {
 }
 
 #[test]
-fn a_forwarded_write_waits_for_its_fetch_and_for_the_brake_but_no_ack_does() {
+fn fetches_and_write_stalls_delay_forwarded_writes_but_not_acks() {
     let server = DiskNode::new(&numbered(1, 1));
     let ((links, seen), stalled) = (server.links(), server.engine.disk.write());
     let cached = || forwarded(set("/", b""));
@@ -539,7 +539,7 @@ fn a_forwarded_write_waits_for_its_fetch_and_for_the_brake_but_no_ack_does() {
 }
 
 #[test]
-fn a_refused_layer_holds_back_the_leaders_link_before_it_is_full() {
+fn a_write_stall_pauses_reading_from_the_leader_before_the_write_buffer_is_full() {
     let server = DiskNode::new(&[]);
     let (links, _) = server.links();
     let mut client = server.client(30_000);

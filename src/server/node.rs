@@ -333,7 +333,7 @@ mod tests {
 
     /// The replica lock can be held for a long time, for example while a large tree is replaced or the machine is suspended.
     #[test]
-    fn ticks_do_not_pile_up_behind_a_long_turn() {
+    fn ticks_do_not_accumulate_while_the_replica_is_locked() {
         let runtime = Runtime::new().expect("threads");
         let TestNode { node, dir: _dir, .. } = TestNode::member(runtime.handle());
         let ensemble = node.ensemble.as_ref().expect("a member");

@@ -227,7 +227,7 @@ mod tests {
 
     /// Given the same file and JVM flags, ZooKeeper takes `jute.maxbuffer` only from the flag.
     #[test]
-    fn a_line_of_the_file_does_not_count_beside_zookeeper() {
+    fn jute_maxbuffer_in_zoo_cfg_does_not_apply_in_a_mixed_ensemble() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("zoo.cfg");
         let limits = |line: &str, flags: &str| {

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn due_sessions_come_once() {
+    fn due_sessions_are_returned_once() {
         let mut queue = ExpiryQueue::new(10);
         queue.schedule(SessionId(1), 5);
         queue.schedule(SessionId(2), 25);

@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_touched_session_lives_on() {
+    fn activity_postpones_session_expiry() {
         let mut table = SessionTable::new(1, 0, 1000);
         let cell = table.track(SessionId(9), 4000, 0);
         cell.touch(3500);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn no_session_expires_while_the_server_stood_still() {
+    fn a_server_pause_expires_no_session() {
         let mut table = SessionTable::new(1, 0, 1000);
         let heard = table.track(SessionId(1), 4000, 0);
         table.track(SessionId(2), 4000, 0);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_stands_in_the_queue_twice_is_looked_at_once() {
+    fn a_session_queued_twice_is_checked_once() {
         let mut table = SessionTable::new(1, 0, 1000);
         let cell = table.track(SessionId(9), 30_000, 0);
         table.resume(SessionId(9), 4000, 500);
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposed_session_belongs_into_no_snapshot() {
+    fn a_proposed_session_is_excluded_from_snapshots() {
         let mut table = SessionTable::new(1, 0, 1000);
         table.track(SessionId(9), 1000, 0);
         assert_eq!((table.len(), table.iter().count()), (1, 0));
@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn binding_gives_back_the_old_connection() {
+    fn binding_returns_the_previous_connection() {
         let mut table = SessionTable::new(1, 0, 1000);
         table.track(SessionId(9), 1000, 0);
         let connection = |slot| Some(ConnectionId { slot, generation: 0 });

@@ -195,7 +195,7 @@ mod tests {
     use crate::storage::{Compression, RealFileSystem};
 
     #[test]
-    fn a_snapshot_in_a_hole_outlasts_the_log_before_it() {
+    fn a_snapshot_in_a_log_gap_is_removed_after_the_preceding_log() {
         let temporary = tempfile::tempdir().expect("a directory");
         let (fs, dir) = (&RealFileSystem, temporary.path());
         for zxid in [0, 3, 9, 0x1_0000_0002] {

@@ -121,7 +121,7 @@ mod tests {
 
     /// Every state that a crash can leave is accepted, because Zab recovers from it (docs/protocol/quorum.md §11.3).
     #[test]
-    fn what_a_crash_leaves_is_taken() {
+    fn epoch_files_left_by_a_crash_are_accepted() {
         assert_eq!(epochs(None, None, 3).expect("stood alone"), (None, None));
         assert_eq!(epochs(Some("5"), Some("4"), 4).expect("promised"), (Some(5), Some(4)));
         assert_eq!(epochs(Some("5"), Some("4"), 5).expect("logged, not adopted"), (Some(5), Some(4)));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_crash_leaves_stops_the_start() {
+    fn epoch_files_that_indicate_data_loss_prevent_startup() {
         for (accepted, current, last) in [(Some("4"), Some("5"), 4), (None, Some("5"), 5), (Some("5"), None, 4)] {
             let error = epochs(accepted, current, last).expect_err("something was lost").to_string();
             assert!(error.contains("acceptedEpoch") && error.contains("currentEpoch"), "{error}");
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_epoch_stops_the_start() {
+    fn an_invalid_epoch_file_prevents_startup() {
         for text in ["", "x", "5 ", " 5", "-1", "2147483648", "99999999999999999999", "0x5", "\n5", "5.0"] {
             let error = epochs(Some("7"), Some(text), 1).expect_err("no epoch");
             assert!(matches!(error, StorageError::EpochFile { .. }), "{text:?}: {error}");

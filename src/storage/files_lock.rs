@@ -76,7 +76,7 @@ mod tests {
     use crate::storage::RealFileSystem;
 
     #[test]
-    fn two_processes_do_not_remove_files_at_a_time() {
+    fn two_processes_cannot_remove_files_concurrently() {
         let dir = tempfile::tempdir().expect("a directory");
         // Two separate `FilesLock` values share no mutex, so they behave like two processes.
         let lock = || FilesLock::new(Arc::new(RealFileSystem), dir.path().to_path_buf());

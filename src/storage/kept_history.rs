@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_room_shrinks_with_the_free_space() {
+    fn the_history_budget_shrinks_with_the_free_disk_space() {
         let room = |limit, gib: u64, free_bytes| history(&[]).room(limit, DiskSpace { bytes: gib * GIB, free_bytes });
         assert_eq!(
             [room(None, 100, 90 * GIB), room(Some(GIB), 100, 90 * GIB), room(Some(500 * GIB), 100, 91 * GIB)],
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_store_writes_a_snapshot_before_the_last_one_must_go() {
+    fn a_disk_store_writes_a_snapshot_before_the_last_one_is_purged() {
         let wants = |hours: &[u32], now, room, applied| history(hours).wants_snapshot(at(now), HOUR * 24, room, Zxid(applied), 5);
         assert!(wants(&[], 2, 1000, 150) && wants(&[1], 25, 1000, 150) && wants(&[1], 2, 39, 150));
         assert!(!wants(&[1], 24, 1000, 150), "the last one will do");

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn stamp_and_marked_files_read_back_or_not_at_all() {
+    fn timestamps_and_file_identities_round_trip_and_invalid_ones_are_rejected() {
         let mark = Mark { log: Zxid(5), offset: 16, last: Zxid(4) };
         let bytes = stamped_mark_bytes(mark, 77);
         assert_eq!((parse_mark(&bytes[..MARK_BYTES]), mark_stamp(&bytes)), (Some(mark), Some(77)));
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn zxid_stands_at_byte_12_of_a_payload() {
+    fn the_zxid_is_at_byte_12_of_a_payload() {
         let mut payload = [0; TXN_HEADER_BYTES];
         payload[19] = 7;
         assert_eq!(payload_zxid(&payload), Some(Zxid(7)));

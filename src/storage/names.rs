@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn names_read_back_and_others_do_not() {
+    fn file_names_round_trip_and_other_names_are_rejected() {
         assert_eq!(parse_log_name("log.1000000ab"), Some(Zxid(0x1_0000_00ab)));
         assert_eq!(parse_snapshot_name("snapshot.A.gz"), Some((Zxid(10), Compression::Gzip)));
         for name in ["log", "log.", "log.5.bak", "log.x", "log.+5", "log.-5", "log.10000000000000000", "Log.5", "snapshot.5"] {

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_needed_again_or_are_doomed_later_stay() {
+    fn a_purge_skips_files_that_are_needed_again_or_become_removable_later() {
         assert_eq!(left_by_step(&[40; 4], |step| if step == 1 { 4 } else { 0 }), [4, 3, 3]);
         assert_eq!(left_by_step(&[40; 4], |_| 2), [4, 3, 2]);
     }

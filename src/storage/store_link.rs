@@ -171,7 +171,7 @@ mod tests {
     use crate::storage::RealFileSystem;
 
     #[test]
-    fn a_link_survives_damage_of_one_of_its_lines() {
+    fn the_store_link_file_survives_corruption_of_one_line() {
         let dir = tempfile::tempdir().expect("a directory");
         let anchor = Some(Anchor::Log(Zxid(5), u32::MAX));
         let link = StoreLink { database: u64::MAX, dir: "a \"b\"\n".into(), durable: Zxid(9), anchor, ..StoreLink::default() };

@@ -113,7 +113,7 @@ fn snapshots_round_trip_in_every_codec() {
 }
 
 #[test]
-fn a_log_is_read_back_behind_its_snapshot() {
+fn the_log_after_a_snapshot_is_replayed() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -126,7 +126,7 @@ fn a_log_is_read_back_behind_its_snapshot() {
 }
 
 #[test]
-fn a_hole_in_the_log_stops_the_start() {
+fn a_gap_in_the_log_prevents_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -135,7 +135,7 @@ fn a_hole_in_the_log_stops_the_start() {
 }
 
 #[test]
-fn a_log_without_a_snapshot_stops_the_start() {
+fn a_log_without_a_snapshot_prevents_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     write_log(dir.path(), 1, 3);
     assert!(matches!(recovered(dir.path()), Err(StorageError::SnapshotsMissing { .. })));
@@ -146,7 +146,7 @@ fn a_log_without_a_snapshot_stops_the_start() {
 
 /// For every length that a crash could leave, recovery returns all complete records, and a second recovery gives the same result.
 #[test]
-fn a_torn_end_is_cut_at_every_length() {
+fn a_torn_write_of_any_length_is_truncated() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -165,7 +165,7 @@ fn a_torn_end_is_cut_at_every_length() {
 
 /// `paddock.synced` records even the last batch as durable, so a corrupt byte in any record is reported rather than silently truncated.
 #[test]
-fn a_flipped_byte_below_the_mark_is_damage() {
+fn a_flipped_byte_before_the_synced_mark_is_corruption() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -228,14 +228,14 @@ fn txns_truncated_for_a_later_leader_are_not_reported_missing() {
 
 /// Some file systems cannot fsync a directory. They must still be usable, at least as a parent of the data directory.
 #[test]
-fn a_directory_that_cannot_be_synced_is_no_fault() {
+fn a_directory_without_fsync_support_is_usable() {
     RealFileSystem.sync_dir(Path::new("/proc")).expect("nothing to be done");
     assert!(RealFileSystem.sync_dir(Path::new("/proc/no such directory")).is_err());
 }
 
 /// The log disk is not mounted, so the log directory is empty or missing.
 #[test]
-fn a_log_directory_that_is_not_the_one_in_use_is_refused() {
+fn an_unmounted_log_directory_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let (data, log, away) = (dir.path().join("data"), dir.path().join("log"), dir.path().join("away"));
     let open = || Directories::open(&fs(), &data, &log, true);
@@ -256,7 +256,7 @@ fn a_log_directory_that_is_not_the_one_in_use_is_refused() {
 
 /// `dataLogDir` was removed from the configuration. Starting anyway would lose all txns after the last snapshot.
 #[test]
-fn a_log_directory_that_is_not_named_any_more_is_missed() {
+fn removing_data_log_dir_from_the_configuration_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
     let (data, log) = (dir.path().join("data"), dir.path().join("log"));
     let open = |log: &Path| Directories::open(&fs(), &data, log, true).map(drop);
@@ -283,7 +283,7 @@ fn a_log_directory_that_is_not_named_any_more_is_missed() {
 
 /// `dataLogDir` is changed back to a directory that holds an outdated log.
 #[test]
-fn an_older_log_directory_is_not_taken_for_the_newer() {
+fn an_outdated_log_directory_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let (data, old, new) = (dir.path().join("data"), dir.path().join("old"), dir.path().join("new"));
     let open = |log: &Path| Directories::open(&fs(), &data, log, true).map(drop);
@@ -302,7 +302,7 @@ fn an_older_log_directory_is_not_taken_for_the_newer() {
 
 /// The log was copied to a new directory while the server kept appending to the original.
 #[test]
-fn a_copy_that_was_made_too_early_is_not_taken_for_the_log() {
+fn a_log_copy_that_lacks_later_txns_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let (data, old, new) = (dir.path().join("data"), dir.path().join("old"), dir.path().join("new"));
     let open = |log: &Path| Directories::open(&fs(), &data, log, true).map(drop);
@@ -318,7 +318,7 @@ fn a_copy_that_was_made_too_early_is_not_taken_for_the_log() {
 
 /// The previous log directory is ignored if the whole data directory is a copy, or if the previous disk has failed.
 #[test]
-fn an_older_log_directory_is_no_hindrance() {
+fn the_previous_log_directory_is_ignored_after_a_copy_or_disk_failure() {
     let dir = tempfile::tempdir().expect("a directory");
     let places = |root: &Path| (root.join("data"), root.join("log"));
     let ((data, log), (copied_data, copied_log)) = (places(dir.path()), places(&dir.path().join("copy")));
@@ -370,7 +370,7 @@ fn copied_early(dir: &Path) -> Vec<(String, Vec<u8>)> {
 /// A copy is recognized in another directory, when it replaces the original files (`tar`, `rsync`), and when it overwrites them in place
 /// (`cp`).
 #[test]
-fn a_copy_starts_wherever_it_is_put() {
+fn a_copied_data_directory_starts_in_any_location() {
     for (is_elsewhere, is_replaced) in [(true, false), (false, true), (false, false)] {
         let (original, other) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
         let files = copied_early(original.path());
@@ -428,7 +428,7 @@ fn start(dir: &Path, is_member: bool) -> Result<i64, StorageError> {
 }
 
 #[test]
-fn only_a_standalone_server_starts_on_a_short_copy_and_only_on_that_of_a_running_one() {
+fn an_incomplete_copy_starts_only_standalone_and_only_if_copied_from_a_running_server() {
     for (is_stopped, is_member) in [(false, false), (false, true), (true, false), (true, true)] {
         assert_eq!(start(corrupted_copy(is_stopped, |_| ()).path(), is_member).expect("it is whole"), 30);
         for (index, corrupt) in SHORTFALLS.into_iter().enumerate() {
@@ -441,7 +441,7 @@ fn only_a_standalone_server_starts_on_a_short_copy_and_only_on_that_of_a_running
 
 /// The copying tool read `paddock.synced` first, then a log file that was still being written, and then a later log file.
 #[test]
-fn a_member_drops_no_later_log_file_of_a_copy() {
+fn a_member_refuses_a_copy_with_a_gap_between_log_files() {
     for is_stopped in [false, true] {
         let (copy, later) = (corrupted_copy(is_stopped, |_| ()), tempfile::tempdir().expect("a directory"));
         for (first, name) in [(31, "log.1f"), (40, "log.28")] {
@@ -494,7 +494,7 @@ impl Restore for Rewriter {
 
 /// A backup reads the log of a running ZooKeeper server, which does not record its synced position in `paddock.synced`.
 #[test]
-fn a_record_that_is_written_meanwhile_ends_an_inspection_and_is_never_cut_off() {
+fn a_concurrently_written_record_ends_an_inspection_and_is_never_truncated() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -524,7 +524,7 @@ fn corruption_is_not_mistaken_for_the_end_of_a_copy() {
 
 /// Uses records with zeros at the ends of sectors, in zero-padded files, because these most resemble an incomplete copy.
 #[test]
-fn no_flipped_bit_passes_for_the_end_of_a_copy() {
+fn no_flipped_bit_is_mistaken_for_the_end_of_a_copy() {
     flip_bits_in_a_copy(480, 1);
     flip_bits_in_a_copy(200_000, 30_000);
 }
@@ -561,7 +561,7 @@ fn flip_bits_in_a_copy(zeros: usize, step: usize) {
 /// The first format of `paddock.synced` has no timestamp or inode numbers by which to recognize a copy. A log that ends before the recorded
 /// position therefore always counts as corrupt.
 #[test]
-fn a_mark_of_the_released_format_is_believed() {
+fn a_synced_mark_in_the_original_format_is_enforced() {
     let dir = tempfile::tempdir().expect("a directory");
     let files = copied_early(dir.path());
     let slot = layout::mark_bytes(layout::Mark { log: Zxid(1), offset: 16 + 6 * 63, last: Zxid(6) });
@@ -573,7 +573,7 @@ fn a_mark_of_the_released_format_is_believed() {
 
 /// An operator who gives `preAllocSize` in bytes instead of kilobytes gets a huge sparse log file.
 #[test]
-fn holes_behind_the_records_are_passed_over() {
+fn sparse_regions_after_the_records_are_skipped() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -583,7 +583,7 @@ fn holes_behind_the_records_are_passed_over() {
 }
 
 #[test]
-fn a_link_that_leads_nowhere_is_named() {
+fn the_error_names_a_dangling_symlink() {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
     std::os::unix::fs::symlink(dir.path().join("unmounted"), &data).expect("writable");
@@ -610,7 +610,7 @@ fn the_synced_mark_detects_a_deleted_or_truncated_log() {
 /// After ZooKeeper has run on the directory, `paddock.synced` is stale, and a log file can end in a torn write although a later file
 /// continues it.
 #[test]
-fn a_mark_of_an_older_run_does_not_judge_newer_files() {
+fn a_stale_synced_mark_does_not_apply_to_newer_files() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 3);
@@ -627,7 +627,7 @@ fn a_mark_of_an_older_run_does_not_judge_newer_files() {
 
 /// The first zxid of a new epoch can follow any zxid, so the sequence alone does not reveal txns lost to corruption in the previous epoch.
 #[test]
-fn damage_before_a_new_epoch_is_not_passed_over() {
+fn corruption_before_a_new_epoch_is_an_error() {
     let next_epoch = 0x1_0000_0001;
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
@@ -659,7 +659,7 @@ fn damage_before_a_new_epoch_is_not_passed_over() {
 /// After a failed fsync, records may exist only in the page cache. A restart includes them in a snapshot, and a power failure then loses
 /// them from the log.
 #[test]
-fn damage_to_what_a_snapshot_holds_is_no_loss() {
+fn corruption_of_txns_covered_by_a_snapshot_is_tolerated() {
     for next in [6, 0x1_0000_0001] {
         for has_next_txn in [true, false] {
             let dir = tempfile::tempdir().expect("a directory");
@@ -685,7 +685,7 @@ fn damage_to_what_a_snapshot_holds_is_no_loss() {
 
 /// ZooKeeper received a snapshot from its leader. A power failure then lost the snapshot, but not the next epoch's log.
 #[test]
-fn a_log_that_goes_on_behind_a_damaged_snapshot_does_not_stand_in_for_it() {
+fn a_later_log_cannot_replace_a_corrupt_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 5);
@@ -704,7 +704,7 @@ fn a_log_that_goes_on_behind_a_damaged_snapshot_does_not_stand_in_for_it() {
 
 /// Whichever byte of a snapshot is corrupted, recovery either loads the correct content or falls back to the older snapshot and the log.
 #[test]
-fn a_flipped_byte_in_a_snapshot_never_gives_other_content() {
+fn a_flipped_byte_in_a_snapshot_never_yields_wrong_content() {
     for compression in [Compression::None, Compression::Gzip, Compression::Snappy] {
         let dir = tempfile::tempdir().expect("a directory");
         write_snapshot(dir.path(), 0, Compression::None);
@@ -724,7 +724,7 @@ fn a_flipped_byte_in_a_snapshot_never_gives_other_content() {
 }
 
 #[test]
-fn a_damaged_snapshot_that_the_log_does_not_reach_stops_the_start() {
+fn a_corrupt_snapshot_ahead_of_the_log_prevents_startup() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     let newer = write_snapshot(dir.path(), 9, Compression::None);
@@ -743,7 +743,7 @@ fn a_failed_log_stays_failed() {
 }
 
 #[test]
-fn a_directory_serves_one_server() {
+fn only_one_server_can_lock_a_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = Directories::open(&fs(), dir.path(), dir.path(), true).expect("free");
     assert!(matches!(Directories::open(&fs(), dir.path(), dir.path(), true), Err(StorageError::Locked { .. })));
@@ -752,7 +752,7 @@ fn a_directory_serves_one_server() {
 }
 
 #[test]
-fn purging_keeps_what_a_start_needs() {
+fn purging_keeps_the_files_that_recovery_needs() {
     let dir = tempfile::tempdir().expect("a directory");
     for zxid in [0, 3, 6, 9] {
         write_snapshot(dir.path(), zxid, Compression::None);
@@ -794,7 +794,7 @@ fn nothing_is_purged_while_another_program_locks_the_directory() {
 }
 
 #[test]
-fn a_damaged_snapshot_does_not_count_for_a_purge() {
+fn a_corrupt_snapshot_does_not_count_for_a_purge() {
     let dir = tempfile::tempdir().expect("a directory");
     for zxid in [0, 3, 6, 9] {
         write_snapshot(dir.path(), zxid, Compression::None);
@@ -809,7 +809,7 @@ fn a_damaged_snapshot_does_not_count_for_a_purge() {
 }
 
 #[test]
-fn epochs_are_replaced_in_one_step() {
+fn epoch_files_are_replaced_atomically() {
     let dir = tempfile::tempdir().expect("a directory");
     assert_eq!(epoch_file::read(&RealFileSystem, dir.path(), epoch_file::CURRENT_EPOCH).expect("readable"), None);
     epoch_file::write(&RealFileSystem, dir.path(), epoch_file::CURRENT_EPOCH, 17).expect("writable");

@@ -492,7 +492,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_come_round_again_and_never_open_a_znode() {
+    fn acl_ids_wrap_around_without_granting_access() {
         let mut table = AclTable::default();
         table.put(1, vec![entry(1, "ip", "::1")]);
         table.put(u32::MAX - 2, vec![entry(2, "ip", "::1")]);
@@ -527,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn any_wanted_bit_is_enough_and_super_passes() {
+    fn any_requested_permission_suffices_and_super_bypasses_the_acl() {
         let list = AclList::new(vec![entry(perms::READ, "digest", "u:h"), entry(perms::ADMIN, "ip", "10.0.0.0/8")]);
         let user = [Identity::new("digest", "u:h")];
         assert!(list.allows(perms::READ | perms::WRITE, &user));
@@ -561,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn ip_patterns() {
+    fn ip_patterns_are_interpreted_as_in_zookeeper() {
         let ip_matches =
             |address: &str, pattern: &str| AclList::new(vec![entry(1, "ip", pattern)]).allows(1, &[Identity::new("ip", address)]);
         assert!(ip_matches("fe80::1", "fe80::/10"));

@@ -320,7 +320,7 @@ mod tests {
 
     /// The digests of docs/protocol/quorum.md §15.
     #[test]
-    fn digests_are_those_of_java() {
+    fn digests_match_zookeeper() {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         tree.apply(&create("/e", "x", 0x1_0000_0002, 0x1a2_02fb_ec2a, true, 1), &mut ());
         assert_eq!(tree.digest(), 0x1_c15f_8612);
@@ -344,7 +344,7 @@ mod tests {
 
     /// On taking over, a ZooKeeper leader removes ephemerals of unknown sessions from its own tree without a txn.
     #[test]
-    fn zookeeper_5010_what_a_list_leaves_out_went_when_the_epoch_began() {
+    fn zookeeper_5010_unlisted_ephemerals_are_deleted_as_of_the_epoch_start() {
         let (last, zxid) = (0x1_0000_0005, 0x2_0000_0003);
         let kept = create("/kept", "", 0x1_0000_0001, 1, false, 1);
         let orphan = create("/kept/orphan", "", last, 1, true, 1);
@@ -384,7 +384,7 @@ mod tests {
 
     /// A log or a snapshot can contain paths that no client may send: the root's own path is "", so "//a" is no znode's child.
     #[test]
-    fn paths_that_name_no_znode_make_none() {
+    fn invalid_paths_create_no_znode() {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         let (count, digest) = (tree.node_count(), tree.digest());
         for (zxid, path) in ["//a", "/zookeeper/", "/", "", "a"].into_iter().enumerate() {

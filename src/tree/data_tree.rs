@@ -680,7 +680,7 @@ mod tests {
 
     /// 7 KB of creates and deletes of a quota's usage blocked all requests for seconds when 200,000 znodes were counted each time.
     #[test]
-    fn a_subtree_is_counted_once_for_its_quota_and_its_size_follows() {
+    fn quota_usage_is_counted_once_and_then_updated_incrementally() {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         let mut zxid = 0;
         let mut create = |tree: &mut DataTree, path: &str, data: &[u8]| {
@@ -714,7 +714,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fresh_tree_is_javas() {
+    fn a_new_tree_matches_zookeepers() {
         let tree = DataTree::new(1, OwnerRules::default(), true);
         assert_eq!(tree.digest(), 0x51c6_d660);
         assert_eq!(tree.node_count(), 5);

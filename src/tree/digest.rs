@@ -94,7 +94,7 @@ mod tests {
 
     /// The plain form: one checksum over all bytes in their order.
     #[test]
-    fn a_digest_is_one_checksum_whatever_changed() {
+    fn an_incremental_digest_equals_the_full_checksum() {
         let old = StatFields { cversion: 3, ..StatFields::created(0x1_0000_0007, 1_700_000_000_000, 0) };
         let new = StatFields { cversion: 4, pzxid: 0x2_0000_0009, version: -1, aversion: 7, ephemeral_owner: i64::MIN, ..old };
         for length in (0..300).chain([10_000]) {

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parents() {
+    fn a_path_yields_its_parent() {
         assert_eq!(split("/a"), Some(("", "a")));
         assert_eq!(split("/a/b"), Some(("/a", "b")));
         assert_eq!(split("a"), None);

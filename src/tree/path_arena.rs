@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_come_back() {
+    fn paths_round_trip() {
         let mut arena = PathArena::default();
         let paths: Vec<String> =
             (0..20).chain(65_530..65_560).chain([3 * CHUNK_BYTES, 1, CHUNK_BYTES - 6, 2]).map(|length| "p".repeat(length)).collect();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_goes_when_it_is_the_larger_part() {
+    fn the_arena_is_compacted_when_it_is_mostly_garbage() {
         let mut arena = PathArena::default();
         let mut places: Vec<u32> = (0..10_000).map(|index| arena.insert(format!("/node-{index:05}").as_bytes())).collect();
         let full = arena.bytes();
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_little_garbage_stays() {
+    fn little_garbage_causes_no_compaction() {
         let mut arena = PathArena::default();
         arena.insert(b"/");
         let place = arena.insert(b"/removed");

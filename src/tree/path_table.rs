@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_grow_one_by_one_and_give_back() {
+    fn tables_grow_one_at_a_time_and_shrink_again() {
         let hash_of = |id: u32| id.wrapping_mul(0x9e37_79b1);
         let mut table = PathTable::new();
         let room = |table: &PathTable| table.tables.iter().map(HashTable::capacity).sum::<usize>();

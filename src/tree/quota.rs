@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_text_is_no_quota() {
+    fn malformed_quota_text_is_rejected() {
         for text in ["count=x", "count=1,bytes=9999999999999999999999"] {
             assert_eq!(StatsTrack::parse(Some(text.as_bytes())), None, "{text}");
         }
@@ -174,7 +174,7 @@ mod tests {
 
     /// 1,200 bytes of writes below a quota with 700 KB of text blocked all requests for nine seconds.
     #[test]
-    fn long_text_is_no_quota() {
+    fn oversized_quota_text_is_rejected() {
         let text = |bytes: usize| format!("count=1,bytes=2{}", ";".repeat(bytes - "count=1,bytes=2".len()));
         assert!(StatsTrack::parse(Some(text(QUOTA_TEXT_BYTES_MAX).as_bytes())).is_some());
         assert!(StatsTrack::parse(Some(text(QUOTA_TEXT_BYTES_MAX + 1).as_bytes())).is_none());
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_deepest_ancestor_counts() {
+    fn the_quota_of_the_deepest_ancestor_applies() {
         let mut index = QuotaIndex::default();
         index.add("/a");
         index.add("/a/b/c");

@@ -311,7 +311,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_replay_has_what_a_connected_client_gets(
+        fn a_replay_has_the_same_events_as_a_connected_client_receives(
             watched in prop::collection::vec(("|/|é|(/(a|ab|é)){1,3}/?", prop::sample::select(vec![modes::PERSISTENT, modes::RECURSIVE])), 1..4),
             changes in prop::collection::vec(("/|(/(a|ab|é)){1,4}", 0..4_usize, 0..3_usize, 0..700_i64), 0..60),
             after in 0..20_i64,
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_also_by_acls_and_a_replay_knows_what_was_forgotten() {
+    fn the_memory_limit_includes_acls_and_a_replay_reports_dropped_events() {
         for id_len in [0, 50_000] {
             let mut events = ring(1 << 20);
             for zxid in 1..=if id_len == 0 { 100_000 } else { 200 } {
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_of_a_session_is_known_as_long_as_earlier_events_and_is_no_event() {
+    fn a_session_start_is_retained_with_earlier_events_but_not_replayed() {
         let (mut events, open) = (ring(1 << 18), acl("world", "anyone"));
         events.push_at((Zxid(1), 0), SET, "/a", &open);
         events.push_session(Zxid(2), SessionId(-7));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn events_age_but_not_in_an_outage() {
+    fn events_expire_by_age_excluding_outages() {
         let (mut events, open) = (ring(1 << 20), acl("world", "anyone"));
         (1..=200).for_each(|second| events.push_at((Zxid(second), second * 1000), SET, "/a", &open));
         assert_eq!(everything(&events, 0), ((120..=200).collect(), true));

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_reused_and_empty_chunks_given_back() {
+    fn ids_are_reused_and_empty_chunks_freed() {
         let mut slab = Slab::new();
         let ids: Vec<u32> = (0..3 * CHUNK).map(|value| slab.insert(value)).collect();
         assert_eq!((slab.len(), owned(&slab)), (3 * CHUNK, 3));

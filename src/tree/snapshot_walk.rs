@@ -417,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn every_walk_finds_what_has_changed_in_memory() {
+    fn every_walk_detects_memory_corruption() {
         for only_checks in [false, true] {
             let fault = |rot| fault_after(rot, only_checks).unwrap_or_default();
             assert_eq!(fault(|_| {}), "");
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_of_one_zxid_whatever_happens_meanwhile() {
+    fn a_snapshot_reflects_one_zxid_despite_concurrent_writes() {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         for (index, path) in ["/a", "/a/b", "/a/b/c", "/d", "/e"].into_iter().enumerate() {
             create(&mut tree, path, index as i64 + 1);
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn old_forms_are_written_first_and_a_walk_with_too_many_is_ended() {
+    fn saved_znode_versions_are_written_first_and_too_many_abort_the_walk() {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         let set = |tree: &mut DataTree, index: usize, byte: u8| {
             let path = format!("/{index}");
@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn a_walk_does_not_go_on_in_another_tree() {
+    fn a_walk_does_not_continue_on_a_replaced_tree() {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         let walk = tree.begin_snapshot(&[], &mut Vec::new()).walk;
         let mut other = DataTree::new(1, OwnerRules::default(), true);

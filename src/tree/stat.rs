@@ -135,7 +135,7 @@ mod tests {
     const EXTENDED: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
     #[test]
-    fn owners() {
+    fn ephemeral_owner_values_decode_to_their_kind() {
         assert_eq!(EXTENDED.kind(ttl_owner(500)), OwnerKind::Ttl(500));
         assert_eq!(OwnerRules::default().kind(TTL_MASK | 5), OwnerKind::Ephemeral(TTL_MASK | 5));
         assert!(

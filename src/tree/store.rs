@@ -631,7 +631,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_reused_and_chunks_given_back() {
+    fn slots_are_reused_and_chunks_freed() {
         let mut store = Store::new(1, AclId::OPEN);
         let ids: Vec<_> = (0..10_000).map(|i| add(&mut store, &format!("/{i}"), b"")).collect();
         assert_eq!(store.len(), 10_001);
@@ -645,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn siblings_stay_linked_when_one_in_the_middle_goes() {
+    fn siblings_stay_linked_when_a_middle_child_is_removed() {
         let mut store = Store::new(1, AclId::OPEN);
         let ids: Vec<_> = ["/x", "/y", "/z"].iter().map(|path| add(&mut store, path, b"")).collect();
         store.remove(ids[1]);
@@ -655,7 +655,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_long_by_number_or_by_names() {
+    fn a_child_list_is_long_by_count_or_by_name_length() {
         let mut store = Store::new(1, AclId::OPEN);
         let ids: Vec<_> = ["a", "b", "c"].iter().map(|name| add(&mut store, &format!("/{}", name.repeat(2048)), b"data")).collect();
         assert_eq!(

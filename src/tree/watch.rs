@@ -773,7 +773,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_many_watches() {
+    fn removing_many_watches_leaves_no_entries() {
         let mut table = WatchTable::new(1);
         for index in 0..20_000 {
             table.add(index % 3, &format!("/folder/node-{index}"), modes::DATA);
@@ -805,7 +805,7 @@ mod tests {
     }
 
     #[test]
-    fn deletion_tells_each_connection_once_and_takes_both_one_shot_watches() {
+    fn deletion_notifies_each_connection_once_and_removes_both_one_shot_watches() {
         let mut table = WatchTable::new(1);
         table.add(1, "/a", modes::DATA | modes::CHILD);
         table.add(1, "/", modes::RECURSIVE);
@@ -816,7 +816,7 @@ mod tests {
     }
 
     #[test]
-    fn recursive_watches_never_hear_of_children_changed() {
+    fn recursive_watches_get_no_children_changed_events() {
         let mut table = WatchTable::new(1);
         table.add(1, "/", modes::RECURSIVE);
         table.add(1, "/a", modes::RECURSIVE);
@@ -825,7 +825,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_all_meet_those_who_watch_much() {
+    fn server_wide_limits_apply_only_to_connections_with_many_watches() {
         let mut table = WatchTable::new(1);
         let most = WATCHES_PER_CONNECTION_FREE + 2;
         table.set_limits(WatchLimits { watches_max: most, ..WatchLimits::NONE });
@@ -848,7 +848,7 @@ mod tests {
     }
 
     #[test]
-    fn one_connection_may_not_watch_too_much() {
+    fn watches_per_connection_are_limited() {
         let beyond = |limits: WatchLimits, path: &str| {
             let mut table = WatchTable::new(1);
             table.set_limits(limits);
@@ -868,7 +868,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_are_those_of_two_tables() {
+    fn counts_match_zookeepers_data_and_child_watch_tables() {
         let mut table = WatchTable::new(1);
         table.add(1, "/a", modes::PERSISTENT);
         table.add(1, "/a", modes::DATA);

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_member_counts_until_it_comes_back_with_another_ceiling_or_none() {
+    fn the_lowest_memory_limit_applies_until_its_member_reconnects_with_another_or_none() {
         let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
         let of = |bytes| Some(Ceiling { bytes, on_disk: false });
         core.announce_ceiling(ServerId(1), of(900));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_has_long_been_absent_lowers_no_ceiling() {
+    fn the_memory_limit_of_a_long_absent_member_expires() {
         let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
         let mut leader = Leader::standalone(&core, 0);
         leader.learners.insert(LinkId(3), learner(3, 3));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_lower_no_ceiling_and_take_bounded_memory() {
+    fn non_members_lower_no_memory_limit_and_use_bounded_memory() {
         let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
         for sid in 100..2000 {
             for server in [sid, 1, 2] {

@@ -544,7 +544,7 @@ mod tests {
 
     /// A member is assumed to run ZooKeeper until it identifies itself as Paddock, and may run ZooKeeper again after a reconnection.
     #[test]
-    fn a_member_is_a_paddock_server_once_it_has_said_so() {
+    fn a_member_counts_as_paddock_only_after_it_identifies_itself() {
         let mut core = Core::new(settings(), Recovered::default(), &mut Vec::new());
         let mut after = |sid: i64, is_paddock: bool| {
             core.note_kind(ServerId(sid), is_paddock);
@@ -556,7 +556,7 @@ mod tests {
 
     /// A server without a database must not vote as if it had an empty one, even if its epoch files exist (ZOOKEEPER-261).
     #[test]
-    fn zookeeper_261_without_a_database_nothing_is_voted_for_before_it_has_one() {
+    fn zookeeper_261_a_server_without_a_database_does_not_vote() {
         for (accepted_epoch, current_epoch) in [(None, None), (Some(Epoch(7)), Some(Epoch(6)))] {
             let server = Server::start(Recovered { accepted_epoch, current_epoch, is_uninitialized: true, ..Recovered::default() });
             assert_eq!(server.vote().zxid, UNINITIALIZED, "{accepted_epoch:?}");

@@ -83,7 +83,7 @@ fn looking(vote: Vote, round: i64) -> Notification {
 
 /// Votes are compared by epoch, then by zxid, and then by server id, as in ZooKeeper's `totalOrderPredicate`.
 #[test]
-fn the_order_of_votes() {
+fn votes_are_ordered_by_epoch_then_zxid_then_server_id() {
     let voter = Voter::new();
     let worse_to_better = [vote(3, 1, 9), vote(1, 2, 5), vote(2, 2, 5), vote(1, 2, 6), vote(1, 3, 0)];
     for (index, new) in worse_to_better.iter().enumerate() {
@@ -106,7 +106,7 @@ fn a_server_without_weight_never_leads() {
 
 /// Server 1 finished its election so fast that only its FOLLOWING vote arrives. That vote must count like the LOOKING vote it replaced.
 #[test]
-fn a_final_vote_ends_the_waiting_as_the_vote_before_it_would() {
+fn a_following_vote_counts_like_the_looking_vote_that_it_replaces() {
     let (mut voter, best) = (Voter::new(), vote(3, 2, 5));
     let mut election = voter.begin();
     assert_eq!(voter.hear(&mut election, 3, &looking(best, 1), 1), None, "1 may have a better vote");
@@ -115,7 +115,7 @@ fn a_final_vote_ends_the_waiting_as_the_vote_before_it_would() {
 }
 
 #[test]
-fn a_better_vote_is_adopted_and_told_to_everybody() {
+fn a_better_vote_is_adopted_and_broadcast() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     assert_eq!(voter.hear(&mut election, 3, &looking(vote(3, 2, 5), 1), 10), None);
@@ -124,7 +124,7 @@ fn a_better_vote_is_adopted_and_told_to_everybody() {
 
 /// An observer must not rely on LOOKING votes, because voters that switch to a better vote do not tell the observer until it asks again.
 #[test]
-fn an_observer_behind_followers_waits_for_the_word_of_the_leader() {
+fn an_observer_using_a_master_waits_for_the_leaders_own_notification() {
     let (mut voter, outputs) = (Voter::new(), &mut Vec::new());
     let context = &mut ElectionContext { own: ServerId(9), is_behind_followers: true, ..voter.election_context() };
     let (mut election, _) = Election::begin(Vote::NONE, 0, context, outputs);
@@ -163,7 +163,7 @@ fn a_quorum_waits_for_servers_that_have_not_voted() {
 }
 
 #[test]
-fn nobody_waits_when_everybody_who_can_be_reached_agrees() {
+fn an_election_ends_at_once_when_all_reachable_servers_agree() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     voter.unreachable.insert(ServerId(1));
@@ -178,7 +178,7 @@ fn nobody_waits_when_everybody_who_can_be_reached_agrees() {
 }
 
 #[test]
-fn a_later_round_forgets_the_votes_of_the_one_before() {
+fn a_later_round_discards_earlier_votes() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     voter.unreachable.insert(ServerId(3));
@@ -204,7 +204,7 @@ fn zookeeper_1732_a_newcomer_joins_by_the_votes_of_a_quorum() {
 }
 
 #[test]
-fn a_follower_of_another_epoch_is_no_part_of_the_quorum() {
+fn a_follower_of_another_epoch_does_not_count_toward_the_quorum() {
     let mut voter = Voter::new();
     let mut election = voter.begin();
     assert_eq!(voter.hear(&mut election, 3, &notification(ServerState::Leading, vote(3, 4, 0), 8), 10), None);
@@ -259,7 +259,7 @@ fn a_vote_is_resent_with_backoff() {
 
 /// Rounds count from the start of the oldest process, so a round far ahead is invalid. Accepting it could overflow the counter.
 #[test]
-fn a_round_that_no_ensemble_can_have_reached_is_not_joined() {
+fn an_implausibly_high_round_is_ignored() {
     for (round, expected) in [(ROUNDS_AHEAD_MAX, ROUNDS_AHEAD_MAX), (ROUNDS_AHEAD_MAX + 2, 1), (i64::MAX, 1), (i64::MIN, 1)] {
         let mut voter = Voter::new();
         let mut election = voter.begin();

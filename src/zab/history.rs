@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_recovery_read_is_taken_from_behind_the_last_hole() {
+    fn recovered_history_keeps_only_the_txns_after_the_last_gap() {
         let recent = [zxid(1, 1), zxid(1, 3), zxid(1, 4)].map(|zxid| (zxid, txn(zxid)));
         let history = History::recovered(HistoryLimits::default(), zxid(1, 4), recent.clone());
         assert_eq!((history.floor(), zxids(&history, Zxid::ZERO)), (zxid(1, 3), vec![(zxid(1, 4), true)]));

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn while_a_reconfiguration_is_under_way_both_must_agree() {
+    fn a_pending_reconfig_needs_quorums_of_both_configurations() {
         let mut membership = Membership::new(configuration(0, [1, 2, 3]));
         membership.propose(configuration(7, [3, 4, 5]));
         assert_eq!(membership.pending(), Some(Zxid(7)));
@@ -282,7 +282,7 @@ mod tests {
     /// A server rejoins during the second of two reconfigurations, and receives both as history. The first is committed even if the second
     /// fails, so its voters may have a leader without this server.
     #[test]
-    fn of_two_that_are_proposed_both_must_agree() {
+    fn two_proposed_configurations_each_need_a_quorum() {
         let mut membership = Membership::new(configuration(0, [1, 2, 3]));
         membership.propose(configuration(7, [3, 4, 5]));
         membership.propose(configuration(9, [1, 2, 3]));
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_committed_configuration_ends_what_was_being_agreed_on() {
+    fn adopting_a_committed_configuration_clears_proposals_up_to_its_version() {
         let mut membership = Membership::new(configuration(5, [1, 2, 3]));
         membership.propose(configuration(7, [3, 4, 5]));
         assert!(membership.adopt(configuration(6, [1, 2])) && membership.is_changing());
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_leader_stamps_what_the_files_say() {
+    fn the_first_leader_assigns_a_version_to_the_initial_configuration() {
         let files = Configuration { text: Bytes::from_static(b"server.1=a:1:2:participant\nversion=0"), ..configuration(0, [1]) };
         let stamped = files.stamped(Epoch(2));
         assert_eq!((&stamped.text[..], stamped.version), (b"server.1=a:1:2:participant\nversion=200000000".as_slice(), 2 << 32));
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_quorum_has_reached() {
+    fn the_highest_value_reached_by_a_quorum_is_found() {
         let membership = Membership::new(configuration(0, [1, 2, 3]));
         let mut reached = BTreeMap::from([(ServerId(1), 9)]);
         assert_eq!(membership.reached_by_quorum(&reached), None);

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leader_that_records_nothing_breaks_the_row() {
+    fn a_leader_that_logs_no_session_moves_restarts_the_epoch_range() {
         let mut records = MoveRecords { is_on: true, epochs: None };
         records.told(Epoch(2), Epoch(4));
         records.lead(Epoch(4), Epoch(7));

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn more_than_half_of_the_participants() {
+    fn a_majority_needs_more_than_half_of_the_participants() {
         let verifier = majority([1, 2, 3, 4]);
         assert!(!verifier.contains_quorum(&set([1, 2, 9])));
         assert!(verifier.contains_quorum(&set([1, 2, 3])));
@@ -102,7 +102,7 @@ mod tests {
 
     /// `QuorumHierarchical.containsQuorum`: more than half of the weight in more than half of the groups that have any.
     #[test]
-    fn weighted_groups() {
+    fn a_hierarchical_quorum_needs_a_weighted_majority_in_most_groups() {
         let verifier = hierarchical(&[&[(1, 1), (2, 1), (3, 1)], &[(4, 1), (5, 1), (6, 1)], &[(7, 1), (8, 1), (9, 1)]]);
         assert!(verifier.contains_quorum(&set([1, 2, 4, 5])));
         assert!(!verifier.contains_quorum(&set([1, 2, 3, 4])));

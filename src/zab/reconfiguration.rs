@@ -250,7 +250,7 @@ mod tests {
 
     /// The configuration files list only the old members, but an added server may be elected or be needed for a quorum.
     #[test]
-    fn a_start_amid_a_reconfiguration_tells_who_else_belongs_to_the_ensemble() {
+    fn startup_during_a_reconfig_reports_the_proposed_members() {
         let next = "1 2 3 4 version=100000007";
         let (zab, outputs) = starts("1 2 3 version=0", next, Zxid(0x1_0000_0009), &[]);
         assert!(zab.membership().is_changing());
@@ -271,7 +271,7 @@ mod tests {
 
     /// The configuration files are outdated and the second reconfiguration is pending, so servers 3, 4 and 5 may have a leader.
     #[test]
-    fn a_start_asks_those_too_who_were_agreed_on_before() {
+    fn startup_also_needs_a_quorum_of_the_preceding_configuration() {
         let txns = ["a write", "3 4 5 version=100000002", "1 2 3 version=100000003"];
         let recent: Vec<_> = (1..).map(|counter| Zxid::new(Epoch(1), counter)).zip(txns).collect();
         let (zab, _) = starts("1 2 3 version=0", txns[2], recent[2].0, &recent);
@@ -282,7 +282,7 @@ mod tests {
     /// The configuration files are outdated, and the original servers are gone. The pending second reconfiguration removes server 5, which
     /// may still be needed or elected, so the network layer must know it.
     #[test]
-    fn of_two_that_are_proposed_a_start_goes_by_the_first() {
+    fn startup_activates_the_first_of_two_proposed_configurations() {
         let txns = ["a write", "1 4 5 version=100000002", "1 4 6 version=100000003"];
         let recent: Vec<_> = (1..).map(|counter| Zxid::new(Epoch(1), counter)).zip(txns).collect();
         let (zab, outputs) = starts("1 2 3 version=0", txns[2], recent[2].0, &recent);
@@ -330,7 +330,7 @@ mod tests {
     /// A ZooKeeper leader stored a proposed configuration, died before any server logged it, and activates that configuration once
     /// reelected.
     #[test]
-    fn what_a_leader_begins_its_epoch_with_is_committed_though_no_log_holds_it() {
+    fn the_configuration_in_newleader_is_committed_even_if_no_log_has_it() {
         let version = |config| follower(config, [Packet::UpToDate]).0.membership().committed().version;
         assert_eq!(version("1 2 3 4 version=100000006"), 0x1_0000_0006);
         assert_eq!(version("1 2 3 4 version=200000001"), 0, "that is proposed, and may come to nothing");
@@ -338,7 +338,7 @@ mod tests {
 
     /// The leader committed the first reconfiguration while this server was synchronizing, and sends that commit after UPTODATE.
     #[test]
-    fn a_configuration_counts_when_it_is_committed_though_the_next_is_proposed() {
+    fn a_committed_configuration_is_activated_while_the_next_is_proposed() {
         let proposal = |counter, text: &'static str| {
             let (zxid, payload) = (Zxid::new(Epoch(2), counter), Bytes::from_static(text.as_bytes()));
             Packet::Proposal { zxid, payload }

@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "within a lease")]
-    fn an_election_within_the_lease_stops_the_server() {
+    fn an_election_before_the_lease_expires_panics() {
         let mut delay = VoteDelay::new();
         delay.honor_lease(500);
         delay.end(499);

@@ -100,7 +100,7 @@ mod tests {
     use crate::proto::txn::{self, Body, TxnHeader};
 
     #[test]
-    fn different_znodes_make_a_flush_due_before_the_bytes_do() {
+    fn many_distinct_znodes_trigger_a_flush_before_the_byte_limit() {
         let sets_until_due = |znodes: usize| {
             let mut due = FlushDue::new(5_200_000);
             (1..).find(|index| {

@@ -81,7 +81,7 @@ impl Site {
 }
 
 #[test]
-fn after_a_kill_at_any_step_both_directions_end_well() {
+fn switch_and_rollback_both_succeed_after_a_kill_at_any_step() {
     let count = Site::apache().plan(true).unwrap().len();
     assert_eq!(count, 6);
     for done in 0..=count {
@@ -103,7 +103,7 @@ fn after_a_kill_at_any_step_both_directions_end_well() {
 }
 
 #[test]
-fn paddock_stays_after_an_update_and_the_way_back_leads_to_the_new_script() {
+fn the_switch_survives_a_zookeeper_update_and_rollback_restores_the_updated_script() {
     for switches_again in [false, true] {
         let site = Site::apache();
         site.switch(true);
@@ -121,7 +121,7 @@ fn paddock_stays_after_an_update_and_the_way_back_leads_to_the_new_script() {
 }
 
 #[test]
-fn java_env_keeps_its_mode_and_later_edits_or_goes_if_it_is_ours() {
+fn java_env_keeps_its_mode_and_edits_and_is_removed_only_if_the_switch_created_it() {
     let site = Site::apache();
     site.switch(true);
     assert_eq!(site.path("conf/java.env").metadata().unwrap().mode() & 0o777, 0o750);
@@ -135,7 +135,7 @@ fn java_env_keeps_its_mode_and_later_edits_or_goes_if_it_is_ours() {
 }
 
 #[test]
-fn the_way_back_knows_a_named_configuration_folder() {
+fn rollback_restores_a_custom_configuration_directory() {
     let site = Site::apache();
     site.put("other/java.env", "B=2");
     let before = site.files();
@@ -160,7 +160,7 @@ fn a_flag_in_an_edited_script_stops_the_switch_until_paddock_gets_it() {
 }
 
 #[test]
-fn what_cannot_be_switched_is_refused_with_the_reason() {
+fn an_unsupported_installation_is_refused_with_the_reason() {
     let error = |site: &Site, to_paddock| site.plan(to_paddock).unwrap_err().to_string();
     assert!(error(&Site::new(&[]), true).contains("has neither bin/zkServer.sh"));
     let own = Site::new(&[("bin/zkServer.sh", ""), ("bin/zkEnv.sh", include_str!("../../../bin/zkEnv.sh"))]);

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_shares_are_free_and_large_ones_count_whole() {
+    fn small_buffers_are_not_counted_and_large_buffers_count_in_full() {
         let held = MemoryUse::default();
         let (mut one, mut other) = (Share::default(), Share::default());
         one.set(&held, FREE_BYTES);

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_arrive_under_their_namespace() {
+    fn sizes_are_recorded_under_their_namespace() {
         let metrics = Metrics::default();
         let mut reads = Namespaces::new(Direction::Read);
         for (path, bytes) in [("/app/a", 10), ("/app", 30), ("/other", 5), ("/", 1000), ("/app/b", 2)] {
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_cannot_make_any_number_of_namespaces() {
+    fn the_number_of_namespaces_is_bounded() {
         let metrics = Metrics::default();
         let mut writes = Namespaces::new(Direction::Write);
         for number in 0..LABELS_MAX + 5 {

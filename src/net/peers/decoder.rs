@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn more_content_than_allowed_is_an_error_before_it_comes() {
+    fn an_oversized_packet_is_rejected_before_its_payload_arrives() {
         let mut decoder = PacketDecoder::new(2);
         decoder.buffer().extend_from_slice(&bytes(&[proposal(1, b"abc")])[..16]);
         assert_eq!(decoder.packet(), Err(PacketError::TooLarge { type_code: 2, size: 3, limit: 2 }));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn no_packet_comes_out_of_a_frame_in_which_any_bit_has_changed() {
+    fn a_frame_with_any_flipped_bit_yields_no_packet() {
         let packets = [proposal(1, b"balance=1000"), Packet::Commit { zxid: Zxid(1) }, proposal(2, b"def")];
         let stream = framed(&[&bytes(&packets[..2]), &[], &bytes(&packets[2..])]);
         for step in [1, stream.len()] {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn large_and_small_frames_mix_and_a_large_payload_stays_where_it_was_read() {
+    fn mixed_frame_sizes_decode_without_copying_large_payloads() {
         let mut random = fastrand::Rng::with_seed(1);
         let sizes = (0..200).map(|_| random.choice([1, 500, LARGE_BYTES - 33, LARGE_BYTES - 32, 100_000]).expect("sizes"));
         let packets: Vec<_> =
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_taken_frame_by_frame() {
+    fn snapshot_bytes_are_read_frame_by_frame() {
         let mut decoder = PacketDecoder::new(100);
         decoder.begin_frames();
         let first = bytes(&[proposal(5, b"x")]);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_snapshot_is_decoded() {
+    fn packets_after_a_snapshot_are_decoded() {
         let mut decoder = PacketDecoder::new(100);
         decoder.buffer().extend_from_slice(&bytes(&[Packet::Snap { zxid: Zxid(4) }]));
         decoder.buffer().extend_from_slice(b"snapshot");

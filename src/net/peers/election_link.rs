@@ -196,7 +196,7 @@ mod tests {
 
     /// Each vote wakes the task only once. A vote queued while the socket is full must therefore be sent as soon as the socket drains.
     #[tokio::test]
-    async fn a_vote_follows_one_that_filled_the_socket() {
+    async fn a_vote_queued_on_a_full_socket_is_sent_when_the_socket_drains() {
         let event_loop = crate::net::event_loop::start("links", 1, |_| || ()).expect("threads");
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let mut receiver = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");

@@ -243,7 +243,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(10);
 
     #[tokio::test]
-    async fn the_first_address_that_answers_counts() {
+    async fn the_first_address_that_accepts_is_used() {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let addresses = [at("127.0.0.1", 1), at("no.such.name.invalid", 1), at("localhost", port)];
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_is_taken_is_named() {
+    async fn a_bind_error_names_the_port_in_use() {
         let taken = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let port = taken.local_addr().expect("bound").port();
         let (address, error) = listen(&names(), &[at("127.0.0.1", port)], false).await.expect_err("taken");

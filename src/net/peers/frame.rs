@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_counts_and_half_a_frame_stays() {
+    fn only_the_newest_vote_is_returned_and_a_partial_frame_stays_buffered() {
         let whole = [notification_frame(&notification(1)), notification_frame(&notification(2))].concat();
         let mut buffer = BytesMut::from(&whole[..]);
         buffer.extend_from_slice(&[0, 0, 0, 40, 1]);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_notification_is_skipped() {
+    fn an_invalid_notification_is_skipped() {
         let mut buffer = BytesMut::from(&[0, 0, 0, 2, 7, 7][..]);
         buffer.extend_from_slice(&notification_frame(&notification(1)));
         let taken = take_notifications(&mut buffer);

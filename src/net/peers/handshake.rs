@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_are_the_golden_bytes_and_come_back() {
+    fn both_versions_match_the_golden_bytes_and_round_trip() {
         let greeting = Greeting { sid: ServerId(3), addresses: vec![at("10.0.0.3", 3888), at("fe80::1", 3889)] };
         let first = greeting.encode(false);
         assert_eq!(first, b"\xff\xff\xff\xff\xff\xff\0\0\0\0\0\0\0\0\0\x03\0\0\0\x0d10.0.0.3:3888");
@@ -128,14 +128,14 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_sid_is_the_form_of_3_4() {
+    fn a_bare_server_id_is_decoded_as_a_3_4_greeting() {
         let bytes = [7_i64.to_be_bytes(), [9; 8]].concat();
         assert_eq!(Greeting::decode(&bytes), Ok(Some((Greeting { sid: ServerId(7), addresses: vec![] }, 8))));
         assert_eq!(Greeting::decode(&bytes[..7]), Ok(None));
     }
 
     #[test]
-    fn half_a_greeting_needs_more() {
+    fn a_partial_greeting_needs_more_bytes() {
         let whole = Greeting { sid: ServerId(1), addresses: vec![at("zk-1.local", 3888)] }.encode(false);
         for length in 0..whole.len() {
             assert_eq!(Greeting::decode(&whole[..length]), Ok(None), "{length} bytes");

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn only_members_are_heard_and_their_questions_are_bounded() {
+    fn only_members_may_send_questions_and_the_queue_is_bounded() {
         let inquiries = Inquiries::default();
         let waiting = || inquiries.questions.try_lock().expect("nobody answers").len();
         inquiries.take(&Arc::new(Peer::new(ServerId(9), Vec::new())), question());

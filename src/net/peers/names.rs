@@ -269,7 +269,7 @@ mod tests {
 
     /// Anyone who can reach the election port can announce hundreds of host names whose lookups hang.
     #[tokio::test]
-    async fn look_ups_that_hang_are_few_and_leave_members_alone() {
+    async fn hung_dns_lookups_are_bounded_and_do_not_block_member_lookups() {
         let resolver = Arc::new(Slow::default());
         let names = Names::new(resolver.clone());
         names.set_members(["member", "127.0.0.1"].into_iter());

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_vote_waits_and_the_last_is_said_again() {
+    fn only_the_newest_vote_is_queued_and_a_new_connection_resends_it() {
         let link = link(1);
         let peer = Peer::new(ServerId(1), Vec::new());
         let mut state = peer.state.lock();
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn both_kinds_of_addresses_are_dialed_once() {
+    fn configured_and_announced_addresses_are_dialed_once_each() {
         let at = |port| HostPort { host: "a".to_owned(), port };
         let peer = Peer::new(ServerId(1), vec![at(1), at(2)]);
         let mut state = peer.state.lock();

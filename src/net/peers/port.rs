@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn zookeeper_2836_a_port_survives_that_no_connection_can_be_accepted() {
+    async fn zookeeper_2836_a_port_keeps_listening_after_accept_errors() {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
         let connection = listener.accept().await.expect("there is one");

@@ -150,7 +150,7 @@ mod tests {
     use crate::config::parse_member;
 
     #[test]
-    fn limits_in_ticks_become_ms_and_unset_ones_follow_others() {
+    fn tick_limits_convert_to_ms_and_unset_limits_use_derived_defaults() {
         let mut config = Settings::new(Path::new("/d"), 2181);
         config.session.tick_time_ms = 2000;
         (config.ensemble.init_limit_ticks, config.ensemble.sync_limit_ticks) = (10, 5);

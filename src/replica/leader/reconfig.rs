@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn some_leave_and_some_join() {
+    fn an_incremental_reconfig_removes_and_adds_servers() {
         let next = changed(three(), Some("server.5=e:1:2:observer;3, server.2=b:4:5;3"), Some("3,9,")).expect("well formed");
         assert_eq!(sids(&next), [1, 2, 5]);
         assert_eq!((next.servers[&ServerId(2)].addresses[0].quorum_port, next.count(Role::Observer)), (4, 1));
@@ -166,28 +166,28 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_a_megabyte_is_no_work() {
+    fn a_reconfig_with_too_many_servers_is_rejected() {
         let crowd: Vec<String> = (10..50_000).map(|sid| format!("{sid}=h{sid}:1:2;3")).collect();
         assert_eq!(changed(three(), Some(&crowd.join(",")), None).err(), Some(ErrorCode::BAD_ARGUMENTS));
         assert!(changed(three(), Some(&crowd[..SERVERS_MAX - 3].join(",")), None).is_ok());
     }
 
     #[test]
-    fn an_id_that_looks_like_a_ttl_is_seen() {
+    fn a_server_id_that_conflicts_with_ttl_owners_is_detected() {
         let next = changed(three(), Some("server.255=e:1:2;3"), None).expect("well formed");
         assert_eq!(id_above(&next, Some(254)), Some((ServerId(255), 254)));
         assert_eq!((id_above(&next, Some(255)), id_above(&next, None), id_above(&three(), Some(254))), (None, None, None));
     }
 
     #[test]
-    fn several_addresses_of_one_server_are_seen() {
+    fn a_server_with_several_addresses_is_detected() {
         assert!(!has_several_addresses(&three()));
         assert!(has_several_addresses(&changed(three(), Some("server.2=b:1:2|d:1:2;3"), None).expect("well formed")));
     }
 
     /// The expected error codes are those of ZooKeeper's `ReconfigExceptionTest` and `ReconfigTest`.
     #[test]
-    fn what_joins_must_be_complete_and_in_a_place_of_its_own() {
+    fn a_joining_server_needs_a_valid_line_and_unused_addresses() {
         for (joining, leaving, expected) in [
             (Some("server.5"), None, ErrorCode::BAD_ARGUMENTS),
             (Some("server.5=e:1:2;3=x"), None, ErrorCode::BAD_ARGUMENTS),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hierarchy_changes_as_a_whole_only() {
+    fn hierarchical_quorums_reject_an_incremental_reconfig() {
         let lines = [("server.1", "a:1:2;3"), ("server.2", "b:1:2;3"), ("group.1", "1:2")];
         assert_eq!(changed(Members::of_lines(&lines), Some("server.3=c:1:2;3"), None), Err(ErrorCode::BAD_ARGUMENTS));
         let next = replaced("server.1=a:1:2;3,server.2=b:1:2;3\ngroup.1=1:2\nweight.1=3\nversion=5", 2).expect("well formed");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_list_has_voters() {
+    fn a_full_member_list_is_rejected_if_malformed_or_if_its_observers_lack_voters() {
         for (text, voters_min, expected) in [
             ("", 2, Ok(vec![])),
             ("server.1=a:1:2;3", 2, Ok(vec![1])),

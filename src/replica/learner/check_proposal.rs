@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_for_a_txn_at_a_glance_is_one() {
+    fn a_txn_that_passes_the_fast_check_also_decodes() {
         for payload in payloads() {
             assert_eq!(zxid_of_common_txn(&payload), Ok(Some(9)));
             for end in 0..payload.len() {
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn another_zxid_than_the_packets_or_no_txn_ends_the_link() {
+    fn a_zxid_mismatch_or_an_invalid_txn_disconnects_from_the_leader() {
         let link = crate::zab::LinkId(4);
         let packet = |zxid, payload: Vec<u8>| Input::LeaderPacket(link, Packet::Proposal { zxid: Zxid(zxid), payload: payload.into() });
         for payload in payloads() {

@@ -40,7 +40,7 @@ fn check(path: &str) -> Vec<u8> {
 
 /// In ZooKeeper, a `check` outside a multi became an undecodable txn, which crashed every server and prevented restarts.
 #[test]
-fn zookeeper_2623_a_check_that_is_forwarded_becomes_an_error_and_no_txn() {
+fn zookeeper_2623_a_forwarded_check_is_logged_as_an_error_txn() {
     let mut ensemble = Ensemble::serving(3, 1);
     for index in 0..4 {
         ensemble.open(index, 1, 4000);
@@ -53,7 +53,7 @@ fn zookeeper_2623_a_check_that_is_forwarded_becomes_an_error_and_no_txn() {
 
 /// A ZooKeeper learner forwards requests without validating them, and a ZooKeeper leader reuses the previous zxid for the error.
 #[test]
-fn u6_what_a_learner_forwards_and_nobody_can_decode_has_a_zxid_of_its_own() {
+fn u6_an_undecodable_forwarded_request_gets_its_own_zxid() {
     for (op, body) in [(OpCode::CREATE, vec![0, 0]), (OpCode::CHECK, check("/")), (OpCode(99), vec![])] {
         let mut ensemble = Ensemble::serving(3, 0);
         let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
@@ -71,7 +71,7 @@ fn u6_what_a_learner_forwards_and_nobody_can_decode_has_a_zxid_of_its_own() {
 
 /// A learner must reject an undecodable request itself, because a ZooKeeper leader mishandles it.
 #[test]
-fn u6_what_an_own_client_sends_and_nobody_can_decode_is_not_forwarded() {
+fn u6_an_undecodable_client_request_is_not_forwarded() {
     let mut ensemble = Ensemble::serving(3, 1);
     for index in ensemble.learners() {
         ensemble.open(index, 1, 4000);
@@ -86,7 +86,7 @@ fn u6_what_an_own_client_sends_and_nobody_can_decode_is_not_forwarded() {
 
 /// An undecodable txn is not logged, even if the leader proposes it.
 #[test]
-fn zookeeper_2623_a_leader_that_proposes_what_is_no_txn_is_left() {
+fn zookeeper_2623_a_learner_disconnects_from_a_leader_that_proposes_an_invalid_txn() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
     let zxid = ensemble.nodes[leader].replica.common.zab.last_proposed().next();
@@ -123,7 +123,7 @@ fn zookeeper_3526_a_read_only_server_logs_nothing() {
 
 /// A thread that waits for the write lock blocks new readers, so `Replica::handle` could deadlock if it took the read lock twice.
 #[test]
-fn a_turn_takes_the_tree_once() {
+fn handling_inputs_never_locks_the_tree_recursively() {
     let mut ensemble = Ensemble::serving(3, 0);
     let leader = ensemble.leader();
     ensemble.open(leader, 1, 4000);
@@ -157,7 +157,7 @@ fn create_owned(tree: &mut DataTree, path: &'static str, owner: i64) {
 
 /// A ZooKeeper leader removes orphaned ephemerals only from its own tree, without a txn, so they remain on every other server.
 #[test]
-fn zookeeper_5010_u8_ephemerals_of_a_session_that_nobody_knows_go_by_a_txn() {
+fn zookeeper_5010_u8_orphaned_ephemerals_are_deleted_by_a_txn() {
     let mut ensemble = Ensemble::serving(3, 0);
     let session = ensemble.open(0, 1, 40 * TICK_MS as i32);
     ensemble.nodes.iter_mut().for_each(|node| leave_behind(&mut node.shared.tree.write(), "/orphan"));
@@ -175,7 +175,7 @@ fn zookeeper_5010_u8_ephemerals_of_a_session_that_nobody_knows_go_by_a_txn() {
 
 /// The leader may not have the orphaned ephemerals, as when ZooKeeper has removed its own, so the learner must request the close.
 #[test]
-fn zookeeper_5010_a_learner_that_has_such_ephemerals_asks_its_leader_to_close_their_session() {
+fn zookeeper_5010_a_learner_asks_the_leader_to_close_the_session_of_orphaned_ephemerals() {
     // This path is excluded from the digest, so the differing trees do not trigger a digest mismatch.
     let path = "/zookeeper/quota/orphan";
     let mut ensemble = Ensemble::serving(3, 1);
@@ -188,7 +188,7 @@ fn zookeeper_5010_a_learner_that_has_such_ephemerals_asks_its_leader_to_close_th
 }
 
 #[test]
-fn zookeeper_5010_a_server_that_stands_alone_logs_the_end_of_their_session() {
+fn zookeeper_5010_a_standalone_server_closes_the_session_of_orphaned_ephemerals() {
     let mut tree = DataTree::new(1, OwnerRules::default(), true);
     leave_behind(&mut tree, "/orphan");
     // Without `extendedTypesEnabled`, a TTL znode looks like an ephemeral.
@@ -221,7 +221,7 @@ fn zookeeper_5010_a_server_that_stands_alone_logs_the_end_of_their_session() {
 /// The periodic scan for empty containers can take a minute to remove the znodes that it found, during which clients may recreate or modify
 /// them.
 #[test]
-fn u25_what_was_made_anew_since_the_sweep_looked_is_not_removed() {
+fn u25_a_znode_recreated_after_the_sweep_found_it_is_not_removed() {
     let mut ensemble = Ensemble::serving(3, 0);
     let leader = ensemble.leader();
     ensemble.open(leader, 1, 40 * TICK_MS as i32);
@@ -239,7 +239,7 @@ fn u25_what_was_made_anew_since_the_sweep_looked_is_not_removed() {
 /// The old server's activity report can arrive after the session has reconnected to another server with a new timeout. A ZooKeeper leader
 /// then reverts to the old timeout.
 #[test]
-fn u24_a_moved_session_keeps_the_timeout_that_it_moved_with() {
+fn u24_a_moved_session_keeps_its_new_timeout() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, learners) = (ensemble.leader(), ensemble.learners());
     let session = ensemble.open(learners[0], 1, 2 * TICK_MS as i32).id();
@@ -257,7 +257,7 @@ fn u24_a_moved_session_keeps_the_timeout_that_it_moved_with() {
 /// A ZooKeeper leader that wakes from a pause longer than the session timeout tells clients that their sessions have expired, although a
 /// new leader has kept them alive. It also does not know the sessions that were opened during the pause.
 #[test]
-fn u14_a_leader_that_wakes_refuses_no_session_that_lives() {
+fn u14_a_leader_resuming_from_a_pause_reports_no_live_session_as_expired() {
     let mut ensemble = Ensemble::serving(3, 0);
     let timeout_ms = 10 * TICK_MS as i32;
     let (old, other) = (ensemble.leader(), ensemble.learners()[0]);
@@ -282,7 +282,7 @@ fn u14_a_leader_that_wakes_refuses_no_session_that_lives() {
 
 /// A deposed leader must not resume sessions before it learns of its successor, because its data is stale.
 #[test]
-fn u14_a_leader_that_was_left_lets_nobody_in_by_its_own_word() {
+fn u14_a_deposed_leader_admits_no_client_without_a_quorum() {
     let mut ensemble = Ensemble::serving(3, 0);
     let timeout_ms = 10 * TICK_MS as i32;
     let (old, others) = (ensemble.leader(), ensemble.learners());
@@ -316,7 +316,7 @@ fn a_session_that_a_learner_does_not_know_is_not_resumed_there() {
 /// A ZooKeeper leader validates a session while writes from its old connection are uncommitted. Clients such as kazoo restart their xids on
 /// each connection, so a new request could be answered with the result of an old one.
 #[test]
-fn u21_a_session_that_moved_under_a_java_leader_waits_for_what_it_asked_elsewhere() {
+fn u21_a_session_moved_under_a_java_leader_waits_for_its_earlier_writes() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (from, to) = (ensemble.learners()[0], ensemble.learners()[1]);
     let session = ensemble.open(from, 1, 4000).id();
@@ -338,7 +338,7 @@ fn u21_a_session_that_moved_under_a_java_leader_waits_for_what_it_asked_elsewher
 /// A ZooKeeper leader reports SESSIONMOVED for a multi in its sub-results. A delayed multi from the old connection can have the same cxid
 /// as a different request on the new connection.
 #[test]
-fn a_multi_of_a_session_that_moved_passes_for_no_other_write() {
+fn a_multi_from_a_moved_session_is_not_mistaken_for_another_write() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
     let session = ensemble.open(follower, 1, 4000).id();

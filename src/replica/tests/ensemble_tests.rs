@@ -77,7 +77,7 @@ fn a_malformed_request_waits_for_the_write_before_it() {
 }
 
 #[test]
-fn a_sync_keeps_its_place_among_the_requests_of_its_client() {
+fn a_sync_is_answered_in_request_order() {
     let mut ensemble = Ensemble::serving(3, 0);
     for index in 0..3 {
         ensemble.open(index, 1, 4000);
@@ -165,7 +165,7 @@ pub(super) fn one_of_two_falls_silent(ensemble: &mut Ensemble, server: usize) ->
 }
 
 #[test]
-fn sessions_live_while_any_server_hears_of_them_and_expire_at_the_leader_alone() {
+fn activity_on_any_server_keeps_a_session_alive_and_only_the_leader_expires_it() {
     let mut ensemble = Ensemble::serving(3, 0);
     let follower = ensemble.learners()[0];
     let silent = one_of_two_falls_silent(&mut ensemble, follower);
@@ -179,7 +179,7 @@ fn sessions_live_while_any_server_hears_of_them_and_expire_at_the_leader_alone()
 }
 
 #[test]
-fn after_a_lapse_of_the_lease_expiry_waits_for_the_reports_of_learners() {
+fn after_a_lease_lapse_session_expiry_waits_for_learner_reports() {
     let mut ensemble = Ensemble::serving(3, 0);
     for node in &mut ensemble.nodes {
         node.replica.set_timing(zab::Timing { leader_timeout_ms: TICK_MS, ..zab::Timing::new(TICK_MS, 10, 20) });
@@ -220,7 +220,7 @@ fn an_expiry_that_is_not_committed_closes_no_connection() {
 
 /// Each sync can cause a PING to every learner. A learner must not scan all its sessions for each of those PINGs.
 #[test]
-fn syncs_do_not_have_learners_look_through_their_sessions_again_and_again() {
+fn syncs_do_not_trigger_repeated_session_scans_on_learners() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, learner) = (ensemble.leader(), ensemble.learners()[0]);
     ensemble.open(leader, 1, 4000);
@@ -258,7 +258,7 @@ fn a_session_whose_client_waits_for_a_quorum_does_not_expire() {
 
 /// A client assumes that it holds its lock while its server answers, so a partitioned server must disconnect it before the session expires.
 #[test]
-fn u20_a_server_that_is_not_heard_lets_clients_go_before_their_locks() {
+fn u20_a_partitioned_server_disconnects_clients_before_their_sessions_expire() {
     let mut ensemble = Ensemble::serving(3, 1);
     for index in ensemble.learners() {
         let path = format!("/lock{index}");
@@ -282,7 +282,7 @@ fn u20_a_server_that_is_not_heard_lets_clients_go_before_their_locks() {
 /// The other servers may have elected a new leader, which can expire a session after one full timeout. A partitioned leader must disconnect
 /// the client by then.
 #[test]
-fn u20_a_leader_that_is_not_heard_lets_clients_go_before_their_locks() {
+fn u20_a_partitioned_leader_disconnects_clients_before_their_sessions_expire() {
     let mut ensemble = Ensemble::serving(3, 0);
     let leader = ensemble.leader();
     ensemble.open(leader, 1, 2 * TICK_MS as i32);
@@ -296,7 +296,7 @@ fn u20_a_leader_that_is_not_heard_lets_clients_go_before_their_locks() {
 }
 
 #[test]
-fn where_all_are_heard_the_shortest_sessions_go_on() {
+fn the_shortest_sessions_stay_connected_in_a_healthy_ensemble() {
     let mut ensemble = Ensemble::serving(3, 1);
     let sessions: Vec<_> = (0..4).map(|index| ensemble.open(index, 1, 2 * TICK_MS as i32)).collect();
     for _ in 0..60 {
@@ -308,7 +308,7 @@ fn where_all_are_heard_the_shortest_sessions_go_on() {
 
 /// Activity just before the connection broke must still be reported to the leader.
 #[test]
-fn a_session_whose_connection_is_gone_has_its_whole_timeout() {
+fn a_disconnected_session_gets_its_full_timeout() {
     let mut ensemble = Ensemble::serving(3, 0);
     let follower = ensemble.learners()[0];
     let session = ensemble.open(follower, 1, 10 * TICK_MS as i32);
@@ -352,7 +352,7 @@ fn a_session_moves_and_its_old_connection_ends() {
 
 /// After a pause, a server can read a request from a connection that the client has already abandoned for a new one.
 #[test]
-fn what_an_older_connection_asked_for_is_not_done_behind_the_newer_one() {
+fn a_request_from_a_superseded_connection_is_dropped() {
     let mut ensemble = Ensemble::serving(3, 1);
     for index in 0..4 {
         let session = ensemble.open(index, 1, 4000);
@@ -371,7 +371,7 @@ fn what_an_older_connection_asked_for_is_not_done_behind_the_newer_one() {
 
 /// Some clients send closeSession and disconnect without the reply. ZooKeeper's C client waits at most 1.5 s.
 #[test]
-fn a_session_ends_though_a_sync_of_its_client_is_not_answered() {
+fn close_session_executes_despite_a_pending_sync() {
     let mut ensemble = Ensemble::serving(3, 0);
     for (index, slot) in (0..3).zip(1..) {
         let session = ensemble.open(index, slot, 4000).id();
@@ -390,7 +390,7 @@ fn a_session_ends_though_a_sync_of_its_client_is_not_answered() {
 /// Clients such as kazoo restart their xids on each connection, and a learner matches txns by session and cxid. A txn proposed before the
 /// session reconnected to another server must not be mistaken for the result of a new request.
 #[test]
-fn a_session_that_moved_is_not_told_of_what_it_asked_elsewhere() {
+fn a_moved_session_gets_no_replies_to_requests_from_its_old_connection() {
     for by_leader in [false, true] {
         let mut ensemble = Ensemble::serving(3, 1);
         let from = if by_leader { ensemble.leader() } else { ensemble.learners()[0] };
@@ -416,7 +416,7 @@ fn a_session_that_moved_is_not_told_of_what_it_asked_elsewhere() {
 
 /// Clients such as node-zookeeper-client start their xids at 0, which is also the cxid of a session expiry.
 #[test]
-fn a_write_is_not_answered_by_the_expiry_of_its_session() {
+fn an_expiry_txn_is_not_mistaken_for_the_result_of_a_write() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
     let session = ensemble.open(follower, 1, 2 * TICK_MS as i32);
@@ -433,7 +433,7 @@ fn a_write_is_not_answered_by_the_expiry_of_its_session() {
 
 /// The leader's REVALIDATE reply waits for earlier proposals to commit, and the session's close may commit at the same moment.
 #[test]
-fn a_session_that_ends_while_its_client_comes_back_is_not_resumed() {
+fn a_session_closed_during_a_reconnect_is_not_resumed() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, followers) = (ensemble.leader(), ensemble.learners());
     let (from, to) = (followers[0], followers[1]);
@@ -453,7 +453,7 @@ fn a_session_that_ends_while_its_client_comes_back_is_not_resumed() {
 /// The leader handles a commit, a sync and the commit of a closeSession in one batch. Its pending REVALIDATE reply reaches the learner
 /// after the close, and so must not report the session as alive.
 #[test]
-fn a_session_whose_end_the_learner_has_heard_of_is_not_resumed() {
+fn a_session_is_not_resumed_after_the_learner_receives_its_close() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, followers) = (ensemble.leader(), ensemble.learners());
     let (from, to) = (followers[0], followers[1]);
@@ -480,7 +480,7 @@ fn a_session_whose_end_the_learner_has_heard_of_is_not_resumed() {
 /// The leader gets the quorum's confirmation for a reconnecting client, and loses the quorum in the same batch of inputs. It must not
 /// answer the REVALIDATE.
 #[test]
-fn a_leader_that_goes_says_nothing_of_a_session() {
+fn a_leader_that_loses_its_quorum_answers_no_revalidate() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, followers) = (ensemble.leader(), ensemble.learners());
     let session = ensemble.open(followers[0], 1, 4000);
@@ -499,7 +499,7 @@ fn a_leader_that_goes_says_nothing_of_a_session() {
 
 /// The reply to a malformed request waits for earlier proposals. A new leader has none, so it must reply at once.
 #[test]
-fn a_new_leader_refuses_what_it_cannot_decode_at_once() {
+fn a_new_leader_rejects_an_undecodable_request_at_once() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (old, follower) = (ensemble.leader(), ensemble.learners()[0]);
     let session = ensemble.open(follower, 1, 4000);
@@ -537,7 +537,7 @@ fn a_closed_session_and_a_wrong_password_are_refused() {
 }
 
 #[test]
-fn when_the_leader_is_cut_off_its_clients_go_and_the_others_elect_another() {
+fn a_partitioned_leader_disconnects_its_clients_and_is_replaced() {
     let mut ensemble = Ensemble::serving(3, 0);
     let old = ensemble.leader();
     let follower = ensemble.learners()[0];
@@ -564,7 +564,7 @@ fn when_the_leader_is_cut_off_its_clients_go_and_the_others_elect_another() {
 }
 
 #[test]
-fn a_role_that_ends_loses_what_was_under_way() {
+fn pending_requests_get_no_reply_when_the_role_ends() {
     let mut ensemble = Ensemble::serving(3, 0);
     let leader = ensemble.leader();
     let follower = ensemble.learners()[0];
@@ -590,7 +590,7 @@ fn open_read_only(ensemble: &mut Ensemble, index: usize, slot: u32, takes_read_o
 
 /// If a server without a database answered reads, clients would conclude that their znodes were deleted.
 #[test]
-fn without_a_state_no_reads_are_served() {
+fn a_server_without_a_database_serves_no_reads() {
     let mut ensemble = Ensemble::serving(3, 0);
     let index = ensemble.learners()[0];
     ensemble.isolated.insert(index);
@@ -602,7 +602,7 @@ fn without_a_state_no_reads_are_served() {
 
 /// A server without a leader serves no client at first, and later only those that accept read-only mode.
 #[test]
-fn without_a_leader_reads_are_served_to_those_who_ask_for_no_more() {
+fn without_a_leader_only_read_only_clients_are_served() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (old, others) = (ensemble.leader(), ensemble.learners());
     let index = others[0];
@@ -647,7 +647,7 @@ fn without_a_leader_reads_are_served_to_those_who_ask_for_no_more() {
 
 /// Covers the setting `leaderServes=no`.
 #[test]
-fn a_leader_may_leave_clients_to_others() {
+fn a_leader_accepts_no_clients_if_leader_serves_is_off() {
     let mut ensemble = Ensemble::serving(3, 0);
     let (leader, others) = (ensemble.leader(), ensemble.learners());
     ensemble.nodes[leader].replica.common.settings.leader_serves = false;
@@ -661,7 +661,7 @@ fn a_leader_may_leave_clients_to_others() {
 }
 
 #[test]
-fn sessions_of_reads_expire_and_end_when_there_is_a_leader() {
+fn read_only_sessions_expire_and_end_when_a_leader_is_elected() {
     let mut ensemble = Ensemble::serving(3, 0);
     let index = ensemble.learners()[0];
     ensemble.isolated.insert(index);
@@ -685,7 +685,7 @@ fn sessions_of_reads_expire_and_end_when_there_is_a_leader() {
 }
 
 #[test]
-fn an_observer_serves_and_does_not_count() {
+fn an_observer_serves_clients_but_does_not_count_toward_the_quorum() {
     let mut ensemble = Ensemble::serving(3, 2);
     let observers: Vec<_> = (3..5).collect();
     assert!(observers.iter().all(|&index| ensemble.nodes[index].outside.serving == Some(ServerState::Observing)));

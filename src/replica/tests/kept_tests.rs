@@ -118,7 +118,7 @@ fn a_leader_that_can_no_longer_propose_leaves_requests_to_the_next() {
 }
 
 #[test]
-fn a_session_that_has_moved_does_not_go_on_at_its_old_server() {
+fn a_moved_session_does_not_resume_on_its_old_server() {
     // The session reconnects elsewhere. Its old server learns of that either before the leader fails, or from the next leader's history.
     for has_heard in [true, false] {
         let mut ensemble = Ensemble::serving(3, 1).keeping(&[]);
@@ -137,7 +137,7 @@ fn a_session_that_has_moved_does_not_go_on_at_its_old_server() {
 }
 
 #[test]
-fn a_kept_connection_does_not_take_its_session_from_a_newer_one() {
+fn a_suspended_connection_does_not_take_its_session_from_a_newer_connection() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     let session = ensemble.open(1, 1, TIMEOUT_MS).id();
     ensemble.resume(2, 2, session, TIMEOUT_MS);
@@ -161,7 +161,7 @@ fn a_server_that_learns_of_a_move_while_it_catches_up_does_not_claim_the_session
 }
 
 #[test]
-fn a_leader_that_records_no_moves_may_come_but_its_end_closes_connections() {
+fn connections_survive_a_change_to_but_not_from_a_leader_that_logs_no_session_moves() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[2]);
     ensemble.open(1, 1, TIMEOUT_MS);
     ensemble.hand_to(2);
@@ -172,7 +172,7 @@ fn a_leader_that_records_no_moves_may_come_but_its_end_closes_connections() {
 }
 
 #[test]
-fn a_move_under_a_leader_that_records_none_is_not_missed() {
+fn a_session_move_is_detected_even_if_the_leader_logged_none() {
     // The client's old server rejoins either under the leader that does not log session reconnects, or under that leader's successor.
     for (is_replaced, cause) in [(false, CloseCause::SessionMoved), (true, CloseCause::Uncertain)] {
         let mut ensemble = Ensemble::serving(3, 1).keeping(&[2]);
@@ -192,7 +192,7 @@ fn a_move_under_a_leader_that_records_none_is_not_missed() {
 }
 
 #[test]
-fn a_connection_waits_for_a_short_time_only() {
+fn a_suspended_connection_times_out() {
     // The cases hit the three limits: one second, a quarter of the session timeout, and the earliest possible session expiry.
     for (timeout_ms, silence_ms, wait_ms) in [(8000, 0, 1000), (2000, 0, 500), (800, 350, 130)] {
         let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
@@ -208,7 +208,7 @@ fn a_connection_waits_for_a_short_time_only() {
 }
 
 #[test]
-fn a_connection_waits_longer_while_its_member_comes_closer_to_a_leader() {
+fn progress_in_joining_a_leader_extends_the_suspension_timeout() {
     // A phase of joining the leader takes over one second (allowed), over two seconds, or over a quarter of the session timeout.
     for (timeout_ms, step_ms, causes) in
         [(20_000, 1500, vec![]), (20_000, 2500, vec![CloseCause::NoLeader]), (4000, 1500, vec![CloseCause::NoLeader])]
@@ -225,7 +225,7 @@ fn a_connection_waits_longer_while_its_member_comes_closer_to_a_leader() {
 }
 
 #[test]
-fn a_session_that_ended_meanwhile_is_found_out() {
+fn a_session_closed_during_suspension_is_not_resumed() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     let session = ensemble.open(1, 1, TIMEOUT_MS).id();
     ensemble.open(1, 2, TIMEOUT_MS);
@@ -242,7 +242,7 @@ fn a_session_that_ended_meanwhile_is_found_out() {
 }
 
 #[test]
-fn a_connection_whose_session_was_about_to_expire_is_not_kept() {
+fn a_connection_whose_session_was_expiring_is_not_suspended() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     ensemble.open(0, 1, TIMEOUT_MS).set_closing();
     ensemble.lose(0);
@@ -250,7 +250,7 @@ fn a_connection_whose_session_was_about_to_expire_is_not_kept() {
 }
 
 #[test]
-fn another_state_ends_all_connections() {
+fn reloading_the_tree_closes_suspended_connections() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     ensemble.open(1, 1, TIMEOUT_MS);
     ensemble.lose(1);
@@ -273,7 +273,7 @@ fn a_local_session_lasts_as_long_as_its_connection() {
 }
 
 #[test]
-fn a_leader_without_its_lease_lets_its_clients_go() {
+fn a_leader_with_an_expired_lease_disconnects_its_clients() {
     let mut ensemble = Ensemble::serving(3, 0);
     let timing = Timing { leader_timeout_ms: 400, ..Timing::new(TICK_MS, 100, 100) };
     ensemble.nodes.iter_mut().for_each(|node| node.replica.set_timing(timing));

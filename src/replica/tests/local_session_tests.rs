@@ -48,7 +48,7 @@ fn was_refused(ensemble: &Ensemble, index: usize, slot: u32) -> bool {
 }
 
 #[test]
-fn a_local_session_writes_on_every_member_without_a_txn_of_its_own() {
+fn a_local_session_writes_on_any_member_without_a_create_session_txn() {
     let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Kept, 3, 1);
     for index in 0..4 {
         let before = ensemble.nodes[index].shared.tree.read().last_zxid();
@@ -107,7 +107,7 @@ fn a_session_that_stays_local_owns_no_ephemerals() {
 }
 
 #[test]
-fn an_ephemeral_makes_a_session_one_of_the_ensemble() {
+fn creating_an_ephemeral_upgrades_a_local_session_to_global() {
     for by_multi in [false, true] {
         let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Upgraded, 3, 1);
         for index in 0..4 {
@@ -138,7 +138,7 @@ fn an_ephemeral_makes_a_session_one_of_the_ensemble() {
 
 /// ZooKeeper upgrades the session before it validates the create.
 #[test]
-fn a_create_that_fails_upgrades_too_and_only_the_first_does() {
+fn the_first_ephemeral_create_upgrades_the_session_even_if_it_fails() {
     let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Upgraded, 3, 0);
     for index in 0..3 {
         let session = ensemble.open(index, 1, LONG_MS);
@@ -153,7 +153,7 @@ fn a_create_that_fails_upgrades_too_and_only_the_first_does() {
 }
 
 #[test]
-fn the_end_of_a_local_session_waits_for_what_it_asked_for() {
+fn closing_a_local_session_waits_for_its_pending_requests() {
     let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Upgraded, 3, 0);
     for index in 0..3 {
         let session = ensemble.open(index, 1, 4000);
@@ -176,7 +176,7 @@ fn the_end_of_a_local_session_waits_for_what_it_asked_for() {
 }
 
 #[test]
-fn a_local_session_is_resumed_where_it_is_known_and_nowhere_else() {
+fn a_local_session_resumes_only_on_its_own_server() {
     let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Upgraded, 3, 0);
     for index in 0..3 {
         let base = 10 * index as u32;
@@ -255,7 +255,7 @@ fn local_sessions_end_with_the_role_of_their_server() {
 
 /// The leader fails while a local session is being made global. The session and its ephemeral must either both survive or both vanish.
 #[test]
-fn an_upgrade_outlives_its_leader_or_leaves_nothing() {
+fn a_session_upgrade_is_atomic_across_a_leader_failure() {
     for is_logged in [true, false] {
         let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Upgraded, 3, 0);
         let (old, followers) = (ensemble.leader(), ensemble.learners());
@@ -282,7 +282,7 @@ fn an_upgrade_outlives_its_leader_or_leaves_nothing() {
 /// A leader cannot tell other servers' local sessions from closed sessions. It accepts their writes, but must not create ephemerals for
 /// them, because those would never be removed.
 #[test]
-fn a_leader_takes_writes_of_sessions_that_others_may_know() {
+fn a_leader_accepts_writes_from_sessions_that_may_be_local_to_another_server() {
     let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Kept, 3, 0);
     let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
     let own = SessionId((leader as i64 + 1) << 56 | 77);

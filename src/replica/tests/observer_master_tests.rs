@@ -51,7 +51,7 @@ fn clients_of_an_observer_are_served_through_its_master() {
 
 /// Session activity on an observer reaches the leader in the observer master's PING replies.
 #[test]
-fn a_session_lives_while_an_observer_hears_of_it() {
+fn activity_on_an_observer_keeps_a_session_alive() {
     let mut ensemble = observed(1);
     let heard = ensemble.open(3, 1, 10 * TICK_MS as i32);
     let silent = ensemble.open(3, 2, 10 * TICK_MS as i32);
@@ -64,7 +64,7 @@ fn a_session_lives_while_an_observer_hears_of_it() {
 }
 
 #[test]
-fn a_master_that_goes_is_replaced_by_another_and_the_last_by_the_leader() {
+fn an_observer_fails_over_to_another_master_and_finally_to_the_leader() {
     let mut ensemble = observed(1);
     let leader = ensemble.leader();
     let first = ensemble.master_of(3);
@@ -87,7 +87,7 @@ fn a_master_that_goes_is_replaced_by_another_and_the_last_by_the_leader() {
 
 /// A client moves between two observers and their master. Only its current server may forward its writes.
 #[test]
-fn a_session_speaks_through_one_server_behind_a_master() {
+fn an_observer_master_forwards_writes_only_from_the_sessions_current_server() {
     let mut ensemble = observed(2);
     while ensemble.master_of(3) != ensemble.master_of(4) {
         let other = ensemble.master_of(4);
@@ -128,7 +128,7 @@ fn an_old_connection_ends_before_the_leader_gives_its_session_to_the_master_agai
 }
 
 #[test]
-fn who_does_not_know_the_session_is_refused_as_at_a_leader() {
+fn an_unknown_session_is_refused_on_an_observer_and_on_its_master() {
     let mut ensemble = observed(1);
     ensemble.resume(3, 1, SessionId(77), 4000);
     assert!(ensemble.nodes[3].outside.refused.contains(&connection(1)));
@@ -139,7 +139,7 @@ fn who_does_not_know_the_session_is_refused_as_at_a_leader() {
 
 /// A ZooKeeper observer may forward requests that must not reach a leader. It still needs an error txn with the same cxid.
 #[test]
-fn what_no_leader_can_take_is_answered_and_goes_no_further() {
+fn an_invalid_request_from_an_observer_is_not_relayed_to_the_leader() {
     let mut ensemble = observed(1);
     let session = ensemble.open(3, 1, 40_000);
     let leader = ensemble.leader();
@@ -158,7 +158,7 @@ fn what_no_leader_can_take_is_answered_and_goes_no_further() {
 
 /// If unknown sessions were relayed, the observer master's PING reply could exceed the leader's packet size limit.
 #[test]
-fn only_sessions_that_are_known_are_told_to_the_leader() {
+fn only_known_sessions_are_reported_to_the_leader() {
     let mut ensemble = observed(1);
     let known = ensemble.open(3, 1, 40_000);
     let touches = session_packets::touches([(known.id(), 40_000), (SessionId(5), 1), (SessionId(6), 1)].into_iter());
@@ -173,7 +173,7 @@ fn only_sessions_that_are_known_are_told_to_the_leader() {
 
 /// The client reconnects from an observer to its observer master with a new timeout. The observer's reports must not restore the old one.
 #[test]
-fn u24_a_session_that_moved_to_the_master_keeps_the_timeout_that_it_moved_with() {
+fn u24_a_session_moved_to_the_observer_master_keeps_its_new_timeout() {
     let mut ensemble = observed(1);
     let (leader, master) = (ensemble.leader(), ensemble.master_of(3));
     let session = ensemble.open(3, 1, 2 * TICK_MS as i32);
@@ -189,7 +189,7 @@ fn u24_a_session_that_moved_to_the_master_keeps_the_timeout_that_it_moved_with()
 /// ZooKeeper observers match replies to their clients' requests by order alone. A commit that arrived after a sync reply must not be
 /// relayed before it, even if both are handled in one batch of inputs.
 #[test]
-fn an_answer_to_a_sync_keeps_its_place_between_the_commits() {
+fn sync_replies_and_commits_are_relayed_in_order() {
     let mut ensemble = observed(1);
     let session = ensemble.open(3, 1, 40_000);
     let (leader, master) = (ensemble.leader(), ensemble.master_of(3));
@@ -207,7 +207,7 @@ fn an_answer_to_a_sync_keeps_its_place_between_the_commits() {
 }
 
 #[test]
-fn askers_are_answered_in_their_order() {
+fn requesters_are_answered_in_request_order() {
     let mut validations = crate::replica::learner::relay::PendingValidations::default();
     let own = |slot| ConnectionId { slot, generation: 0 };
     assert_eq!(validations.push_own(SessionId(1), own(1), 10), []);

@@ -31,7 +31,7 @@ fn create_of(bytes: usize, name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_write_is_as_large_as_all_members_can_read() {
+fn write_size_is_limited_to_what_every_member_can_read() {
     let mut ensemble = members(Sizes::new(1000, 2000), Sizes::new(3000, 6000));
     let java = ensemble.learners()[0];
     let others: Vec<usize> = (0..3).filter(|index| *index != java).collect();
@@ -52,7 +52,7 @@ fn a_write_is_as_large_as_all_members_can_read() {
 
 /// A txn can exceed the size limit even though its request does not.
 #[test]
-fn a_txn_that_cannot_be_read_leaves_nothing_behind() {
+fn an_oversized_txn_is_rejected_without_side_effects() {
     let mut ensemble = members(Sizes::new(5000, 1000), Sizes::new(5000, 1000));
     let large = create_of(1200, "");
     let path = format!("/{}", "x".repeat(1140));

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_several_writes_are_followed_by_a_wait_and_that_ends_by_itself() {
+    fn group_commit_waits_only_after_several_writes_and_for_a_bounded_time() {
         let TestNode { node, dir: _dir, .. } = TestNode::standalone();
         let slow_sync = Duration::from_secs(2);
         assert!(Group::after(&node, GROUP_MIN - 1, 100, slow_sync).is_none());

@@ -147,7 +147,7 @@ mod tests {
     use crate::storage::{Compression, RealFileSystem, Sections, SnapshotWriter};
 
     #[test]
-    fn room_is_made_only_on_a_full_disk_and_where_purges_are_wanted() {
+    fn startup_purges_only_if_the_disk_is_full_and_purging_is_enabled() {
         let dir = tempfile::tempdir().expect("a directory");
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let directories = Directories::open(&fs, dir.path(), dir.path(), true).expect("free");

@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_waits_until_what_is_applied_is_committed() {
+    fn a_snapshot_waits_until_all_applied_txns_are_committed() {
         let test = TestNode::standalone();
         test.snapshots.start(&test.node);
         test.await_end();

@@ -220,7 +220,7 @@ mod tests {
     use crate::storage::RealFileSystem;
 
     #[test]
-    fn a_call_shows_while_it_lasts_and_a_sync_when_it_has_succeeded() {
+    fn a_file_call_is_reported_while_running_and_an_fsync_after_success() {
         let watch = DiskWatch::new(Uptime::start(true));
         let failed = watch.sync(Caller::Background, || {
             watch.call(Caller::Log, || ());
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_disk_has_time_to_spare_only_when_it_is_quiet_or_rarely() {
+    fn background_fsyncs_on_a_slow_disk_are_rare_unless_it_is_idle() {
         let watch = DiskWatch::new(Uptime::start(true));
         let has_time = |took_ms: i64, quiet_ms: i64, since_last_ms: i64| {
             let now_ms = watch.clock.now_ms();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_probe_leaves_no_name_and_survives_a_missing_directory() {
+    fn the_probe_leaves_no_file_and_tolerates_a_missing_directory() {
         let watch = DiskWatch::new(Uptime::start(true));
         let dir = tempfile::tempdir().expect("a directory");
         Probe::new(&dir.path().join("gone")).sync(&watch);

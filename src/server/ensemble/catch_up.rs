@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_layer_is_written_behind_the_log_and_the_link_waits_for_both() {
+    async fn reading_from_the_leader_waits_for_the_log_and_then_the_large_write_buffer() {
         let engine = Model::default();
         let TestNode { node, dir: _dir, .. } = out_of_step(&engine);
         let header = TxnHeader { client_id: 1, cxid: 1, zxid: 1, time: 1, type_: OpCode::SET_DATA.0 };
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_link_waits_wherever_its_packets_pile_up() {
+    async fn reading_from_the_leader_pauses_for_a_backlog_in_any_queue() {
         let TestNode { node, dir: _dir, .. } = out_of_step(&Model::default());
         assert!(node.make_room_for_leader(0) && !node.make_room_for_leader(LARGE));
         let proposal = Packet::Proposal { zxid: Zxid(1), payload: vec![0; LARGE].into() };

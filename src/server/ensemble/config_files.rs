@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_are_those_of_java() {
+    fn configuration_files_match_zookeepers_format() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, "# mine\ndataDir=/d\nclientPort=2181\nserver.1=a:1:2\n").expect("writable");

@@ -199,7 +199,7 @@ mod tests {
 
     /// The configuration files are stale. Servers 1, 4 and 5 may already have a leader, so a quorum of the old members must not suffice.
     #[test]
-    fn a_start_asks_those_whom_the_last_reconfiguration_succeeds() {
+    fn startup_needs_a_quorum_of_the_configuration_before_the_last_reconfig() {
         let mut settings = Settings::embedded_default(std::path::Path::new("data"));
         settings.ensemble.members = Members::of_lines(&[("server.1", "a:1:2"), ("server.2", "a:1:2"), ("server.3", "a:1:2")]);
         for is_enabled in [true, false] {
@@ -213,7 +213,7 @@ mod tests {
     /// A server without a database must not vote if it may have lost acknowledged txns, or if it is not allowed to create a database
     /// (docs/protocol/quorum.md §3.6, ZOOKEEPER-261).
     #[test]
-    fn a_lost_database_has_no_vote() {
+    fn a_server_that_lost_its_database_does_not_vote() {
         for (epochs, has_database, may_begin, is_uninitialized) in [
             (None, false, true, false),
             (None, false, false, true),

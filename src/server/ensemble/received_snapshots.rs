@@ -143,7 +143,7 @@ mod tests {
     /// If SIGTERM arrives during the installation, Zab stops before it updates `currentEpoch`, so the installation must update that file
     /// itself. ZooKeeper would refuse to start on data whose last zxid is in a later epoch than `currentEpoch`.
     #[test]
-    fn an_installed_snapshot_brings_its_epoch() {
+    fn installing_a_snapshot_updates_the_current_epoch() {
         let (dir, fs): (_, Arc<dyn FileSystem>) = (tempfile::tempdir().expect("a directory"), Arc::new(RealFileSystem));
         let directories = Arc::new(Directories::open(&fs, dir.path(), dir.path(), true).expect("free"));
         let settings = crate::server::settings::database(&Settings::embedded_default(dir.path()));

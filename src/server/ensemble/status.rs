@@ -64,7 +64,7 @@ mod tests {
     use crate::zab::ServerState;
 
     #[test]
-    fn a_leader_is_awaited_for_a_while() {
+    fn handshakes_wait_for_an_election_for_a_limited_time() {
         let looking = MemberStatus { leader_lost_ms: 100, ..MemberStatus::default() };
         let elected = MemberStatus { synchronizing: Some(ServerState::Following), ..looking };
         for status in [looking, elected] {

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_long_wait_asks_for_more_samples_and_their_median_counts() {
+    fn a_long_cpu_wait_triggers_more_samples_and_the_median_is_reported() {
         let mut cpu = CpuWaits::default();
         for (samples_ms, median_ms, is_notable) in [(&[1][..], 1, false), (&[80], 80, true), (&[0, 800, 1], 1, true), (&[2, 0], 0, false)] {
             cpu.samples_ms.extend(samples_ms);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_the_process_is_no_stall_of_the_disk() {
+    fn a_process_pause_is_not_reported_as_a_disk_stall() {
         let mut disk = CallAge::default();
         assert_eq!(disk.look(Some(400), 1000, 1000), 600);
         assert_eq!(disk.look(Some(400), 1100, 100), 700);

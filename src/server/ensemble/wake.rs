@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_tick_does_not_make_up_for_a_lapsed_lease() {
+    fn a_tick_does_not_renew_an_expired_lease() {
         let wake = Wake::default();
         wake.set_lease(500);
         wake.set(Some(1000), 0);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_core_that_was_not_told_the_time_is_late() {
+    fn an_overdue_zab_tick_is_detected() {
         let wake = Wake::default();
         assert!(!wake.is_late(i64::MAX), "nothing waits for the time");
         wake.set(Some(1000), 0);

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_stays_with_a_directory_and_is_not_copied() {
+    fn the_id_is_stable_for_a_directory_and_differs_in_a_copy() {
         let [own, copy, other] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
         let id = |dir: &tempfile::TempDir| of(dir.path()).expect("writable");
         let first = id(&own);

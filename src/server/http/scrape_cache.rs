@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_flood_gets_old_pages() {
+    fn only_scrapes_above_the_rate_limit_get_a_cached_response() {
         let (start, mut latest) = (Instant::now(), Latest::default());
         let mut is_new = |ms: &u64| {
             let now = start + Duration::from_millis(*ms);

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ceiling_falls_only_when_memory_is_short() {
+    fn the_tree_memory_limit_falls_only_when_memory_is_low() {
         let mut server = Server::new(None);
         assert_eq!(server.ceiling([300, 380, 0, 0]), 432);
         assert_eq!(server.ceiling([300, 485, 105, 0]), 432, "buffers come and go");
@@ -147,13 +147,13 @@ mod tests {
     }
 
     #[test]
-    fn of_tree_and_watches_the_larger_gives_way() {
+    fn watches_lower_the_tree_memory_limit_only_if_the_tree_is_large() {
         assert_eq!(Server::new(None).ceiling([50, 476, 0, 420]), 432);
         assert_eq!(Server::new(None).ceiling([300, 463, 0, 150]), 300);
     }
 
     #[test]
-    fn links_snapshots_and_sessions_get_what_is_left() {
+    fn peer_queues_snapshots_and_sessions_get_the_remaining_memory() {
         let empty = Server::new(None).grants([0, 8, 0, 0]);
         let full = Server::new(None).grants([432, 480, 0, 0]);
         assert_eq!(

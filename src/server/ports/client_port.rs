@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_stands_for_its_first_address_of_ipv4() {
+    fn a_host_name_resolves_to_its_first_ipv4_address() {
         let choice = |found: &[&str]| preferred(found.iter().map(|text| text.parse().expect("an address"))).map(|found| found.to_string());
         assert_eq!(choice(&["[::1]:1", "127.0.0.1:1", "127.0.0.2:1"]).as_deref(), Some("127.0.0.1:1"));
         assert_eq!(choice(&["[::1]:1", "[::2]:1"]).as_deref(), Some("[::1]:1"));
@@ -306,7 +306,7 @@ mod tests {
 
     /// A port cannot be bound on one address and on all addresses at the same time.
     #[tokio::test]
-    async fn a_port_moves_between_one_address_and_all() {
+    async fn a_port_can_be_rebound_between_a_specific_and_the_wildcard_address() {
         let loopback = Some("127.0.0.1");
         let number = paddock_test_ports::free_port();
         let listener = replace(None, &at(loopback, number)).await.expect("a free port");
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_without_a_client_port_gets_one_by_a_move() {
+    async fn a_reconfig_can_open_the_first_client_port() {
         let (mut port, places) = served(None, NetworkSettings { has_client_port: false, ..at(None, 0) });
         port.move_to(at(Some("127.0.0.1"), 0)).await;
         assert!(places.try_recv().is_ok_and(|place| place.ip().is_loopback()));

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_follow_the_own_line() {
+    fn client_ports_follow_this_servers_configuration_line() {
         assert_eq!(ports_after(&[";1", ";1;2"]), (Some(1), Some(2)));
         assert_eq!(ports_after(&[";1", ";1;2", ";;3"]), (None, Some(3)));
         assert_eq!(ports_after(&[";1", ";;2", ";4"]), (Some(4), None));

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_and_targets() {
+    fn levels_and_targets_are_parsed() {
         let all = |level| [Some(level); 3];
         assert_eq!(levels("debug"), all(Level::DEBUG));
         assert_eq!(levels("WARN"), all(Level::WARN));
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_told_and_means_info() {
+    fn an_invalid_filter_is_reported_and_defaults_to_info() {
         for (value, part) in
             [("infoo", "infoo"), ("paddock=loud,warn", "paddock=loud"), ("=debug", "=debug"), ("[span]=debug", "[span]=debug")]
         {

@@ -43,7 +43,7 @@ mod tests {
 
     /// The reserved descriptors must cover the maximum number of connections from other servers.
     #[test]
-    fn there_are_enough_for_all_that_other_servers_may_take() {
+    fn reserved_descriptors_cover_all_peer_connections() {
         let (ports, members, files) = (3, 255, 64);
         let taken: usize = [ports * PENDING_HANDSHAKES_MAX, LEARNERS_MAX, OUTSIDERS_MAX, members, files].iter().sum();
         assert!(taken as u64 <= OWN_FILES, "{taken}");

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_repairs_of_the_last_hour_count_for_the_next_process_of_their_server() {
+    fn the_hourly_repair_count_survives_a_restart_and_is_per_server() {
         let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
         let start = |index: usize| Repairs::new(&Settings::embedded_default(dirs[index].path()), None);
         std::fs::write(dirs[0].path().join(TIMES_NAME), format!("{}\n{}\n", now_s() - 2 * WINDOW.as_secs(), now_s())).expect("writable");

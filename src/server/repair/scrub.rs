@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_that_changed_in_memory_is_found_and_neither_written_nor_sent() {
+    fn memory_corruption_is_detected_and_neither_written_nor_sent() {
         let TestNode { node, snapshots, dir: _dir } = TestNode::standalone();
         assert_eq!(check_tree(&node, &unpaced()), Ok(true));
         node.shared.tree.write().rot("/zookeeper");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cached_znode_of_a_disk_store_that_changed_in_memory_is_found() {
+    fn memory_corruption_in_the_disk_store_cache_is_detected() {
         let mut test = TestNode::standalone();
         test.use_disk_store();
         assert_eq!(check_tree(&test.node, &unpaced()), Ok(true));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn any_size_is_checked_within_the_interval_and_a_small_one_often() {
+    fn a_scrub_fits_in_its_interval_and_runs_more_often_for_little_data() {
         let day = Duration::from_secs(24 * 3600);
         let cycle = |bytes: u64| {
             let took = Duration::from_secs(bytes / bytes_per_second(bytes, day));

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_behind_every_zxid_comes_in_slices() {
+    fn the_log_after_any_zxid_is_read_in_slices() {
         let dir = two_files();
         for slice_bytes in [1, 100, 1 << 20] {
             for after in 1..=9 {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_log_does_not_hold_is_not_made_up() {
+    fn a_zxid_missing_from_the_log_yields_no_history() {
         let dir = two_files();
         assert_eq!(reader(dir.path(), 100, 1e3).read(Zxid(0)), None, "it begins later");
         assert_eq!(reader(dir.path(), 100, 1e3).read(Zxid(12)), None, "it ends earlier");
@@ -190,7 +190,7 @@ mod tests {
 
     /// Reading continues across skipped epochs, but cannot start at a learner's zxid from an epoch that the log does not contain.
     #[test]
-    fn epochs_and_zxids_between_them() {
+    fn a_read_crosses_skipped_epochs_but_cannot_start_in_one() {
         let dir = tempfile::tempdir().expect("a directory");
         write_snapshot(dir.path(), 0, Compression::None);
         write_log(dir.path(), 1, 2);
@@ -202,7 +202,7 @@ mod tests {
 
     /// ZooKeeper keeps its old log when it receives a snapshot, and appends to it afterwards, which leaves a gap.
     #[test]
-    fn the_history_does_not_jump_over_a_snapshot() {
+    fn a_read_stops_at_a_gap_left_by_a_received_snapshot() {
         let dir = tempfile::tempdir().expect("a directory");
         write_snapshot(dir.path(), 0, Compression::None);
         write_log(dir.path(), 1, 5);
@@ -216,7 +216,7 @@ mod tests {
 
     /// If the last txns of an epoch are corrupt, a learner must not be sent the txns of the next epoch.
     #[test]
-    fn damage_before_a_new_epoch_ends_the_history() {
+    fn corruption_before_a_new_epoch_ends_the_history() {
         let dir = tempfile::tempdir().expect("a directory");
         write_snapshot(dir.path(), 0, Compression::None);
         write_log(dir.path(), 1, 5);
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_is_longer_than_a_part_of_the_snapshot_is_not_read() {
+    fn a_log_above_the_snapshot_size_factor_is_not_read() {
         let dir = two_files();
         let snapshot = std::fs::metadata(dir.path().join("snapshot.0")).expect("there").len() as f64;
         // The file has a 16-byte header and four 63-byte records. Preallocated space does not count.
@@ -252,7 +252,7 @@ mod tests {
 
     /// A former leader's log may be truncated while it is a follower. If it leads again, its cached read offsets are stale.
     #[test]
-    fn a_truncated_file_does_not_contain_the_remembered_place() {
+    fn a_cached_offset_is_ignored_after_truncation() {
         let dir = two_files();
         let mut reader = reader(dir.path(), 1 << 20, 1e3);
         assert_eq!(zxids(&reader.read(Zxid(7)).expect("it holds this one")), [8, 9]);
@@ -265,7 +265,7 @@ mod tests {
 
     /// The log is read while it is written, and a file may grow after it was read to its end.
     #[test]
-    fn a_slice_goes_on_where_the_last_one_ended_while_the_log_grows() {
+    fn a_slice_continues_after_the_previous_one_while_the_log_grows() {
         let dir = two_files();
         let mut reader = reader(dir.path(), 1 << 20, 1e3);
         assert_eq!(zxids(&reader.read(Zxid(7)).expect("it holds this one")), [8, 9]);

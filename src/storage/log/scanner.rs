@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn no_missing_txn_is_passed_over() {
+    fn a_scan_never_skips_a_missing_txn() {
         let purged = files(&[5], &[(4, 5), (8, 9)]);
         assert_eq!(behind(purged.path(), 2), (vec![], ScanEnd::Gap));
         assert_eq!(behind(purged.path(), 3), (vec![4, 5], ScanEnd::Gap));
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_at_the_end_of_an_epoch_is_a_gap() {
+    fn corruption_at_the_end_of_an_epoch_is_a_gap() {
         let dir = files(&[0], &[(1, 3), (EPOCH + 1, EPOCH + 1)]);
         let mut bytes = std::fs::read(dir.path().join("log.1")).expect("readable");
         bytes[16 + 63 * 2 + 30] ^= 1;
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_of_a_txn_stands_behind_its_zxid() {
+    fn the_txn_timestamp_follows_the_zxid() {
         let mut payload = [0; 32];
         payload[20..28].copy_from_slice(&77_i64.to_be_bytes());
         assert_eq!((txn_time_ms(&payload), txn_time_ms(&payload[..27])), (77, 0));

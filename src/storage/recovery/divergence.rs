@@ -39,7 +39,7 @@ mod tests {
     use crate::storage::RealFileSystem;
 
     #[test]
-    fn a_marker_counts_unless_it_was_copied_from_another_server() {
+    fn a_divergence_marker_applies_unless_it_was_copied_from_another_server() {
         let dir = tempfile::tempdir().expect("a directory");
         let read = || [3, 4].map(|id| is_stored(&RealFileSystem, dir.path(), ServerId(id)).expect("readable"));
         store(&RealFileSystem, dir.path(), ServerId(3), true).expect("writable");

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn two_threads_restore_what_one_does_also_past_a_damaged_snapshot() {
+    fn two_threads_recover_the_same_state_as_one_even_with_a_corrupt_snapshot() {
         let dir = tempfile::tempdir().expect("a directory");
         large(dir.path());
         let damaged = write_snapshot(dir.path(), 7, Compression::None);

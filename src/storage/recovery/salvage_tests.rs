@@ -100,7 +100,7 @@ fn flip(bytes: &mut [u8], record: usize) {
 }
 
 #[test]
-fn a_live_copy_hides_nothing() {
+fn salvaging_a_live_copy_reports_no_unreachable_txns() {
     // Simulate a copying tool that read one log file before its end was written, and the later files afterwards.
     for unwritten in [5, 9] {
         let copy = Member::new().copy();
@@ -111,7 +111,7 @@ fn a_live_copy_hides_nothing() {
 }
 
 #[test]
-fn a_flipped_bit_hides_the_rest_in_a_live_copy_too() {
+fn a_flipped_bit_makes_later_txns_unreachable_even_in_a_live_copy() {
     for member in [Member::new(), Member::new().copy()] {
         member.edit(5, |bytes, at| flip(bytes, at));
         assert_eq!(member.survey(false), (4, 9, 9));
@@ -120,14 +120,14 @@ fn a_flipped_bit_hides_the_rest_in_a_live_copy_too() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_last_record_hides_it() {
+fn a_flipped_bit_in_the_last_record_makes_its_txn_unreachable() {
     let member = Member::new();
     member.edit(9, |bytes, at| flip(bytes, at));
     member.assert_salvaged((8, 9, 9));
 }
 
 #[test]
-fn a_tail_that_is_gone_hides_nothing() {
+fn a_missing_log_tail_leaves_no_unreachable_txns() {
     for into_record in [0, 20] {
         let member = Member::new();
         member.edit(8, |bytes, at| bytes.truncate(at + into_record));
@@ -139,14 +139,14 @@ fn a_tail_that_is_gone_hides_nothing() {
 }
 
 #[test]
-fn a_missing_log_hides_the_later_ones() {
+fn a_missing_log_file_makes_later_files_unreachable() {
     let member = Member::new();
     std::fs::remove_file(member.dir().join("log.4")).expect("there");
     member.assert_salvaged((3, 9, 9));
 }
 
 #[test]
-fn zeros_hide_later_txns_only_if_these_were_synced() {
+fn txns_after_zeros_count_as_unreachable_only_if_they_were_synced() {
     let member = Member::new();
     member.edit(5, |bytes, at| bytes[at..].fill(0));
     assert_eq!(member.survey(false), (4, 0, 9));
@@ -205,7 +205,7 @@ impl FileSystem for Crashing {
 }
 
 #[test]
-fn a_crash_during_the_cut_leaves_the_same_readable_part() {
+fn a_crash_during_truncation_leaves_the_same_readable_prefix() {
     for changes in 0.. {
         let member = Member::new();
         member.edit(5, |bytes, at| flip(bytes, at));

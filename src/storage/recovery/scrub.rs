@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_a_start_needs_is_checked() {
+    fn all_data_that_recovery_needs_is_checked() {
         for (name, at) in [("snapshot.4", 40), ("log.3", 0), ("log.3", 60), ("log.7", 110), ("log.9", 110)] {
             assert!(finding_after(flip(name, at)).contains(name), "{name} at {at}");
         }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_may_begin_where_a_start_accepts_it() {
+    fn the_scrub_accepts_the_same_epoch_boundaries_as_recovery() {
         for (counter, is_finding) in [(0, false), (1, false), (2, true)] {
             let dir = history();
             let first = (1 << 32) + counter;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_during_the_check_is_no_finding() {
+    fn a_concurrent_purge_is_not_reported_as_corruption() {
         let dir = history();
         let path = dir.path().to_path_buf();
         let purge = move |_| {

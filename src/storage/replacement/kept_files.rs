@@ -204,7 +204,7 @@ mod tests {
     use crate::storage::RealFileSystem;
 
     #[test]
-    fn kept_directories_have_the_mode_of_their_originals() {
+    fn quarantine_directories_have_the_mode_of_their_originals() {
         let root = tempfile::tempdir().expect("a directory");
         let options = RecoveryOptions::new(&root.path().join("data"), &root.path().join("log"), false);
         let originals = [(&options.snap_dir, 0o710), (&options.log_dir, 0o700)];

@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn the_epoch_follows_backup_and_day_within_its_bits() {
+    fn the_restored_epoch_grows_with_backup_epoch_and_date_and_stays_in_range() {
         let raised = |epoch, day_ms| beyond_lost_history(Epoch(epoch), ORIGIN_MS + day_ms).0;
         assert_eq!([raised(3, 10 * DAY_MS), raised(7, 11 * DAY_MS - 1), raised(3, 11 * DAY_MS)], [5600, 5600, 6100]);
         assert_eq!([raised(3, -ORIGIN_MS), raised(5699, 10 * DAY_MS)], [200, 5800]);

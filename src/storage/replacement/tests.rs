@@ -59,7 +59,7 @@ fn zookeeper_1156_1549_4837_truncation_is_exact_at_every_txn() {
 }
 
 #[test]
-fn u1_a_target_that_is_nowhere_is_refused_and_nothing_changes() {
+fn u1_truncation_to_an_unknown_zxid_is_refused_and_changes_nothing() {
     let dir = three_files();
     write_log(dir.path(), 0x2_0000_0001, 0x2_0000_0003);
     write_snapshot(dir.path(), 0x2_0000_0002, Compression::None);
@@ -77,7 +77,7 @@ fn u1_a_target_that_is_nowhere_is_refused_and_nothing_changes() {
 
 /// If the target lies in a purged or corrupt part of the log, the truncation is refused and the newest snapshot stays.
 #[test]
-fn a_target_that_the_files_do_not_lead_to_is_refused() {
+fn truncation_to_an_unreachable_zxid_is_refused() {
     let spoil: [fn(&Path); 4] = [
         |dir| std::fs::remove_file(dir.join("log.4")).expect("removable"),
         |dir| std::fs::remove_file(dir.join("snapshot.4")).and_then(|()| std::fs::remove_file(dir.join("snapshot.0"))).expect("removable"),
@@ -106,7 +106,7 @@ fn flip(path: &Path, at: usize) {
 
 /// Corruption that would break the next startup is fatal: the server must not continue with txns that its disk has lost.
 #[test]
-fn damage_below_the_target_is_not_passed_over() {
+fn corruption_before_the_truncation_target_is_an_error() {
     let dir = three_files();
     flip(&dir.path().join("log.7"), 16 + 63 + 40);
     for to in [8, 9] {
@@ -118,7 +118,7 @@ fn damage_below_the_target_is_not_passed_over() {
 
 /// Truncation also removes the torn write that ZooKeeper left after the target txn.
 #[test]
-fn what_java_left_behind_the_target_goes_too() {
+fn truncation_removes_zookeepers_torn_write_after_the_target() {
     let dir = three_files();
     let path = dir.path().join("log.4");
     let mut bytes = std::fs::read(&path).expect("readable");
@@ -134,7 +134,7 @@ fn what_java_left_behind_the_target_goes_too() {
 
 /// After a truncation, `paddock.synced` records the new end of the log, so recovery still detects the loss of a remaining txn.
 #[test]
-fn the_mark_is_of_the_shorter_history() {
+fn truncation_moves_the_synced_mark_to_the_new_end() {
     let dir = three_files();
     truncate(&RealFileSystem, &options(dir.path()), Zxid(5)).expect("sound");
     let path = dir.path().join("log.4");
@@ -149,7 +149,7 @@ fn the_mark_is_of_the_shorter_history() {
 
 /// ZooKeeper writes the next log file, under the name that Paddock would have used. Corruption there must not pass as a torn write.
 #[test]
-fn damage_in_what_another_server_logged_next_is_not_passed_over() {
+fn corruption_in_a_later_zookeeper_log_is_an_error() {
     let dir = three_files();
     truncate(&RealFileSystem, &options(dir.path()), Zxid(5)).expect("sound");
     let mark = std::fs::read(dir.path().join("paddock.synced")).expect("readable");
@@ -163,7 +163,7 @@ fn damage_in_what_another_server_logged_next_is_not_passed_over() {
 /// ZooKeeper ignores the marker of an interrupted truncation or snapshot installation. The txns that it acknowledges must survive a switch
 /// back to Paddock.
 #[test]
-fn what_was_cut_short_is_given_up_when_another_server_has_gone_on() {
+fn an_interrupted_replacement_is_abandoned_if_zookeeper_has_logged_txns_since() {
     for name in ["paddock-truncate.5", "paddock-install.5"] {
         for is_logged in [true, false] {
             let dir = three_files();
@@ -184,7 +184,7 @@ fn what_was_cut_short_is_given_up_when_another_server_has_gone_on() {
 /// A ZooKeeper server that is killed before it logs a txn leaves a file with only a header and padding. That server has acknowledged
 /// nothing, so Paddock must still complete its own interrupted truncation.
 #[test]
-fn a_log_without_a_txn_does_not_show_that_another_server_has_gone_on() {
+fn an_empty_zookeeper_log_does_not_cancel_an_interrupted_truncation() {
     let dir = three_files();
     std::fs::write(dir.path().join("paddock-truncate.5"), "").expect("writable");
     for done in ["snapshot.7", "log.7"] {
@@ -197,7 +197,7 @@ fn a_log_without_a_txn_does_not_show_that_another_server_has_gone_on() {
 /// After an interrupted truncation, ZooKeeper runs on the directory and logs the truncated txns again, followed by new ones. Paddock must
 /// not repeat the truncation.
 #[test]
-fn what_another_server_got_again_stays_with_all_that_follows() {
+fn txns_that_zookeeper_logged_again_are_not_truncated() {
     let dir = three_files();
     let mark = std::fs::read(dir.path().join("paddock.synced")).expect("readable");
     truncate(&RealFileSystem, &options(dir.path()), Zxid(5)).expect("sound");
@@ -218,7 +218,7 @@ fn receive(dir: &Path, zxid: i64, compression: Compression) -> ReceivedSnapshot 
 
 /// ZOOKEEPER-2832: old records after the snapshot must not reappear. Earlier records may have diverged too (docs/protocol/quorum.md §11.4).
 #[test]
-fn zookeeper_2832_an_installed_snapshot_is_all_there_is() {
+fn zookeeper_2832_an_installed_snapshot_replaces_all_earlier_files() {
     for compression in [Compression::None, Compression::Gzip, Compression::Snappy] {
         for zxid in [2, 4, 7, 9, 0x3_0000_0000] {
             let dir = three_files();
@@ -244,7 +244,7 @@ fn zookeeper_2832_an_installed_snapshot_is_all_there_is() {
 
 /// Feeds the stream byte by byte, and split at every position. The receiver must find its end and consume nothing after it.
 #[test]
-fn the_end_of_a_stream_is_found_however_it_is_cut() {
+fn the_end_of_a_stream_is_found_for_any_chunk_boundaries() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut stream = body();
     put_signature(&mut stream);
@@ -274,7 +274,7 @@ fn the_end_of_a_stream_is_found_however_it_is_cut() {
 }
 
 #[test]
-fn what_is_no_snapshot_is_refused_at_once() {
+fn a_malformed_snapshot_stream_is_rejected_at_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let ints = |numbers: &[i32]| numbers.iter().flat_map(|number| number.to_be_bytes()).collect::<Vec<u8>>();
     let acl = |scheme: i32| [ints(&[0, 1]), vec![0; 8], ints(&[1, 31, scheme])].concat();
@@ -304,7 +304,7 @@ fn what_is_no_snapshot_is_refused_at_once() {
 
 /// A snapshot with an invalid tree is received into a file, but fails to load.
 #[test]
-fn what_cannot_be_loaded_is_not_installed() {
+fn a_snapshot_that_fails_to_load_is_not_installed() {
     let dir = three_files();
     let before = files(dir.path());
     let mut receiver = SnapshotReceiver::new(fs(), dir.path(), Zxid(5), Compression::None, 1000).expect("writable");
@@ -323,7 +323,7 @@ fn what_cannot_be_loaded_is_not_installed() {
 }
 
 #[test]
-fn payloads_come_back_as_they_were() {
+fn truncation_replays_the_remaining_payloads_unchanged() {
     let dir = three_files();
     let mut seen = Seen::default();
     truncate_and_rebuild(&RealFileSystem, &options(dir.path()), Zxid(6), &mut seen).expect("sound");

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_goes_by_its_age_or_its_create_and_not_by_its_hash() {
+    fn a_path_is_evicted_by_age_or_creation_but_not_by_a_hash_collision() {
         let mut absent = AbsentPaths::new(0);
         let count = absent.newer_max as u32;
         let fill = |absent: &AbsentPaths, name: &str| (0..count).for_each(|hash| absent.insert(hash, &format!("/{name}{hash}")));

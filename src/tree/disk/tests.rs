@@ -143,7 +143,7 @@ fn any_change(rng: &mut Rng) -> Change {
 }
 
 #[test]
-fn both_stores_show_the_same_through_evictions_late_fetches_and_crashes() {
+fn both_stores_agree_despite_evictions_stale_fetches_and_crashes() {
     let (mut evictions, mut fetched) = (0, 0);
     for seed in 0..std::env::var("STORE_SEEDS").map_or(40, |seeds| seeds.parse().expect("a number")) {
         let (rng, mut fetches) = (&mut Rng::with_seed(seed), Vec::new());
@@ -204,7 +204,7 @@ fn family(children: usize) -> impl Iterator<Item = String> {
 }
 
 #[test]
-fn what_was_fetched_is_answered_without_the_disk() {
+fn fetched_znodes_are_read_without_disk_access() {
     let mut stores = cold(1 << 20, family(5), 2000);
     for (path, need) in [("/a/0000000001", Need::Data), ("/a/none", Need::Stat), ("/a", Need::Data), ("/a", Need::Children)] {
         stores.disk.admit(stores.fetch(path, need));
@@ -219,7 +219,7 @@ fn what_was_fetched_is_answered_without_the_disk() {
 }
 
 #[test]
-fn a_late_fetch_brings_no_deleted_znode_back() {
+fn a_stale_fetch_does_not_restore_a_deleted_znode() {
     let mut stores = cold(1 << 20, family(2), 1);
     let fetch = stores.fetch("/a", Need::Children);
     stores.apply(1, delete("/a/0000000001"));
@@ -238,7 +238,7 @@ fn a_znode_in_a_reused_slot_is_written_once() {
 }
 
 #[test]
-fn the_cache_keeps_its_size_and_what_is_in_use() {
+fn the_cache_stays_within_its_limit_and_keeps_recently_used_znodes() {
     let mut stores = cold(100_000, family(2000), 100);
     for path in family(2000).skip(1) {
         stores.disk.admit(stores.fetch(&path, Need::Data));
@@ -248,7 +248,7 @@ fn the_cache_keeps_its_size_and_what_is_in_use() {
 }
 
 #[test]
-fn what_is_not_committed_stays_in_the_layer() {
+fn uncommitted_changes_stay_in_the_write_buffer() {
     let mut stores = Stores::new(0);
     stores.disk.set_committed(false);
     family(3).for_each(|path| stores.apply(1, create(&path, 1)));
@@ -260,7 +260,7 @@ fn what_is_not_committed_stays_in_the_layer() {
 }
 
 #[test]
-fn a_large_quota_is_counted_beside_txns_and_after_a_restart() {
+fn a_large_quota_is_counted_during_writes_and_after_a_restart() {
     let stats = quota::stats_path("/a");
     let mut stores = cold(0, family(300).chain(["/zookeeper/quota/a".to_owned(), quota::limits_path("/a")]), 2);
     let (op, body) = create(&stats, 0);
@@ -313,7 +313,7 @@ fn a_snapshot_is_loaded_in_any_order_and_its_quotas_are_counted() {
 }
 
 #[test]
-fn a_snapshot_that_is_no_tree_leaves_no_head() {
+fn an_invalid_snapshot_leaves_no_head_record() {
     for (paths, reason) in [(&["", "/a/b"][..], "no parent"), (&["", "//a"], "no parent"), (&["", "/a", "/a"], "twice"), (&[], "no root")] {
         let model = Model::default();
         let mut loader = Loader::new(Arc::new(model.clone()));
@@ -324,7 +324,7 @@ fn a_snapshot_that_is_no_tree_leaves_no_head() {
 }
 
 #[test]
-fn a_changed_or_lost_znode_is_found_by_a_scan() {
+fn a_scan_detects_a_corrupt_or_missing_znode() {
     for is_lost in [false, true] {
         let (stores, key, mut batch) = (cold(0, family(2), 5), layout::path_key(layout::ZNODE, "/a/0000000001"), Batch::default());
         if is_lost {
@@ -338,7 +338,7 @@ fn a_changed_or_lost_znode_is_found_by_a_scan() {
 }
 
 #[test]
-fn a_layer_that_is_not_committed_is_written_only_when_it_is_large() {
+fn an_uncommitted_write_buffer_is_written_only_when_large() {
     let mut stores = Stores::new(0);
     stores.disk.set_committed(false);
     let written = |stores: &Stores| Head::read(&stores.model).expect("a store").zxid;
@@ -355,7 +355,7 @@ fn a_layer_that_is_not_committed_is_written_only_when_it_is_large() {
 }
 
 #[test]
-fn changed_data_in_a_record_is_neither_cached_nor_read() {
+fn corrupt_record_data_is_neither_cached_nor_returned() {
     for is_fetched in [false, true] {
         let (mut stores, mut batch) = (cold(1 << 20, family(2), 5), Batch::default());
         let key = layout::path_key(layout::ZNODE, "/a/0000000001");

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_sends_no_pulse_gets_one_for_each_connection_and_keeps_its_link() {
+    fn a_member_without_health_reports_gets_one_per_connection_and_stays_connected() {
         let mut contact = Contact::default();
         contact.linked();
         assert!(pulsed(&mut contact, 0, 0) && !pulsed(&mut contact, 0, 1));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_trip_leaves_out_the_time_at_the_other_end() {
+    fn the_round_trip_time_excludes_the_peers_processing_time() {
         let mut contact = Contact::default();
         pulsed(&mut contact, u32::MAX - 9, (1 << 32) + 20);
         assert_eq!((contact.round_trip_ms(), contact.echo((1 << 32) + 520)), (Some(30), 7500));

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn consecutive_failures_double_the_patience_up_to_a_limit() {
+    fn consecutive_failures_double_the_step_down_threshold_up_to_a_limit() {
         let mut failures = FailedLeaderships::default();
         let mut add = |()| {
             failures.add(1000, 2);

@@ -20,7 +20,7 @@ fn hear(core: &mut Core, from: i64, pulse: Pulse, epoch: i64, now_ms: i64) {
 }
 
 #[test]
-fn a_stalled_disk_is_reported_in_whole_pulses_and_the_last_fsync_keeps_aging() {
+fn a_disk_stall_is_reported_in_whole_intervals_and_the_last_fsync_keeps_aging() {
     let mut core = server();
     for (disk_wait_ms, pulses) in [(999, 0), (1000, 1), (2000, 2), (9000, 2)] {
         core.note_vitals(Vitals { disk_wait_ms, synced_ago_ms: Some(70), ..Vitals::default() }, false, 5000, &mut Vec::new());
@@ -30,14 +30,14 @@ fn a_stalled_disk_is_reported_in_whole_pulses_and_the_last_fsync_keeps_aging() {
 }
 
 #[test]
-fn a_silent_server_gets_three_pulses_to_be_heard() {
+fn a_server_counts_as_silent_after_three_missed_health_reports() {
     let mut core = server();
     hear(&mut core, 2, healthy(), 1, 0);
     assert_eq!([13_000, 13_001].map(|now_ms| core.is_unheard(ServerId(2), 10_000, now_ms)), [false, true]);
 }
 
 #[test]
-fn a_recent_pulse_tells_that_there_is_a_leader() {
+fn a_recent_health_report_reveals_a_leader() {
     let mut core = server();
     hear(&mut core, 2, healthy(), 1, 0);
     assert!(!core.hears_of_leader(0));

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn committed_is_what_a_quorum_has() {
+    fn the_commit_point_is_the_highest_zxid_acknowledged_by_a_quorum() {
         let membership = Membership::new(membership(0, 1..=3));
         let mut acks = Acks::default();
         assert!(acks.record(ServerId(1), Zxid(3)));
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn one_server_is_its_own_quorum_and_a_reconfiguration_needs_both() {
+    fn a_single_server_commits_alone_and_a_reconfig_needs_both_quorums() {
         let mut alone = Membership::new(membership(0, [1]));
         let mut acks = Acks::default();
         acks.record(ServerId(1), Zxid(5));

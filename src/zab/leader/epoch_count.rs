@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_counts_unless_it_was_made_before_or_comes_from_a_better_history() {
+    fn an_ackepoch_counts_unless_it_is_repeated_or_ahead_of_the_leader() {
         let members = membership();
         let mut discovery = Discovery::new(ServerId(1), Epoch(0), summary(2, 7), &members);
         discovery.inform(ServerId(2), Epoch(0), &members);

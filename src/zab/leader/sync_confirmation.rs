@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_a_sync_waits_for_delivery_only() {
+    fn on_a_single_server_a_sync_waits_only_for_delivery() {
         let mut confirmations = Confirmations::default();
         assert!(confirmations.push(SyncId(1), Zxid(5)));
         confirmations.begin(ServerId(1));

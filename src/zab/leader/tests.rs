@@ -48,7 +48,7 @@ fn establishes() -> [Input; 6] {
 
 /// After a reconfiguration with secure ports, an older Paddock would keep the old members, and ZooKeeper 3.9 would leave the ensemble.
 #[test]
-fn a_leader_knows_who_may_not_read_secure_ports() {
+fn a_leader_identifies_members_that_may_not_parse_secure_ports() {
     let unaware = |is_paddock, reads_secure_ports, in_use, members: &[i64]| {
         let mut zab = leader();
         let sid = Some(ServerId(2));
@@ -159,7 +159,7 @@ fn a_leader_does_not_wait_for_voters_that_changed_their_vote() {
 
 /// A learner that can neither lead nor count toward a quorum must drop its extra txns instead of deposing the leader.
 #[test]
-fn a_follower_without_weight_that_is_ahead_ends_no_leadership() {
+fn a_zero_weight_follower_that_is_ahead_does_not_depose_the_leader() {
     for (weight, expected) in [(1, ServerState::Looking), (0, ServerState::Leading)] {
         let groups = [(1, [(1, 1), (2, weight), (3, 1)].map(|(sid, weight)| (ServerId(sid), weight)).into())].into();
         let membership = Membership::new(Configuration::of(0, QuorumVerifier::Hierarchical { groups }));
@@ -224,7 +224,7 @@ fn a_server_that_lost_its_database_does_not_lead() {
 
 /// All servers but one are wiped and start anew, and then the server with the old data returns (`QuorumZxidSyncTest.testBehindLeader`).
 #[test]
-fn a_history_of_a_later_epoch_than_the_leaders_stays_outside() {
+fn a_member_with_history_from_a_later_epoch_is_rejected() {
     let link = LinkId(8);
     let info = Introduction {
         accepted_epoch: Epoch(5),
@@ -302,7 +302,7 @@ fn an_ack_of_an_older_epoch_counts_for_nothing() {
 /// A ZooKeeper learner overwrites its proposed configuration with the one in NEWLEADER, even if that is older
 /// (`setLastSeenQuorumVerifier`). It could then help to elect a second leader, so a pending reconfiguration must be sent after NEWLEADER.
 #[test]
-fn u23_a_proposed_configuration_comes_behind_newleader() {
+fn u23_a_proposed_configuration_is_sent_after_newleader() {
     let mut zab = leader_with(Settings { reader: Some(fixture::READER), ..settings() });
     let payload = Bytes::from_static(b"1 3 4 version=200000001");
     zab.propose(payload.clone(), &mut Vec::new());
@@ -333,7 +333,7 @@ fn u23_a_proposed_configuration_comes_behind_newleader() {
 /// A REVALIDATE reply must not overtake the commit of a write that the session sent through its previous server. A learner matches commits
 /// to requests by session and xid, and some clients restart their xids when they reconnect, so the learner could mismatch them.
 #[test]
-fn what_is_said_of_a_session_does_not_overtake_the_commits_that_a_sync_holds_back() {
+fn a_revalidate_reply_does_not_overtake_commits_queued_behind_a_sync() {
     let packet = |kind| SessionPacket { kind, zxid: Zxid(-1), data: None, authinfo: None };
     let mut zab = leader();
     zab.handle(Input::Sync { sync: SyncId(1), from: Some(LINK) }, 0, &mut Vec::new());
@@ -363,7 +363,7 @@ impl Leader {
 
 /// A leader that has used up its zxid counter commits all its proposals, and only then steps down so that a new epoch can begin.
 #[test]
-fn zookeeper_1277_the_last_counter_of_an_epoch_is_given_to_nobody() {
+fn zookeeper_1277_the_last_counter_of_an_epoch_is_never_assigned() {
     let mut outputs = Vec::new();
     let mut core = Core::new(settings(), recovered(), &mut outputs);
     let mut leader = Leader::elected(&mut core, 0, &mut outputs);
@@ -387,7 +387,7 @@ fn zookeeper_1277_the_last_counter_of_an_epoch_is_given_to_nobody() {
 
 /// A standalone server has no election: it goes on in the next epoch.
 #[test]
-fn zookeeper_1277_alone_the_next_epoch_begins_at_once() {
+fn zookeeper_1277_a_standalone_server_starts_the_next_epoch_at_once() {
     let alone = Settings { membership: Membership::new(Configuration::alone(ServerId(3))), is_standalone: true, ..settings() };
     let recovered = Recovered { last_zxid: zxid(1, COUNTER_MAX - 1), ..Recovered::default() };
     let mut zab = Zab::start(alone, recovered, 0, &mut Vec::new());

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_differ_and_members_that_change_make_a_new_one() {
+    fn the_order_is_random_and_is_rebuilt_when_the_members_change() {
         let of = |chance| round(&mut MasterRotation::default(), &voters(1..=9), chance);
         assert!((0..9).any(|chance| of(chance) != of(0)));
         let mut masters = MasterRotation::default();

@@ -67,7 +67,7 @@ impl Observer {
 }
 
 #[test]
-fn followers_are_tried_in_turn_and_the_leader_when_none_comes() {
+fn followers_are_tried_in_turn_before_falling_back_to_the_leader() {
     let mut observer = Observer::elected(true, 0);
     let mut followers = Vec::new();
     loop {
@@ -92,7 +92,7 @@ fn followers_are_tried_in_turn_and_the_leader_when_none_comes() {
 }
 
 #[test]
-fn a_follower_that_does_not_answer_is_left_for_the_next() {
+fn an_unresponsive_observer_master_is_skipped() {
     let mut observer = Observer::elected(true, 0);
     let (_, first, _) = observer.next_dialed();
     observer.outputs.clear();
@@ -106,7 +106,7 @@ fn a_follower_that_does_not_answer_is_left_for_the_next() {
 
 /// After the next election, the observer does not try the same follower first.
 #[test]
-fn a_follower_that_is_lost_is_not_the_next_one_again() {
+fn a_lost_observer_master_is_not_retried_first() {
     let mut observer = Observer::elected(true, 0);
     let (link, first, _) = observer.next_dialed();
     observer.give(Input::LeaderConnected(link));
@@ -127,7 +127,7 @@ fn a_follower_that_is_lost_is_not_the_next_one_again() {
 
 /// The voters report a newer epoch than the observer master has.
 #[test]
-fn a_follower_of_an_older_leader_is_left() {
+fn an_observer_disconnects_from_a_master_with_an_older_epoch() {
     for (epoch, is_left) in [(1, true), (2, false)] {
         let mut observer = Observer::elected(true, 0);
         let (link, _, _) = observer.next_dialed();
@@ -139,7 +139,7 @@ fn a_follower_of_an_older_leader_is_left() {
 
 /// An observer waits a random time (`observer.reconnectDelayMs`), so that observers do not all connect to the leader at once.
 #[test]
-fn the_leader_is_dialed_after_a_while_if_it_is_to_be() {
+fn an_observer_connects_to_the_leader_after_the_configured_random_delay() {
     let mut at_once = Observer::elected(false, 0);
     assert_eq!((at_once.next_dialed().1, at_once.now_ms), (3, 0));
     let mut later = Observer::elected(false, 100_000);

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_came_with_a_ping_is_newer_than_the_answers_that_it_names() {
+    fn a_ping_confirms_the_send_time_of_the_replies_that_it_counts() {
         let mut answers = PingAnswers::default();
         [100, 105, 200, 300].into_iter().for_each(|now_ms| answers.answered(now_ms, now_ms != 300));
         let mut told = |count: u64| {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_tells_nothing_is_put_up_with() {
+    fn pings_without_a_reply_count_are_tolerated() {
         let mut answers = PingAnswers::default();
         (0..2 * UNCONFIRMED_MAX as i64).for_each(|turn| answers.answered(turn * GRAIN_MS, true));
         assert_eq!((answers.heard_of_ms(), answers.unconfirmed.len()), (None, UNCONFIRMED_MAX));

@@ -76,7 +76,7 @@ fn promises(outputs: &[Output]) -> Vec<Option<Epoch>> {
 
 /// Two leaders of one epoch would have a quorum each if a server could promise it to both.
 #[test]
-fn a_promise_counts_once_and_only_when_it_is_durable() {
+fn an_ackepoch_counts_once_and_only_after_the_epoch_is_durable() {
     let mut zab = started();
     assert_eq!(promises(&told_epoch(&mut zab)), []);
     let mut outputs = Vec::new();
@@ -115,7 +115,7 @@ fn a_link_that_closes_before_the_first_packet_is_reconnected() {
 
 /// A connection attempt gets the full configured timeout, because the kernel resends a lost SYN only after a second.
 #[test]
-fn an_attempt_to_connect_has_the_time_that_is_configured() {
+fn a_connection_attempt_gets_the_configured_timeout() {
     let limit_ms = Timing::new(2000, 10, 5).connect_limit_ms;
     for is_unreachable in [false, true] {
         let mut zab = connecting();
@@ -129,7 +129,7 @@ fn an_attempt_to_connect_has_the_time_that_is_configured() {
 }
 
 #[test]
-fn a_leader_that_has_spoken_or_moved_on_or_cannot_be_reached_is_not_dialed_again() {
+fn a_connection_is_not_retried_if_the_leader_responded_changed_rounds_or_is_unreachable() {
     let disconnected = Input::LeaderDisconnected(LinkId(1));
     assert!(handled(&mut promised(), disconnected.clone(), 1).contains(&LOST));
     assert!(handled(&mut registered(), disconnected.clone(), REFUSAL_LIMIT_MS + 1).contains(&LOST), "a link that stood for long");
@@ -149,7 +149,7 @@ fn a_leader_that_has_spoken_or_moved_on_or_cannot_be_reached_is_not_dialed_again
 
 /// Server 2 is elected while server 3 is unreachable, but then votes for server 3. The learner must stop waiting for server 2.
 #[test]
-fn a_leader_that_backs_another_by_now_is_not_waited_for() {
+fn a_learner_stops_waiting_for_a_leader_that_votes_for_another_server() {
     let vote = |leader: i64, round: i64| {
         let vote = Vote { leader: ServerId(leader), zxid: Zxid(0), peer_epoch: Epoch(1) };
         let notification = Notification { state: ServerState::Looking, vote, election_epoch: round, version: 2, config: None };
@@ -201,7 +201,7 @@ fn loses_leader(zab: &mut Zab, now_ms: i64) -> bool {
 
 /// A lossy connection can keep delivering packets that are all old, so their arrival must not prevent the leader timeout.
 #[test]
-fn a_leader_that_speaks_from_long_ago_is_left() {
+fn a_learner_disconnects_if_the_leaders_packets_are_stale() {
     let limit_ms = Timing::new(2000, 10, 5).sync_limit_ms();
     for (tells, lost_after_ms) in [(true, 2000 + limit_ms), (false, 12_000 + limit_ms)] {
         let mut zab = after([Packet::Diff { zxid: Zxid(0) }, Packet::NewLeader { epoch: Epoch(1), config: None }, Packet::UpToDate]);
@@ -218,7 +218,7 @@ fn a_leader_that_speaks_from_long_ago_is_left() {
 
 /// Snapshot data does not arrive as packets. The network layer closes the link if the transfer stalls.
 #[test]
-fn a_snapshot_may_take_longer_than_the_leader_may_be_silent() {
+fn a_snapshot_transfer_may_outlast_the_leader_timeout() {
     let mut zab = promised();
     assert!(loses_leader(&mut zab, INIT_LIMIT_MS + 1));
     let mut zab = promised();
@@ -249,7 +249,7 @@ fn hears(zab: &mut Zab, packet: Packet) -> Option<Reason> {
 /// With a proposal of another epoch, the learner would acknowledge each of the four billion zxids in between. The logged txn would also be
 /// mistaken for a proposal of that epoch's leader.
 #[test]
-fn what_is_proposed_for_another_epoch_than_the_leaders_is_not_logged() {
+fn a_proposal_from_another_epoch_is_not_logged() {
     let diff = || Packet::Diff { zxid: Zxid(0) };
     let newleader = || Packet::NewLeader { epoch: Epoch(1), config: None };
     let misbehaved = Some(Reason::LeaderMisbehaved);
@@ -276,7 +276,7 @@ fn buffering_of_early_leader_packets_is_bounded() {
 
 /// A busy leader keeps proposing while the learner waits for its disk. The learner must buffer those packets, or else synchronize again.
 #[test]
-fn many_small_packets_wait_for_the_disk() {
+fn many_small_packets_are_buffered_while_the_disk_is_busy() {
     let mut zab = registered();
     hears(&mut zab, Packet::LeaderInfo { epoch: Epoch(1), version: 0x1_0000, is_paddock: false });
     let small = proposal(1, 1, 100);
@@ -284,7 +284,7 @@ fn many_small_packets_wait_for_the_disk() {
 }
 
 #[test]
-fn a_leader_that_commits_nothing_is_left() {
+fn a_learner_disconnects_from_a_leader_that_never_commits() {
     let mut zab = after([Packet::Diff { zxid: Zxid(0) }, Packet::NewLeader { epoch: Epoch(1), config: None }, Packet::UpToDate]);
     let payload = bytes::Bytes::from(vec![0; 1 << 20]);
     let propose = |zab: &mut Zab, counter| hears(zab, Packet::Proposal { zxid: Zxid::new(Epoch(1), counter), payload: payload.clone() });

@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn java_is_told_every_commit_and_paddock_the_last() {
+    fn zookeeper_gets_every_commit_and_paddock_only_the_last() {
         let mut outputs = Vec::new();
         let mut java = handler(false);
         java.proposed(zxid(3), 0);
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_java_learner_hears_of_a_commit_behind_the_sync_that_came_before_it() {
+    fn a_zookeeper_learner_gets_a_sync_reply_before_later_commits() {
         let mut outputs = Vec::new();
         let mut java = handler(false);
         java.proposed(zxid(4), 0);
@@ -403,7 +403,7 @@ mod tests {
 
     /// The follower may relay to ZooKeeper observers, which need the commits that a `sync` covers before the reply to that `sync`.
     #[test]
-    fn a_follower_that_serves_observers_hears_of_commits_in_the_order_of_its_syncs() {
+    fn an_observer_master_gets_commits_and_sync_replies_in_order() {
         let mut outputs = Vec::new();
         let mut follower = LearnerHandler { told: zxid(0), keeps_order: true, ..handler(true) };
         follower.proposed(zxid(9), 0);
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ack_of_what_was_never_sent_is_refused() {
+    fn an_ack_of_an_unsent_proposal_is_rejected() {
         let mut handler = handler(false);
         assert!(!handler.ack(zxid(1), 0));
         handler.proposed(zxid(1), 0);
@@ -443,7 +443,7 @@ mod tests {
 
     /// Sending a snapshot never counts as silence of the learner. Until UPTODATE, the learner may be silent for initLimit.
     #[test]
-    fn a_learner_that_has_nothing_to_say_is_not_given_up() {
+    fn a_learner_may_be_silent_during_synchronization() {
         let mut handler = handler(false);
         for (stage, is_given_up) in [
             (Stage::Freezing, false),
@@ -460,7 +460,7 @@ mod tests {
 
     /// When a backlog builds up on the connection, PING replies keep arriving but answer ever older PINGs, so the learner must time out.
     #[test]
-    fn a_learner_that_answers_from_long_ago_is_given_up() {
+    fn a_learner_with_stale_ping_replies_times_out() {
         for is_observer in [false, true] {
             let mut handler = LearnerHandler { is_observer, stage: Stage::Acked, ..handler(true) };
             handler.serves(500);
@@ -478,7 +478,7 @@ mod tests {
 
     /// A learner that answers PINGs but whose disk has stalled is dropped after syncLimit (docs/protocol/quorum.md §13).
     #[test]
-    fn a_learner_whose_disk_stands_still_is_given_up() {
+    fn a_learner_with_a_stalled_disk_times_out() {
         let mut handler = handler(false);
         handler.proposed(zxid(1), 100);
         handler.proposed(zxid(2), 900);

@@ -133,7 +133,7 @@ fn an_observer_gets_the_digest_again_if_the_first_was_old() {
 }
 
 #[test]
-fn an_observer_gets_what_it_lacks_and_then_what_is_committed() {
+fn an_observer_gets_the_missing_txns_and_then_new_commits() {
     let mut follower = Follower::serving();
     follower.hear(Packet::Proposal { zxid: zxid(4), payload: txn(4) });
     follower.introduced(true, zxid(1));
@@ -246,7 +246,7 @@ fn only_the_leaders_pings_are_passed_on() {
 }
 
 #[test]
-fn observers_go_at_once_when_the_role_ends() {
+fn observers_are_disconnected_at_once_when_the_role_ends() {
     for end in [Input::LeaderDisconnected(LEADER), Input::Shutdown] {
         let mut follower = Follower::serving();
         follower.observed();
@@ -257,7 +257,7 @@ fn observers_go_at_once_when_the_role_ends() {
 }
 
 #[test]
-fn what_an_observer_forwards_counts_once_it_serves() {
+fn forwarded_packets_are_accepted_only_from_a_synchronized_observer() {
     let mut follower = Follower::serving();
     follower.introduced(true, zxid(3));
     let packet =
@@ -271,7 +271,7 @@ fn what_an_observer_forwards_counts_once_it_serves() {
 
 /// The observer reconnects before the follower notices that the old connection has closed.
 #[test]
-fn an_observer_that_connects_again_takes_the_place_of_its_old_connection() {
+fn a_reconnecting_observer_replaces_its_old_connection() {
     let mut follower = Follower::serving();
     follower.observed();
     let again = LinkId(101);
@@ -291,7 +291,7 @@ fn an_observer_that_connects_again_takes_the_place_of_its_old_connection() {
 
 /// An observer master's PINGs can be delayed like a leader's, so each carries the count of replies received, which reveals the delay.
 #[test]
-fn an_observer_is_told_which_of_its_answers_came() {
+fn pings_to_an_observer_carry_the_count_of_received_replies() {
     let mut follower = Follower::serving();
     follower.observed();
     let ping = |count: u64| SessionPacket {

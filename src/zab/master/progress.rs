@@ -51,7 +51,7 @@ mod tests {
     use crate::ids::Epoch;
 
     #[test]
-    fn the_history_of_a_late_follower_is_no_lag() {
+    fn txns_from_before_a_follower_joined_do_not_count_as_lag() {
         let zxid = |counter| Zxid::new(Epoch(2), counter);
         let lag = |handler: &LearnerHandler| handler.progress().and_then(|progress| Some((progress.unacked?, progress.due_since_ms)));
         let mut handler = LearnerHandler::new(LinkId(1), 0);

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_with_a_beginning_of_the_history_gets_what_it_lacks() {
+    fn a_learner_with_a_prefix_of_the_history_gets_the_missing_txns() {
         let history = history(zxid(1, 5), &[zxid(1, 6), zxid(1, 7), zxid(3, 1)], 0);
         for peer in [zxid(1, 5), zxid(1, 6), zxid(1, 7), zxid(3, 1)] {
             assert_eq!(choose(peer, false, &offer(&history, 4)), Plan::Diff { after: peer });
@@ -160,7 +160,7 @@ mod tests {
 
     /// An observer that was connected to the leader may learn of a commit before this follower. ZooKeeper sends such an observer TRUNC.
     #[test]
-    fn a_follower_waits_for_what_an_observer_has_before_it() {
+    fn an_observer_master_waits_to_catch_up_with_an_observer_that_is_ahead() {
         let history = history(zxid(1, 5), &[zxid(4, 1), zxid(4, 2)], 1);
         let lagging = Offer { knows_all: false, ..offer(&history, 4) };
         for peer in [zxid(4, 2), zxid(4, 9)] {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_of_an_epoch_counts_only_if_the_epoch_is_part_of_the_history() {
+    fn a_zxid_with_counter_zero_gets_a_diff_only_if_its_epoch_is_in_the_history() {
         let history = history(zxid(1, 5), &[zxid(1, 6), zxid(3, 1)], 0);
         assert_eq!(choose(zxid(3, 0), false, &offer(&history, 9)), Plan::Diff { after: zxid(1, 6) });
         assert_eq!(choose(zxid(2, 0), false, &offer(&history, 9)), Plan::Snap, "nobody knows what leader 2 began with");

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn null_is_none_and_what_is_cut_off_is_an_error() {
+    fn null_decodes_as_none_and_truncated_data_is_an_error() {
         let read = |bytes: &'static [u8]| AuthInfo::read(&Bytes::from_static(bytes), &mut Reader::new(bytes));
         assert_eq!(read(&[255; 4]), Ok(None));
         assert_eq!(read(&[255, 255, 255, 254]), Ok(Some(AuthInfo::none())));

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn the_full_form_is_the_golden_bytes_and_comes_back() {
+    fn the_current_format_matches_the_golden_bytes_and_round_trips() {
         let bytes = bytes(&notification());
         let golden = b"\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\x02\0\0\0\x05\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x04\0\0\0\x02\0\0\0\x09version=0";
         assert_eq!(bytes, golden);

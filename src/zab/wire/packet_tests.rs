@@ -86,7 +86,7 @@ fn follower_info_is_the_golden_bytes() {
 
 /// The observer master marker in FOLLOWERINFO must not change what ZooKeeper or an older Paddock leader reads from that packet.
 #[test]
-fn a_follower_that_serves_observers_says_so_behind_all_else() {
+fn the_observer_master_marker_follows_the_older_fields() {
     let info = Introduction { serves_observers: true, ..introduction(true) };
     let mut bytes = Vec::new();
     Packet::FollowerInfo(info).encode(&mut bytes);
@@ -99,7 +99,7 @@ fn a_follower_that_serves_observers_says_so_behind_all_else() {
 
 /// A learner's first packet with a flipped bit must not be mistaken for the packet of a server that does not support checksums.
 #[test]
-fn no_changed_bit_of_an_introduction_goes_unnoticed() {
+fn every_flipped_bit_in_a_learners_first_packet_is_detected() {
     let info = Introduction { reads_secure_ports: true, reads_checksums: true, ..introduction(true) };
     let mut bytes = Vec::new();
     Packet::FollowerInfo(info).encode(&mut bytes);
@@ -136,7 +136,7 @@ fn leader_info_and_ack_epoch_hold_four_bytes_for_java() {
 
 /// Releases differ in how much of LearnerInfo they send; all of them are read (docs/protocol/quorum.md §5.3).
 #[test]
-fn a_short_introduction_is_read_as_far_as_it_goes() {
+fn shorter_learner_info_from_older_releases_is_parsed() {
     let sid_only = hex("0000000b 0000000200000000 00000008 0000000000000009 ffffffff");
     let expected = Introduction {
         accepted_epoch: Epoch(2),

@@ -265,7 +265,7 @@ mod tests {
     use crate::zab::{Notification, NotificationError};
 
     #[test]
-    fn a_signal_comes_back_and_is_no_notification() {
+    fn a_signal_round_trips_and_does_not_decode_as_a_vote() {
         let (zxid, digest) = (Zxid(0x2_0000_0009), TreeDigest { zxid: Zxid(5), value: u64::MAX });
         let of_failover = [
             Hello,

@@ -580,7 +580,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_cut_by_length() {
+    fn frames_are_split_by_their_length_prefix() {
         assert!(matches!(cut(&[0, 0, 0, 2, 7, 8, 9], 10), Cut::Frame([7, 8])));
         assert!(matches!(cut(&[0, 0, 0, 2, 7], 10), Cut::Incomplete));
         assert!(matches!(cut(&[0, 0, 0], 10), Cut::Incomplete));

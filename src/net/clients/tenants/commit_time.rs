@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_slower_of_disk_and_network_counts_without_its_queue() {
+    fn commit_time_is_the_larger_of_disk_and_network_latency_without_queueing() {
         let time = CommitTime::default();
         [500, 9000].into_iter().for_each(|us| time.record_sync(Duration::from_micros(us)));
         assert_eq!(time.ms(0), 0.5);

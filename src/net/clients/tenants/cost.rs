@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_and_bytes_cost() {
+    fn cost_grows_with_operation_count_and_size() {
         assert_eq!(of_write(OpCode::MULTI, &multi()), 5 * WRITE + 2);
         assert_eq!((of_write(OpCode::SET_DATA, &[0; 1023]), of_write(OpCode::SET_DATA, &vec![0; 1 << 20])), (3, 1027));
         let reads = [part(OpCode::GET_DATA, &[&text(b"/a"), &[0]]), part(OpCode::GET_CHILDREN, &[&text(b"/b"), &[0]])].concat();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_path_counts() {
+    fn a_request_is_attributed_to_its_first_path() {
         assert_eq!(path_of(OpCode::MULTI, &multi()), Some(&b"/a"[..]));
         assert_eq!(path_of(OpCode::GET_DATA, &text(b"/a/b")), Some(&b"/a/b"[..]));
         let watches = [&[0; 12][..], &[0, 0, 0, 1], &text(b"/w")].concat();
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_multi_costs_what_is_readable() {
+    fn a_malformed_multi_is_charged_for_its_readable_operations() {
         let whole = multi();
         assert!((0..whole.len()).map(|end| part_count(&whole[..end])).is_sorted());
         assert_eq!(part_count(&part(OpCode::CREATE, &[&text(b"/a"), &[0; 4], &[127, 255, 255, 255]])), 1);

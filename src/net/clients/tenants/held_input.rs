@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_pings_are_taken_out() {
+    fn only_complete_ping_frames_are_removed() {
         let ping = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
         let get = [&[0, 0, 0, 20, 0, 0, 0, 1, 0, 0, 0, 4][..], &ping].concat();
         let mut buffered = [&ping[..], &get, &ping, &get, &ping, &ping[..5]].concat();

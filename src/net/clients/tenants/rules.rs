@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_subtree_counts() {
+    fn the_deepest_matching_subtree_selects_the_tenant() {
         let (some, all) = (rules(&["/a", "/a/b/c"]), rules(&["/", "/a"]));
         for (path, expected) in [("/a", "/a"), ("/a/b", "/a"), ("/a/b/c/d/e", "/a/b/c"), ("/a/b/cd", "/a"), ("/ab", ""), ("/", "")] {
             assert_eq!(some.of_path(path.as_bytes()).map_or("", |tenant| &tenant.name), expected, "{path}");
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_comes_before_the_smallest_network() {
+    fn an_identity_takes_precedence_over_the_most_specific_network() {
         let rules = rules(&["ip:10.0.0.0/8", "ip:10.1.0.0/16", "ip:2001:db8::/32", "digest:bob", "sasl:eve"]);
         let of = |login: (&str, &str), address: &str| {
             rules.of_client(&[Identity::new(login.0, login.1)], address.parse().expect("valid")).map_or("", |tenant| &tenant.name)

@@ -33,7 +33,7 @@ fn a_tenant_is_heavy_only_while_another_is_active() {
 }
 
 #[test]
-fn only_another_writer_narrows_the_window() {
+fn outstanding_writes_are_limited_only_if_another_tenant_writes() {
     let tenants = Tenants::default();
     let mut now_ms = 0;
     for (quiet, has_window) in [([10, 0, 0], false), ([0, 0, 30], true)] {
@@ -43,7 +43,7 @@ fn only_another_writer_narrows_the_window() {
 }
 
 #[test]
-fn a_flood_that_has_ended_holds_nobody_back() {
+fn a_finished_load_spike_throttles_no_tenant() {
     let (tenants, mut now_ms) = (Tenants::default(), 0);
     run(&tenants, &mut now_ms, 2, &[("/first", [0, 100_000, 200_000])]);
     run(&tenants, &mut now_ms, 1, &[("/second", [0, 300_000, 0])]);
@@ -51,14 +51,14 @@ fn a_flood_that_has_ended_holds_nobody_back() {
 }
 
 #[test]
-fn a_storm_of_sessions_is_heavy() {
+fn a_burst_of_new_sessions_counts_as_heavy_load() {
     let (tenants, mut now_ms) = (Tenants::default(), 0);
     run(&tenants, &mut now_ms, 1, &[("", [50_000, 0, 0]), ("/quiet", [10, 0, 0])]);
     assert_eq!(heavy(&tenants, now_ms), ["(sessions)"]);
 }
 
 #[test]
-fn members_divide_the_window_and_see_a_writer_elsewhere() {
+fn the_write_window_accounts_for_writes_through_other_members() {
     let window = |load: &[(&str, [u64; 3])]| {
         let (tenants, mut now_ms) = (Tenants::default(), 0);
         run(&tenants, &mut now_ms, 2, load);
@@ -72,7 +72,7 @@ fn members_divide_the_window_and_see_a_writer_elsewhere() {
 }
 
 #[test]
-fn the_heaviest_have_a_lane_each_and_keep_it() {
+fn the_heaviest_tenants_get_stable_dedicated_event_loops() {
     let (tenants, mut now_ms) = (Tenants::default(), 0);
     let lanes = || ["/a", "/b", "/c", "/d", "/e"].map(|path| tenants.automatic(path.as_bytes()).lane.load(Relaxed));
     let load = |d| [("/a", [90_000, 0, 0]), ("/b", [50_000, 0, 0]), ("/c", [20_000, 0, 0]), ("/d", [d, 0, 0]), ("/e", [500, 0, 0])];
@@ -83,7 +83,7 @@ fn the_heaviest_have_a_lane_each_and_keep_it() {
 }
 
 #[test]
-fn clients_cannot_make_any_number_of_tenants_nor_any_name() {
+fn automatic_tenants_are_bounded_in_number_and_have_safe_names() {
     let (tenants, mut now_ms) = (Tenants::default(), 0);
     assert_eq!(&*tenants.automatic(b"/a b\n\"\xff/c").name, "/a%20b%0A%22%FF");
     assert_eq!(tenants.automatic(&[b"/", &[b'x'; 9999][..]].concat()).name.len(), 1 + COMPONENT_BYTES_MAX);

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_holds_for_any_number_and_size() {
+    fn the_rate_limit_holds_for_any_connection_count_and_request_size() {
         for costs in [vec![1], vec![3; 200], vec![1027; 20], vec![1, 3, 1027]] {
             let sum: u64 = served(5000, &costs).iter().sum();
             assert!(sum.abs_diff(21 * 5000) <= 1027, "{sum} with {costs:?}");
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_debt_ends() {
+    fn token_debt_is_capped() {
         let mut bucket = TokenBucket::default();
         bucket.charge(u64::MAX, 1, 0);
         assert_eq!((bucket.available(1, 9_999), bucket.available(1, 10_000)), (None, Some(1)));

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_connections_nor_large_values_gain_a_share() {
+    fn more_connections_or_larger_values_do_not_increase_a_tenants_share() {
         for (size, count, cost) in [(300, 200, 3), (3000, 200, 3), (300, 8, 1027)] {
             let (window, mut all) = (window(size), clients(count, cost));
             all.extend(clients(1, 3));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn large_writes_pass_one_at_a_time_and_in_their_turn() {
+    fn large_writes_are_admitted_one_at_a_time_and_in_order() {
         let (window, mut all) = (window(1100), clients(3, 1027));
         all.iter_mut().zip([1027, 1027, 3]).for_each(|(client, cost)| client.wanted = Wanted { first: cost, all: cost });
         assert_eq!(all.iter_mut().map(|client| client.enter(&window)).collect::<Vec<_>>(), [Some(1027), None, None]);
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_rests_after_a_write_that_is_larger_than_its_part() {
+    fn writes_pause_after_a_write_that_exceeds_the_members_share() {
         let (window, mut all) = (WriteWindow::default(), clients(2, 1027));
         window.set_size(360, 1.0 / 3.0);
         assert_eq!([all[0].enter(&window), all[1].enter(&window)], [Some(1027), None]);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_leaves_passes_its_grant_on() {
+    fn a_connection_that_leaves_the_queue_releases_its_reserved_capacity() {
         let (window, mut all) = (window(10), clients(4, 1000));
         assert_eq!(all.iter_mut().map(|client| client.enter(&window)).collect::<Vec<_>>(), [Some(1000), None, None, None]);
         window.release(1000);

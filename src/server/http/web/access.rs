@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_host_needs_what_the_client_ports_demand_of_it() {
+    fn a_remote_caller_must_meet_the_requirements_of_the_client_ports() {
         let admitted = |settings: &Settings| {
             [Transport::Plain, Transport::Tls, Transport::TlsWithCertificate].map(|by| check_ports(settings, false, by).is_ok())
         };

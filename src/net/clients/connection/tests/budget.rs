@@ -34,7 +34,7 @@ fn partial_frame(bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn the_largest_holder_is_closed_when_memory_is_used_up_and_not_before() {
+fn the_connection_using_the_most_memory_is_closed_only_at_the_memory_limit() {
     let mut fixture = Fixture::new(settings());
     let resident = limited(&fixture);
     let all = [fixture.session(), fixture.session(), fixture.session()];
@@ -57,7 +57,7 @@ fn the_largest_holder_is_closed_when_memory_is_used_up_and_not_before() {
 }
 
 #[test]
-fn clients_that_hold_little_stay_when_the_tree_has_all_the_memory() {
+fn small_connections_stay_open_when_the_tree_uses_all_memory() {
     let mut fixture = Fixture::new(settings());
     let resident = limited(&fixture);
     let connection = fixture.session();
@@ -68,7 +68,7 @@ fn clients_that_hold_little_stay_when_the_tree_has_all_the_memory() {
 }
 
 #[test]
-fn a_large_frame_waits_for_room() {
+fn a_large_frame_waits_for_free_memory() {
     let mut fixture = Fixture::new(NetSettings { input_bytes_max: 1_500_000, ..settings() });
     let [first, second] = [fixture.session(), fixture.session()];
     let mut kept = [partial_frame(1_000_000), partial_frame(1_000_000)];

@@ -251,7 +251,7 @@ fn connections_have_limits() {
 }
 
 #[test]
-fn sockets_before_their_handshake_make_room() {
+fn new_connections_evict_sockets_without_a_handshake() {
     let mut fixture = Fixture::new(NetSettings { sockets_before_handshake_max: 2, ..settings() });
     let (open, first) = (fixture.session(), fixture.connect().expect("there is room"));
     let second = fixture.connect().expect("there is room");
@@ -306,7 +306,7 @@ fn large_requests_have_a_limit() {
 }
 
 #[test]
-fn a_client_that_does_not_read_is_not_read() {
+fn unread_replies_pause_request_processing() {
     let mut fixture = Fixture::new(settings());
     let connection = fixture.session();
     queue_event(&connection, OUTPUT_BYTES_PAUSE - 20);
@@ -378,7 +378,7 @@ fn multi_read(op: OpCode, path: &str, count: usize) -> Vec<u8> {
 /// Pulsar alternates multi and multiRead requests. A slow read stops the connection until earlier writes commit, so if every multiRead
 /// counted as slow, each of Pulsar's writes would need a separate commit.
 #[test]
-fn a_read_is_slow_by_its_size_and_not_by_its_op_code() {
+fn a_read_is_classified_as_slow_by_size_and_not_by_op_code() {
     let mut fixture = Fixture::new(settings());
     let waits_behind_a_write = |fixture: &mut Fixture, read: &[u8]| {
         let frames = [&frame(OpCode::SET_DATA, 4), read, &frame(OpCode::SET_DATA, 4)].concat();
@@ -398,7 +398,7 @@ fn a_read_is_slow_by_its_size_and_not_by_its_op_code() {
 }
 
 #[test]
-fn reads_that_have_grown_behind_a_write_have_a_limit() {
+fn reads_that_become_expensive_while_queued_are_limited() {
     let mut fixture = Fixture::new(settings());
     let most = usize::from(GROWN_READS_PER_CONNECTION_MAX);
     let connections = [most, most + 1].map(|count| {
@@ -480,7 +480,7 @@ fn an_idle_connection_is_closed_unless_the_server_does_not_read_it() {
 }
 
 #[test]
-fn a_server_that_may_have_been_left_behind_answers_no_read() {
+fn a_server_with_possibly_stale_data_answers_no_read() {
     let mut fixture = Fixture::new(settings());
     let connection = fixture.session();
     let read = frame(OpCode::EXISTS, 4);
@@ -507,7 +507,7 @@ fn a_handshake_waits_while_a_leader_is_elected() {
 }
 
 #[test]
-fn a_suspended_connection_executes_and_sends_nothing_until_it_goes_on() {
+fn a_suspended_connection_executes_and_sends_nothing_until_it_resumes() {
     let mut fixture = Fixture::new(settings());
     let (connection, ping) = (fixture.session(), frame(OpCode::PING, 0));
     assert_eq!(connection.handle(&frame(OpCode::SET_DATA, 4)).used, 16);
@@ -556,7 +556,7 @@ fn no_request_runs_after_a_rejected_auth_packet() {
 /// Before an epoch's first write, a ZooKeeper leader's clients see the zxid with counter 0. Other servers must accept those clients after a
 /// failover.
 #[test]
-fn u19_who_has_seen_the_beginning_of_an_epoch_has_seen_no_txn_that_is_missing_here() {
+fn u19_a_client_that_saw_zxid_counter_zero_of_the_epoch_is_accepted() {
     let mut fixture = Fixture::new(settings());
     *fixture.inbox.epoch.lock() = Epoch(2);
     let mut served = |seen: Zxid| {
@@ -572,7 +572,7 @@ fn u19_who_has_seen_the_beginning_of_an_epoch_has_seen_no_txn_that_is_missing_he
 
 /// A server that was paused reads a stale handshake from a client that has since resumed its session elsewhere.
 #[test]
-fn a_client_that_has_hung_up_claims_no_session() {
+fn a_handshake_from_a_disconnected_client_does_not_resume_its_session() {
     let mut fixture = Fixture::new(settings());
     let mut claim = handshake(44);
     claim[20..28].copy_from_slice(&7_u64.to_be_bytes());
@@ -667,7 +667,7 @@ impl Fixture {
 
 /// The data and the FIN produce a single epoll event, so the server must still notice the FIN after a short read.
 #[test]
-fn a_handshake_requests_and_the_end_may_come_at_once() {
+fn a_handshake_requests_and_fin_may_arrive_together() {
     let fixture = Fixture::new(settings());
     let replies = fixture.replies_to([handshake(44), frame(OpCode::PING, 0).repeat(100)].concat());
     assert_eq!(replies.len(), 40 + 100 * 20);
@@ -676,7 +676,7 @@ fn a_handshake_requests_and_the_end_may_come_at_once() {
 }
 
 #[test]
-fn the_last_reply_comes_before_the_end() {
+fn the_last_reply_is_sent_before_the_connection_closes() {
     let fixture = Fixture::new(settings());
     let replies = fixture.replies_to([handshake(44), frame(OpCode(9999), 0), frame(OpCode::PING, 0)].concat());
     assert_eq!(replies[40 + 16..], crate::proto::error_code::ErrorCode::UNIMPLEMENTED.0.to_be_bytes());
@@ -684,7 +684,7 @@ fn the_last_reply_comes_before_the_end() {
 }
 
 #[test]
-fn lanes_of_heavy_tenants_take_no_reserved_descriptors() {
+fn event_loops_of_heavy_tenants_use_no_reserved_descriptors() {
     for (own_descriptors_from, has_lane) in [(3, false), (i32::MAX, true)] {
         let fixture = Fixture::new(NetSettings { own_descriptors_from, ..settings() });
         let _runtime = fixture.runtime.enter();
