@@ -36,7 +36,7 @@ const MULTI_PATH_OFFSET: usize = 9;
 /// One connection's countdown to its next sample.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sampler {
-    /// Units before the next call of [`Load::record`].
+    /// The request cost that may still pass before [`Load::record`] must be called.
     left: u32,
     /// The cost units between the end of `left` and the next sample.
     beyond: u32,
@@ -100,9 +100,9 @@ impl<'a> Work<'a> {
 pub struct Client<'a> {
     /// [`SessionId::NONE`] until the client has a session.
     pub session: SessionId,
-    /// Its address.
+    /// The client's IP address.
     pub address: IpAddr,
-    /// All identities of its connection.
+    /// All identities with which the client's connection has authenticated.
     pub identities: &'a [Identity],
 }
 
@@ -122,7 +122,7 @@ pub(crate) type SharedOutcome = Arc<OnceLock<SampleOutcome>>;
 /// One request or event.
 #[derive(Debug)]
 pub struct Sample {
-    /// The path, then the login.
+    /// The path followed by the client's identity, in one allocation. `path_bytes` is the boundary.
     text: Box<str>,
     path_bytes: u16,
     /// [`OpCode::NOTIFICATION`] for an event.
@@ -131,7 +131,7 @@ pub struct Sample {
     pub session: SessionId,
     /// The client's address.
     pub address: IpAddr,
-    /// Its units of cost.
+    /// The cost of the request or event. One unit is roughly the work of a small read.
     pub cost: u32,
     /// Bytes of request and reply.
     pub bytes: u32,
@@ -171,7 +171,7 @@ impl Sample {
         &self.text[..self.path_bytes.into()]
     }
 
-    /// The client's first login as `SCHEME:ID`, or empty. The id of a digest is a secret.
+    /// The client's first authenticated identity as `SCHEME:ID`, or an empty string. A `digest` id must not be shown to users.
     #[must_use]
     pub fn login(&self) -> &str {
         &self.text[self.path_bytes.into()..]
@@ -209,7 +209,7 @@ struct Seconds {
     present_cost: f32,
     /// The mean number of cost units between samples. At 1 or below, all work is sampled.
     period: f32,
-    /// Oldest first.
+    /// The samples of each completed second, oldest first.
     past: VecDeque<(i64, Arc<[Sample]>)>,
     random: fastrand::Rng,
 }

@@ -16,11 +16,11 @@ pub(super) struct Family {
     pub(super) help: &'static str,
     /// Name of the label; `None` if there is a single sample.
     pub(super) label: Option<&'static str>,
-    /// Value of the label, and of the sample.
+    /// Each sample as (label value, metric value). The label value is empty if the metric has no label.
     pub(super) samples: Vec<(String, Number)>,
 }
 
-/// All families but the histograms and the counters of the registry.
+/// Collects the Paddock-specific metrics, except the histograms and counters that are stored in `Metrics`.
 pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<Family> {
     let single = |name, help, value: u64| Family { name, help, label: None, samples: vec![(String::new(), value.into())] };
     let holdings = view.holdings();
@@ -70,7 +70,7 @@ fn labelled<T>(name: Text, help: Text, label: Text, items: &[T], key: fn(&T) -> 
     Family { name, help, label: Some(label), samples: items.iter().filter_map(|item| Some((key(item), value(item)?))).collect() }
 }
 
-/// A family with one sample, or none.
+/// Builds a metric without labels. It has no sample if `value` is `None`.
 fn plain(name: Text, help: Text, value: Option<Number>) -> Family {
     Family { name, help, label: None, samples: value.into_iter().map(|value| (String::new(), value)).collect() }
 }
@@ -81,7 +81,7 @@ fn seconds(ms: i64) -> Number {
 
 fn of_findings() -> [Family; 3] {
     let current = findings::current();
-    // In `mntr` the label is part of a name.
+    // Replace hyphens, because `mntr` makes the label value a part of the metric name.
     let count = |code: &Code| (code.name().replace('-', "_"), (current.iter().filter(|it| it.code == *code).count() as u64).into());
     let samples = Code::ALL.iter().map(count).collect();
     let volumes = disk_space::latest();
@@ -113,14 +113,14 @@ fn of_health(health: &HealthView) -> [Family; 8] {
 /// The name of the server's mode, or `looking`.
 pub(super) fn role_name(view: &dyn ServerView) -> &'static str {
     match view.mode() {
-        // A member without a role has this mode too.
+        // A member that has no leader also reports `Mode::Follower`.
         Mode::Follower if !view.is_serving() => "looking",
         mode => mode.name(),
     }
 }
 
 fn role(view: &dyn ServerView) -> Family {
-    // In `mntr` the label is part of a name.
+    // Replace hyphens, because `mntr` makes the label value a part of the metric name.
     let current = role_name(view).replace('-', "_");
     let roles = ["standalone", "leader", "follower", "observer", "read_only", "looking"];
     let samples = roles.iter().map(|&role| (role.to_owned(), u64::from(role == current).into())).collect();

@@ -19,7 +19,7 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const MEDIAN: &[f64] = &[0.5];
 const PERCENTILES: &[f64] = &[0.5, 0.9, 0.99];
 
-/// The whole page. `prefix` goes before ZooKeeper's names; `process_` and `paddock_` are prefixes already.
+/// Renders all metrics. `prefix` is prepended to ZooKeeper's metric names, but not to the `process_` and `paddock_` metrics.
 #[must_use]
 pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> String {
     let mut page = Page { text: String::with_capacity(64 << 10), prefix, family: String::new() };
@@ -65,7 +65,7 @@ impl Page<'_> {
     fn gauges(&mut self, view: &dyn ServerView) {
         let mut all = gauges::of_server(view);
         if let Some(mut ensemble) = view.ensemble() {
-            // Unlike `mntr`, Java's page has this on every follower.
+            // ZooKeeper's Prometheus page reports `synced_observers` on every follower, although its `mntr` does not.
             if view.mode() == Mode::Follower {
                 ensemble.synced_observers.get_or_insert(0);
             }

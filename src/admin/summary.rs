@@ -163,7 +163,7 @@ impl Summary {
         self.buckets.get_or_init(new_buckets)[bucket_of(value)].fetch_add(1, Relaxed);
     }
 
-    /// Adds a batch to the distribution alone. Its single values are not known any more, so each counts as their mean.
+    /// Adds a batch to the quantile buckets only. A batch does not store its individual values, so each is counted as the batch's mean.
     pub fn record_distribution(&self, batch: &Batch) {
         if let Some(mean) = batch.sum.checked_div(batch.count as i64) {
             self.buckets.get_or_init(new_buckets)[bucket_of(mean)].fetch_add(batch.count, Relaxed);
@@ -228,7 +228,6 @@ const EXACT: u64 = 64;
 const PER_DOUBLING: usize = 32;
 /// Powers of two above `EXACT` with their own buckets. With values in milliseconds the last one begins at twelve days.
 const DOUBLINGS: usize = 24;
-/// Number of buckets.
 const BUCKETS: usize = EXACT as usize + PER_DOUBLING * DOUBLINGS;
 
 /// A summary that also knows percentiles (`AvgMinMaxPercentileCounter`). ZooKeeper keeps a random sample of 4,096 values; this keeps

@@ -98,13 +98,13 @@ impl Query {
         ALL_MEASURES[self.sort]
     }
 
-    /// Whether the load of all clients is wanted.
+    /// Whether the query has no session, identity or address filter.
     #[must_use]
     pub fn is_for_all_clients(&self) -> bool {
         self.session.is_none() && self.identity.is_none() && self.address.is_none()
     }
 
-    /// The subtree in which a path counts; `None` if it is not below the path of the query.
+    /// Returns the subtree under which `path` is reported, or `None` if `path` is outside the queried path.
     #[must_use]
     pub fn subtree_of<'a>(&self, path: &'a str) -> Option<&'a str> {
         let below = path.strip_prefix(&self.path).filter(|below| below.is_empty() || below.starts_with('/'))?;
@@ -238,7 +238,7 @@ fn rates(sums: Sums, query: &Query) -> Map<String, Value> {
     ALL_MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
 }
 
-/// The rates of one server's part, without the measures that its release does not report.
+/// Returns the total rates in one server's summary, omitting the measures that an older release does not report.
 #[must_use]
 pub fn total(part: &Value, query: &Query) -> Value {
     let mut known = rates(read_sums(&part["total"]), query);

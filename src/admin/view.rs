@@ -19,7 +19,7 @@ pub struct TenantView {
     pub name: String,
     /// Requests since the start.
     pub requests: u64,
-    /// Their cost.
+    /// The total cost of the tenant's requests. One unit is roughly the work of a small read.
     pub cost: u64,
     /// The total time for which the tenant's connections were throttled, in ms.
     pub held_ms: u64,
@@ -42,7 +42,7 @@ pub enum Mode {
     Follower,
     /// Following a leader, without a vote.
     Observer,
-    /// Cut off from its quorum, serving only clients that accept that.
+    /// Partitioned from the quorum, and serving only clients that accept read-only mode.
     ReadOnly,
 }
 
@@ -79,7 +79,7 @@ impl WaitingView {
 pub struct HealthView {
     /// The median CPU scheduling delay.
     pub cpu_wait_ms: i64,
-    /// The round trip to its nearest quorum, if it knows that.
+    /// The round-trip time from this member to its nearest quorum, if known.
     pub quorum_round_trip_ms: Option<i64>,
     /// `paddock.leaderPriority`.
     pub priority: u8,
@@ -109,9 +109,9 @@ impl HealthView {
 /// The links to another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerView {
-    /// Its id.
+    /// The peer's server id.
     pub id: i64,
-    /// The round trip, ms; `None` unless it sends pulses.
+    /// The round-trip time to the peer, or `None` if the peer sends no health reports.
     pub round_trip_ms: Option<i64>,
     /// Whether the peer's health pulses have stopped, or its quorum connection has stalled.
     pub is_link_down: bool,
@@ -139,7 +139,7 @@ pub struct TreeStats {
 pub struct ConnectionView {
     /// Whether it came through `secureClientPort`.
     pub is_secure: bool,
-    /// The client's end.
+    /// The client's address.
     pub address: SocketAddr,
     /// The operations that the server waits for, with the numbers of Java's selector: 1 to read, 4 to write, 0 for a connection that sent a
     /// word.
@@ -222,7 +222,7 @@ pub enum GlobalSessionsView {
 /// A connection, as `dump` shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ConnectionExpiryView {
-    /// The client's end.
+    /// The client's address.
     pub address: SocketAddr,
     /// [`SessionId::NONE`] before the handshake.
     pub session_id: SessionId,
@@ -239,7 +239,7 @@ pub struct ConfView {
     pub data_dir: String,
     /// The directory of the logs, absolute, with `version-2`.
     pub data_log_dir: String,
-    /// The tick.
+    /// The setting `tickTime`.
     pub tick_time_ms: i32,
     /// Connections per client address; 0: no limit.
     pub max_client_cnxns: i32,
@@ -320,21 +320,21 @@ pub struct LeadershipView {
 /// A learner, as its leader or observer master sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LearnerView {
-    /// Its server id.
+    /// The learner's server id.
     pub id: i64,
-    /// Whether it is an observer.
+    /// Whether the learner is an observer.
     pub is_observer: bool,
-    /// Whether it has synchronized, and may serve.
+    /// Whether the learner has synchronized, and may serve clients.
     pub is_synced: bool,
-    /// Proposals that it has not acked. `None` for an observer, which acks none, and during synchronization.
+    /// The number of proposals that the learner has not acknowledged. `None` for an observer, and during synchronization.
     pub lag_txns: Option<u64>,
-    /// Time for which it has left a proposal or a PING unanswered.
+    /// How long the learner has left a proposal or a PING unanswered.
     pub lag_ms: i64,
-    /// Time since its last packet.
+    /// The time since the learner's last packet.
     pub silence_ms: i64,
-    /// Bytes in the output queue of its link.
+    /// The number of bytes queued for sending to the learner.
     pub queued_bytes: u64,
-    /// The limit of that queue.
+    /// The size limit of the learner's send queue.
     pub queue_bytes_max: u64,
 }
 
@@ -477,7 +477,7 @@ pub trait ServerView {
         None
     }
 
-    /// `None` unless this is a member.
+    /// The health of the ensemble as this server sees it; `None` on a standalone server.
     fn health(&self) -> Option<HealthView> {
         None
     }
@@ -492,7 +492,7 @@ pub trait ServerView {
         0
     }
 
-    /// `None` unless this is a member without a vote.
+    /// Why this member is recovering and does not vote; `None` if it is not recovering.
     fn waiting(&self) -> Option<WaitingView> {
         None
     }
@@ -533,7 +533,7 @@ pub trait ServerView {
         self.metrics().reset();
     }
 
-    /// Memory that clients occupy, and the limits: names and values for the end of `mntr`.
+    /// The resource limits and their current usage, as metric names and values.
     fn holdings(&self) -> Vec<(&'static str, u64)>;
 
     /// The memory used by recent watch events, and the replay counters. `None` if no events are kept.

@@ -103,7 +103,7 @@ impl Word {
     }
 }
 
-/// The word that the first four bytes of a connection spell. `None`: no word, so the bytes are the length of the first frame.
+/// Returns the four-letter word in a connection's first four bytes. `None` means that the bytes are a frame's length prefix.
 #[must_use]
 pub fn recognise(first_four: [u8; 4]) -> Option<Word> {
     Word::ALL.iter().copied().find(|word| word.bytes() == first_four)
@@ -117,9 +117,9 @@ pub struct Whitelist {
 }
 
 impl Whitelist {
-    /// Reads the value of `4lw.commands.whitelist`: names between commas, blanks around them ignored, `*` for all.
-    /// Names that are no words are ignored, as ZooKeeper does. `srvr`, `hlth` and `whoi` are always on, because `zkServer.sh status`
-    /// and Paddock's commands need them. `isro` is also on with `read_only_mode_enabled`.
+    /// Parses `4lw.commands.whitelist`, a comma-separated list in which `*` enables all words. As in ZooKeeper, whitespace and unknown
+    /// names are ignored. `srvr`, `hlth` and `whoi` are always on, because `zkServer.sh status` and Paddock's commands need them. `isro` is
+    /// also on with `read_only_mode_enabled`.
     #[must_use]
     pub fn parse(value: &str, read_only_mode_enabled: bool) -> Self {
         let is_named =

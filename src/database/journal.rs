@@ -36,11 +36,12 @@ pub struct Written {
 
 /// Result of a truncation.
 pub enum Truncated {
-    /// The history is truncated. The state in memory was not above the target and stays valid.
+    /// The log was truncated. The in-memory tree contained none of the removed txns, and stays valid.
     Kept,
-    /// The history is truncated, and this is the state at its new end.
+    /// The log was truncated. Holds the tree and sessions as of the log's new end, which replace those in memory.
     Reloaded(State),
-    /// Nothing was changed. Contains the state read back from disk if the one in memory was above the target.
+    /// The history does not contain the target zxid, so no file was changed. If the in-memory tree had applied txns after that zxid, this
+    /// holds the tree and sessions, reloaded from disk.
     Refused(Option<State>),
 }
 
@@ -94,7 +95,7 @@ impl Journal {
     /// Attaches a disk store to a new journal. Snapshots are then scheduled only if `snapCount` is set explicitly.
     #[must_use]
     pub fn with_store(mut self, store: Arc<DiskStore>) -> Self {
-        // A member that has lost its store still has the log.
+        // Continue at the end of the log, which survives even if the disk store was lost.
         self.log.reset(store.last_logged());
         if !store.settings().has_schedule || self.settings.snap_count.is_none() {
             self.due = SnapshotDue::new(Some(u64::MAX), None, self.seed);
@@ -160,8 +161,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Stores the epoch before its first txn is logged: a server that gets this txn has the whole initial history of the epoch, and has
-    /// adopted it. A Java server on these files does not start if the log ends in a later epoch than `currentEpoch`.
+    /// Stores `currentEpoch` before the epoch's first txn is logged, because ZooKeeper does not start if the log ends in a later epoch.
+    /// This is safe, because a server receives that txn only after all txns that the epoch inherited.
     fn begin_epoch(&mut self, epoch: Epoch) -> Result<(), StorageError> {
         self.log.commit()?;
         // A former ensemble member that now runs standalone can begin an epoch that is not yet in `acceptedEpoch`.
@@ -283,7 +284,8 @@ impl Journal {
         if let Some(keeping) = keeping {
             let keep_store = || self.store.iter().zip(&generation).try_for_each(|((store, _), new)| store.keep_all_but(new, keeping));
             match keeping {
-                // Nothing indicates that data is lost, so a catch-up must also work where only `version-2` is writable.
+                // The old files are preserved only as a precaution, so a failure must not stop the synchronization. For example,
+                // `version-2` may be the only writable directory.
                 Keeping::Unconfirmed => {
                     if let Err(error) = kept_files::keep_unconfirmed(self.fs.as_ref(), &self.options).and_then(|()| keep_store()) {
                         tracing::warn!(%error, "Cannot keep the files that the leader's snapshot replaces. Make that directory writable");

@@ -175,7 +175,7 @@ impl AdminArguments {
             let address = self.parse(&self.url_in(file, &examined)?)?;
             let hosts = Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()).map(|(host, _)| host));
             let verdict = same_ensemble::compare(&address, &hosts, Some(&examined), &self.tls);
-            // A file never names a load balancer.
+            // The addresses in a `zoo.cfg` are the server's own, so a load balancer cannot explain a mismatch.
             let is_strict = is_change || verdict == EnsembleMatch::MaybeBalanced;
             enforce(verdict, &address, &file.display().to_string(), is_strict)?;
             return Ok(vec![address]);
@@ -320,7 +320,7 @@ impl LocalPorts {
         Self { secure: secure.or(plain.clone().filter(|_| tls.client_port_unification)), plain }
     }
 
-    /// The port to ask, and whether it is one for TLS. As with zkServer.sh, the plain port comes first.
+    /// Returns the address to connect to, and whether it uses TLS. Like zkServer.sh, prefers plaintext unless `wants_tls` is set.
     pub(crate) fn choose(self, wants_tls: bool) -> Option<(Host, bool)> {
         let plain = self.plain.map(|host| (host, false));
         let secure = self.secure.map(|host| (host, true));

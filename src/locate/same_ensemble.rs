@@ -39,7 +39,7 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
     if let Some(verdict) = file.and_then(|file| compare_file(&identity, file)) {
         return verdict;
     }
-    // A server logs plaintext on its TLS port as a client's fault.
+    // Without TLS, skip the secure port: the server would log the plaintext request as a misconfigured client.
     let mut askable = hosts.iter().filter(|host| tls.is_on() || Some(host.port) != identity.secure_client_port);
     let Some(id) = askable.find_map(|host| instance_id(host, tls)) else {
         // The file's client port may have been edited since the server started.

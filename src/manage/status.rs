@@ -106,7 +106,7 @@ struct Asked {
     host: Host,
     is_tls: bool,
     answer: Result<SrvrAnswer, String>,
-    /// `None` if it is not known.
+    /// How far back deletions can be undone on this server, if known.
     reach: Option<HistoryReach>,
     findings: Vec<String>,
 }

@@ -64,7 +64,7 @@ fn reserve_base(before: i64, ceiling: i64, size: i64) -> i64 {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     pub(super) ceiling: Footprint,
-    /// See [`reserve_base`].
+    /// The tree size from which the reserve above the memory limit is counted.
     pub(super) base: Footprint,
 }
 
@@ -102,7 +102,7 @@ impl Demand {
 /// The growth from changes that are proposed but not yet applied. Without it, pipelined writes could far exceed the memory limit.
 #[derive(Default)]
 pub(super) struct PendingGrowth {
-    /// The number of a change in the overlay, and its growth. Changes without any are left out.
+    /// The sequence number and memory growth of each pending change that alters the tree's size.
     changes: VecDeque<(u64, Footprint)>,
     sum: Footprint,
     /// The lowest reserve tier among the current multi's operations that grew the tree.

@@ -32,7 +32,7 @@ impl Prepare<'_> {
                 if parent.data_len > 0 && !self.tree.is_above_ephemeral(&path[..parent_len]) {
                     growth.pinned += parent.data_len as i64;
                 }
-                // ACLs are shared, so the share of a session does not count them.
+                // ACLs are not charged to a session, so an ephemeral with a large new ACL must not use the reserve above the memory limit.
                 if of_acl.whole <= SMALL_GROWTH_BYTES { Reach::Ephemeral } else { Reach::Ceiling }
             }
             OwnerKind::Container if is_bare => Reach::Small,
@@ -101,7 +101,8 @@ impl Prepare<'_> {
             || self.fits_for_bystander(demand.growth, size, bounds, paths)
     }
 
-    /// Whether the writes are small, and all in one subtree that is small enough for what is left of the reserve.
+    /// Whether the writes may exceed the memory limit because they are small, and all within one top-level subtree that is small compared
+    /// with the remaining reserve.
     #[cold]
     fn fits_for_bystander<'p>(&mut self, growth: Footprint, size: Footprint, bounds: Bounds, paths: impl Iterator<Item = &'p str>) -> bool {
         let subtrees: Vec<Option<&str>> = paths.map(subtree_of).collect();

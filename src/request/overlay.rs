@@ -55,7 +55,7 @@ struct PendingChange {
     hash: u64,
     /// The owner of the znode, before or after the change; 0 for none.
     owner: i64,
-    /// Growth of the list of the owner's znodes, bytes.
+    /// How many bytes this change adds to the list of the owner's ephemerals in a closeSession txn.
     listed_bytes: i64,
     /// `None` for a deletion.
     record: Option<Record>,
@@ -112,7 +112,7 @@ pub struct Overlay {
     paths: PendingPaths,
     /// The number of the newest change of each path.
     newest: HashTable<u64>,
-    /// Owner and number of each change of a znode with an owner, so that closing a session visits only its own.
+    /// The pending changes of owned znodes, as (owner, sequence number), so that closing a session need not scan all changes.
     owned: BTreeSet<(i64, u64)>,
     /// The pending growth of each owner's list of znode paths, in bytes. Zero entries are removed.
     listed_bytes: BTreeMap<i64, i64>,
@@ -192,7 +192,7 @@ impl Overlay {
         })
     }
 
-    /// Adds a change. `old` comes from what [`Self::record`] returned before.
+    /// Adds a pending change. `old` must describe the znode as [`Self::record`] returned it before this change.
     pub fn put(&mut self, zxid: Zxid, path: &str, old: Option<Replaced>, new: Option<Record>) {
         debug_assert!(self.last_zxid().is_none_or(|last| last <= zxid), "changes are made in zxid order");
         let key = canonical(path);

@@ -546,7 +546,7 @@ mod tests {
         assert_eq!(bench.tree.ephemeral_count(), 0);
     }
 
-    /// Applies a create as any leader could have made it, with the name as it is.
+    /// Applies a create txn with exactly this path and parent cversion, as a ZooKeeper leader might have proposed it.
     fn apply_create(bench: &mut Bench, path: &str, parent_c_version: i32) {
         let (kind, Body::Create(made)) = bench.prepare(SESSION, create(path, b"", 0)).expect("free") else { panic!("a create") };
         let body = Body::Create(records::CreateTxn { parent_c_version, ..made });
@@ -667,7 +667,7 @@ mod tests {
         bench.apply(create("/zookeeper/quota/a/zookeeper_stats", b"", 0));
         assert_eq!(bench.prepare(SESSION, set("/a", b"1234567")), Err(ErrorCode::QUOTA_EXCEEDED));
         assert!(bench.prepare(SESSION, set("/a", b"")).is_ok());
-        // Usage is what is applied, 5 bytes; the change counts from the empty data that is pending.
+        // The applied usage is still 5 bytes, but growth is measured from the pending empty data.
         assert_eq!(bench.prepare(SESSION, set("/a", b"12")), Err(ErrorCode::QUOTA_EXCEEDED));
         assert!(bench.prepare(SESSION, set("/a", b"1")).is_ok());
         assert_eq!(bench.over_quota, ["/a", "/a"]);

@@ -312,7 +312,7 @@ impl<'a> ReadContext<'a> {
         self.check_length(out.len(), i32::MAX as usize)
     }
 
-    /// Returns the total length of the names, bytes. `out` will lie at `offset` in the frame.
+    /// Appends the child list, and returns the total length of the names. `offset` is the position of `out` in the reply frame.
     fn encode_children(&mut self, path: &str, znode: &Znode<'_>, offset: usize, out: &mut Vec<u8>) -> usize {
         match znode.in_memory() {
             Some((tree, id)) if self.tree.had_long_list() && znode.has_long_list() => {
@@ -366,7 +366,7 @@ impl<'a> ReadContext<'a> {
             self.leave_gap(out.len(), 4, GapContent::Descendants(DescendantCount::new(&path)));
             return Ok(());
         }
-        // Java counts the keys that begin with "path/": for "" that takes in "/" itself.
+        // ZooKeeper counts the paths that start with `path` and a slash. For the empty path, that includes the root itself.
         (znode.descendant_count() as i32 + i32::from(path.is_empty())).encode(out);
         Ok(())
     }

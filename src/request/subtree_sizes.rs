@@ -50,7 +50,7 @@ impl SubtreeSizes {
 
 fn measure(tree: &DataTree, subtree: &str, visited: &mut i64) -> Option<i64> {
     let mut znodes_left = if tree.engine().is_some() { ZNODES_ON_DISK_MAX } else { ZNODES_MAX };
-    // Each path is built anew, so a deep tree costs more than its znodes.
+    // Limit the total path length too, because building the paths of a deep subtree is slow even with few znodes.
     let mut path_bytes_left = znodes_left * NAME_BYTES_MAX;
     let mut unvisited = vec![subtree.to_owned()];
     let mut bytes = 0;

@@ -70,7 +70,7 @@ pub fn address_text(address: IpAddr) -> String {
 pub struct AclEntry {
     /// Permission bits, stored as received.
     pub perms: i32,
-    /// The identity that it allows.
+    /// The identity to which the permissions are granted.
     pub who: Identity,
 }
 
@@ -99,7 +99,7 @@ pub const SASL_GROUP: &str = "sasl-group";
 pub struct AclList {
     entries: Vec<AclEntry>,
     world_perms: i32,
-    /// The entries of the schemes digest, sasl and x509, whose ids match by equality, by the hash of their id.
+    /// An index of the digest, sasl and x509 entries, whose ids must match exactly: (hash of the id, position in `entries`).
     by_id: Box<[(u64, u32)]>,
     networks: Box<[Network]>,
 }
@@ -340,7 +340,7 @@ impl AclTable {
         self.next_id = self.next_id.max(id + 1);
     }
 
-    /// Counts one more use of an id.
+    /// Increments an ACL's reference count.
     pub fn add_use(&mut self, id: AclId) {
         self.add_uses(id, 1);
     }
@@ -351,7 +351,7 @@ impl AclTable {
         }
     }
 
-    /// Counts the use by a znode of a snapshot. An id that the snapshot lacks gets a list that allows nothing.
+    /// Increments an ACL's reference count for a znode loaded from a snapshot. If the snapshot lacks the ACL, all access is denied.
     pub(super) fn add_loaded_use(&mut self, id: AclId) {
         if !self.contains(id) {
             self.put(id.0, vec![AclEntry { perms: 0, who: Identity::new("world", "anyone") }]);
@@ -359,7 +359,7 @@ impl AclTable {
         self.add_use(id);
     }
 
-    /// The number of znodes with a list.
+    /// The number of znodes that use this ACL.
     pub(super) fn use_count(&self, id: AclId) -> u64 {
         self.by_id.get(&id.0).map_or(0, |interned| interned.use_count)
     }
@@ -462,7 +462,7 @@ impl AclTable {
         self.by_id.len()
     }
 
-    /// Whether there is none.
+    /// Whether the table has no ACLs.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()

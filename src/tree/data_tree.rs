@@ -98,11 +98,11 @@ pub struct Creation<'a> {
     pub path: &'a str,
     /// The data.
     pub data: Option<&'a [u8]>,
-    /// The interned ACL, counted as used.
+    /// The interned ACL, whose reference count already includes this znode.
     pub acl: AclId,
     /// The stored owner.
     pub owner: i64,
-    /// The parent's cversion afterwards, -1 for one more than now.
+    /// The parent's new cversion, or -1 to increment the current value.
     pub parent_cversion: i32,
     /// Zxid of the txn.
     pub zxid: Zxid,
@@ -249,13 +249,13 @@ impl DataTree {
         Ok(())
     }
 
-    /// The parent of a path, if it is there and the path can name a znode: "//a" is no child of the root, whose own path is "".
+    /// Returns the parent znode, or `None` if it is missing or the path is malformed, such as "//a" or "/a/".
     pub(super) fn parent_of(&mut self, path: &str) -> Option<NodeId> {
         let (parent, name) = path::split(path)?;
         if name.is_empty() || parent == "/" { None } else { self.load(parent) }
     }
 
-    /// The znode at a path, in order to change it: a disk store caches it first.
+    /// Finds a znode in order to modify it. A disk store first loads the znode into its cache.
     pub(super) fn load(&mut self, path: &str) -> Option<NodeId> {
         self.store.find(path).or_else(|| if self.disk.is_some() { self.load_uncached(path) } else { None })
     }
@@ -385,7 +385,7 @@ impl DataTree {
         }
     }
 
-    /// Records on the parent that a child was deleted, or would have been.
+    /// Advances the parent's pzxid for a delete txn, even if the child did not exist.
     pub(super) fn raise_pzxid(&mut self, parent: NodeId, zxid: Zxid) {
         let old = self.store.stat(parent);
         if zxid.0 > old.pzxid {
@@ -419,7 +419,7 @@ impl DataTree {
         self.store.set_data(id, path, data, stat);
     }
 
-    /// Replaces the ACL by an interned one, counted as used, and the ACL version if a new one is given.
+    /// Replaces the ACL, and its version if one is given. The new ACL's reference count must already include this znode.
     pub(super) fn set_acl(&mut self, id: NodeId, acl: AclId, aversion: Option<i32>) {
         self.before_change(id);
         let old = self.store.set_acl(id, acl);
@@ -518,7 +518,7 @@ impl DataTree {
         self.disk.is_some() || self.store.had_long_list(CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX)
     }
 
-    /// Number of all znodes but the root, which counts twice.
+    /// The number of znodes below the root. As in ZooKeeper, `node_count` counts the root twice.
     pub(super) fn descendants_of_root(&self) -> usize {
         self.node_count() - 2
     }

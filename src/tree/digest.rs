@@ -59,7 +59,7 @@ pub fn restated(digest: u32, old: &StatFields, new: &StatFields) -> u32 {
     digest ^ register_after(&changed)
 }
 
-/// The register after these bytes, from a register of zeros.
+/// The raw CRC-32 of `bytes`, with an initial value of zero and no final inversion.
 fn register_after(bytes: &[u8]) -> u32 {
     let mut hasher = ZERO.clone();
     hasher.update(bytes);

@@ -58,11 +58,11 @@ pub struct RecentEvents {
     closed: VecDeque<EventBlock>,
     closed_bytes: usize,
     open: EventBlock,
-    /// All events of later txns are kept.
+    /// No event of a txn after this zxid has been dropped.
     kept_after: Zxid,
     /// All events that are later than this time are kept.
     kept_after_ms: i64,
-    /// The sum of the pauses between txns.
+    /// A clock that advances with the txns' timestamps, but by at most [`PAUSE_MS_MAX`] per txn.
     clock_ms: i64,
     last_time_ms: i64,
 }
@@ -71,7 +71,7 @@ pub struct RecentEvents {
 #[derive(Default)]
 pub struct StandingWatches<'a> {
     modes: BTreeMap<&'a str, u8>,
-    /// Only the ancestors of these lengths are looked up.
+    /// The lengths of the watched paths. An event's ancestors with other lengths need no lookup.
     lengths: BTreeSet<usize>,
 }
 
@@ -79,7 +79,7 @@ pub struct StandingWatches<'a> {
 pub struct ReplayedEvents<'a> {
     /// In the order in which they happened.
     pub events: Vec<(Zxid, EventType, &'a str)>,
-    /// False if the client may have missed others.
+    /// False if the client may have missed events that this replay lacks.
     pub is_complete: bool,
 }
 
@@ -90,7 +90,7 @@ impl<'a> StandingWatches<'a> {
         self.lengths.insert(path.len());
     }
 
-    /// Whether there are none.
+    /// Whether no watch has been added.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.modes.is_empty()

@@ -35,7 +35,7 @@ struct OldForm {
     digest: Option<u32>,
 }
 
-/// Memory of an old form besides its path and its data, bytes.
+/// The memory overhead of a saved znode version in bytes, excluding its path and data.
 const OLD_FORM_BYTES: usize = 200;
 /// Once the saved old znode states exceed this many bytes, a walk writes them first. Otherwise it writes in slot order.
 const SAVED_BYTES_UNHURRIED: usize = 1 << 20;
@@ -68,7 +68,8 @@ impl std::fmt::Debug for DiskWalk {
 }
 
 impl WalkId {
-    /// As [`DataTree::continue_snapshot`] for a disk store, whose lock must not be held for it; `None` for the memory store.
+    /// Appends the next znodes of a disk store's snapshot, like [`DataTree::continue_snapshot`]. The caller must not hold the tree lock.
+    /// Returns `None` for the memory store.
     pub fn continue_unlocked(&self, bytes: usize, out: &mut Vec<u8>) -> Option<Walked> {
         let mut walk = self.0.disk.as_ref()?.0.lock();
         let Some((tree, last, sum)) = &mut *walk else { return Some(Walked::Ended) };
@@ -152,7 +153,7 @@ impl Frozen {
         }
     }
 
-    /// A node was created: it is not part of the snapshot. An old form saved for the same slot still is.
+    /// Excludes a newly created znode from the snapshot. If the slot's previous znode was saved, that znode must still be written.
     pub(super) fn created(&mut self, id: NodeId) {
         if !self.saved.contains_key(&id) {
             self.mark(id);
@@ -312,7 +313,7 @@ impl DataTree {
         }
     }
 
-    /// The memory of the old forms that all walks keep.
+    /// The memory used by the old znode versions that are saved for snapshots in progress.
     pub(crate) fn saved_bytes(&self) -> usize {
         self.walks.lock().iter().map(|frozen| frozen.saved_bytes).sum()
     }
@@ -325,7 +326,7 @@ impl DataTree {
         (walks.iter().map(|frozen| frozen.saved_bytes).sum::<usize>() > bytes_max).then(|| walks.swap_remove(index))
     }
 
-    /// Ends a walk: no more old forms are saved for it. Returns the saved ones, which may be too many to drop under a lock.
+    /// Ends a snapshot, and returns the old znode versions saved for it, so that the caller can free them after releasing the lock.
     pub fn end_snapshot(&mut self, walk: &WalkId) -> Option<Frozen> {
         let walks = self.walks.get_mut();
         let index = walks.iter().position(|frozen| frozen.id.is(walk))?;

@@ -51,7 +51,7 @@ pub mod modes {
 
 enum Watchers {
     One(Watcher, u8),
-    /// The id of the path's entry in `Crowds`: stored there, so that the usual single watcher costs 8 bytes.
+    /// The id of the path's watcher list in `Crowds`. The indirection keeps this enum at 8 bytes for the common case of one watcher.
     Many(u32),
 }
 
@@ -183,11 +183,11 @@ struct DeadWatches {
 pub struct WatchLimits {
     /// Watches of all connections.
     pub watches_max: usize,
-    /// Bytes of their paths.
+    /// The total path length of all connections' watches, in bytes.
     pub path_bytes_max: usize,
     /// Watches of one connection.
     pub watches_per_connection_max: usize,
-    /// Bytes of their paths.
+    /// The total path length of one connection's watches, in bytes.
     pub path_bytes_per_connection_max: usize,
 }
 

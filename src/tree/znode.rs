@@ -53,7 +53,7 @@ impl DataTree {
         (!disk.slots[id].lacks_data()).then_some(id)
     }
 
-    /// As [`Self::get`], without a second look-up of what [`Self::find_cached`] has `found` under the same lock.
+    /// Like [`Self::get`], but reuses `found`, which [`Self::find_cached`] must have returned without the lock being released since.
     #[inline]
     pub(crate) fn get_found(&self, path: &str, found: Option<NodeId>) -> Option<Znode<'_>> {
         let Some(id) = found else { return self.get(path) };
@@ -168,7 +168,7 @@ impl<'a> Znode<'a> {
         }
     }
 
-    /// As [`DataTree::has_long_list`].
+    /// Whether listing the children may be slow, because of their number or the length of their names.
     #[must_use]
     pub fn has_long_list(&self) -> bool {
         self.field(DataTree::has_long_list, |record| is_long_list(record.child_count, record.names_bytes))

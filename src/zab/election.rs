@@ -141,7 +141,8 @@ pub(super) struct Election {
     heard: BTreeMap<ServerId, (i64, Ballot)>,
     /// For each voter that may have lost data: the election round of its last report, and how much data it still has.
     holdings: BTreeMap<ServerId, (i64, DataReport)>,
-    /// The voters that have reported data loss. Their votes do not show it once they have finished a ranking, or have won one.
+    /// The voters that have reported possible data loss during this election. They must be remembered, because such a voter casts ordinary
+    /// votes again once the voters have compared their data.
     not_intact: BTreeSet<ServerId>,
     /// Whether a voter has reported that it last served as a standalone server.
     has_former_standalone: bool,
@@ -151,7 +152,7 @@ pub(super) struct Election {
     has_heard_all: bool,
     /// This server may have lost data, but a comparison showed that no other voter has more.
     pub(super) is_best: bool,
-    /// The winner of that comparison may lack acknowledged txns.
+    /// The voter that was found to have the most recent data may still lack acknowledged txns.
     pub(super) may_lose_txns: bool,
     round_began_ms: i64,
     pub(super) started_ms: i64,

@@ -59,8 +59,8 @@ impl Zab {
         }
     }
 
-    /// When this learner sent the last list of active sessions that has a receipt. A receipt arrives half a tick before the PING that
-    /// advances [`Self::heard_of_ms`].
+    /// When this learner sent the last list of active sessions that the leader confirmed on request. That confirmation arrives half a tick
+    /// before the PING that advances [`Self::heard_of_ms`].
     pub(crate) fn receipt_ms(&self) -> Option<i64> {
         if let ZabRole::Learning(learner) = &self.role { learner.receipt_ms() } else { None }
     }

@@ -759,7 +759,7 @@ impl Zab {
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
         let accepted = self.core.accepted_epoch;
-        // The only voter that remembers the last epoch may be missing from the new leader's first quorum.
+        // Include the epochs that other voters reported: the only voter that knows the last epoch may miss the new leader's first quorum.
         let known = accepted.max(election.highest_reported_epoch());
         let may_lose_txns = election.may_lose_txns;
         if election.is_best {

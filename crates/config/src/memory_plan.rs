@@ -56,17 +56,17 @@ pub struct MemoryPlan {
     pub watch_bytes_max: u64,
     /// `paddock.watchReplayBytes`.
     pub watch_replay_bytes: u64,
-    /// `paddock.maxInputBytes`.
+    /// `paddock.maxInputBytes`: the limit on all partly received client requests.
     pub input_bytes_max: u64,
-    /// `paddock.maxRequestBytes`.
+    /// `paddock.maxRequestBytes`: the limit on all client requests that wait for a reply.
     pub request_bytes_max: u64,
-    /// `paddock.maxOutputBytes`.
+    /// `paddock.maxOutputBytes`: the limit on all unsent replies and watch events.
     pub output_bytes_max: u64,
-    /// The reply to one multiRead.
+    /// The size limit of one multiRead reply.
     pub reply_bytes_max: u64,
-    /// Committed txns that a member keeps for learners.
+    /// The limit on the committed txns that a member caches to synchronize followers and observers.
     pub history_bytes_max: u64,
-    /// The output queue of one link to another member.
+    /// The size limit of the send queue of one connection to another member.
     pub link_bytes_max: u64,
 }
 

@@ -190,7 +190,7 @@ impl Restore for StoreLoad<'_> {
         }
         let txn = Txn::decode(payload).map_err(|error| error.to_string())?;
         if self.built.is_some() && zxid.epoch() > self.last.epoch() {
-            // A leader proposes only when the history before its epoch is committed.
+            // A txn of a new epoch proves that all earlier txns are committed, so those can be written to the store.
             self.apply_waiting();
             write_through(self.target.state.tree_mut());
         }

@@ -239,13 +239,13 @@ impl DiskStore {
         load.finish_build(Ok(RecoveryReport::default())).map(|(generation, loaded)| (generation, (loaded.tree, loaded.sessions)))
     }
 
-    /// Keeps the files of the store that `new` is about to replace.
+    /// Quarantines the files of the store that `new` is about to replace.
     pub(super) fn keep_all_but(&self, new: &Generation, keeping: Keeping) -> Result<(), StorageError> {
         let current = self.generation.lock();
         self.dir.keep_all_but(&[new.number, if current.is_linked { new.number } else { current.number }], keeping)
     }
 
-    /// Removes the generations that a repair has replaced. A damaged link may not have named them.
+    /// Removes all store directories except the current one after a repair. A corrupt `paddock.store` may not have named the old one.
     pub(super) fn remove_replaced(&self) -> Result<(), StorageError> {
         self.dir.remove_all_but(self.generation.lock().number)
     }

@@ -275,7 +275,8 @@ impl StoreDir {
     fn build(&self, link: &StoreLink, reason: &str, reached: Zxid) -> Result<(Generation, RestoredDatabase), StorageError> {
         tracing::info!(dir = %self.settings.dir.display(), reason, "building the disk store from snapshot and log; this can be interrupted");
         let mut load = StoreLoad::new(self);
-        // Every txn in a standalone server's log is committed. A member may write the txns that its previous store contained.
+        // The store cannot roll back, so limit which txns are written to it. Every txn in a standalone server's log is committed. An
+        // ensemble member may write the txns that its previous store contained.
         load.committed = if self.settings.server.is_none() { Zxid(i64::MAX) } else { link.anchor.map_or(Zxid::ZERO, |_| link.durable) };
         let read = recover(&self.fs, &self.options, &mut load);
         let (generation, database) = load.finish_build(read)?;

@@ -20,7 +20,8 @@ pub struct PacketDecoder {
     checked_bytes: Option<usize>,
     /// The large frame that is being received, if any. `buffer` is empty meanwhile.
     large_frame: Vec<u8>,
-    /// The usual buffer, while `buffer` holds a large frame. Small payloads keep it alive, so it is used up rather than replaced.
+    /// The regular read buffer, saved while `buffer` holds a large frame. Dropping it would waste its spare capacity, because decoded
+    /// payloads keep the allocation alive.
     usual_buffer: Option<BytesMut>,
 }
 

@@ -321,7 +321,6 @@ impl Peers {
     }
 }
 
-/// The hosts of a configuration.
 fn hosts(members: &Addresses) -> impl Iterator<Item = &str> {
     members.values().flatten().map(|address| address.host.as_str())
 }

@@ -81,7 +81,7 @@ impl Source for PeerLookups {
     }
 }
 
-/// The error for a host without a known address. No failure of a connection has its kind, `NotFound`.
+/// The error for a failed DNS lookup. Callers recognize it by the kind `NotFound`, which no connection error has.
 pub(super) fn lookup_error(host: &str, cause: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("cannot look up {host}: {cause}. Check DNS and the server line"))
 }

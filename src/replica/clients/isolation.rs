@@ -125,7 +125,8 @@ impl Replica {
     pub(in crate::replica) fn disconnect_isolated(&mut self, now: Now, effects: &mut impl Effects) {
         self.check_lease(now, effects);
         let Some(heard_of_ms) = self.common.zab.heard_of_ms() else { return };
-        // A receipt postpones the sessions' deadlines, but not the first scan, which would then be too late for timeouts below two ticks.
+        // A receipt (the leader's early confirmation of a PING reply) postpones the sessions' deadlines. It must not postpone the first
+        // scan for expired sessions, which would then be too late for timeouts below two ticks.
         self.isolation.heard_of_ms = self.common.zab.receipt_ms().map_or(heard_of_ms, |receipt_ms| receipt_ms.max(heard_of_ms));
         if self.session_check_at_ms().is_none_or(|at_ms| now.monotonic_ms < at_ms) {
             return;
@@ -162,7 +163,8 @@ fn safe_on_learner_ms(timeout_ms: i64) -> i64 {
     timeout_ms - timeout_ms / 3
 }
 
-/// Whether a learner could disconnect a session with this timeout before syncLimit. Only such a session gains from a receipt.
+/// Whether a partitioned learner could disconnect a session with this timeout before syncLimit. Only for such a session is it worth asking
+/// the leader to confirm each PING reply at once.
 pub(in crate::replica) fn needs_receipts(timeout_ms: i32, timing: &Timing) -> bool {
     safe_on_learner_ms(timeout_ms.into()) < timing.sync_limit_ms().saturating_add(timing.tick_ms)
 }

@@ -48,7 +48,8 @@ struct QueuedClose {
 #[derive(Default)]
 pub(in crate::replica) struct Closes {
     queued: BTreeMap<SessionId, QueuedClose>,
-    /// Expiries and requests have separate queues, so that a client does not wait for a mass expiry. Both may name proposed closes.
+    /// Expiries and close requests have separate queues, so that a client does not wait for a mass expiry. Both queues may have stale
+    /// entries, whose close is already proposed.
     expired: VecDeque<SessionId>,
     requested: VecDeque<SessionId>,
     /// Learners' packets in arrival order.

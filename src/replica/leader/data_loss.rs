@@ -20,18 +20,20 @@ use crate::proto::op_code::OpCode;
 use crate::proto::records::txn::CreateSessionTxn;
 use crate::proto::txn::Body;
 
-/// The marker of this id revokes every session.
+/// A marker is a session without a client, which records that another session must end. The marker for this id applies to all sessions.
 const ALL: SessionId = SessionId::NONE;
-/// Distinguishes a marker from its session. A leader that does not know markers removes them after this time.
+/// The timeout that identifies a marker, a session that only records that another session must end. A leader without support for markers
+/// expires them after this time.
 const MARKER_TIMEOUT_MS: i32 = 1;
 
-/// Maps a session's id to its marker's id, and back. The result lies years away from the time in the id, so no server allocates it.
+/// Maps a session's id to the id of the marker session that revokes it, and back. Session ids contain a timestamp, and this changes it by
+/// years, so the result cannot collide with a real session.
 fn counterpart(session: SessionId) -> SessionId {
     SessionId(session.0 ^ i64::from_be_bytes(*b"\0DISCARD"))
 }
 
 impl<E> LeaderTurn<'_, '_, E> {
-    /// Must be called before a new leader proposes anything else.
+    /// Closes or revokes the sessions that predate a data loss. Must be called before a new leader proposes anything else.
     pub(in crate::replica) fn end_sessions_after_loss(&mut self) {
         if !self.common.zab.can_propose() {
             return;

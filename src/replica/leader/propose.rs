@@ -50,7 +50,7 @@ impl Common {
         checked.is_ok()
     }
 
-    /// The error has the exceeded limit, and an explanation for the operator.
+    /// Checks `bytes` against the size limit that `of` selects. The error holds that limit and an explanation for the operator.
     fn check_size(&self, bytes: usize, of: fn(&Sizes) -> usize) -> Result<(), (usize, &'static str)> {
         let sizes = &self.settings.rules.sizes;
         sizes.check(bytes, of, &self.zab).map_err(|limit| {

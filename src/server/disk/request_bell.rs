@@ -13,7 +13,8 @@ use super::listing_cache::ListingCache;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Parks a registered thread until there may be a request. After a failure, one may be waiting although the directory does not change.
+/// Parks this thread until a request file may have appeared. After a failure the wait has a timeout, because an unanswered request may
+/// remain without any further change to the directory.
 pub(in crate::server) fn await_request(has_failed: bool) {
     if has_failed {
         thread::park_timeout(RETRY_PAUSE);

@@ -21,12 +21,12 @@ const SLOW_SYNC_MS_MAX: i64 = 3000;
 /// Temporary name of the scratch file that is fsynced to detect a hung disk, on file systems without `O_TMPFILE`.
 const PROBE_NAME: &str = "paddock.probe.tmp";
 
-/// Who makes a file call. Each caller makes only one call at a time.
+/// The thread that performs a timed file operation. Each thread has at most one operation in progress.
 #[derive(Clone, Copy)]
 pub(super) enum Caller {
     /// The thread that holds the log writer's lock.
     Log,
-    /// The thread in `background_sync.rs`.
+    /// The thread that performs the periodic fsyncs on which no client write waits.
     Background,
 }
 

@@ -149,7 +149,7 @@ pub(super) async fn require_root(services: &Services, request: &Request) -> Resu
 /// Such a tree is not handed to other hosts unless the operator has set the command's key.
 pub(super) async fn require_transfer(services: &Services, request: &Request, command: &str) -> Result<Vec<Identity>, Refusal> {
     let identities = require_root(services, request).await?;
-    // The command itself reports a key that is false.
+    // Check only that the setting is present. If it is false, the command's handler rejects the request.
     let has_key = services.settings.http.written.properties.contains_key(&format!("admin.{command}.enabled"));
     if has_key || is_local(request) || is_super(&identities) || services.context.settings.skip_acl {
         return Ok(identities);

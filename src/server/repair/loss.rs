@@ -31,7 +31,7 @@ impl LoadedFiles<'_> {
         let used = self.epoch(STANDALONE_EPOCH);
         let pending = loss_record::read(self.fs, self.snap_dir)?.filter(|&record| record == UNKNOWN_END || applies(record, self.last));
         let record = match pending {
-            // A restore has already chosen an unused epoch, but a repair has not.
+            // Skip to an unused epoch, so that no lost zxid is reused. A restore has already done that, but a repair has not.
             Some(record) if record.counter() > 0 || record.epoch() <= used => self.store(self.after_loss())?,
             record => record,
         };

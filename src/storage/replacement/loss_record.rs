@@ -12,7 +12,7 @@ use crate::storage::names::remove_if_there;
 use crate::storage::whole_file;
 
 pub(crate) const NAME: &str = "paddock.loss";
-/// Stands for the end of a history that is about to be truncated. The next start replaces it.
+/// A placeholder that is stored before a truncation whose resulting last zxid is not yet known. The next startup replaces it.
 pub(crate) const UNKNOWN_END: Zxid = Zxid(i64::MAX);
 const BYTES_MAX: usize = 64;
 

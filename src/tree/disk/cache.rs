@@ -25,7 +25,7 @@ pub const CACHED_ZNODE_BYTES: usize = 176;
 /// than 10% even if every znode was recently used.
 const BYTES_PER_EVICTION_STEP: usize = 16;
 
-/// The state of a disk store beside the slab.
+/// The state that a tree needs only with the disk store. The cached znodes themselves are in `DataTree::store`.
 pub(in crate::tree) struct DiskState {
     pub(super) engine: Arc<dyn Engine>,
     /// Distinguishes this tree from other trees that use the same engine.
@@ -45,7 +45,7 @@ pub(in crate::tree) struct DiskState {
     pub(in crate::tree) data_size: u64,
     /// Paths with a quota whose usage is still to be counted.
     pub(super) uncounted: BTreeSet<String>,
-    /// The subtree that is being counted. Its entry in `subtree_sizes` holds only what changed since.
+    /// The subtree whose quota usage is being counted. Its entry in `subtree_sizes` holds only the changes since the count began.
     pub(super) counting: Option<NodeId>,
     pub(super) waits: AtomicU64,
     pub(super) fetched_znodes: u64,
@@ -65,7 +65,7 @@ pub struct DiskFigures {
     pub cached_znodes: u64,
     /// The memory used by cached znodes.
     pub cache_bytes: u64,
-    /// Changed and deleted znodes that the engine lacks.
+    /// The number of changed and deleted znodes that are not yet written to the storage engine.
     pub layer_znodes: u64,
     /// The memory used by changes that are not yet written to the engine.
     pub layer_bytes: u64,
@@ -75,7 +75,7 @@ pub struct DiskFigures {
     pub fetched_znodes: u64,
     /// Znodes that left the cache.
     pub evictions: u64,
-    /// Frozen trees. The engine keeps old values for them.
+    /// The number of open point-in-time views, for which the storage engine must retain old values.
     pub open_views: u64,
     /// Quotas whose usage is still to be counted.
     pub uncounted_quotas: u64,
@@ -83,7 +83,7 @@ pub struct DiskFigures {
     pub written_zxid: Zxid,
 }
 
-/// Whether a znode is one whose data the server itself reads. These stay in the cache, with their data.
+/// Whether this is the configuration znode or a quota znode. The server itself reads their data, so they always stay cached.
 pub(in crate::tree) fn is_of_server(path: &str) -> bool {
     path == path::CONFIG || path.strip_prefix(path::QUOTA).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }

@@ -72,7 +72,7 @@ impl Fetch {
         self.wants.is_empty()
     }
 
-    /// Number of needs.
+    /// The number of requested lookups.
     #[must_use]
     pub fn len(&self) -> usize {
         self.wants.len()
@@ -82,7 +82,7 @@ impl Fetch {
         self.source.as_ref().is_some_and(|source| Arc::ptr_eq(&source.identity, identity))
     }
 
-    /// Adds the needs of a later fetch. Neither has run yet.
+    /// Adds the lookups of a later fetch to this fetch. Neither fetch may have run yet.
     pub fn append(&mut self, mut later: Self) {
         match &later.source {
             Some(source) if self.is_for(&source.identity) => self.wants.append(&mut later.wants),
@@ -91,7 +91,7 @@ impl Fetch {
         }
     }
 
-    /// Divides a fetch that has not run into at most `parts` of neighbouring keys.
+    /// Splits a fetch that has not run yet into at most `parts` fetches, each for a range of adjacent keys.
     #[must_use]
     pub fn split(mut self, parts: usize) -> Vec<Self> {
         self.wants.sort_unstable();
@@ -207,7 +207,7 @@ impl DataTree {
         }
     }
 
-    /// As [`Self::need`], for all that a txn needs to be applied.
+    /// Adds the uncached znodes that applying this txn requires to the fetch.
     pub fn need_for_txn(&self, txn: &Txn<'_>, fetch: &mut Fetch) {
         self.need_for_body(&txn.body, fetch);
     }

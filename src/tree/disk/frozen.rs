@@ -117,7 +117,7 @@ impl FrozenTree {
         self.head.digest
     }
 
-    /// As [`Engine::fail`].
+    /// Reports corruption through [`Engine::fail`], which does not return.
     pub(in crate::tree) fn fail(&self, reason: &str) -> ! {
         self.engine.fail(reason)
     }
@@ -192,7 +192,7 @@ impl FrozenTree {
         size
     }
 
-    /// As [`DataTree::reapable`].
+    /// Returns up to `most` containers and TTL znodes that may be due for removal, like [`DataTree::reapable`].
     #[must_use]
     pub fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
         let mut due = Vec::new();

@@ -37,7 +37,7 @@ struct Tombstone {
 pub(super) struct Layer {
     /// Ids that were marked as changed, each once. Some may be deleted by now.
     changed: Vec<NodeId>,
-    /// Znodes of the engine that are deleted. A znode of the same path may be in the cache again.
+    /// Deleted znodes that the storage engine still has. A path may have been recreated in the cache since.
     deleted: BTreeMap<Box<str>, Tombstone>,
     /// ACLs whose number of uses has changed, and whether they are new.
     acls: BTreeMap<AclId, bool>,
@@ -156,7 +156,7 @@ impl DiskState {
         self.resize(cached, len);
     }
 
-    /// One more znode has this ACL, which `table` has counted.
+    /// Records that an ACL's reference count must be written to the engine. The count in `table` must already be incremented.
     #[inline(never)]
     pub(in crate::tree) fn acl_used(&mut self, table: &AclTable, acl: AclId) {
         let is_new = self.layer.acls.entry(acl).or_insert_with(|| {
@@ -166,7 +166,7 @@ impl DiskState {
         *is_new |= table.use_count(acl) == 1;
     }
 
-    /// One znode less has this ACL.
+    /// Records that an ACL's reference count has decreased, and must be written to the engine.
     #[inline(never)]
     pub(in crate::tree) fn acl_released(&mut self, acl: AclId) {
         self.layer.acls.entry(acl).or_default();
@@ -233,7 +233,7 @@ impl DiskState {
 }
 
 impl DataTree {
-    /// Sets whether every applied txn is committed, and writes the layer if so.
+    /// Sets whether every applied txn is committed. If so, writes the buffered changes to the storage engine.
     pub fn set_committed(&mut self, is_committed: bool) {
         if let Some(disk) = &mut self.disk {
             disk.is_committed = is_committed;
@@ -262,7 +262,8 @@ impl DataTree {
         !disk.is_committed && disk.layer.bytes > bytes_max.min(UNCOMMITTED_BYTES_MAX)
     }
 
-    /// Writes a layer that is large and not committed. The log must have its txns. Returns false if the engine refused it.
+    /// Writes the uncommitted changes to the storage engine if they are too large to keep buffered. Their txns must already be logged.
+    /// Returns false if the engine refused the write.
     pub fn write_uncommitted_layer(&mut self) -> bool {
         !self.has_large_uncommitted_layer() || self.offer_layer()
     }
@@ -273,13 +274,14 @@ impl DataTree {
         self.disk.as_ref().is_some_and(|disk| disk.is_braked)
     }
 
-    /// The size of the layer if the engine refused it, else 0.
+    /// The size of the buffered changes if the storage engine refused to write them, and otherwise 0.
     #[must_use]
     pub fn refused_bytes(&self) -> usize {
         self.disk.as_ref().filter(|disk| disk.is_braked).map_or(0, |disk| disk.layer.bytes)
     }
 
-    /// Writes a committed layer to the engine as one batch, without waiting. Returns false if the engine refused it.
+    /// Writes the buffered changes to the storage engine as one batch if they are committed, without waiting. Returns false if the engine
+    /// refused the write.
     pub fn write_layer(&mut self) -> bool {
         !self.is_committed() || self.offer_layer()
     }
@@ -312,7 +314,7 @@ impl DataTree {
         Head { zxid: self.last_zxid(), digest: self.digest, znodes, data_size, is_fuzzy: self.is_fuzzy, epoch_began: self.epoch_began }
     }
 
-    /// Fills an empty batch with the layer, sorted.
+    /// Fills an empty batch with the buffered changes, sorted by key.
     pub(super) fn put_layer(&self, batch: &mut Batch) {
         let disk = self.disk();
         self.head().put(batch);

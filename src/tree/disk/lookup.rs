@@ -108,7 +108,8 @@ impl DataTree {
         });
     }
 
-    /// The names of the children of a znode, newest first if they are few: those in the cache below `cached`, and the others below `path`.
+    /// Returns a znode's child names, newest first if the list is short. Cached children are found through the znode's id `cached`, and
+    /// uncached children through its `path`.
     pub(in crate::tree) fn stored_child_names(&self, cached: Option<NodeId>, path: Option<&str>) -> Vec<Cow<'_, str>> {
         let mut children = Vec::new();
         for child in cached.into_iter().flat_map(|id| self.store.children(id)) {

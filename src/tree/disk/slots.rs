@@ -9,21 +9,21 @@ bitflags::bitflags! {
     /// The state of a cached znode. [`CacheSlot::check_flags`] has the combinations that are legal.
     #[derive(Clone, Copy, Debug, Default)]
     pub(super) struct CacheFlags: u8 {
-        /// The znode has changes that the engine lacks: it is part of the layer, and is not evicted.
+        /// The znode has changes that are not yet written to the storage engine, so it must not be evicted.
         const CHANGED = 1;
         /// The znode's data has changed and is not yet in the engine.
         const DATA_CHANGED = 2;
         /// The engine has never had the znode, so deleting it needs no tombstone.
         const NEW = 4;
-        /// The engine has its data under a key of its own.
+        /// The storage engine holds the znode's data under a separate key.
         const STORED_APART = 8;
         /// The znode's separately stored data is not cached.
         const LACKS_DATA = 16;
         /// The znode is never evicted.
         const PINNED = 32;
-        /// See `ZnodeRecord::has_child_numbered_ahead`.
+        /// A child may already have a name that a later sequential create will generate.
         const NUMBERED_AHEAD = 64;
-        /// The layer lists this id. The flag outlives a deleted znode, so that the next one with the id is not listed again.
+        /// The id is in the write buffer's list of changed znodes. The flag survives a deletion, so that a reused id is not listed twice.
         const LISTED = 128;
     }
 }

@@ -53,7 +53,7 @@ pub struct Holding {
     pub has_given_up: bool,
 }
 
-/// A [`Holding`], and the epoch field of the signal that carries it.
+/// A voter's report of how much data it still has, together with its `currentEpoch`.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::zab) struct DataReport {
     pub(in crate::zab) holding: Holding,

@@ -141,7 +141,8 @@ impl State {
         eligibility
     }
 
-    /// Whether the loss record of server `index` applies to the log of `leader`. The record lies in a gap after the server's last txn.
+    /// Whether the data loss that server `index` has recorded also applies to the log of `leader`. It does unless the leader has already
+    /// logged a txn after the epochs that the recovery skipped.
     fn passes_loss(&self, index: usize, leader: usize) -> bool {
         let [own, leaders] = [index, leader].map(|index| self.last(self.servers[index].log).epoch());
         self.servers[index].has_loss && !has_gap_between(own, leaders)
@@ -331,7 +332,7 @@ impl Model {
             state.past.acknowledged &= leader.log;
         }
         for txn in elements(leader.log & !state.past.acknowledged) {
-            // A txn from before a gap gets no reply, because its session ends.
+            // A gap in the epochs indicates a recovery from data loss, which ends all sessions. Earlier txns then get no reply.
             let has_client = !has_gap_between(state.past.zxids[txn].epoch(), Epoch(leader.current.into()));
             if has_client && self.is_quorum(self.followers(&state, index, 1 << txn)) {
                 state.past.acknowledged |= 1 << txn;

@@ -204,14 +204,16 @@ impl Leader {
         }
     }
 
-    /// Handles a learner's heartbeat reply, its request for a receipt, or its announcement that it supports fast failover or transfers.
+    /// Handles a learner's heartbeat reply, its request to confirm its PING replies, or its announcement that it supports fast failover or
+    /// leadership transfers.
     #[cold]
     pub(in crate::zab) fn signalled(&mut self, link: LinkId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) {
         let Some(handler) = self.learners.get_mut(&link).filter(|_| signal.epoch == self.epoch) else { return };
         match (signal.kind, &mut handler.heartbeats) {
             (SignalKind::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),
             (SignalKind::Willing(is_willing), _) => handler.is_willing = Some(is_willing),
-            // Without the lease, a new leader may already be expiring the learner's sessions.
+            // A receipt confirms the learner's PING replies, and so tells the learner that its sessions are alive. Send none after this
+            // leader's lease has expired, because a new leader may already be expiring those sessions.
             (SignalKind::Receipt(_), _) if self.now_ms <= self.lease.until_ms => {
                 handler.signal(SignalKind::Receipt(handler.pong_count), self.epoch, outputs);
             }

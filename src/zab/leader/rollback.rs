@@ -16,12 +16,13 @@ use crate::zab::output::{Output, Reason};
 const WAIT_MS: i64 = 1500;
 
 impl Leader {
-    /// Stores or withdraws the loss record. Returns false while the leader must wait, and an error if it needs a higher epoch.
+    /// Decides whether a restored or truncated voter may have caused data loss, and stores or removes the record of that loss. Returns
+    /// false while the leader must wait for more voters, and an error if it needs a higher epoch.
     pub(super) fn settle_rollback(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<bool, Reason> {
         let last = core.history.last();
         let record = core.pending_loss();
         self.has_rolled_back_voter |= record.is_some() || self.learners.values().any(|handler| handler.is_rolled_back);
-        // A recovery that has skipped epochs has already made the decision.
+        // A record above the last zxid comes from a recovery that has already accepted the data loss and skipped epochs.
         if !self.has_rolled_back_voter || record > Some(last) {
             return Ok(true);
         }
@@ -42,7 +43,8 @@ impl Leader {
         if core.membership.contains_quorum(&intact) && self.now_ms - self.phase_began_ms < WAIT_MS.min(core.timing.init_limit_ms() / 2) {
             return Ok(false);
         }
-        // A restore has skipped epochs, but a repair has not. Without a gap, an absent voter would not keep the lost txns when it returns.
+        // Skip epochs, unless a restore has already done so. The gap tells a returning voter that data was lost, so that it quarantines its
+        // extra txns instead of discarding them.
         if !has_gap_between(last.epoch().max(core.current_epoch), self.epoch) {
             let epoch = core.eligibility.skip_epochs(last, self.epoch);
             if epoch > self.epoch {
@@ -51,7 +53,7 @@ impl Leader {
                 return Err(Reason::Superseded);
             }
         }
-        // A learner replaces its own record with this one, which must therefore also apply if its synchronization is interrupted.
+        // Learners replace their own record of data loss with this one, so it must stay valid if their synchronization is interrupted.
         core.store_loss(record.unwrap_or(self.epoch.zxid()), outputs);
         Ok(true)
     }

@@ -90,7 +90,7 @@ pub(super) trait LearnerMaster {
                 if is_voter && record.counter() == 0 && record > core.history.last() {
                     core.store_loss(record, outputs);
                 } else if is_voter {
-                    // If the leader has logged txns after the same record, the sessions have already ended.
+                    // If the leader has recorded the same data loss and has logged txns since, it has already ended the affected sessions.
                     handler.is_rolled_back = core.eligibility.loss_record != Some(record) || core.history.last() <= record;
                 }
             }
@@ -117,7 +117,7 @@ pub(super) trait LearnerMaster {
         }
     }
 
-    /// Passes on a pending loss record, in case this leader fails before it ends the sessions.
+    /// Tells a learner about possible data loss, so that the next leader ends all sessions if this leader fails before doing so.
     fn tell_loss(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
         let epoch = self.epoch();
         // A synchronization can be interrupted after the last delivered txn, so proposals do not make the record obsolete.

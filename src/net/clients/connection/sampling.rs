@@ -41,7 +41,7 @@ impl Connection {
     }
 }
 
-/// In a failed multi, the operations before the cause have the code OK, so the first other code is the cause.
+/// Summarizes a write's result for `paddock top`. The error of a failed multi is its first code other than OK.
 #[cold]
 pub(super) fn outcome_of(applied: &Applied<'_>) -> SampleOutcome {
     let parts = if let Applied::Multi(parts) = applied { parts.as_slice() } else { std::slice::from_ref(applied) };
