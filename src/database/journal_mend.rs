@@ -87,13 +87,13 @@ impl Journal {
                 return Ok(Some(format!("{} is missing, or does not hold {epoch}", self.options.snap_dir.join(name).display())));
             }
         }
-        let is_sound = self.log.has_sound_mark(fs, self.options.is_member)?;
+        let is_sound = self.log.has_intact_mark(fs, self.options.is_member)?;
         Ok((!is_sound).then(|| format!("{} is missing or damaged", self.options.log_dir.join(MARK_NAME).display())))
     }
 
     /// Treats the txns up to `last` as logged, although their write failed or went to a deleted file. The caller must then rewrite the
     /// history.
-    pub(crate) fn pass_over(&mut self, last: Zxid) {
+    pub(crate) fn treat_as_logged(&mut self, last: Zxid) {
         self.log.abandon(last);
         if self.current_epoch.is_some_and(|current| current < last.epoch().0) {
             self.current_epoch = Some(last.epoch().0);
@@ -103,11 +103,11 @@ impl Journal {
     }
 
     /// Recreates the directories and the lock, marker and epoch files, after which a restart detects any missing txns as corruption.
-    /// `stands_in` means that this journal is a placeholder for files that it has not read, so the marker file is left unchanged.
-    pub(crate) fn mend_small_files(&mut self, directories: &Directories, stands_in: bool) -> Result<(), StorageError> {
+    /// `is_placeholder` means that this journal has not read the existing files, so the marker file is left unchanged.
+    pub(crate) fn mend_small_files(&mut self, directories: &Directories, is_placeholder: bool) -> Result<(), StorageError> {
         self.log.abandon(self.last_zxid());
         directories
-            .reopen(self.fs.as_ref(), &mut || if stands_in { Ok(()) } else { self.log.settle() })
+            .reopen(self.fs.as_ref(), &mut || if is_placeholder { Ok(()) } else { self.log.settle() })
             .inspect_err(|_| self.log.abandon(self.log.last_zxid()))?;
         self.note_files();
         self.epochs().try_for_each(|(name, epoch)| epoch_file::write(self.fs.as_ref(), &self.options.snap_dir, name, epoch))

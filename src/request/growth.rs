@@ -98,13 +98,13 @@ impl Prepare<'_> {
         let is_super = || self.identities.iter().any(|identity| identity.scheme == "super");
         demand.fits(size, bounds, session_bytes)
             || (is_super() && Demand { reach: Reach::Super, ..demand }.fits(size, bounds, || 0))
-            || self.fits_for_bystander(demand.growth, size, bounds, paths)
+            || self.fits_small_subtree(demand.growth, size, bounds, paths)
     }
 
     /// Whether the writes may exceed the memory limit because they are small, and all within one top-level subtree that is small compared
     /// with the remaining reserve.
     #[cold]
-    fn fits_for_bystander<'p>(&mut self, growth: Footprint, size: Footprint, bounds: Bounds, paths: impl Iterator<Item = &'p str>) -> bool {
+    fn fits_small_subtree<'p>(&mut self, growth: Footprint, size: Footprint, bounds: Bounds, paths: impl Iterator<Item = &'p str>) -> bool {
         let subtrees: Vec<Option<&str>> = paths.map(subtree_of).collect();
         let is_small = growth.whole <= SMALL_GROWTH_BYTES * subtrees.len() as i64;
         let Some(&Some(subtree)) = subtrees.first().filter(|first| is_small && subtrees.iter().all(|other| other == *first)) else {

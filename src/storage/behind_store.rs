@@ -101,7 +101,7 @@ pub(crate) fn end_of_files(fs: &dyn FileSystem, options: &RecoveryOptions) -> Re
 }
 
 /// Whether the log after `zxid`, which a new snapshot at that zxid needs, has not been purged. The caller must hold the [`FilesLock`].
-pub(crate) fn is_log_kept_behind(fs: &dyn FileSystem, options: &RecoveryOptions, zxid: Zxid) -> Result<bool, StorageError> {
+pub(crate) fn is_log_kept_after(fs: &dyn FileSystem, options: &RecoveryOptions, zxid: Zxid) -> Result<bool, StorageError> {
     let has_older = list_snapshots(fs, &options.snap_dir)?.iter().any(|snapshot| snapshot.zxid <= zxid);
     Ok(has_older || list_logs(fs, &options.log_dir)?.first().is_none_or(|(name, _)| *name <= zxid.next()))
 }

@@ -685,7 +685,7 @@ fn corruption_of_txns_covered_by_a_snapshot_is_tolerated() {
 
 /// ZooKeeper received a snapshot from its leader. A power failure then lost the snapshot, but not the next epoch's log.
 #[test]
-fn a_later_log_cannot_replace_a_corrupt_snapshot() {
+fn a_corrupt_snapshot_is_skipped_only_if_the_log_has_its_txns() {
     let dir = tempfile::tempdir().expect("a directory");
     write_snapshot(dir.path(), 0, Compression::None);
     write_log(dir.path(), 1, 5);
@@ -809,7 +809,7 @@ fn a_corrupt_snapshot_does_not_count_for_a_purge() {
 }
 
 #[test]
-fn epoch_files_are_replaced_atomically() {
+fn an_epoch_file_round_trips() {
     let dir = tempfile::tempdir().expect("a directory");
     assert_eq!(epoch_file::read(&RealFileSystem, dir.path(), epoch_file::CURRENT_EPOCH).expect("readable"), None);
     epoch_file::write(&RealFileSystem, dir.path(), epoch_file::CURRENT_EPOCH, 17).expect("writable");

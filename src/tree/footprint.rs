@@ -8,7 +8,7 @@ use std::ops::{Add, AddAssign, Neg};
 
 use super::acl::AclEntry;
 use super::data_tree::DataTree;
-use super::disk::{CACHED_ZNODE_BYTES, is_of_server};
+use super::disk::{CACHED_ZNODE_BYTES, is_config_or_quota};
 use super::path::ZOOKEEPER;
 use super::stat::OwnerKind;
 use super::store::{NodeId, ROOT};
@@ -106,7 +106,7 @@ impl DataTree {
     /// Whether the znode itself must stay cached, regardless of its descendants.
     #[must_use]
     pub fn is_pinned(&self, path: &str, owner: i64) -> bool {
-        matches!(self.rules().kind(owner), OwnerKind::Ephemeral(_)) || is_of_server(path)
+        matches!(self.rules().kind(owner), OwnerKind::Ephemeral(_)) || is_config_or_quota(path)
     }
 
     /// Whether there is an ephemeral below a path other than the root.

@@ -216,20 +216,20 @@ impl RecentEvents {
     }
 
     /// Returns the blocks that have events newer than `after`, newest first.
-    fn blocks_behind(&self, after: Zxid) -> impl Iterator<Item = &EventBlock> {
+    fn blocks_after(&self, after: Zxid) -> impl Iterator<Item = &EventBlock> {
         self.closed.iter().chain([&self.open]).rev().take_while(move |block| block.last_zxid() > after)
     }
 
     /// Whether a replay starting after `after` would examine more than `count` events.
     #[must_use]
     pub fn has_more_behind(&self, after: Zxid, count: usize) -> bool {
-        self.blocks_behind(after).try_fold(count, |left, block| left.checked_sub(block.events.len())).is_none()
+        self.blocks_after(after).try_fold(count, |left, block| left.checked_sub(block.events.len())).is_none()
     }
 
     /// Returns the zxid that created the session, if it is newer than `after`.
     pub(crate) fn beginning_of(&self, session: SessionId, after: Zxid) -> Option<Zxid> {
         let name = name_of(session);
-        let mut events = self.blocks_behind(after).flat_map(|block| block.behind(after));
+        let mut events = self.blocks_after(after).flat_map(|block| block.behind(after));
         events.find(|(event, path)| event.acl == SESSION && *path == name).map(|(event, _)| event.zxid)
     }
 
@@ -258,7 +258,7 @@ impl RecentEvents {
     ) -> (Vec<(Zxid, EventType, &'a str)>, bool) {
         let mut found = Vec::new();
         let mut bytes = 0;
-        for block in self.blocks_behind(after) {
+        for block in self.blocks_after(after) {
             let mut verdicts = vec![None; block.acls.len()];
             let mut is_readable = |acl: usize| acl == ANYONE as usize || *verdicts[acl].get_or_insert_with(|| may_read(&block.acls[acl]));
             for (event, path) in block.behind(after).filter(|(event, _)| event.acl != SESSION) {

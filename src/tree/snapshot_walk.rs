@@ -38,7 +38,7 @@ struct OldForm {
 /// The memory overhead of a saved znode version in bytes, excluding its path and data.
 const OLD_FORM_BYTES: usize = 200;
 /// Once the saved old znode states exceed this many bytes, a walk writes them first. Otherwise it writes in slot order.
-const SAVED_BYTES_UNHURRIED: usize = 1 << 20;
+const SAVED_BYTES_HIGH_WATER: usize = 1 << 20;
 
 impl OldForm {
     fn bytes(&self) -> usize {
@@ -282,7 +282,7 @@ impl DataTree {
             if out.len() >= bytes {
                 return Walked::More;
             }
-            if frozen.saved_bytes > SAVED_BYTES_UNHURRIED
+            if frozen.saved_bytes > SAVED_BYTES_HIGH_WATER
                 && let Some(&id) = frozen.saved.keys().next()
             {
                 self.write_with_ancestors(frozen, id, out);
@@ -467,7 +467,7 @@ mod tests {
         for index in (30..60).rev() {
             set(&mut tree, index, 2);
             assert_eq!(tree.continue_snapshot(&steady, body.len() + 100_000, &mut body), Walked::More);
-            assert!(tree.walks.get_mut()[0].saved_bytes <= SAVED_BYTES_UNHURRIED);
+            assert!(tree.walks.get_mut()[0].saved_bytes <= SAVED_BYTES_HIGH_WATER);
         }
         assert!(tree.end_snapshot_beyond(5_000_000).is_none() && tree.end_snapshot_beyond(3_000_000).is_some());
         assert_eq!(tree.continue_snapshot(&stalled, 1, &mut Vec::new()), Walked::Ended);

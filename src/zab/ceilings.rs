@@ -122,7 +122,7 @@ impl Core {
     }
 
     /// Drops the memory limit of a learner that reported none on its current connection: it may now run ZooKeeper or an older Paddock.
-    pub(super) fn forget_untold_ceiling(&mut self, handler: &LearnerHandler) {
+    pub(super) fn forget_unreported_ceiling(&mut self, handler: &LearnerHandler) {
         if let Some(sid) = handler.sid.filter(|sid| self.ceilings.told_on.get(sid) != Some(&handler.link)) {
             self.announce_ceiling(sid, None);
         }
@@ -192,12 +192,12 @@ mod tests {
         let of = |bytes| Some(Ceiling { bytes, on_disk: false });
         core.announce_ceiling(ServerId(1), of(900));
         core.ceiling_from_learner(&learner(1, 2), ServerId(2), of(100));
-        core.forget_untold_ceiling(&learner(1, 2));
+        core.forget_unreported_ceiling(&learner(1, 2));
         core.ceiling_from_learner(&learner(2, 3), ServerId(3), Some(Ceiling { bytes: 50, on_disk: true }));
         assert_eq!([false, true].map(|on_disk| core.lowest_ceiling(on_disk)), [Some((ServerId(2), 100)), Some((ServerId(3), 50))]);
         core.ceiling_from_learner(&learner(3, 2), ServerId(2), of(500));
         assert_eq!(core.lowest_ceiling(false), Some((ServerId(2), 500)));
-        core.forget_untold_ceiling(&learner(4, 2));
+        core.forget_unreported_ceiling(&learner(4, 2));
         core.ceiling_from_leader(SignalKind::Ceiling(ServerId(1), of(1)));
         assert_eq!(core.lowest_ceiling(false), Some((ServerId(1), 900)));
     }

@@ -376,7 +376,7 @@ impl Core {
             last_logged: self.history.last(),
             failed_elections: self.vote_delay.failed_elections,
             is_changeable: self.reader.is_some(),
-            is_behind_followers: self.is_behind_followers(),
+            uses_observer_master: self.uses_observer_master(),
             round: &mut self.round,
         }
     }
@@ -417,7 +417,7 @@ impl Core {
     }
 
     /// Whether this server is an observer that prefers an observer master to the leader.
-    pub(super) fn is_behind_followers(&self) -> bool {
+    pub(super) fn uses_observer_master(&self) -> bool {
         self.has_observer_masters && self.membership.observes(self.own)
     }
 

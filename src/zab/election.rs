@@ -56,7 +56,7 @@ pub(super) struct ElectionContext<'a> {
     pub(super) is_changeable: bool,
     /// This server uses an observer master, which does not name its leader, so discovery cannot detect a wrong election result. The server
     /// therefore accepts only a leader that reports LEADING.
-    pub(super) is_behind_followers: bool,
+    pub(super) uses_observer_master: bool,
     /// The round of elections (`logicalclock`).
     pub(super) round: &'a mut i64,
 }
@@ -347,7 +347,7 @@ impl Election {
     fn conclude(&mut self, now_ms: i64, context: &ElectionContext<'_>) -> Option<Elected> {
         let backs = |ballot: &Ballot| ballot.vote == self.proposal && ballot.election_epoch == *context.round;
         let backers: BTreeSet<ServerId> = self.received.iter().filter(|(_, ballot)| backs(ballot)).map(|(&sid, _)| sid).collect();
-        let abstains = context.is_behind_followers || self.is_ranking() || self.proposal.zxid < EMPTY;
+        let abstains = context.uses_observer_master || self.is_ranking() || self.proposal.zxid < EMPTY;
         if abstains || !context.membership.committed().verifier.contains_quorum(&backers) {
             self.final_at_ms = None;
             return None;

@@ -40,7 +40,7 @@ impl Voter {
             last_logged: Zxid::ZERO,
             failed_elections: 0,
             is_changeable: false,
-            is_behind_followers: false,
+            uses_observer_master: false,
             round: &mut self.round,
         }
     }
@@ -126,7 +126,7 @@ fn a_better_vote_is_adopted_and_broadcast() {
 #[test]
 fn an_observer_using_a_master_waits_for_the_leaders_own_notification() {
     let (mut voter, outputs) = (Voter::new(), &mut Vec::new());
-    let context = &mut ElectionContext { own: ServerId(9), is_behind_followers: true, ..voter.election_context() };
+    let context = &mut ElectionContext { own: ServerId(9), uses_observer_master: true, ..voter.election_context() };
     let (mut election, _) = Election::begin(Vote::NONE, 0, context, outputs);
     for from in [1, 2] {
         assert_eq!(election.handle(ServerId(from), &looking(vote(2, 2, 5), 1), 0, context, outputs), None);

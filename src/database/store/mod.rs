@@ -31,7 +31,7 @@ use super::restore::{RestoredDatabase, State};
 use super::settings::DatabaseSettings;
 use super::snapshot_job::SnapshotJob;
 use crate::ids::Zxid;
-use crate::storage::behind_store::{end_of_files, is_log_kept_behind};
+use crate::storage::behind_store::{end_of_files, is_log_kept_after};
 use crate::storage::kept_files::Keeping;
 use crate::storage::{
     Anchor, Compression, Directories, File, FileSystem, FilesLock, ReceivedSnapshot, RecoveryReport, Restore, Sections, StorageError,
@@ -189,7 +189,7 @@ impl DiskStore {
         while job.step()? {}
         self.flush()?;
         let _files = self.files.lock()?;
-        if !is_log_kept_behind(self.dir.fs.as_ref(), &self.dir.options, job.zxid())? {
+        if !is_log_kept_after(self.dir.fs.as_ref(), &self.dir.options, job.zxid())? {
             return Err(StorageError::SnapshotGivenUp { zxid: job.zxid() });
         }
         job.finish()

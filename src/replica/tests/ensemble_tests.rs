@@ -147,7 +147,7 @@ fn a_member_that_lost_its_leader_writes_nothing_to_its_disk_store() {
 
 /// Opens two sessions with one ephemeral each, and lets one expire. Checks that its ephemeral is deleted everywhere, and returns the
 /// expired session.
-pub(super) fn one_of_two_falls_silent(ensemble: &mut Ensemble, server: usize) -> Arc<SessionCell> {
+pub(super) fn expire_one_of_two_sessions(ensemble: &mut Ensemble, server: usize) -> Arc<SessionCell> {
     let heard = ensemble.open(server, 1, 10 * TICK_MS as i32);
     let silent = ensemble.open(server, 2, 10 * TICK_MS as i32);
     ensemble.request(server, 1, 1, OpCode::CREATE, create("/heard", 1));
@@ -168,7 +168,7 @@ pub(super) fn one_of_two_falls_silent(ensemble: &mut Ensemble, server: usize) ->
 fn activity_on_any_server_keeps_a_session_alive_and_only_the_leader_expires_it() {
     let mut ensemble = Ensemble::serving(3, 0);
     let follower = ensemble.learners()[0];
-    let silent = one_of_two_falls_silent(&mut ensemble, follower);
+    let silent = expire_one_of_two_sessions(&mut ensemble, follower);
     let leader = ensemble.leader();
     for (index, node) in ensemble.nodes.iter().enumerate() {
         let expected: &[_] = if index == leader { &[silent.id()] } else { &[] };

@@ -172,7 +172,7 @@ fn connections_survive_a_change_to_but_not_from_a_leader_that_logs_no_session_mo
 }
 
 #[test]
-fn a_session_move_is_detected_even_if_the_leader_logged_none() {
+fn a_session_move_that_was_not_logged_still_closes_the_old_connection() {
     // The client's old server rejoins either under the leader that does not log session reconnects, or under that leader's successor.
     for (is_replaced, cause) in [(false, CloseCause::SessionMoved), (true, CloseCause::Uncertain)] {
         let mut ensemble = Ensemble::serving(3, 1).keeping(&[2]);

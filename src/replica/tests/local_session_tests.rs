@@ -2,7 +2,7 @@
 
 use jute::Encode;
 
-use super::ensemble_tests::{create, delete, one_of_two_falls_silent, sync};
+use super::ensemble_tests::{create, delete, expire_one_of_two_sessions, sync};
 use super::testing::{Ensemble, TICK_MS, Told, connection};
 use crate::ids::SessionId;
 use crate::proto::error_code::ErrorCode;
@@ -229,7 +229,7 @@ fn local_sessions_expire_on_their_server() {
 fn an_upgraded_session_expires_at_the_leader() {
     let mut ensemble = Ensemble::with_local_sessions(LocalSessions::Upgraded, 3, 0);
     let (leader, follower) = (ensemble.leader(), ensemble.learners()[0]);
-    let silent = one_of_two_falls_silent(&mut ensemble, follower);
+    let silent = expire_one_of_two_sessions(&mut ensemble, follower);
     assert_eq!(
         (&ensemble.nodes[leader].outside.expired[..], &ensemble.nodes[follower].outside.expired[..]),
         ([silent.id()].as_slice(), [].as_slice())

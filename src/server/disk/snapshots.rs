@@ -18,7 +18,7 @@ use crate::server::repair::scrub::Questions;
 use crate::storage::{Directories, FileSystem, StorageError, list_snapshots, page_cache};
 
 /// Interval between checks whether the disk store's engine has received all txns that the snapshot contains.
-const BRAKE_POLL: Duration = Duration::from_millis(10);
+const STORE_WRITE_POLL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 struct SnapshotWork {
@@ -218,7 +218,7 @@ impl Snapshots {
         let Some(store) = &self.store else { return job.finish().map(Some) };
         let is_unwritten = || node.shared.tree.read().disk_figures().is_some_and(|figures| figures.written_zxid < job.zxid());
         while is_unwritten() && matches!(*self.work.lock(), SnapshotWork { is_allowed: true, is_cancelled: false, .. }) {
-            thread::sleep(BRAKE_POLL);
+            thread::sleep(STORE_WRITE_POLL);
         }
         // Discard a snapshot that is newer than the disk store: startup would assume that another server had written it. The first snapshot
         // of a database is exempt, and is written without `is_running`.

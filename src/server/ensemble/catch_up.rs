@@ -11,7 +11,7 @@ use crate::server::node::Node;
 use crate::zab;
 
 /// A synchronized server may always queue this many bytes from the leader, which equals the in-flight limit of one client.
-const IN_STEP_BYTES_MIN: usize = 4 << 20;
+const SYNCED_QUEUE_BYTES_MIN: usize = 4 << 20;
 
 /// The bytes of memory used by those `inputs` that are packets from the leader.
 pub(in crate::server) fn leader_bytes(inputs: &[Input]) -> usize {
@@ -28,7 +28,7 @@ impl Node {
         let tree = self.shared.tree.read();
         tree.catch_up_bytes_max().inspect(|bytes_max| self.catch_up_bytes_max.store(*bytes_max, Relaxed));
         let bytes_max = self.catch_up_bytes_max.load(Relaxed);
-        let bytes_max = if tree.is_committed() { bytes_max.max(IN_STEP_BYTES_MIN) } else { bytes_max };
+        let bytes_max = if tree.is_committed() { bytes_max.max(SYNCED_QUEUE_BYTES_MIN) } else { bytes_max };
         let must_write = tree.has_large_uncommitted_layer();
         drop(tree);
         if must_write && !self.write_logged_layer() {
@@ -71,7 +71,7 @@ mod tests {
     const LARGE: usize = 2 << 20;
 
     /// A server that does not serve, and whose log thread is busy.
-    fn out_of_step(engine: &Model) -> TestNode {
+    fn unsynchronized_node(engine: &Model) -> TestNode {
         let (test, mut loader) = (TestNode::member(&Handle::current()), Loader::new(Arc::new(engine.clone())));
         loader.predefined();
         loader.finish(Zxid::ZERO, false).expect("a tree");
@@ -83,7 +83,7 @@ mod tests {
     #[tokio::test]
     async fn reading_from_the_leader_waits_for_the_log_and_then_the_large_write_buffer() {
         let engine = Model::default();
-        let TestNode { node, dir: _dir, .. } = out_of_step(&engine);
+        let TestNode { node, dir: _dir, .. } = unsynchronized_node(&engine);
         let header = TxnHeader { client_id: 1, cxid: 1, zxid: 1, time: 1, type_: OpCode::SET_DATA.0 };
         let body = Body::SetData(SetDataTxn { path: Some("/".into()), data: Some(vec![0; LARGE].into()), version: 1 });
         node.shared.tree.write().apply(&Txn { header, body, digest: None }, &mut ());
@@ -103,7 +103,7 @@ mod tests {
 
     #[tokio::test]
     async fn reading_from_the_leader_pauses_for_a_backlog_in_any_queue() {
-        let TestNode { node, dir: _dir, .. } = out_of_step(&Model::default());
+        let TestNode { node, dir: _dir, .. } = unsynchronized_node(&Model::default());
         assert!(node.make_room_for_leader(0) && !node.make_room_for_leader(LARGE));
         let proposal = Packet::Proposal { zxid: Zxid(1), payload: vec![0; LARGE].into() };
         node.enqueue(vec![Input::Zab(zab::Input::LeaderPacket(LinkId(1), proposal))]);

@@ -250,8 +250,8 @@ fn root_acl(services: &Services) -> Option<Arc<AclList>> {
 
 fn root_acl_in(services: &Services, tree: &DataTree) -> Option<Arc<AclList>> {
     // While the tree is being replaced, it is an empty placeholder whose open root ACL must not authorize anyone.
-    let stands_in = tree.last_zxid().0 == 0 && !super::commands::has_role(services);
-    tree.get("/").filter(|_| !stands_in).map(|root| Arc::clone(root.acl()))
+    let is_placeholder = tree.last_zxid().0 == 0 && !super::commands::has_role(services);
+    tree.get("/").filter(|_| !is_placeholder).map(|root| Arc::clone(root.acl()))
 }
 
 fn allows_all(acl: &AclList, identities: &[Identity]) -> bool {

@@ -21,11 +21,11 @@ pub(in crate::server) fn raise_limit() {
 
 /// The lowest descriptor number that clients may not use. The kernel assigns the lowest free number, so this caps their descriptors.
 pub(in crate::server) fn own_descriptors_from(settings: &Settings) -> i32 {
-    getrlimit(Resource::Nofile).current.map_or(i32::MAX, |limit| first_of_own(limit, settings.storage.store.on_disk))
+    getrlimit(Resource::Nofile).current.map_or(i32::MAX, |limit| first_reserved(limit, settings.storage.store.on_disk))
 }
 
 /// The descriptors left for clients: `limit` minus the lesser of [`OWN_FILES`] and `limit / 8`, minus the disk store's descriptors.
-fn first_of_own(limit: u64, on_disk: bool) -> i32 {
+fn first_reserved(limit: u64, on_disk: bool) -> i32 {
     let of_store = if on_disk { descriptor_share(limit) } else { 0 };
     i32::try_from(limit - OWN_FILES.min(limit / 8) - of_store).unwrap_or(i32::MAX)
 }
@@ -37,8 +37,8 @@ mod tests {
 
     #[test]
     fn clients_leave_some_descriptors_free() {
-        assert_eq!([0, 100, 1024, 65_536, u64::MAX].map(|limit| first_of_own(limit, false)), [0, 88, 896, 64_512, i32::MAX]);
-        assert_eq!([0, 100, 1024, 65_536, u64::MAX].map(|limit| first_of_own(limit, true)), [0, 55, 736, 56_288, i32::MAX]);
+        assert_eq!([0, 100, 1024, 65_536, u64::MAX].map(|limit| first_reserved(limit, false)), [0, 88, 896, 64_512, i32::MAX]);
+        assert_eq!([0, 100, 1024, 65_536, u64::MAX].map(|limit| first_reserved(limit, true)), [0, 55, 736, 56_288, i32::MAX]);
     }
 
     /// The reserved descriptors must cover the maximum number of connections from other servers.

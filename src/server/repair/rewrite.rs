@@ -98,8 +98,8 @@ impl LogThread {
         }
     }
 
-    fn mend_small_files(&mut self, stands_in: bool) -> Result<(), StorageError> {
-        self.journal.mend_small_files(&self.snapshots.directories, stands_in).and_then(|()| self.node.repairs.restore_myid())
+    fn mend_small_files(&mut self, is_placeholder: bool) -> Result<(), StorageError> {
+        self.journal.mend_small_files(&self.snapshots.directories, is_placeholder).and_then(|()| self.node.repairs.restore_myid())
     }
 
     /// Rewrites the data files from memory after a write failed because its directory was deleted.
@@ -110,7 +110,7 @@ impl LogThread {
 
     /// Makes the batch ending at `last` durable after its log file was deleted.
     pub(in crate::server) fn repair_batch(&mut self, last: Zxid, fault: StorageError) -> Result<(), StorageError> {
-        self.journal.pass_over(last);
+        self.journal.treat_as_logged(last);
         if self.repair_state.has_paused_turns || self.waits() {
             self.mark_and_restart(&fault);
         }

@@ -160,7 +160,7 @@ impl TxnLog {
 
     /// Whether `paddock.synced` still holds the log position that this process last wrote to it. If this process has written none, the file
     /// must be valid, or may be absent if `is_needed` is false.
-    pub(crate) fn has_sound_mark(&self, fs: &dyn FileSystem, is_needed: bool) -> Result<bool, StorageError> {
+    pub(crate) fn has_intact_mark(&self, fs: &dyn FileSystem, is_needed: bool) -> Result<bool, StorageError> {
         let path = self.dir.join(MARK_NAME);
         let found = read_mark(fs, &self.dir)?;
         Ok(match &self.mark {

@@ -118,7 +118,7 @@ fn is_outdated(fs: &dyn FileSystem, options: &RecoveryOptions, installed: Option
     // Read the records, because ZooKeeper may have written a log file that starts before `last` and continues past it.
     let logs = list_logs(fs, &options.log_dir)?;
     for (_, name) in needed_logs(fs, options, &logs, last)? {
-        if goes_beyond(&mut LogReader::open(fs, &options.log_dir.join(name))?, last)? {
+        if has_txn_after(&mut LogReader::open(fs, &options.log_dir.join(name))?, last)? {
             return Ok(true);
         }
     }
@@ -126,7 +126,7 @@ fn is_outdated(fs: &dyn FileSystem, options: &RecoveryOptions, installed: Option
 }
 
 /// Whether a log file holds a txn after `last`.
-fn goes_beyond(log: &mut LogReader, last: Zxid) -> Result<bool, StorageError> {
+fn has_txn_after(log: &mut LogReader, last: Zxid) -> Result<bool, StorageError> {
     if !log.has_magic()? {
         return log.has_record_from(0, last);
     }
@@ -140,13 +140,13 @@ fn goes_beyond(log: &mut LogReader, last: Zxid) -> Result<bool, StorageError> {
     }
 }
 
-/// Removes the snapshots for which `is_doomed` holds, given zxid and file name; the newest first.
+/// Removes the snapshots for which `should_remove` holds, given zxid and file name; the newest first.
 pub(super) fn remove_snapshots(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
-    is_doomed: impl Fn(Zxid, &str) -> bool,
+    should_remove: impl Fn(Zxid, &str) -> bool,
 ) -> Result<(), StorageError> {
-    let doomed = list_snapshots(fs, &options.snap_dir)?.into_iter().filter(|snapshot| is_doomed(snapshot.zxid, &snapshot.name));
+    let doomed = list_snapshots(fs, &options.snap_dir)?.into_iter().filter(|snapshot| should_remove(snapshot.zxid, &snapshot.name));
     remove_files(fs, &options.snap_dir, doomed.map(|snapshot| options.snap_dir.join(snapshot.name)))
 }
 

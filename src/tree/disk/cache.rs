@@ -84,13 +84,13 @@ pub struct DiskFigures {
 }
 
 /// Whether this is the configuration znode or a quota znode. The server itself reads their data, so they always stay cached.
-pub(in crate::tree) fn is_of_server(path: &str) -> bool {
+pub(in crate::tree) fn is_config_or_quota(path: &str) -> bool {
     path == path::CONFIG || path.strip_prefix(path::QUOTA).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// Whether a znode must never be evicted. This includes ephemerals, because their index refers to them by slab id.
 pub(super) fn is_pinned(path: &str, owner: i64, rules: OwnerRules) -> bool {
-    path.is_empty() || is_of_server(path) || matches!(rules.kind(owner), OwnerKind::Ephemeral(_))
+    path.is_empty() || is_config_or_quota(path) || matches!(rules.kind(owner), OwnerKind::Ephemeral(_))
 }
 
 pub(super) fn cached_bytes(store: &Store, id: NodeId) -> usize {
@@ -220,7 +220,7 @@ impl DataTree {
         store.set_digest(id, record.digest);
         disk.slots.put(id, slot);
         disk.resize(0, cached_bytes(store, id));
-        if record.is_apart() && is_of_server(path) {
+        if record.is_apart() && is_config_or_quota(path) {
             let data = disk.read_data(path);
             self.cache_data(id, path, &data);
         }

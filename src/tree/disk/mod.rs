@@ -25,7 +25,7 @@ mod slots;
 mod tests;
 
 pub use cache::{CACHED_ZNODE_BYTES, DiskFigures};
-pub(super) use cache::{DiskState, is_of_server};
+pub(super) use cache::{DiskState, is_config_or_quota};
 pub use fetch::{Fetch, Need};
 pub use frozen::{DescendantCount, FrozenTree};
 pub use head::{FORMAT_VERSION, Head, HeadError};

@@ -163,7 +163,7 @@ impl Learner {
 
     /// After a digest mismatch, asks the new leader to compare all voters' digests before it overwrites a tree with a snapshot. The
     /// mismatch is also reported on the election port, but that report could arrive too late.
-    pub(in crate::zab) fn ask_for_count(&self, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn request_digest_vote(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && core.digest_vote.is_open() {
             self.send(Signal::new(SignalKind::Counts, self.epoch).packet(), outputs);
         }

@@ -298,7 +298,7 @@ impl Core {
 
     /// Whether one of `voters` reports that it reaches a quorum without this server, and no other health report contradicts the claim. A
     /// voter that this server cannot hear is assumed to be available, because this server's own network may be at fault.
-    fn can_do_without_own(&self, voters: &BTreeSet<ServerId>, now_ms: i64) -> bool {
+    fn have_quorum_without_self(&self, voters: &BTreeSet<ServerId>, now_ms: i64) -> bool {
         let mut possible = self.membership.participants();
         possible.retain(|sid| *sid != self.own && (voters.contains(sid) || self.heard_members(now_ms).all(|(heard, ..)| heard != *sid)));
         self.membership.contains_quorum(&possible)
@@ -307,7 +307,7 @@ impl Core {
 
     /// Whether the other voters could elect a leader without this server.
     pub(super) fn is_replaceable(&self, now_ms: i64) -> bool {
-        self.can_do_without_own(&self.ready_voters(now_ms), now_ms)
+        self.have_quorum_without_self(&self.ready_voters(now_ms), now_ms)
     }
 
     /// Whether a peer reports that it leads and has completed discovery, after which a voter with newer data cannot make it step down.
@@ -323,7 +323,7 @@ impl Core {
         let stalled_ms = self.health.vitals_ms - wait_ms;
         let quick = self.heard_members(now_ms).filter(|(_, contact, pulse)| !pulse.has_slow_disk && contact.synced_ms() > Some(stalled_ms));
         let voters = quick.map(|(sid, ..)| sid).filter(|sid| ready.contains(sid)).collect();
-        self.can_do_without_own(&voters, now_ms).then_some(voters)
+        self.have_quorum_without_self(&voters, now_ms).then_some(voters)
     }
 
     /// Whether `sid` reports that its disk has stalled for two health report intervals (seconds), while the local disk is fast.

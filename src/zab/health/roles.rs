@@ -76,7 +76,7 @@ impl Zab {
             (SignalKind::Pulse(pulse), _) => {
                 self.core.note_pulse(from, pulse, signal, now_ms, outputs);
                 if !pulse.would_vote && self.core.membership.is_participant(from) {
-                    self.go_on_without(from, now_ms, outputs);
+                    self.stop_waiting_for(from, now_ms, outputs);
                 }
             }
             (SignalKind::Resigns, role) => {
@@ -104,7 +104,7 @@ impl Zab {
 
     /// Stops waiting for `voter`, which has announced that it will not vote now. The wait may be for its vote in an election, or for its
     /// confirmation that the leader is lost.
-    fn go_on_without(&mut self, voter: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
+    fn stop_waiting_for(&mut self, voter: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
         match &mut self.role {
             ZabRole::Learning(learner) => {
                 learner.now_ms = now_ms;

@@ -253,6 +253,6 @@ impl Core {
     /// Returns `successor` if this server may join it without an election. An observer that uses an observer master may not, because the
     /// master does not name its leader, and the observer would not notice a failed transfer.
     pub(in crate::zab) fn designate(&self, successor: ServerId) -> Option<ServerId> {
-        (self.membership.is_participant(successor) && !self.is_behind_followers()).then_some(successor)
+        (self.membership.is_participant(successor) && !self.uses_observer_master()).then_some(successor)
     }
 }

@@ -128,7 +128,7 @@ impl Learner {
         if let Some(record) = core.pending_loss().filter(|_| self.is_paddock) {
             self.send(Signal::new(SignalKind::Loss(record), self.epoch).packet(), outputs);
         }
-        self.ask_for_count(core, outputs);
+        self.request_digest_vote(core, outputs);
         self.tell_own_ceiling(core, outputs);
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);

@@ -443,7 +443,7 @@ mod tests {
 
     /// Sending a snapshot never counts as silence of the learner. Until UPTODATE, the learner may be silent for initLimit.
     #[test]
-    fn a_learner_may_be_silent_during_synchronization() {
+    fn the_silence_timeout_depends_on_the_learners_stage() {
         let mut handler = handler(false);
         for (stage, is_given_up) in [
             (Stage::Freezing, false),

@@ -153,7 +153,7 @@ pub(super) trait LearnerMaster {
         if handler.has_diverged_from(&core.history) {
             return self.refuse(link, core, outputs);
         }
-        core.forget_untold_ceiling(handler);
+        core.forget_unreported_ceiling(handler);
         let is_before_origin = core.origin.is_some_and(|origin| compared < origin);
         match core.history.at_or_below(compared).or(is_before_origin.then_some(Zxid::ZERO)) {
             Some(Zxid::ZERO) => self.tell_common(link, Zxid::ZERO, Some(0), outputs),

@@ -99,7 +99,7 @@ fn the_observer_master_marker_follows_the_older_fields() {
 
 /// A learner's first packet with a flipped bit must not be mistaken for the packet of a server that does not support checksums.
 #[test]
-fn every_flipped_bit_in_a_learners_first_packet_is_detected() {
+fn a_flipped_bit_in_the_epoch_or_data_of_follower_info_is_detected() {
     let info = Introduction { reads_secure_ports: true, reads_checksums: true, ..introduction(true) };
     let mut bytes = Vec::new();
     Packet::FollowerInfo(info).encode(&mut bytes);
