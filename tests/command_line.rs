@@ -90,7 +90,7 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
 }
 
 #[test]
-fn a_server_without_an_http_port_tells_the_history_who_wrote() {
+fn history_shows_the_writer_on_a_server_without_an_http_port() {
     let folder = TempDir::new().expect("a temporary folder");
     let _server = Server::start(folder.path(), "admin.enableServer=false\n");
     paddock(folder.path(), "cli --config zoo.cfg create /a", &[], 0);
@@ -167,7 +167,7 @@ fn a_server_that_is_not_named_or_named_twice_is_an_error() {
 }
 
 #[test]
-fn status_tells_the_version_of_each_server() {
+fn status_reports_the_version_of_each_server() {
     let (server, folder, _) = standalone();
     let address = server.address();
     let found = format!("Client port found: {}. Client address: 127.0.0.1. Client SSL: false.\n", server.port);
@@ -186,7 +186,7 @@ fn status_tells_the_version_of_each_server() {
 }
 
 #[test]
-fn a_server_of_this_host_is_found_on_ipv6() {
+fn a_local_server_is_found_over_ipv6() {
     // A host without IPv6 cannot have such a server.
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return;

@@ -60,7 +60,7 @@ fn fault(page: &Path, target: &str) -> Option<&'static str> {
 }
 
 #[test]
-fn links_lead_somewhere() {
+fn all_link_targets_exist() {
     let mut pages = Vec::new();
     collect_pages(Path::new("."), &mut pages);
     let mut complaints = Vec::new();

@@ -44,7 +44,7 @@ impl Ensemble {
     }
 
     /// Waits until a server's response to a four-letter word contains `part`, and returns that server's index.
-    async fn one_that_says(&self, word: &str, part: &str) -> usize {
+    async fn await_response_containing(&self, word: &str, part: &str) -> usize {
         soon(part, async {
             loop {
                 match self.servers.iter().position(|server| server.ask(word).contains(part)) {
@@ -57,9 +57,9 @@ impl Ensemble {
     }
 
     async fn kill_leader(&mut self) {
-        let leader = self.one_that_says("srvr", "Mode: leader").await;
+        let leader = self.await_response_containing("srvr", "Mode: leader").await;
         self.servers.remove(leader);
-        self.one_that_says("srvr", "Mode: leader").await;
+        self.await_response_containing("srvr", "Mode: leader").await;
     }
 
     /// A client that may move to any server.
@@ -129,7 +129,7 @@ async fn a_lock_and_a_watch_outlive_the_leader() {
     let (_, done) = waiter.check_and_watch_stat("/done").await.expect("a watch");
     let waiting = tokio::spawn(lock(waiter.clone()));
     // Wait until the second client watches the lock holder's znode.
-    ensemble.one_that_says("wchp", "/lock/").await;
+    ensemble.await_response_containing("wchp", "/lock/").await;
 
     ensemble.kill_leader().await;
     catch_up(&holder).await;
@@ -142,7 +142,7 @@ async fn a_lock_and_a_watch_outlive_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn acknowledged_writes_outlive_all_servers() {
+async fn acknowledged_writes_survive_a_restart_of_all_servers() {
     let mut ensemble = Ensemble::start();
     let writer = ensemble.client().await;
     create(&writer, "/before", b"on three servers").await;

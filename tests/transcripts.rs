@@ -465,7 +465,7 @@ fn play(text: &str) -> String {
 }
 
 #[test]
-fn the_servers_do_what_is_written() {
+fn the_servers_match_the_transcripts() {
     let dir = Path::new("tests/transcripts");
     let mut files: Vec<_> = std::fs::read_dir(dir).expect("the folder").map(|entry| entry.expect("readable").path()).collect();
     files.sort();

@@ -77,7 +77,7 @@ fn start(directories: &Directories, digest_enabled: bool) -> RestoredDatabase {
 
 /// ZooKeeper expects the trailing sections that its own settings would write, so it cannot read a snapshot written with other settings.
 #[test]
-fn u2_a_snapshot_is_read_whatever_sections_its_writer_was_told_to_write() {
+fn u2_a_snapshot_is_readable_with_any_trailing_sections() {
     for digest in [None, Some((Zxid(4), 2, 77))] {
         for last_zxid in [None, Some(Zxid(4))] {
             for digest_enabled in [true, false] {
@@ -93,7 +93,7 @@ fn u2_a_snapshot_is_read_whatever_sections_its_writer_was_told_to_write() {
 }
 
 #[test]
-fn u9_a_snapshot_that_is_passed_over_leaves_nothing_behind() {
+fn u9_a_skipped_corrupt_snapshot_leaves_no_state_behind() {
     let dir = tempfile::tempdir().expect("a directory");
     let directories = Directories::open(&fs(), dir.path(), dir.path(), true).expect("free");
     let sections = Sections { digest: None, last_zxid: None };

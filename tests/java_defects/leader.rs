@@ -23,7 +23,7 @@ fn slice(zxids: &[Zxid]) -> Option<HistorySlice> {
 
 /// Some ZooKeeper releases can acknowledge a proposal before NEWLEADER, which a ZooKeeper leader treats as a protocol error.
 #[test]
-fn zookeeper_4685_an_ack_that_comes_before_that_of_newleader_counts_behind_it() {
+fn zookeeper_4685_an_early_proposal_ack_counts_after_the_newleader_ack() {
     let mut server = with_a_second_learner();
     assert_eq!(server.propose(), zxid(2, 1));
     server.input(Input::Persisted(zxid(2, 1)));
@@ -52,7 +52,7 @@ fn zookeeper_4394_commits_wait_until_the_learner_has_uptodate() {
 
 /// A txn proposed while a learner is joining must reach that learner. A model of the published protocol revealed this gap.
 #[test]
-fn what_is_proposed_while_a_learner_joins_reaches_it() {
+fn a_joining_learner_receives_concurrent_proposals() {
     let mut server = Server::established(FIRST, false);
     server.propose();
     server.introduce(2, SECOND);
@@ -65,7 +65,7 @@ fn what_is_proposed_while_a_learner_joins_reaches_it() {
 }
 
 #[test]
-fn zookeeper_3104_nothing_stands_between_a_snapshot_and_what_it_lacks() {
+fn zookeeper_3104_a_snapshot_is_followed_by_all_txns_that_it_lacks() {
     let mut server = Server::established(FIRST, false);
     server.introduce(2, SECOND);
     server.promise(SECOND, zxid(1, 2));
@@ -103,7 +103,7 @@ fn zookeeper_2418_no_gap_is_left_between_the_log_and_the_memory() {
 }
 
 #[test]
-fn zookeeper_2846_u4_nobody_gets_what_lies_behind_a_hole() {
+fn zookeeper_2846_u4_txns_after_a_log_gap_are_not_sent() {
     for (txns, told) in [(vec![zxid(1, 7)], vec![]), (vec![zxid(1, 6), zxid(1, 8)], vec![proposal(1, 6), commit(1, 6)])] {
         let mut server = Server::established(FIRST, true);
         server.introduce(2, SECOND);
@@ -147,7 +147,7 @@ fn zookeeper_1081_a_leader_serves_when_a_quorum_with_itself_has_adopted_the_epoc
 
 /// A learner reconnects before the leader has noticed that its old connection is dead.
 #[test]
-fn zookeeper_2164_a_learner_that_connects_again_takes_the_place_of_its_older_link() {
+fn zookeeper_2164_a_reconnecting_learner_replaces_its_old_link() {
     let mut server = Server::established(FIRST, false);
     server.introduce(1, SECOND);
     assert!(server.outputs.contains(&Output::Network(NetworkOp::CloseLearner(FIRST, CloseReason::Replaced))));
@@ -158,7 +158,7 @@ fn zookeeper_2164_a_learner_that_connects_again_takes_the_place_of_its_older_lin
 
 /// A learner acknowledges a txn, and then reconnects with an older disk image. Its earlier ACK must no longer count.
 #[test]
-fn an_ack_is_good_until_the_learner_comes_anew() {
+fn an_ack_stops_counting_when_the_learner_reconnects() {
     let mut server = Server::established(FIRST, false);
     server.propose();
     server.says(FIRST, ack(2, 1));

@@ -23,7 +23,7 @@ fn zookeeper_3911_newleader_is_acked_when_its_history_is_durable() {
 
 /// ZooKeeper stored the epoch first, so after a crash a server with missing txns could win the election.
 #[test]
-fn zookeeper_4643_the_epoch_is_written_behind_its_history() {
+fn zookeeper_4643_the_epoch_is_written_after_its_history() {
     let mut server = Server::promised(zxid(1, 4));
     server.hear_all([Packet::Diff { zxid: zxid(1, 5) }, proposal(1, 5), commit(1, 5)]);
     server.hear(newleader(2));
@@ -60,7 +60,7 @@ fn zookeeper_4394_a_commit_between_newleader_and_uptodate_is_carried_out() {
 
 /// ZooKeeper 3.9.3 can send its learners a history with gaps.
 #[test]
-fn zookeeper_4925_a_leader_with_a_hole_in_its_history_is_left() {
+fn zookeeper_4925_a_learner_leaves_a_leader_whose_history_has_a_gap() {
     for hole in [proposal(1, 7), proposal(2, 2), commit(1, 6)] {
         let mut server = Server::promised(zxid(1, 4));
         server.hear_all([Packet::Diff { zxid: zxid(1, 8) }, proposal(1, 5), commit(1, 5)]);
@@ -72,7 +72,7 @@ fn zookeeper_4925_a_leader_with_a_hole_in_its_history_is_left() {
 }
 
 #[test]
-fn zookeeper_2355_the_zxid_of_diff_is_no_txn() {
+fn zookeeper_2355_the_zxid_of_a_diff_packet_does_not_count_as_logged() {
     let mut server = Server::promised(zxid(1, 4));
     server.hear(Packet::Diff { zxid: zxid(1, 9) });
     server.loses_leader();
@@ -85,7 +85,7 @@ fn zookeeper_2355_the_zxid_of_diff_is_no_txn() {
 /// * 4882: a txn was applied although its log write was unfinished or had failed.
 /// * 4712, 4502, 4541: the previous role was still writing to the log.
 #[test]
-fn zookeeper_1154_4712_4882_a_vote_tells_all_that_is_logged_and_waits_until_it_is_durable() {
+fn zookeeper_1154_4712_4882_a_vote_covers_the_whole_log_and_waits_until_it_is_durable() {
     let mut server = Server::serving(zxid(1, 4));
     server.hear_all([proposal(2, 1), proposal(2, 2), commit(2, 1)]);
     server.loses_leader();
@@ -99,7 +99,7 @@ fn zookeeper_1154_4712_4882_a_vote_tells_all_that_is_logged_and_waits_until_it_i
 
 /// ZooKeeper exits if it sends an ACK on a closed connection.
 #[test]
-fn zookeeper_4409_a_disk_that_answers_behind_the_end_of_the_link_does_no_harm() {
+fn zookeeper_4409_a_disk_write_that_completes_after_a_disconnect_is_harmless() {
     let mut server = Server::serving(zxid(1, 4));
     server.hear(proposal(2, 1));
     server.loses_leader();
@@ -109,7 +109,7 @@ fn zookeeper_4409_a_disk_that_answers_behind_the_end_of_the_link_does_no_harm() 
 }
 
 #[test]
-fn zookeeper_5094_what_follows_a_truncation_is_history_when_it_is_durable() {
+fn zookeeper_5094_txns_after_a_truncation_count_only_once_durable() {
     let mut server = Server::promised(zxid(1, 9));
     assert_eq!(server.hear(Packet::Trunc { zxid: zxid(1, 6) }), [Output::Storage(StorageOp::Truncate(zxid(1, 6)))]);
     server.hear_all([proposal(2, 1), commit(2, 1)]);
@@ -137,7 +137,7 @@ fn u5_newleader_is_not_acked_before_the_truncation_and_what_follows_it_are_durab
 }
 
 #[test]
-fn zookeeper_3642_a_snapshot_is_history_when_it_is_installed() {
+fn zookeeper_3642_a_snapshot_counts_only_once_installed() {
     let mut cut_short = Server::promised(zxid(1, 4));
     cut_short.hear(Packet::Snap { zxid: zxid(1, 9) });
     cut_short.loses_leader();
@@ -155,7 +155,7 @@ fn zookeeper_3642_a_snapshot_is_history_when_it_is_installed() {
 
 /// Txns that a ZooKeeper leader proposes while it writes a fuzzy snapshot are sent again after that snapshot.
 #[test]
-fn what_a_snapshot_holds_already_may_be_proposed_again() {
+fn txns_already_in_a_snapshot_may_be_proposed_again() {
     let mut server = Server::promised(zxid(1, 4));
     server.hear_all([Packet::Snap { zxid: zxid(2, 3) }]);
     server.input(Input::SnapshotReceived(server.link));
@@ -183,7 +183,7 @@ fn u6_a_zxid_that_is_proposed_twice_is_logged_and_applied_once() {
 }
 
 #[test]
-fn u1_a_truncation_that_is_refused_is_followed_by_a_snapshot_and_by_nothing_else() {
+fn u1_only_a_snapshot_is_accepted_after_a_refused_truncation() {
     for (epoch, last_zxid, current_epoch) in [(2, Zxid::ZERO, None), (3, zxid(1, 9), Some(Epoch(1)))] {
         let mut server = Server::promised(zxid(1, 9));
         server.hear(Packet::Trunc { zxid: zxid(1, 6) });
@@ -204,7 +204,7 @@ fn u1_a_truncation_that_is_refused_is_followed_by_a_snapshot_and_by_nothing_else
 /// A ZooKeeper leader tells a reconnecting follower to truncate proposals that the leader has not applied yet, and then sends them again.
 /// But it still counts the follower's earlier ACKs, so truncating could leave a committed txn without a quorum.
 #[test]
-fn u22_what_its_leader_has_proposed_stays_though_it_says_to_truncate_it() {
+fn u22_proposals_of_the_current_leader_survive_its_truncation_request() {
     let mut restarted = Server::start(1, disk(zxid(2, 3)), false);
     let mut server = Server::serving(zxid(1, 4));
     server.hear_all([proposal(2, 1), commit(2, 1), proposal(2, 2), proposal(2, 3)]);
@@ -302,7 +302,7 @@ fn zookeeper_2307_an_epoch_is_promised_when_its_file_is_written() {
 
 /// If followers do not report the new epoch, a joining server cannot find a quorum of matching votes.
 #[test]
-fn zookeeper_1805_1818_whoever_follows_says_the_epoch_in_which_it_follows() {
+fn zookeeper_1805_1818_a_follower_reports_its_current_epoch_in_votes() {
     let mut server = Server::serving(zxid(1, 4));
     let vote = Vote { leader: ServerId(2), zxid: zxid(1, 3), peer_epoch: Epoch(1) };
     let notification = Notification { state: ServerState::Looking, vote, election_epoch: 1, version: 2, config: None };
@@ -316,7 +316,7 @@ fn zookeeper_1805_1818_whoever_follows_says_the_epoch_in_which_it_follows() {
 }
 
 #[test]
-fn every_way_to_synchronize_ends_in_the_history_of_the_leader() {
+fn every_synchronization_mode_yields_the_leaders_history() {
     for mode in [SyncMode::Diff, SyncMode::Trunc, SyncMode::Snap] {
         let mut server = Server::promised(zxid(1, 9));
         match mode {

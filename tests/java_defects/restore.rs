@@ -76,7 +76,7 @@ fn state(restored: Restored) -> (u64, Vec<(SessionId, i32)>, Zxid) {
 /// The defects affected sessions (3144), ephemeral znodes and closed sessions (3145, 3249), and pzxid and cversion (3125). The test
 /// compares digests and sessions for every combination of snapshot start, snapshot end and log end.
 #[test]
-fn zookeeper_3125_3144_3145_3249_a_replay_over_a_fuzzy_image_gives_the_same_state() {
+fn zookeeper_3125_3144_3145_3249_a_replay_over_a_fuzzy_snapshot_gives_the_same_state() {
     let life = life();
     for end in 1..=life.len() {
         let mut straight = restored();
@@ -96,7 +96,7 @@ fn zookeeper_3125_3144_3145_3249_a_replay_over_a_fuzzy_image_gives_the_same_stat
 
 /// ZooKeeper advanced its last zxid in the middle of a multi, so a snapshot with that zxid could contain only part of the multi.
 #[test]
-fn zookeeper_3127_a_multi_of_which_an_image_holds_a_part_is_whole_again() {
+fn zookeeper_3127_replay_completes_a_multi_that_is_partly_in_the_snapshot() {
     let parts = || vec![(OpCode::CREATE, create("/m", 1, false)), (OpCode::CREATE, create("/m/a", 1, false))];
     let multi = payload(2, FIRST, OpCode::MULTI, &Body::Multi(parts()));
     let mut straight = restored();
@@ -113,7 +113,7 @@ fn tree_of(restored: Restored) -> DataTree {
 }
 
 #[test]
-fn zookeeper_4743_a_version_is_the_one_of_the_txn() {
+fn zookeeper_4743_replay_takes_the_version_from_the_txn() {
     let mut twice = restored();
     twice.txn(&payload(1, FIRST, OpCode::CREATE, &create("/a", 1, false))).expect("a txn");
     for version in [i32::MAX, i32::MIN, -1, -1, 0] {
@@ -161,7 +161,7 @@ fn load(restored: &mut Restored, path: &str, acl: i64) {
 
 /// ACL reference counts are recomputed from the znodes. ZooKeeper could drop an ACL that was in use, or keep an unused one.
 #[test]
-fn zookeeper_3306_4846_uses_of_acls_are_counted_by_what_the_znodes_say() {
+fn zookeeper_3306_4846_acl_reference_counts_are_computed_from_the_znodes() {
     let mut image = restored();
     image.reset(true);
     image.acl(5, vec![entry(perms::READ)]).expect("an id");
@@ -179,7 +179,7 @@ fn zookeeper_3306_4846_uses_of_acls_are_counted_by_what_the_znodes_say() {
 
 /// The fuzzy snapshot already has the znode, with an ACL that a later txn set. ZooKeeper kept that ACL when it replayed the create.
 #[test]
-fn zookeeper_4689_4846_a_create_over_a_znode_of_the_image_has_its_own_acl() {
+fn zookeeper_4689_4846_a_replayed_create_replaces_the_acl_from_the_snapshot() {
     let mut image = restored();
     image.reset(true);
     image.acl(5, vec![entry(perms::READ)]).expect("an id");
@@ -196,7 +196,7 @@ fn zookeeper_4689_4846_a_create_over_a_znode_of_the_image_has_its_own_acl() {
 
 /// ZooKeeper either fails to load such a snapshot, or opens the znode to everyone.
 #[test]
-fn zookeeper_4689_an_acl_that_the_map_does_not_hold_allows_nobody() {
+fn zookeeper_4689_a_dangling_acl_id_denies_all_access() {
     let mut image = restored();
     image.reset(true);
     for (path, id) in [("", -1), ("/zookeeper", -1), ("/a", 5)] {

@@ -32,7 +32,7 @@ fn frame(packet: &Packet) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_changed_bit_ends_the_link_and_counts_for_its_sender() {
+async fn a_flipped_bit_closes_the_link_and_is_attributed_to_the_sender() {
     let (leader, mut learner, link) = offered().await;
     let begin = learner.packet().await;
     learner.write_packets(&[begin]).await;
@@ -46,7 +46,7 @@ async fn a_changed_bit_ends_the_link_and_counts_for_its_sender() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_has_offered_checksums_is_not_heard_without() {
+async fn a_learner_that_offers_checksums_but_omits_them_is_disconnected() {
     let (leader, mut learner, link) = offered().await;
     learner.write_packets(&[proposal(1)]).await;
     leader.inbox.expect(Input::LearnerDisconnected(link)).await;

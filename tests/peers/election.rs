@@ -185,7 +185,7 @@ async fn a_port_that_is_taken_is_an_error_with_its_address() {
 
 /// The servers connect over IPv6 if it is available. A server that listens on all IPs must also accept IPv4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_meet_over_either_kind_of_address() {
+async fn servers_connect_over_ipv4_and_ipv6() {
     let has_ipv6 = std::net::TcpListener::bind(("::1", 0)).is_ok();
     let mut members = members(1..=2);
     for addresses in members.values_mut() {
@@ -206,7 +206,7 @@ async fn servers_meet_over_either_kind_of_address() {
 
 /// Two servers must connect although a third has an unresolvable name and a fourth never accepts connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn zookeeper_3756_3320_peers_that_cannot_be_found_keep_nobody_waiting() {
+async fn zookeeper_3756_3320_unreachable_peers_do_not_delay_other_connections() {
     let mut members = members(1..=4);
     members.get_mut(&ServerId(3)).expect("a member")[0].host = "nowhere.invalid".to_owned();
     let deaf = std::net::TcpListener::bind(("127.0.0.1", election_port(&members, 4))).expect("a free port");
@@ -224,7 +224,7 @@ async fn zookeeper_3756_3320_peers_that_cannot_be_found_keep_nobody_waiting() {
 
 /// ZOOKEEPER-3188, 3720: ZooKeeper before 3.6 rejects the multi-address greeting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn zookeeper_3188_3720_greetings_have_the_form_of_one_address_unless_told_otherwise() {
+async fn zookeeper_3188_3720_greetings_use_the_single_address_format_by_default() {
     let config = paddock::config::Settings::embedded_default(std::path::Path::new("."));
     assert!(!config.peers.multi_address_enabled);
     for (is_multi_address, version) in [(false, -65_536_i64), (true, -65_535)] {

@@ -101,7 +101,7 @@ async fn an_invalid_frame_length_ends_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_a_flood_of_votes_the_last_one_counts() {
+async fn a_burst_of_votes_is_coalesced_and_the_last_is_delivered() {
     let members = members([1, 5]);
     let server = start(1, &members).await;
     let mut raw = Raw::connect(election_port(&members, 1)).await;
@@ -116,7 +116,7 @@ async fn of_a_flood_of_votes_the_last_one_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn servers_outside_the_configuration_have_a_limit() {
+async fn connections_from_non_members_are_limited() {
     let members = members([1, 5]);
     let server = start(1, &members).await;
     let port = election_port(&members, 1);
@@ -220,7 +220,7 @@ async fn links_are_not_read_while_the_inbox_is_full() {
 }
 
 /// Makes `learner` connect to `listener` as its leader, and returns the leader's end of the connection.
-async fn false_leader(learner: &Server, listener: &tokio::net::TcpListener) -> Raw {
+async fn mock_leader(learner: &Server, listener: &tokio::net::TcpListener) -> Raw {
     learner.inbox.clear();
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(2) });
     let (stream, _) = soon("the learner", listener.accept()).await.expect("a connection");
@@ -246,7 +246,7 @@ async fn invalid_packets_of_a_leader_end_the_link() {
         [head(-1), 1_i32.to_be_bytes().to_vec(), i32::MAX.to_be_bytes().to_vec()].concat(),
     ];
     for bytes in nonsense {
-        let mut raw = false_leader(&learner, &listener).await;
+        let mut raw = mock_leader(&learner, &listener).await;
         raw.write_packets(&[proposal(1)]).await;
         raw.write(&bytes).await;
         raw.closed().await;
@@ -256,7 +256,7 @@ async fn invalid_packets_of_a_leader_end_the_link() {
         let expected = [Input::LeaderConnected(LINK), Input::LeaderPacket(LINK, proposal(1)), Input::LeaderDisconnected(LINK)];
         assert_eq!(inputs, expected, "what came before the nonsense counts");
     }
-    let mut half = false_leader(&learner, &listener).await;
+    let mut half = mock_leader(&learner, &listener).await;
     half.write(&head(100)).await;
     drop(half);
     learner.inbox.expect(Input::LeaderDisconnected(LINK)).await;
@@ -271,7 +271,7 @@ async fn the_link_to_a_silent_leader_times_out() {
     let learner = start_with(settings).await;
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", quorum_port(&members, 2))).await.expect("a free port");
     for beginning in [&[][..], &[0, 0, 0, 2, 0], b"\0\0\0\x02\0\0\0\x01\0\0\0\x01\0\0\0\x10half"] {
-        let mut raw = false_leader(&learner, &listener).await;
+        let mut raw = mock_leader(&learner, &listener).await;
         raw.write(beginning).await;
         raw.closed().await;
         learner.inbox.expect(Input::LeaderDisconnected(LINK)).await;

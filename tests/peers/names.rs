@@ -86,7 +86,7 @@ async fn follow(learner: &Server, leader: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn look_ups_may_take_longer_than_every_limit() {
+async fn servers_connect_even_if_dns_is_slower_than_every_timeout() {
     let members = named(1..=2);
     let resolver = || Arc::new(Fake { delay: Duration::from_millis(1500), ..Arc::into_inner(Fake::new([(1, 1), (2, 1)])).expect("new") });
     let with = |sid| {
@@ -101,7 +101,7 @@ async fn look_ups_may_take_longer_than_every_limit() {
 
 /// Cached addresses are needed on both sides: the leader binds to its own hostname, and learners connect to that hostname.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_addresses_count_while_no_name_server_answers() {
+async fn cached_addresses_are_used_while_dns_is_down() {
     for hangs in [true, false] {
         let members = named(1..=2);
         let resolvers = [Fake::new([(1, 1), (2, 1)]), Fake::new([(1, 1), (2, 1)])];
@@ -147,7 +147,7 @@ async fn servers_are_found_when_their_names_appear_and_when_they_move() {
 
 /// One of two addresses has a name that cannot be looked up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_without_an_answer_keeps_no_other_address_waiting() {
+async fn a_hanging_lookup_does_not_delay_other_addresses() {
     let mut members = named(1..=2);
     let MemberAddress { quorum_port, election_port, .. } = members[&ServerId(2)][0];
     for addresses in members.values_mut() {

@@ -45,7 +45,7 @@ async fn closed(port: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_of_the_two_ports_is_open_at_a_time() {
+async fn the_quorum_and_observer_master_ports_are_never_both_open() {
     let (port, of) = agreed();
     let server = start_with(of(2)).await;
     let quorum = quorum_port(&of(2).members, 2);

@@ -41,7 +41,7 @@ async fn a_probe_fails_only_if_the_kernel_accepts_no_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn either_end_replaces_a_link_that_carries_nothing() {
+async fn either_end_can_redial_an_election_link() {
     let members = members(1..=2);
     let servers = [start(1, &members).await, start(2, &members).await];
     for (own, other) in [(1, 2), (2, 1)] {

@@ -36,7 +36,7 @@ fn snap(length: usize) -> Packet {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_stands_between_the_packets_before_and_behind_it() {
+async fn a_snapshot_keeps_its_order_among_the_packets() {
     send_snapshots(introduction()).await;
     send_snapshots(offer()).await;
 }
@@ -102,7 +102,7 @@ async fn a_bad_snapshot_ends_the_link() {
 
 /// The leader queues more history for a learner only while that learner's output queue is short.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn room_comes_when_the_learner_has_read() {
+async fn queue_space_is_reported_once_the_learner_has_read() {
     let members = members(1..=2);
     let leader = start(2, &members).await;
     leader.peers.carry_out(&NetworkOp::OpenQuorumPort);

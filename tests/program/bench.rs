@@ -33,7 +33,7 @@ fn json(output: &Output) -> Value {
 }
 
 /// Checks the invariants of a successful result, and that it contains exactly these kinds of operations.
-fn assert_sound(result: &Value, kinds: &[&str]) {
+fn assert_valid_result(result: &Value, kinds: &[&str]) {
     assert!(result["operations"].as_u64() > Some(0), "{result:#}");
     assert_eq!((&result["failures"], &result["disorder"]), (&0.into(), &0.into()), "{result:#}");
     let rows = result["kinds"].as_object().expect("kinds are a map");
@@ -68,19 +68,19 @@ fn every_workload_measures_and_leaves_nothing_behind() {
         for (workload, kinds) in cases {
             let common = ["-n", "400", "-d", "2m", "-w", "100ms", "--json"];
             let arguments: Vec<&str> = workload.iter().copied().chain([address.as_str()]).chain(common).collect();
-            scope.spawn(move || assert_sound(&json(&bench(&arguments)), kinds));
+            scope.spawn(move || assert_valid_result(&json(&bench(&arguments)), kinds));
         }
     });
     assert_eq!(node_count(&server), before);
 }
 
 #[test]
-fn a_fixed_rate_and_a_number_of_operations_are_kept() {
+fn the_requested_rate_and_operation_count_are_respected() {
     let server = start();
     let pid = server.process.id().to_string();
     let arguments = ["set", &server.address(), "-c", "4", "-r", "2000", "-n", "1000", "-d", "2m", "-w", "0s", "--json", "--pids", &pid];
     let result = json(&bench(&arguments));
-    assert_sound(&result, &["set"]);
+    assert_valid_result(&result, &["set"]);
     assert_eq!(result["operations"], 1_000);
     let seconds = result["seconds"].as_f64().expect("a time");
     assert!(seconds >= 0.499, "a thousand at two thousand per second take half a second: {result:#}");
@@ -92,8 +92,8 @@ fn two_targets_are_compared_in_turns() {
     let (one, two) = (start(), start());
     let arguments = ["get", &one.address(), "--compare", &two.address(), "--rounds", "2", "-n", "400", "-d", "2m", "-w", "50ms", "--json"];
     let result = json(&bench(&arguments));
-    assert_sound(&result["a"], &["get"]);
-    assert_sound(&result["b"], &["get"]);
+    assert_valid_result(&result["a"], &["get"]);
+    assert_valid_result(&result["b"], &["get"]);
     assert_eq!((&result["rounds"], &result["b"]["target"]), (&2.into(), &two.address().into()));
     let ratio = result["b_to_a"]["ops/s"].as_f64().expect("a ratio");
     let rate = |side: &str| result[side]["operations_per_second"].as_f64().expect("a rate");
@@ -126,12 +126,12 @@ fn an_interrupt_gives_the_result_so_far_and_cleans_up() {
     let (process, _stderr) = start_long(&server.address(), "create");
     assert!(node_count(&server) > before, "there is something to clean up");
     let result = json(&interrupt(process));
-    assert_sound(&result, &["create"]);
+    assert_valid_result(&result, &["create"]);
     assert_eq!(node_count(&server), before);
 }
 
 #[test]
-fn a_server_that_dies_costs_silence_and_reconnects_but_not_the_run() {
+fn a_run_survives_a_server_crash_and_reports_the_pause_and_reconnects() {
     let mut server = start();
     let before = node_count(&server);
     let (process, _stderr) = start_long(&server.address(), "failover");
@@ -159,7 +159,7 @@ fn a_server_that_dies_costs_silence_and_reconnects_but_not_the_run() {
 }
 
 #[test]
-fn a_run_without_a_reader_is_finished_and_cleaned_up() {
+fn a_run_with_closed_output_finishes_and_cleans_up() {
     let server = start();
     let before = node_count(&server);
     let closed = || std::io::pipe().expect("a pipe").1;

@@ -178,7 +178,7 @@ fn a_fixed_port_is_used_and_can_be_used_again_at_once() {
 }
 
 #[test]
-fn mistakes_are_named_and_leave_nothing_behind() {
+fn startup_errors_are_reported_and_leave_no_processes_or_files() {
     let temporary = TempDir::new().expect("a directory");
     let taken = free_port();
     let _listener = TcpListener::bind(("127.0.0.1", taken)).expect("a free port");

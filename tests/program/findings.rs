@@ -86,7 +86,7 @@ fn status_names_the_error_of_a_failed_start() {
 }
 
 #[test]
-fn status_does_not_hang_with_the_data_directory() {
+fn status_does_not_block_on_a_hung_data_directory() {
     let folder = configured(&format!("clientPort={}\n", free_port()));
     fs::create_dir(folder.path().join("data")).expect("writable");
     // Opening a pipe without a writer blocks, as a hung disk does.

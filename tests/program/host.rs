@@ -32,7 +32,7 @@ fn only_a_setting_raises_the_thread_count() {
 }
 
 #[test]
-fn many_cores_leave_the_memory_to_the_tree() {
+fn a_high_core_count_does_not_reduce_the_memory_for_the_tree() {
     let [few, many] = [2, 128].map(|cores| {
         let mut server = launch_on(&format!("HOST_CORES={cores}"), "paddock.memory=256MiB\nforceSync=no\n");
         server.await_serving();
@@ -45,7 +45,7 @@ fn many_cores_leave_the_memory_to_the_tree() {
 }
 
 #[test]
-fn a_refused_thread_names_the_limits() {
+fn a_thread_spawn_failure_names_the_relevant_limits() {
     // The refused thread is the log writer, the first worker, a later worker, and a client thread.
     for limit in [0, 1, 10, 40] {
         let mut server = launch_on(&format!("HOST_THREADS={limit}"), "paddock.threads=24");

@@ -24,7 +24,7 @@ fn assert_ends(output: &Output, code: i32, parts: &[&str]) {
 }
 
 #[test]
-fn a_server_that_stands_alone_is_whole_and_has_no_spare() {
+fn a_standalone_server_passes_the_check_without_redundancy() {
     let server = Server::standalone("4lw.commands.whitelist=*\n");
     let address = server.address();
     let config = server.path("zoo.cfg");
@@ -43,7 +43,7 @@ fn a_server_that_stands_alone_is_whole_and_has_no_spare() {
 }
 
 #[test]
-fn what_is_not_so_is_not_now() {
+fn a_failed_check_gives_the_verdict_not_now() {
     let server = Server::standalone("4lw.commands.whitelist=*\n");
     let address = server.address();
     let lines = ["runs Paddock", "not now: blocking problems: 1"];
@@ -84,7 +84,7 @@ fn a_server_that_starts_during_the_check_is_not_replaced_again() {
 }
 
 #[test]
-fn wrong_arguments_are_told_apart() {
+fn invalid_arguments_are_distinguished_from_failed_checks() {
     assert_ends(&migrate(&["check", "host:x"]), 2, &["\"x\" is not a port"]);
     assert_ends(&migrate(&["check"]), 2, &["Usage"]);
     assert_ends(

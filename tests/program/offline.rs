@@ -62,7 +62,7 @@ fn boundaries(path: &Path) -> Vec<u64> {
 }
 
 #[test]
-fn damage_in_a_log_is_reported_at_its_record() {
+fn log_corruption_is_reported_at_the_affected_record() {
     let dir = server("standalone");
     let path = &files(&dir, "log.")[0];
     let offsets = boundaries(path);
@@ -89,7 +89,7 @@ fn damage_in_a_log_is_reported_at_its_record() {
 }
 
 #[test]
-fn damage_in_a_snapshot_is_noticed_at_every_byte() {
+fn snapshot_corruption_is_detected_at_every_byte() {
     for kind in ["standalone", "gzip", "snappy"] {
         let dir = server(kind);
         let path = &files(&dir, "snapshot.")[0];
@@ -166,7 +166,7 @@ fn newest(dir: &TempDir, prefix: &str) -> PathBuf {
 }
 
 #[test]
-fn a_sound_directory_needs_no_repair() {
+fn an_intact_directory_needs_no_repair() {
     let dir = server("standalone");
     let (code, report) = repair(&dir, &[]);
     assert_eq!((code, &report["steps"]), (Some(0), &Value::Array(vec![])), "{report:#}");
@@ -183,7 +183,7 @@ fn a_flipped_bit_in_the_log_is_corrected() {
 }
 
 #[test]
-fn a_damaged_record_costs_what_follows_it_or_a_part_of_it() {
+fn repairing_a_corrupt_record_requires_accepting_data_loss() {
     for (from, to) in [(8, 12), (32, 40)] {
         assert_repaired("standalone", true, |dir| {
             let log = newest(dir, "log.");
@@ -194,7 +194,7 @@ fn a_damaged_record_costs_what_follows_it_or_a_part_of_it() {
 }
 
 #[test]
-fn a_damaged_newest_snapshot_is_moved_away() {
+fn a_corrupt_newest_snapshot_is_moved_aside() {
     assert_repaired("standalone", false, |dir| edit(&newest(dir, "snapshot."), |bytes| bytes.truncate(bytes.len() / 2)));
 }
 
@@ -204,12 +204,12 @@ fn leftovers_of_a_crash_are_removed() {
 }
 
 #[test]
-fn a_lost_log_file_is_said_to_be_lost() {
+fn a_missing_log_file_is_reported_as_data_loss() {
     assert_repaired("standalone", true, |dir| fs::remove_file(newest(dir, "log.")).expect("writable"));
 }
 
 #[test]
-fn the_header_of_a_log_is_written_again() {
+fn a_corrupt_log_header_is_rewritten() {
     for at in [0, 15] {
         assert_repaired("standalone", false, |dir| edit(&newest(dir, "log."), |bytes| bytes[at] ^= 1));
     }
@@ -228,7 +228,7 @@ fn a_missing_epoch_is_written_again() {
 }
 
 #[test]
-fn a_member_fetches_everything_again() {
+fn refetch_moves_the_data_aside_and_keeps_the_epochs() {
     let dir = server("member");
     let (code, report) = repair(&dir, &["--refetch", "--yes"]);
     assert_eq!(code, Some(0), "{report:#}");
@@ -296,7 +296,7 @@ fn assert_serves(dir: &TempDir, value: &str) {
 }
 
 #[test]
-fn a_wrong_snapshot_gives_way_to_an_older_one_and_the_log() {
+fn a_snapshot_with_a_digest_mismatch_is_replaced_by_an_older_one_and_the_log() {
     let dir = with_limit(true);
     garble(&newest(&dir, "snapshot."));
     assert_ends(&dir, "backup --config zoo.cfg backups", 1, "have a digest mismatch");
@@ -306,7 +306,7 @@ fn a_wrong_snapshot_gives_way_to_an_older_one_and_the_log() {
 }
 
 #[test]
-fn a_start_passes_over_a_wrong_snapshot_too() {
+fn startup_skips_a_snapshot_with_a_digest_mismatch() {
     let dir = with_limit(true);
     let server = start(&dir);
     assert_ends(&dir, &format!("cli --server {} create /later", server.address()), 0, "");
@@ -317,7 +317,7 @@ fn a_start_passes_over_a_wrong_snapshot_too() {
 }
 
 #[test]
-fn a_new_disk_for_the_log_needs_the_command_that_the_server_names() {
+fn a_replaced_log_disk_is_repaired_by_the_advised_command() {
     let dir = with_limit(false);
     edit(&dir.path().join("zoo.cfg"), |text| text.extend(b"dataLogDir=log\n"));
     fs::create_dir_all(dir.path().join("log/version-2")).expect("writable");
@@ -332,7 +332,7 @@ fn a_new_disk_for_the_log_needs_the_command_that_the_server_names() {
 }
 
 #[test]
-fn a_wrong_log_is_accepted_only_with_its_loss() {
+fn a_log_with_a_digest_mismatch_requires_accepting_data_loss() {
     let dir = with_limit(false);
     garble(&newest(&dir, "log."));
     assert_ends(&dir, "backup --config zoo.cfg backups", 1, "have a digest mismatch");
@@ -344,7 +344,7 @@ fn a_wrong_log_is_accepted_only_with_its_loss() {
 
 /// Earlier versions wrote such a snapshot after starting from a corrupt log.
 #[test]
-fn a_snapshot_with_the_digest_of_its_wrong_tree_is_found_out_by_the_log() {
+fn the_log_reveals_a_corrupt_snapshot_with_a_self_consistent_digest() {
     let dir = with_limit(false);
     let log = newest(&dir, "log.");
     garble(&log);
@@ -358,7 +358,7 @@ fn a_snapshot_with_the_digest_of_its_wrong_tree_is_found_out_by_the_log() {
 }
 
 #[test]
-fn a_short_copy_of_a_running_server_is_repaired_for_a_member() {
+fn an_incomplete_copy_of_a_running_server_is_repaired_for_a_member() {
     let (original, dir) = (with_limit(false), tempfile::tempdir().expect("a directory"));
     let server = start(&original);
     assert_ends(&original, &format!("cli --server {} set /limit 1", server.address()), 0, "");
@@ -378,7 +378,7 @@ fn a_short_copy_of_a_running_server_is_repaired_for_a_member() {
 }
 
 #[test]
-fn a_running_member_without_a_leader_has_no_backup_and_can_give_up() {
+fn a_leaderless_member_refuses_a_backup_and_can_accept_data_loss() {
     let dir = with_limit(false);
     assert_ends(&dir, "repair --config zoo.cfg --give-up --yes --accept-loss", 2, "standalone");
     configure(&dir, true);
@@ -395,7 +395,7 @@ fn a_running_member_without_a_leader_has_no_backup_and_can_give_up() {
 }
 
 #[test]
-fn a_store_that_cannot_be_identified_makes_way_for_the_leaders_data() {
+fn refetch_moves_an_unidentifiable_store_aside() {
     let dir = server("member");
     configure(&dir, true);
     fs::create_dir_all(dir.path().join("paddock-store/generation.1")).expect("writable");
@@ -405,7 +405,7 @@ fn a_store_that_cannot_be_identified_makes_way_for_the_leaders_data() {
 }
 
 #[test]
-fn a_member_with_a_damaged_epoch_file_fetches_everything_again() {
+fn refetch_works_with_a_corrupt_epoch_file() {
     for name in ["acceptedEpoch", "currentEpoch"] {
         let dir = server("member");
         fs::write(dir.path().join("version-2").join(name), "\0").expect("writable");

@@ -35,7 +35,7 @@ fn start_after(command: &str, lines: &str, prepare: impl FnOnce(&Path)) -> Serve
 }
 
 #[test]
-fn while_it_reads_its_data() {
+fn the_server_stops_cleanly_during_startup_recovery() {
     for signal in [Signal::TERM, Signal::INT] {
         let mut server = start("", |data| {
             // Opening a FIFO without a writer blocks, which keeps the server in recovery.
@@ -48,7 +48,7 @@ fn while_it_reads_its_data() {
 
 /// `jstack` and `jcmd` send SIGQUIT, a closing terminal sends SIGHUP, and log rotation often sends SIGUSR1.
 #[test]
-fn signals_that_do_not_stop_it() {
+fn diagnostic_and_reload_signals_do_not_stop_the_server() {
     let signals = [
         (Signal::QUIT, "SIGQUIT: state of the server"),
         (Signal::HUP, "configuration reloaded"),
@@ -68,7 +68,7 @@ fn signals_that_do_not_stop_it() {
 }
 
 #[test]
-fn while_it_cannot_listen_for_the_other_servers() {
+fn the_server_stops_cleanly_while_it_cannot_bind_the_election_port() {
     let mut server = start(UNREACHABLE_MEMBERS, |data| fs::write(data.join("myid"), "1").expect("the folder can be written"));
     server.wait_until(|server| server.log().contains("cannot listen on the election address"));
     assert_eq!(server.stop(Signal::TERM), Some(0));
@@ -76,7 +76,7 @@ fn while_it_cannot_listen_for_the_other_servers() {
 
 /// The port may belong to a ZooKeeper server that is still using these files, and that ignores Paddock's lock.
 #[test]
-fn whoever_listens_on_its_port_keeps_its_data_untouched() {
+fn the_data_is_untouched_if_another_process_has_the_client_port() {
     let other = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let lines = format!("clientPort={}\n", other.local_addr().expect("bound").port());
     let mut server = start(&lines, |data| fs::write(data.join("version-2/snapshot.5.tmp"), "under way").expect("writable"));
@@ -90,7 +90,7 @@ fn whoever_listens_on_its_port_keeps_its_data_untouched() {
 /// A member's logged txns may be uncommitted. If a ZooKeeper server took over the files and truncated those txns, it would restore them
 /// from the snapshot (ZOOKEEPER-1549).
 #[test]
-fn a_member_takes_no_snapshot_of_what_may_be_taken_back() {
+fn a_member_does_not_snapshot_possibly_uncommitted_txns() {
     let names = |server: &Server| {
         let entries = fs::read_dir(server.path("data/version-2")).expect("there");
         let names = entries.map(|entry| entry.expect("readable").file_name().into_string().expect("a name"));
@@ -112,7 +112,7 @@ fn a_member_takes_no_snapshot_of_what_may_be_taken_back() {
 
 /// If the server's log output goes to a full disk or a closed pipe, only the messages are lost.
 #[test]
-fn while_its_log_takes_nothing() {
+fn the_server_runs_although_its_log_output_fails() {
     let mut server = start("", |data| symlink("/dev/full", data.with_file_name(LOG)).expect("a link"));
     // The server already has /dev/full open. Replace the link, because reading the log through it would never end.
     fs::remove_file(server.path(LOG)).and_then(|()| fs::write(server.path(LOG), "")).expect("the folder can be written");
@@ -125,7 +125,7 @@ fn while_its_log_takes_nothing() {
 
 /// The server raises its soft limit on open files to the hard limit, as the JVM does.
 #[test]
-fn it_opens_as_many_files_as_it_may() {
+fn the_open_file_limit_is_raised_to_the_hard_limit() {
     let mut server = start_after("ulimit -Sn 64", "", |_| ());
     server.await_port();
     let limits = fs::read_to_string(format!("/proc/{}/limits", server.process.id())).expect("Linux has it");
@@ -162,7 +162,7 @@ fn writes_do_not_wait_for_the_fsync_of_the_synced_mark() {
 
 /// The thread that reads an unbatched write also syncs it, so another thread must take over its connections.
 #[test]
-fn a_hung_disk_holds_up_no_read_and_no_stop() {
+fn a_hung_disk_blocks_neither_reads_nor_shutdown() {
     let folder = TempDir::new().expect("a temporary folder");
     let hung = folder.path().join("hung");
     let mut server = start_with_hanging_disk(&hung);
@@ -189,7 +189,7 @@ fn begins_session(mut client: &TcpStream) -> bool {
 
 /// The log collector has stalled, so the pipe fills up and any write to it blocks.
 #[test]
-fn while_nobody_reads_its_log() {
+fn blocked_log_output_does_not_stall_the_server() {
     let folder = configured("maxClientCnxns=0\n");
     let mut command = Command::new(PADDOCK);
     command.arg("server").arg(folder.path().join("zoo.cfg")).stderr(Stdio::piped());
@@ -210,7 +210,7 @@ fn while_nobody_reads_its_log() {
 
 /// Clients must not use up the file descriptors, because the server would exit if it could not open its next log file.
 #[test]
-fn clients_leave_it_open_files() {
+fn clients_cannot_exhaust_the_file_descriptors() {
     let mut server = start_after("ulimit -n 100", "maxClientCnxns=0\n", |_| ());
     let port = server.await_port();
     let connect = || TcpStream::connect(("127.0.0.1", port)).expect("it listens");
@@ -222,7 +222,7 @@ fn clients_leave_it_open_files() {
 
 /// Connections that send nothing are closed to admit new clients, even under a low limit on open files.
 #[test]
-fn a_silent_crowd_keeps_nobody_out() {
+fn idle_connections_do_not_lock_out_new_clients() {
     let mut server = start_after("ulimit -n 100", "maxClientCnxns=0\nnio.sessionlessCnxnTimeout=600000\n", |_| ());
     let port = server.await_port();
     let connect = || TcpStream::connect(("127.0.0.1", port)).expect("it listens");
@@ -232,7 +232,7 @@ fn a_silent_crowd_keeps_nobody_out() {
 }
 
 #[test]
-fn it_does_not_begin_empty_next_to_the_data() {
+fn the_server_refuses_to_start_empty_if_data_is_nearby() {
     let put = |data: &Path, folder: &str| {
         fs::create_dir_all(data.join(folder)).expect("the folder can be written");
         fs::write(data.join(folder).join("snapshot.0"), "").expect("the folder can be written");

@@ -102,7 +102,7 @@ fn credentials_are_given_again_after_a_reconnect() {
 
 /// An otherwise idle program keeps its session alive by calling `wait` regularly, typically from another thread through a mutex.
 #[test]
-fn a_session_lives_by_its_pings_and_ends_without_them() {
+fn pings_keep_a_session_alive_and_it_expires_without_them() {
     let server = start();
     let short = Options { session_timeout_ms: 4_000, ..Options::default() };
     let session = Mutex::new(open(&server, &short));
@@ -128,7 +128,7 @@ fn a_session_lives_by_its_pings_and_ends_without_them() {
 }
 
 #[test]
-fn a_session_moves_on_from_servers_that_are_gone_or_silent() {
+fn a_session_skips_dead_and_unresponsive_servers() {
     let server = start();
     drop(open(&server, &Options::default()));
     // This listener accepts connections but never responds.

@@ -52,7 +52,7 @@ fn the_scripts_survive_an_upgrade_through_a_link() {
 }
 
 #[test]
-fn the_environment_next_to_zoo_cfg_is_read_or_named() {
+fn the_environment_file_beside_zoo_cfg_is_read_or_reported_as_ignored() {
     let host = Host::new();
     host.write("etc/environment", "JAVA_OPTS=-Dzookeeper.paddock.store=marker\n");
     host.prints("paddock switch zk --config-dir etc --yes", "does not read", true);
@@ -99,7 +99,7 @@ fn a_heap_limit_gets_a_warning_unless_another_limit_exists() {
 }
 
 #[test]
-fn unquoted_flags_in_debians_environment_count() {
+fn unquoted_flags_in_debians_environment_take_effect() {
     let host = Host::new();
     for (line, warns) in [
         ("JAVA_OPTS=-Xms1g FLAG", true),

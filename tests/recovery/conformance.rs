@@ -120,20 +120,20 @@ fn suite(fs: &dyn FileSystem, dir: &Path) {
 }
 
 #[test]
-fn the_real_file_system() {
+fn the_real_file_system_conforms() {
     let dir = tempfile::tempdir().expect("a directory");
     suite(&RealFileSystem, dir.path());
 }
 
 #[test]
-fn the_simulated_file_system() {
+fn the_simulated_file_system_conforms() {
     let sim = SimFileSystem::new();
     sim.create_dir_all(Path::new("/dir")).expect("made");
     suite(&sim, Path::new("/dir"));
 }
 
 #[test]
-fn faults_of_the_simulated_file_system() {
+fn the_simulated_file_system_injects_the_configured_faults() {
     let (sim, path) = (SimFileSystem::new(), Path::new("/file"));
     let mut file = sim.create(path).expect("made");
     let at = |fault| Faults { at_change: Some((sim.change_count(), fault)), ..Faults::default() };

@@ -99,7 +99,7 @@ fn start(setup: &Setup, sim: &SimFileSystem) -> Result<(Zxid, State), StorageErr
 }
 
 #[test]
-fn a_copy_of_a_running_server_has_all_that_was_acknowledged_before() {
+fn a_copy_of_a_running_server_has_all_earlier_acknowledged_writes() {
     let copies = std::env::var("COPIES").map_or(COPIES, |copies| copies.parse().expect("COPIES is a number"));
     let mut ahead = 0;
     for seed in 0..copies {

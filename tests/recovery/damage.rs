@@ -24,12 +24,12 @@ struct StoppedServer {
 }
 
 /// Builds a standalone server's data directory from two runs. The second run ends in a clean stop if `is_clean`, and else in a kill.
-fn rest(compression: Compression, is_clean: bool) -> StoppedServer {
-    rest_of(false, compression, is_clean)
+fn stopped_server(compression: Compression, is_clean: bool) -> StoppedServer {
+    stopped_server_with_role(false, compression, is_clean)
 }
 
-/// Like `rest`, but optionally for an ensemble member, which begins an epoch at the start and in the middle of each run.
-fn rest_of(is_member: bool, compression: Compression, is_clean: bool) -> StoppedServer {
+/// Like `stopped_server`, but optionally for an ensemble member, which begins an epoch at the start and in the middle of each run.
+fn stopped_server_with_role(is_member: bool, compression: Compression, is_clean: bool) -> StoppedServer {
     let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };
     let setup = Setup { is_member, ..Setup::new(log, compression, 1000) };
     let (sim, mut history, mut random) = (SimFileSystem::new(), History::new(), Random(7));
@@ -109,10 +109,10 @@ fn is_of_interest(bytes: &[u8], at: usize) -> bool {
 }
 
 #[test]
-fn every_flipped_bit() {
+fn no_flipped_bit_yields_a_wrong_state() {
     let lives = CODECS.into_iter().flat_map(|codec| [(false, codec, true), (false, codec, false)]);
     for (is_member, compression, is_clean) in lives.chain([(true, Compression::None, true), (true, Compression::None, false)]) {
-        let rest = rest_of(is_member, compression, is_clean);
+        let rest = stopped_server_with_role(is_member, compression, is_clean);
         let (mut served, mut refused) = (0, 0);
         for (path, bytes) in &rest.image.files {
             for at in (0..bytes.len()).step_by(stride()).filter(|&at| is_of_interest(bytes, at)).map(|at| at as u64) {
@@ -138,8 +138,8 @@ fn every_flipped_bit() {
 
 /// Removing a torn log tail must be durable, because the tail would count as corruption once the log continues in a new file.
 #[test]
-fn a_torn_end_that_was_cut_off_does_not_come_back() {
-    let mut rest = rest(Compression::None, false);
+fn the_truncation_of_a_torn_log_tail_is_durable() {
+    let mut rest = stopped_server(Compression::None, false);
     let path = rest.named("log.").into_iter().max_by_key(|path| (path.as_os_str().len(), path.clone())).expect("a log file");
     let bytes = &rest.image.files[&path];
     let whole = bytes[..=bytes.iter().rposition(|&byte| byte != 0).expect("a record")].to_vec();
@@ -152,9 +152,9 @@ fn a_torn_end_that_was_cut_off_does_not_come_back() {
 }
 
 #[test]
-fn every_unreadable_sector() {
+fn no_unreadable_sector_yields_a_wrong_state() {
     for compression in CODECS {
-        let rest = rest(compression, true);
+        let rest = stopped_server(compression, true);
         for (path, bytes) in &rest.image.files {
             for at in (0..bytes.len() as u64).step_by(512) {
                 let sim = SimFileSystem::from_image(&rest.image);
@@ -169,9 +169,9 @@ fn every_unreadable_sector() {
 }
 
 #[test]
-fn every_file_missing_or_cut_short() {
+fn missing_or_truncated_files_are_recovered_from_or_reported() {
     for (is_member, is_clean) in [(false, true), (false, false), (true, true), (true, false)] {
-        let rest = rest_of(is_member, Compression::None, is_clean);
+        let rest = stopped_server_with_role(is_member, Compression::None, is_clean);
         for path in rest.names() {
             let mut image = rest.image.clone();
             let bytes = image.files.remove(&path).expect("listed");
@@ -194,8 +194,8 @@ fn every_file_missing_or_cut_short() {
 }
 
 #[test]
-fn permission_denied_on_every_file() {
-    let rest = rest(Compression::None, true);
+fn no_inaccessible_file_yields_a_wrong_state() {
+    let rest = stopped_server(Compression::None, true);
     let dir = PathBuf::from("/data/version-2");
     for path in rest.names().into_iter().chain([dir]) {
         let sim = SimFileSystem::from_image(&rest.image);
@@ -209,9 +209,9 @@ fn permission_denied_on_every_file() {
 
 /// A log file may be read-only because the server was once started as root. The server must still start, and use a new log file.
 #[test]
-fn log_files_of_another_user() {
+fn read_only_log_files_do_not_prevent_startup() {
     for is_clean in [true, false] {
-        let rest = rest(Compression::None, is_clean);
+        let rest = stopped_server(Compression::None, is_clean);
         for path in rest.named("log.") {
             for torn in [&b""[..], b"the beginning of a record"] {
                 let mut image = rest.image.clone();
@@ -232,8 +232,8 @@ fn log_files_of_another_user() {
 }
 
 #[test]
-fn unexpected_files() {
-    let rest = rest(Compression::None, true);
+fn unexpected_files_do_not_yield_a_wrong_state() {
+    let rest = stopped_server(Compression::None, true);
     let header = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
     let next = format!("log.{:x}", rest.last.0 + 1);
     let cases: [(&str, &[u8], Outcome); 13] = [
@@ -262,8 +262,8 @@ fn unexpected_files() {
 }
 
 #[test]
-fn a_directory_in_use() {
-    let rest = rest(Compression::None, true);
+fn a_directory_in_use_is_refused() {
+    let rest = stopped_server(Compression::None, true);
     let sim = SimFileSystem::from_image(&rest.image);
     let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
     let held = rest.setup.recover(&fs).expect("free");

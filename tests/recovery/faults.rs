@@ -118,7 +118,7 @@ impl ServerRun {
     }
 
     /// Checks recovery after the process has ended: from the page cache as after a kill, and from the images that a power cut could leave.
-    fn check_what_is_left(&mut self, what: &str) {
+    fn check_recovery(&mut self, what: &str) {
         let mut disk = Disk::from_image(&SimFileSystem::empty_image());
         self.sim.take_journal().iter().for_each(|op| disk.apply(op));
         let mut random = self.random.clone();
@@ -153,7 +153,7 @@ fn live(seed: u64, change: u64, fault: Fault) -> End {
         Ok(()) if life.went_on => End::WentOn,
         Ok(()) => End::Untouched,
     };
-    life.check_what_is_left(&what);
+    life.check_recovery(&what);
     end
 }
 
@@ -229,23 +229,23 @@ fn an_epoch_is_adopted_before_its_first_txn_is_logged() {
 }
 
 #[test]
-fn every_change_fails() {
+fn acknowledged_txns_survive_a_failure_of_any_disk_operation() {
     (0..3).for_each(|seed| sweep(seed, &[Fault::Error]));
 }
 
 #[test]
-fn every_write_is_short() {
+fn acknowledged_txns_survive_any_short_write() {
     (3..6).for_each(|seed| sweep(seed, &[Fault::Short(1), Fault::Short(30)]));
 }
 
 #[test]
-fn the_disk_is_full_from_every_change_on() {
+fn acknowledged_txns_survive_a_disk_that_fills_up_at_any_point() {
     (6..9).for_each(|seed| sweep(seed, &[Fault::Full(0), Fault::Full(100)]));
 }
 
 /// An older version left the lock file empty, and the snapshot disk is full. The directories must still open, so that a purge can run.
 #[test]
-fn a_full_disk_does_not_keep_the_directories_closed() {
+fn the_directories_can_be_opened_on_a_full_disk() {
     let setup = Setup { log_dir: "/logs", ..setup(0) };
     let sim = SimFileSystem::new();
     let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());

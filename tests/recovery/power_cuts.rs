@@ -64,7 +64,7 @@ fn run_until(what: &str, first_seed: u64, images: u64, steps: u64, images_per_mo
 }
 
 #[test]
-fn fixed_seeds() {
+fn acknowledged_txns_survive_with_fixed_seeds() {
     if let Some(seed) = std::env::var("POWER_CUT_SEED").ok().and_then(|text| text.parse().ok()) {
         for (steps, images_per_moment) in [(STEPS, IMAGES_PER_MOMENT), (STEPS_EXHAUSTIVE, IMAGES_PER_MOMENT_EXHAUSTIVE)] {
             run(seed, steps, images_per_moment);
@@ -76,7 +76,7 @@ fn fixed_seeds() {
 }
 
 #[test]
-fn with_a_disk_store() {
+fn acknowledged_txns_survive_with_a_disk_store() {
     let (started, mut counts) = (Instant::now(), Counts::default());
     while counts.images < wanted() || (counts.installations.min(counts.truncations) == 0 && counts.workloads < 20) {
         counts = counts.plus(run_with(Workload::with_disk_store, 1 + counts.workloads, STEPS, IMAGES_PER_MOMENT_DISK_STORE));
@@ -87,13 +87,13 @@ fn with_a_disk_store() {
 }
 
 #[test]
-fn fresh_seeds() {
+fn acknowledged_txns_survive_with_fresh_seeds() {
     // Only the long run draws new seeds, so that `make test` gives the same result each time.
     let first_seed = if std::env::var_os("POWER_CUT_IMAGES").is_some() { RandomState::new().hash_one(0) >> 16 } else { 1 << 32 };
     run_until("fresh seeds", first_seed, wanted(), STEPS, IMAGES_PER_MOMENT);
 }
 
 #[test]
-fn every_image_of_short_workloads() {
+fn acknowledged_txns_survive_in_every_image_of_short_workloads() {
     run_until("short workloads", 1_000_000, wanted(), STEPS_EXHAUSTIVE, IMAGES_PER_MOMENT_EXHAUSTIVE);
 }

@@ -51,7 +51,7 @@ fn member(setup: Setup) -> Setup {
 }
 
 /// Builds a data directory with several log files and snapshots by running a server three times.
-fn rest(seed: u64, setup: Setup) -> StoppedServer {
+fn stopped_server(seed: u64, setup: Setup) -> StoppedServer {
     let (sim, mut history, mut random) = (SimFileSystem::new(), History::new(), Random(seed));
     for run in 0..3 {
         let (mut server, _) = Server::start(Arc::new(sim.clone()), &setup, NOW).expect("a sound disk");
@@ -78,8 +78,8 @@ fn rest(seed: u64, setup: Setup) -> StoppedServer {
 }
 
 /// Returns a member's directory after its first start with a disk store, and the store's zxid. Later txns in the log are uncommitted.
-fn rest_with_disk_store(seed: u64, setup: Setup) -> (StoppedServer, Zxid) {
-    let mut rest = rest(seed, member(setup));
+fn stopped_server_with_disk_store(seed: u64, setup: Setup) -> (StoppedServer, Zxid) {
+    let mut rest = stopped_server(seed, member(setup));
     rest.setup.store = Some(rest.setup.random_store(&mut Random(seed)));
     let sim = SimFileSystem::from_image(&rest.image);
     let (_, start) = inspect_and_recover(&rest.setup, &sim).expect("a sound disk");
@@ -98,7 +98,7 @@ fn find(setup: &Setup, sim: &SimFileSystem, inspects: bool) -> Result<Found, Sto
 
 /// Returns the snapshot that a leader with a different history would send, with its zxid and state.
 fn stream(seed: u64) -> (Vec<u8>, Found) {
-    let other = rest(seed, setup(Compression::None, DATA_DIR));
+    let other = stopped_server(seed, setup(Compression::None, DATA_DIR));
     let fs: Arc<dyn FileSystem> = Arc::new(SimFileSystem::from_image(&other.image));
     let (_, mut start) = other.setup.recover(&fs).expect("a sound disk");
     let found = (start.report.last_zxid, State::of(&start.tree, start.sessions.iter().copied()));
@@ -287,7 +287,7 @@ fn targets(rest: &StoppedServer) -> impl Iterator<Item = (HistoryChange, Found)>
 fn truncations_survive_power_cuts() {
     let (mut images, mut starts) = (0, 0);
     for (seed, setup) in places().into_iter().enumerate() {
-        let rest = rest(seed as u64 + 1, setup);
+        let rest = stopped_server(seed as u64 + 1, setup);
         for (act, new) in targets(&rest) {
             let mut check = Check::new(&rest, new);
             check.power_cuts(&act, &format!("{seed}, truncated to {}", new.0));
@@ -302,7 +302,7 @@ fn truncations_survive_power_cuts() {
 fn installations_survive_power_cuts() {
     let (mut images, mut starts) = (0, 0);
     for (seed, setup) in places().into_iter().enumerate() {
-        let rest = rest(seed as u64 + 4, setup);
+        let rest = stopped_server(seed as u64 + 4, setup);
         let (bytes, (_, state)) = stream(seed as u64 + 9);
         let ends = rest.history.ends(rest.last);
         // Snapshot zxids: the first txn, the middle, between the newest snapshot and the log's end, the last txn, and a later epoch.
@@ -318,7 +318,7 @@ fn installations_survive_power_cuts() {
 
 #[test]
 fn truncations_and_installations_survive_faults() {
-    let rest = rest(11, setup(Compression::None, "/logs"));
+    let rest = stopped_server(11, setup(Compression::None, "/logs"));
     let (bytes, (_, state)) = stream(12);
     let install = (HistoryChange::Install(Zxid(3), bytes), (Zxid(3), state));
     let acts: Vec<_> = targets(&rest).filter(|(_, (to, _))| to.0 % 3 == 1).chain([install]).collect();
@@ -331,7 +331,7 @@ fn truncations_and_installations_survive_faults() {
 
 #[test]
 fn replacements_with_a_disk_store_survive_power_cuts_and_faults() {
-    let ((rest, stored), (bytes, (_, state))) = (rest_with_disk_store(21, setup(Compression::None, "/logs")), stream(22));
+    let ((rest, stored), (bytes, (_, state))) = (stopped_server_with_disk_store(21, setup(Compression::None, "/logs")), stream(22));
     let (mut acts, below): (Vec<_>, Vec<_>) = targets(&rest).partition(|(_, (to, _))| *to >= stored);
     assert!(acts.len() > 2 && below.len() > 2, "the store is at {stored}");
     for (act, new) in below {
@@ -354,7 +354,7 @@ fn replacements_with_a_disk_store_survive_power_cuts_and_faults() {
 /// Recovery also completes an interrupted snapshot installation on a file system without hard links.
 #[test]
 fn installations_without_links_survive_kills() {
-    let rest = rest(13, setup(Compression::None, DATA_DIR));
+    let rest = stopped_server(13, setup(Compression::None, DATA_DIR));
     let (bytes, (_, state)) = stream(14);
     let act = HistoryChange::Install(Zxid(2), bytes);
     Check::new(&rest, (Zxid(2), state)).faults(&act, Fault::Error, true, "no links");
@@ -372,8 +372,8 @@ fn foreign_log(zxid: Zxid) -> Arc<Vec<u8>> {
 
 /// ZooKeeper ignores an interrupted truncation or installation, and keeps writing. Its txns must survive when Paddock starts again.
 #[test]
-fn what_another_server_did_meanwhile_stays() {
-    let (rest, (bytes, _)) = (rest(17, member(setup(Compression::None, "/logs"))), stream(18));
+fn txns_that_zookeeper_wrote_after_an_interrupted_replacement_survive() {
+    let (rest, (bytes, _)) = (stopped_server(17, member(setup(Compression::None, "/logs"))), stream(18));
     let (ends, last) = (rest.history.ends(rest.last), Zxid(0x9_0000_0001));
     let middle = ends[ends.len() / 2];
     for act in [HistoryChange::Truncate(middle), HistoryChange::Install(middle, bytes)] {
@@ -400,7 +400,7 @@ fn what_another_server_did_meanwhile_stays() {
 /// If the snapshot of an interrupted installation becomes corrupt, recovery must not delete the old history.
 #[test]
 fn a_corrupt_snapshot_does_not_replace_anything() {
-    let rest = rest(15, setup(Compression::None, DATA_DIR));
+    let rest = stopped_server(15, setup(Compression::None, DATA_DIR));
     let mut image = rest.image.clone();
     image.files.insert("/data/version-2/paddock-install.5".into(), Arc::new(b"ZKSN and then nothing of sense".to_vec()));
     let sim = SimFileSystem::from_image(&image);
@@ -415,7 +415,7 @@ fn a_corrupt_snapshot_does_not_replace_anything() {
 /// A refused truncation, and a snapshot that cannot be loaded, must leave the state and the files unchanged.
 #[test]
 fn a_refused_operation_changes_nothing() {
-    let rest = rest(16, setup(Compression::None, DATA_DIR));
+    let rest = stopped_server(16, setup(Compression::None, DATA_DIR));
     let state = rest.history.state(rest.last).expect("the last state");
     let sim = SimFileSystem::from_image(&rest.image);
     let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());

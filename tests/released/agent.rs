@@ -69,7 +69,7 @@ fn status_shows_the_recorded_znodes() {
 }
 
 #[test]
-fn terms_and_the_local_copy_go_on() {
+fn terms_and_the_local_copy_continue_after_an_upgrade() {
     for agents in recorded("agent") {
         let (folder, (before, holder)) = (unpack(&agents.join("stopped")), recorded_role(&agents));
         let server = Server::start(folder.path(), "");

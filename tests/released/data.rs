@@ -161,7 +161,7 @@ fn history_names_the_recorded_writer() {
 
 /// Keeping only the first snapshot forces a replay of the whole log, which must reproduce the released server's digests.
 #[test]
-fn logs_lead_to_the_recorded_digest() {
+fn log_replay_reproduces_the_recorded_digest() {
     for release in releases() {
         for name in ["standalone", "gzip", "snappy"] {
             let recorded = release.join(name);
@@ -184,7 +184,7 @@ fn logs_lead_to_the_recorded_digest() {
 
 /// Starts two servers on copies of one recorded data directory. They must serve the recorded tree in a later epoch.
 #[test]
-fn members_go_on_after_their_epoch() {
+fn members_continue_in_a_later_epoch() {
     for release in releases() {
         let recorded = release.join("member");
         let listing = read_json(recorded.join("listing.json"));

@@ -54,7 +54,7 @@ fn assert_repairs(server: &Server, count: u8) {
 
 /// Two of three are a quorum only if both trust their data.
 #[test]
-fn repaired_members_vote_and_leave_the_kept_files() {
+fn repaired_members_vote_and_preserve_the_quarantined_files() {
     for member in recorded("repaired") {
         let (folders, listing) = ([unpack_member(&member), unpack_member(&member)], read_json(member.join("listing.json")));
         let before = kept(&folders[0]);

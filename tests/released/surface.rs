@@ -53,7 +53,7 @@ fn assert_in_help(help: &str, line: &str, options: &Value) {
 }
 
 #[test]
-fn options_are_there_with_their_defaults() {
+fn released_options_keep_their_defaults() {
     let (bench, migrate) =
         (bench::Arguments::augment_args(Command::new("bench")), migrate::Arguments::augment_args(Command::new("migrate")));
     for surface in surfaces() {
@@ -156,7 +156,7 @@ fn entries(part: &Value) -> impl Iterator<Item = (&String, &Value)> {
 }
 
 #[test]
-fn tools_print_their_keys() {
+fn tools_print_their_released_json_keys() {
     for release in releases() {
         let (surface, folder) = (read_json(release.join("surface.json")), unpack(&release.join("standalone")));
         let mut tools: Vec<_> = entries(&surface["tools"]).collect();
@@ -275,7 +275,7 @@ fn exit_codes_keep_their_meaning() {
 
 /// Checks that the calls for embedding a server still compile, and spot-checks their results.
 #[test]
-fn public_functions_of_the_server_are_there() {
+fn released_server_functions_still_exist() {
     let environment: [(String, String); 0] = [];
     let loaded: config::Loaded = config::embedded(Path::new("data"), &environment).expect("the embedded configuration is valid");
     let arguments = ["2181".to_owned(), "data".to_owned(), "3000".to_owned(), "60".to_owned()];
@@ -291,7 +291,7 @@ fn public_functions_of_the_server_are_there() {
 }
 
 #[test]
-fn public_items_of_jute_are_there() {
+fn released_jute_items_still_exist() {
     let mut out = Vec::new();
     writer::write_bool(&mut out, true);
     writer::write_byte(&mut out, -1);

@@ -103,7 +103,7 @@ impl Run {
         }
     }
 
-    fn await_that(&mut self, condition: impl Fn(&World) -> bool) {
+    fn wait_until(&mut self, condition: impl Fn(&World) -> bool) {
         let deadline = self.world.now + 30_000;
         while !condition(&self.world) {
             assert!(self.world.now < deadline, "the ensemble does not recover");
@@ -113,12 +113,12 @@ impl Run {
 
     fn await_leader(&mut self) -> usize {
         let leader = |world: &World| world.nodes.iter().position(|node| node.serving == Some(ServerState::Leading));
-        self.await_that(|world| leader(world).is_some());
+        self.wait_until(|world| leader(world).is_some());
         leader(&self.world).expect("there is a leader")
     }
 
     fn settle(&mut self) {
-        self.await_that(World::is_at_rest);
+        self.wait_until(World::is_at_rest);
         self.pass(1000);
     }
 

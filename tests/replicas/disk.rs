@@ -84,7 +84,7 @@ impl Disk {
     }
 
     /// Simulates a server that detects corruption at startup, and continues with only its epoch files.
-    pub fn give_up_files(&mut self, seed: u64) {
+    pub fn discard_corrupt_files(&mut self, seed: u64) {
         let epochs = (self.accepted_epoch, self.current_epoch);
         self.wipe(seed);
         ((self.accepted_epoch, self.current_epoch), self.is_damaged) = (epochs, true);
@@ -101,7 +101,7 @@ impl Disk {
             restored.txn(&payload).expect("a txn");
         }
         assert_eq!(restored.differs_at(), Some(self.history[last].0), "a start finds a wrong value");
-        self.give_up_files(seed);
+        self.discard_corrupt_files(seed);
     }
 
     /// Corrupts the tree of a memory store that has at least one txn. Returns whether the tree is now corrupt.

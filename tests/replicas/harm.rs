@@ -45,7 +45,7 @@ pub fn strike(world: &mut World, node: usize) -> bool {
     match kind {
         0 => disk.wipe(seed),
         // A lost log tail, which a real server detects with the synced mark.
-        1 => disk.give_up_files(seed),
+        1 => disk.discard_corrupt_files(seed),
         2 => disk.rot(seed),
         _ => world.has_false_tree |= disk.falsify(),
     }

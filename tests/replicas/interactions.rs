@@ -69,7 +69,7 @@ impl Run {
     fn reconfigure(&mut self, members: String) {
         let wanted = members::parse(&members);
         self.clients.reconfigs = Reconfigs::To(members);
-        self.await_that("the reconfiguration succeeds", |run| {
+        self.wait_until("the reconfiguration succeeds", |run| {
             let mut known = run.all.iter().map(|&node| run.replica(node).ordering().membership().committed());
             known.all(|known| known.verifier == wanted.verifier && known.observers == wanted.observers)
         });
@@ -93,7 +93,7 @@ impl Run {
     fn back_up(&mut self) -> Vec<Disk> {
         self.await_writes();
         self.has_load = false;
-        self.await_that("all are at rest", |run| run.world.is_at_rest() && run.world.nodes.iter().all(|node| node.disk.is_idle()));
+        self.wait_until("all are at rest", |run| run.world.is_at_rest() && run.world.nodes.iter().all(|node| node.disk.is_idle()));
         self.has_load = true;
         self.world.nodes.iter().map(|node| node.disk.backup()).collect()
     }
@@ -176,13 +176,13 @@ impl Run {
                 }
             }
         }
-        self.await_that("the advice works", |run| run.all_serve(nodes));
+        self.wait_until("the advice works", |run| run.all_serve(nodes));
     }
 
     fn await_verdict(&mut self, survivor: usize, others: &[usize]) {
-        self.await_that("the survivor rejoins or gives advice", |run| run.all_serve(&[survivor]) || run.has_diverged(survivor));
+        self.wait_until("the survivor rejoins or gives advice", |run| run.all_serve(&[survivor]) || run.has_diverged(survivor));
         self.pass(500);
-        self.await_that("the other servers serve", |run| run.all_serve(others));
+        self.wait_until("the other servers serve", |run| run.all_serve(others));
         assert!(!self.reaches(2000, |run| !run.all_serve(others)), "the survivor disturbs the ensemble");
     }
 
@@ -203,7 +203,7 @@ impl Run {
         self.world.heal();
         self.all.iter().for_each(|&node| self.world.start(node));
         self.pass(500);
-        self.await_that("all servers serve", |run| run.all_serve(&run.all));
+        self.wait_until("all servers serve", |run| run.all_serve(&run.all));
     }
 
     fn pass(&mut self, ms: i64) {
@@ -225,13 +225,13 @@ impl Run {
         condition(self)
     }
 
-    fn await_that(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
+    fn wait_until(&mut self, what: &str, condition: impl Fn(&Self) -> bool) {
         assert!(self.reaches(30_000, condition), "expected that {what}");
     }
 
     fn await_writes(&mut self) {
         let before = self.clients.acknowledged.len();
-        self.await_that("writes are acknowledged", |run| run.clients.acknowledged.len() > before);
+        self.wait_until("writes are acknowledged", |run| run.clients.acknowledged.len() > before);
         self.pass(100);
     }
 

@@ -161,7 +161,7 @@ fn client_guarantees_hold_when_disks_are_harmed() {
 
 /// In this run a server with a wrong tree joins in a turn in which its leader commits, and no txn with a digest follows.
 #[test]
-fn a_wrong_tree_is_noticed_although_the_first_digest_is_old() {
+fn a_digest_mismatch_is_detected_although_the_first_digest_is_old() {
     run(20_730, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
 }
 

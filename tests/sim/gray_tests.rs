@@ -89,13 +89,13 @@ impl Scene {
 }
 
 #[test]
-fn a_leader_whose_quorum_port_is_filtered_lets_another_try() {
+fn a_leader_whose_quorum_port_is_filtered_is_replaced() {
     Scene::some(with_health, |scene| scene.expect_move(Sickness::FilteredPort, MoveCause::Links, 3000));
 }
 
 /// The old leader has the longest log, because no other server has received the large proposal.
 #[test]
-fn a_leader_whose_path_drops_large_packets_lets_another_try() {
+fn a_leader_whose_network_drops_large_packets_is_replaced() {
     Scene::some(with_health, |scene| {
         scene.write();
         scene.world.network.narrow.push(scene.leader);
@@ -136,7 +136,7 @@ fn busy_links_do_not_count_as_stalled() {
 }
 
 #[test]
-fn without_fast_failover_a_failed_leader_lets_another_try_after_sync_limit() {
+fn without_fast_failover_a_failed_leader_is_replaced_after_sync_limit() {
     let prepare = |world: &mut World| {
         with_health(world);
         world.timing.leader_timeout_ms = 0;
@@ -150,7 +150,7 @@ fn without_fast_failover_a_failed_leader_lets_another_try_after_sync_limit() {
 }
 
 #[test]
-fn two_members_that_nobody_can_reach_do_not_take_turns() {
+fn leadership_does_not_alternate_between_two_unreachable_members() {
     Scene::some(with_health, |scene| {
         if let [healthy @ .., next] = &scene.followers()[..]
             && healthy.len() == 3
@@ -179,7 +179,7 @@ fn a_leader_whose_disk_hangs_hands_over() {
 }
 
 #[test]
-fn a_follower_whose_disk_hangs_holds_up_no_change_of_leader() {
+fn a_follower_whose_disk_hangs_does_not_delay_a_leader_change() {
     for (unnoticed_ms, is_planned) in [0, 700, 1500, 4000].into_iter().flat_map(|ms| [(ms, false), (ms, true)]) {
         Scene::some(with_health, |scene| {
             let [healthy @ .., sick] = &scene.followers()[..] else { unreachable!() };
@@ -245,7 +245,7 @@ fn a_leader_that_loses_its_followers_votes_at_once_when_they_are_back() {
 }
 
 #[test]
-fn a_leader_that_was_cut_off_does_not_delay_the_next_elections() {
+fn a_formerly_partitioned_leader_does_not_delay_later_elections() {
     // In the named seed, two former leaders vote late and split the election.
     let seeds = crate::environment("SIM_SEEDS").map_or(8, |seeds| seeds / 100);
     Scene::each_in((0..seeds).chain([259]).collect(), with_health, |scene| {
@@ -368,7 +368,7 @@ fn one_setting_disables_leader_placement() {
 }
 
 #[test]
-fn the_choice_of_an_operator_stands_until_that_member_gets_much_worse() {
+fn a_manually_chosen_leader_stays_until_it_degrades_substantially() {
     Scene::some(with_health, |scene| {
         let chosen = scene.followers()[0];
         scene.world.hosts[chosen].priority = Some(0);
@@ -428,7 +428,7 @@ fn an_unhealthy_leader_steps_down_even_if_it_hears_from_only_one_server() {
 
 /// Injects permanent faults into a minority of the voters, one at a time, usually into the current leader.
 #[test]
-fn a_healthy_quorum_comes_to_serve_after_a_bounded_number_of_changes() {
+fn a_healthy_quorum_serves_after_a_bounded_number_of_leader_changes() {
     let seeds = crate::environment("SIM_SEEDS").unwrap_or(4);
     // The named seeds cover: followers keep rejoining a degraded leader; two degraded servers cannot follow each other; one hears no
     // quorum; a healthy server cannot hear the leader that it dials; a degraded server completes another's quorum and is ahead of it.

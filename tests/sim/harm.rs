@@ -234,7 +234,7 @@ impl World {
 
     /// Accepts the loss of unreadable txns, the only case that needs an operator when all servers are running. Checks that a random voter
     /// reports the last such txn, and forces the recovery on that voter alone.
-    pub fn give_up_what_is_hidden(&mut self) {
+    pub fn accept_loss_of_unreadable_txns(&mut self) {
         if !self.harms.must_wait {
             return;
         }

@@ -82,7 +82,7 @@ impl World {
 }
 
 #[test]
-fn a_harmed_server_waits_for_the_last_copy() {
+fn a_server_that_lost_data_waits_for_the_last_intact_replica() {
     for (harm, doubt) in [(Harm::LoseEverything, Doubt::Empty), (Harm::LoseEnd, Doubt::Damaged), (Harm::Rot, Doubt::Damaged)] {
         play(3, |world| {
             world.leave_one_copy(harm);
@@ -95,7 +95,7 @@ fn a_harmed_server_waits_for_the_last_copy() {
 
 /// Stale notifications from the stopped server elect a server that lacks txns, and make the wiped server follow it.
 #[test]
-fn a_harmed_server_does_not_establish_a_leader() {
+fn a_server_that_lost_data_does_not_count_towards_establishing_a_leader() {
     play(3, |world| {
         world.leave_one_copy(Harm::LoseEverything);
         world.pass(300);
@@ -111,7 +111,7 @@ fn a_harmed_server_does_not_establish_a_leader() {
 }
 
 #[test]
-fn an_operator_ends_the_waiting() {
+fn accepting_data_loss_ends_the_wait_for_the_last_replica() {
     for harm in [Harm::LoseEverything, Harm::LoseDatabase, Harm::Rot] {
         play(3, |world| {
             world.leave_one_copy(harm);
@@ -124,7 +124,7 @@ fn an_operator_ends_the_waiting() {
 }
 
 #[test]
-fn two_empty_servers_of_three_back_the_third() {
+fn two_empty_servers_of_three_elect_the_third() {
     play(3, |world| {
         world.serve(&[0, 1, 2]);
         world.pass(500);
@@ -138,7 +138,7 @@ fn two_empty_servers_of_three_back_the_third() {
 }
 
 #[test]
-fn empty_servers_that_have_heard_of_a_history_begin_no_new_one() {
+fn empty_servers_that_know_of_existing_data_start_no_new_history() {
     play(3, |world| {
         world.serve(&[0, 1, 2]);
         world.pass(500);
@@ -152,7 +152,7 @@ fn empty_servers_that_have_heard_of_a_history_begin_no_new_one() {
 }
 
 #[test]
-fn an_empty_server_backs_no_vote_that_may_be_old() {
+fn an_empty_server_does_not_adopt_a_possibly_stale_vote() {
     play(2, |world| {
         world.restart(0);
         world.pass(50);
@@ -183,7 +183,7 @@ fn a_wiped_server_that_hears_only_the_first_election_gets_a_snapshot() {
 }
 
 #[test]
-fn an_empty_server_does_not_overrule_txns_behind_damage() {
+fn an_empty_server_does_not_cause_the_loss_of_txns_after_a_corrupt_record() {
     play(3, |world| {
         world.leave_one_copy(Harm::LoseEverything);
         world.nodes[2].disk.hide(3);
@@ -197,7 +197,7 @@ fn an_empty_server_does_not_overrule_txns_behind_damage() {
 
 /// The other servers must wait while the server with the best copy restarts to adopt that copy.
 #[test]
-fn giving_up_does_not_waive_a_member_that_runs() {
+fn a_forced_recovery_still_waits_for_a_running_member() {
     for told in 0..3 {
         play(3, |world| {
             world.stop_all_after(1000);
@@ -220,7 +220,7 @@ fn giving_up_does_not_waive_a_member_that_runs() {
 
 /// Two servers are restored from older, intact files. The third has a newer copy that was taken from a running server.
 #[test]
-fn a_later_copy_leads_before_older_files_that_are_whole() {
+fn a_newer_incomplete_replica_wins_over_older_intact_ones() {
     play(3, |world| {
         world.stop_all_after(300);
         let older = [0, 1].map(|node| world.nodes[node].disk.clone());
@@ -236,7 +236,7 @@ fn a_later_copy_leads_before_older_files_that_are_whole() {
 
 /// If the empty servers formed a quorum without waiting, clients would immediately write to the empty tree.
 #[test]
-fn new_members_wait_for_one_that_starts_with_them() {
+fn empty_members_wait_for_a_member_with_data_that_starts_at_the_same_time() {
     play(3, |world| {
         world.stop_all_after(500);
         [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
@@ -263,7 +263,7 @@ fn the_only_voter_serves_with_one_of_two_new_ones() {
 
 /// Two empty servers begin a new history before the server with the data starts. No client has written to the new history.
 #[test]
-fn a_history_without_data_gives_way() {
+fn a_history_without_client_data_is_replaced() {
     for first_epoch in [0, 5] {
         play(3, |world| {
             (0..=first_epoch).for_each(|_| world.stop_all_after(200));
@@ -285,7 +285,7 @@ fn a_history_without_data_gives_way() {
 }
 
 #[test]
-fn files_that_may_be_the_only_copy_are_marked_so() {
+fn quarantined_files_are_marked_if_they_may_be_the_only_copy() {
     play(3, |world| {
         world.stop_all_after(500);
         world.serve(&[0, 2]);
@@ -318,7 +318,7 @@ fn a_first_start_needs_a_quorum_only() {
 /// The unreachable server may be a candidate that holds a promise from before the wipe. Not waiting for it is safe, because that candidate
 /// must compare histories again.
 #[test]
-fn a_server_without_its_promises_does_not_wait() {
+fn a_wiped_server_rejoins_without_waiting_for_an_unreachable_peer() {
     play(5, |world| {
         world.serve(&[0, 1, 2, 3, 4]);
         let followers: Vec<usize> = (0..5).filter(|&node| node != world.leader()).collect();
@@ -334,7 +334,7 @@ fn a_server_without_its_promises_does_not_wait() {
 /// Two servers lose everything and begin the first epoch again. The survivor comes back when their history is shorter or longer than its own,
 /// with or without an election since, and while they serve or as they start.
 #[test]
-fn a_server_of_another_history_stays_out_with_its_files() {
+fn a_diverged_server_does_not_join_and_keeps_its_files() {
     let cases =
         [(200, 500, false, false), (3000, 500, false, false), (3000, 5, false, false), (300, 500, true, false), (300, 500, false, true)];
     for (writing_ms, kept, elects, returns_with_them) in cases {
@@ -368,7 +368,7 @@ fn a_server_of_another_history_stays_out_with_its_files() {
 
 /// The sender restarts with its readable data, and then no longer reports the operator's decision.
 #[test]
-fn a_wiped_server_keeps_a_forced_recovery_that_is_the_first_thing_it_hears() {
+fn a_wiped_server_remembers_a_forced_recovery_from_its_first_message() {
     for has_given_up in [false, true] {
         play(3, |world| {
             world.stop_all_after(200);
@@ -405,7 +405,7 @@ fn a_forced_recovery_gives_a_silent_voter_time_to_answer() {
 }
 
 #[test]
-fn a_diverged_server_does_not_back_the_other_history() {
+fn a_diverged_server_does_not_vote_for_the_other_history() {
     play(2, |world| {
         world.stop_all_after(500);
         let accepted = world.nodes[0].disk.accepted_epoch;
@@ -417,7 +417,7 @@ fn a_diverged_server_does_not_back_the_other_history() {
 }
 
 #[test]
-fn a_running_server_keeps_rolled_back_writes_for_good() {
+fn a_running_server_quarantines_rolled_back_writes_permanently() {
     for forces_snapshot in [false, true] {
         play(3, |world| {
             world.forces_snapshot = forces_snapshot;
@@ -481,7 +481,7 @@ fn a_routine_snapshot_keeps_the_files_only_if_the_leader_cannot_confirm_their_en
 }
 
 #[test]
-fn a_wrong_tree_is_replaced_on_a_follower_and_on_a_leader() {
+fn a_corrupt_tree_is_replaced_on_a_follower_and_on_a_leader() {
     for (voters, is_leader, restarts) in [(3, false, false), (3, true, false), (5, true, false), (3, false, true)] {
         play(voters, |world| {
             world.serve(&(0..voters).collect::<Vec<_>>());
@@ -506,7 +506,7 @@ fn a_wrong_tree_is_replaced_on_a_follower_and_on_a_leader() {
 /// One follower detects a digest mismatch while the other is down. The vote on the correct tree waits for the second follower, up to a
 /// timeout.
 #[test]
-fn a_tie_of_two_trees_waits_for_the_third_member() {
+fn a_tied_digest_vote_waits_for_the_third_member() {
     for (away_ms, wrong_by) in [(500, 0), (3000, 7)] {
         play(3, |world| {
             world.timing = Timing::new(100, 30, 20);
@@ -529,7 +529,7 @@ fn a_tie_of_two_trees_waits_for_the_third_member() {
 
 /// One follower detects a digest mismatch, and the other is partitioned from the leader before it can.
 #[test]
-fn a_wrong_leader_gives_no_snapshot_before_a_quorum_has_seen_its_txns() {
+fn a_corrupt_leader_sends_no_snapshot_before_a_quorum_has_seen_its_txns() {
     play(3, |world| {
         world.timing = Timing::new(100, 30, 20);
         world.serve(&[0, 1, 2]);
@@ -545,7 +545,7 @@ fn a_wrong_leader_gives_no_snapshot_before_a_quorum_has_seen_its_txns() {
 
 /// The last step of shrinking from five members to three by restarts.
 #[test]
-fn a_member_with_an_older_file_joins_a_leader_of_fewer_members() {
+fn a_member_with_an_outdated_configuration_joins_a_smaller_ensemble() {
     play(5, |world| {
         world.stop_all_after(200);
         [1, 2].into_iter().for_each(|node| world.nodes[node].file = Some(members::first(3, 0)));
@@ -595,7 +595,7 @@ fn an_automatic_recovery_skips_epochs_exactly_if_it_may_lose_txns() {
 
 /// The leader no longer has the last txn that it shares with the returning server.
 #[test]
-fn discarded_writes_are_kept_for_good_after_many_new_writes() {
+fn discarded_writes_are_quarantined_permanently_after_many_new_writes() {
     play(3, |world| {
         world.reads_disk = false;
         world.recent = Some(1);
@@ -614,7 +614,7 @@ fn discarded_writes_are_kept_for_good_after_many_new_writes() {
 
 /// Server 0 started epoch 2 without the last txns of epoch 1, but synchronized no follower. Epoch 3 then committed those txns.
 #[test]
-fn a_damaged_server_keeps_txns_that_a_later_epoch_committed() {
+fn a_corrupt_server_keeps_txns_that_a_later_epoch_committed() {
     play(3, |world| {
         world.serve(&[1, 2]);
         world.serve(&[0]);
@@ -652,7 +652,7 @@ fn the_diverged_server_with_the_last_txn_wins_over_a_higher_id() {
 
 /// Server 0 has won a forced recovery, and votes again. Before it leads, server 2 returns with a longer, but also incomplete log.
 #[test]
-fn a_second_winner_also_skips_epochs() {
+fn the_second_winner_of_a_forced_recovery_also_skips_epochs() {
     play(3, |world| {
         world.stop_all_after(300);
         let older = [0, 1].map(|node| world.nodes[node].disk.clone());

@@ -109,7 +109,7 @@ fn recover(world: &mut World) {
         world.nodes[node].disk_max_ms = 3;
         world.restart(node);
     }
-    world.give_up_what_is_hidden();
+    world.accept_loss_of_unreadable_txns();
     // Allow two rounds of waiting for a quorum, election, discovery and synchronization.
     let mut deadline = world.now + 8 * world.init_limit_ms();
     let committed = world.checkers.committed().len();
@@ -211,13 +211,13 @@ fn rare_disasters_end_with_all_servers_serving() {
 
 /// With this seed the leader with the wrong tree is elected again before any report on the election port reaches it.
 #[test]
-fn a_late_report_of_a_difference_loses_no_count() {
+fn a_late_mismatch_report_does_not_lose_the_digest_vote() {
     run_with_common_harm(150_510_941_833_457, false);
 }
 
 /// With these seeds a voter sees the old leader as LEADING, then as LOOKING, and then hears from another of its followers.
 #[test]
-fn a_voter_does_not_miss_the_count_for_a_leader_that_has_stepped_down() {
+fn a_voter_does_not_miss_the_digest_vote_after_the_leader_steps_down() {
     run_with_common_harm(25_730_123_171_505, false);
     run_with_common_harm(223_010_166_289_125, false);
 }

@@ -57,7 +57,7 @@ impl Scene {
 }
 
 #[test]
-fn each_member_moves_the_leader_to_each_voter_without_a_wait() {
+fn any_member_can_transfer_leadership_to_any_voter_without_delay() {
     Scene::each(default_setup, |scene| {
         scene.world.after(1, Event::Workload);
         let count = scene.world.nodes.len();
@@ -70,7 +70,7 @@ fn each_member_moves_the_leader_to_each_voter_without_a_wait() {
 }
 
 #[test]
-fn a_transfer_to_any_voter_passes_over_those_that_are_about_to_stop() {
+fn a_transfer_to_any_voter_skips_servers_that_are_about_to_stop() {
     Scene::each(default_setup, |scene| {
         let (leader, staying) = (scene.leader, scene.others[0]);
         scene.others[1..].iter().for_each(|&node| scene.world.tell(node, Input::Leaving));
@@ -138,7 +138,7 @@ fn a_java_member_follows_the_successor_but_cannot_be_the_successor() {
 }
 
 #[test]
-fn a_transfer_needs_a_quorum_that_knows_transfers() {
+fn a_transfer_needs_a_quorum_that_supports_transfers() {
     Scene::each(default_setup, |scene| {
         if scene.others.len() < 5 {
             return;

@@ -188,13 +188,13 @@ mod tests {
     }
 
     #[test]
-    fn text_has_the_form_of_zookeeper() {
+    fn text_lines_use_zookeepers_format() {
         let fields = "session=0xfffffffffffffffe\tuser=a,::1\toperation=delete\tznode=a\tresult=success\n";
         assert_eq!(line("a", Format::Text), format!("1970-01-01 00:00:01,999 INFO o.a.z.a.Slf4jAuditLogger: {fields}"));
     }
 
     #[test]
-    fn no_character_ends_a_field_or_a_line() {
+    fn no_character_can_inject_a_field_or_a_line() {
         for character in ('\0'..'\u{2100}').chain(['\u{1f600}']) {
             let value = format!("{character}u\"{character}");
             let (text, json) = (line(&value, Format::Text), line(&value, Format::Json));
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_value_hides_nothing_else() {
+    fn a_long_value_is_truncated_without_hiding_later_fields() {
         let text = line(&"é".repeat(500_000), Format::Text);
         assert!(text.len() < 5000 && text.contains("é...(1000000 bytes),::1\t"), "{text}");
     }

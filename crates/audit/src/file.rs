@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_stay_whole_through_a_crash_rotations_and_a_move() {
+    fn lines_stay_intact_across_crashes_rotations_and_renames() {
         let folder = tempfile::tempdir().expect("a folder");
         let (path, read) = (folder.path().join("a.log"), |name: &str| fs::read_to_string(folder.path().join(name)).unwrap_or_default());
         fs::write(&path, "to").expect("writable");

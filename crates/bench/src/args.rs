@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused() {
+    fn invalid_arguments_are_rejected() {
         for (line, part) in [
             ("get -c 0", "--connections: must be from 1 to 60000, not 0"),
             ("get -o 0", "--outstanding"),

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_uses_all_keys_alike() {
+    fn uniform_draws_all_keys_equally_often() {
         let counts = counts(100, Distribution::Uniform);
         assert!(counts.iter().all(|count| (1_700..2_300).contains(count)), "{counts:?}");
     }
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn spreads_are_parsed() {
+    fn distributions_are_parsed() {
         assert_eq!("zipf:0.5".parse(), Ok(Distribution::Zipf(0.5)));
         assert_eq!("uniform".parse(), Ok(Distribution::Uniform));
         for text in ["zipf:1", "zipf:0", "zipf:x", "normal", "uniform:1"] {

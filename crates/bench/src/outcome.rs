@@ -87,7 +87,7 @@ mod tests {
     use crate::workload::OperationKind;
 
     #[test]
-    fn merged_rates_are_of_the_sums() {
+    fn merged_rates_are_computed_from_the_totals() {
         let run = |operations: u64, seconds: f64, server_cpu: f64| {
             let mut stats = RunStats::default();
             (0..operations).for_each(|_| stats.record(OperationKind::Get, 1_000));

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_are_between_neighbours() {
+    fn pauses_are_measured_between_consecutive_acknowledgements() {
         let mut silence = Pauses::default();
         for now in [10, 20, 100_000_020, 100_000_030] {
             silence.heard(now);

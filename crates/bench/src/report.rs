@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn ratios_are_of_the_second_to_the_first() {
+    fn ratios_divide_the_second_result_by_the_first() {
         let ratios = ratios(&outcome(100_000), &outcome(200_000));
         let get = |name: &str| ratios.iter().find(|(other, _)| other == name).expect(name).1;
         assert!((get("ops/s") - 1.0).abs() < 1e-9);

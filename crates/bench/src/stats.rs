@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn merging_is_as_if_one_had_counted_all() {
+    fn merged_statistics_equal_those_of_a_single_run() {
         let (mut left, mut right, mut both) = (RunStats::default(), RunStats::default(), RunStats::default());
         for latency in 1..=1_000 {
             let side = if latency % 3 == 0 { &mut left } else { &mut right };
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_done_aside_has_no_row() {
+    fn unmeasured_operations_have_no_row() {
         let mut stats = RunStats::default();
         stats.record(OperationKind::Aside, 1);
         stats.add_active(OperationKind::Open, 5);

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_uses_something() {
+    fn cpu_time_and_memory_of_this_process_are_measured() {
         let pids = [std::process::id()];
         let usage = Usage::begin(&pids).expect("this process is there");
         let mut sum = 0_u64;
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_is_not_there_is_an_error() {
+    fn a_missing_process_is_an_error() {
         assert!(Usage::begin(&[u32::MAX]).expect_err("no such process").to_string().contains("4294967295"));
     }
 }

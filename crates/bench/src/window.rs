@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_counts_what_is_measured() {
+    fn the_operation_budget_excludes_the_warm_up() {
         let mut window = Window { measure_from: 10, stop_at: 100, budget: 2 };
         window.begin(5, 6);
         window.begin(10, 11);

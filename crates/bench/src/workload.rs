@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_go_there_and_back() {
+    fn workload_names_round_trip() {
         for text in
             ["get", "exists", "children:7", "set", "create", "delete", "mixed:0", "mixed:100", "multi:1", "watch", "sessions", "failover"]
         {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_limits() {
+    fn invalid_workload_parameters_are_rejected() {
         for text in ["mixed:101", "mixed:-1", "multi:0", "multi:x", "children:0", "get:5", "nothing", ""] {
             assert!(text.parse::<Workload>().is_err(), "{text}");
         }

@@ -199,7 +199,7 @@ mod tests {
     const PATIENCE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn addresses() {
+    fn admin_server_addresses_are_parsed() {
         let tls = TlsArguments { tls: Some(false), tls_ca: Some("../tls/fixtures/rsa.der".into()), ..TlsArguments::default() };
         let text = |url: &str| Address::parse(url, &tls).map(|address| address.to_string()).unwrap_or_else(|error| error);
         assert_eq!(text("http://zk1"), "http://zk1:8080/commands");
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prefix_of_a_proxy_stays() {
+    fn a_proxy_path_prefix_is_preserved() {
         for (path, asked) in [("", "/v1/x"), ("/admin", "/v1/x"), ("/zk/commands/", "/zk/v1/x")] {
             let (address, server) = serve(path, "HTTP/1.1 200 OK\r\nLast_zxid: 0x1f\r\n\r\nbody");
             let (head, body) = address.fetch("/v1/x", PATIENCE, 4).expect("an answer");
@@ -233,12 +233,12 @@ mod tests {
     }
 
     #[test]
-    fn a_password_may_have_any_letters() {
+    fn a_non_ascii_password_is_sent_as_basic_authentication() {
         assert_eq!(["digest a:b", "digest a:ä"].map(|login| in_ascii(login.to_owned())), ["digest a:b", "Basic YTrDpA=="]);
     }
 
     #[test]
-    fn a_request_that_was_sent_is_told_from_one_that_was_not() {
+    fn errors_distinguish_sent_from_unsent_requests() {
         for (answer, why) in
             [("", "truncated"), ("nonsense\r\n\r\n", "not HTTP"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx", "truncated")]
         {

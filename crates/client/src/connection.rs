@@ -132,7 +132,7 @@ impl Connection {
         while events.is_empty() {
             // No request is outstanding, so any reply other than a ping or an event is a protocol error.
             let Some(frame) = self.frame(deadline)? else { break };
-            self.take_aside(frame, events)?
+            self.consume_ping_or_event(frame, events)?
                 .map_or(Ok(()), |xid| Err(self.garbage(format!("a reply with xid {xid} that matches no request"))))?;
         }
         Ok(())
@@ -141,7 +141,7 @@ impl Connection {
     /// Returns the next frame with this xid, or `None` at the deadline. Handles any ping replies and watch events that precede it.
     fn frame_with(&mut self, xid: i32, deadline: Instant, events: &mut Events) -> Result<Option<Range<usize>>, SessionError> {
         while let Some(frame) = self.frame(deadline)? {
-            match self.take_aside(frame.clone(), events)? {
+            match self.consume_ping_or_event(frame.clone(), events)? {
                 None => {}
                 Some(found) if found == xid => return Ok(Some(frame)),
                 Some(found) => return Err(self.garbage(format!("a reply with xid {found} where {xid} was expected"))),
@@ -151,7 +151,7 @@ impl Connection {
     }
 
     /// Consumes a ping reply or a watch event. For any other frame, returns its xid.
-    fn take_aside(&self, frame: Range<usize>, events: &mut Events) -> Result<Option<i32>, SessionError> {
+    fn consume_ping_or_event(&self, frame: Range<usize>, events: &mut Events) -> Result<Option<i32>, SessionError> {
         let length = frame.len();
         let reply = Reply::parse(&self.input[frame]).ok_or_else(|| self.garbage(format!("a frame of {length} bytes")))?;
         match reply.xid {

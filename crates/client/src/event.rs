@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn events_come_in_order_and_below_the_chroot() {
+    fn events_keep_their_order_and_are_relative_to_the_chroot() {
         let mut events = Events::default();
         for (type_, path) in [(1, "/a/b"), (3, "/a"), (9, "/ab")] {
             push(&mut events, type_, path);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_events_becomes_one() {
+    fn a_queue_overflow_becomes_one_missed_event() {
         let mut events = Events::default();
         for _ in 0..=EVENTS_MAX {
             push(&mut events, 3, "/a");

@@ -248,7 +248,7 @@ mod tests {
     use paddock_proto::records::client::MultiHeader;
 
     #[test]
-    fn the_server_reads_what_is_sent() {
+    fn the_server_decodes_the_encoded_connect_request() {
         let mut out = Vec::new();
         Ticket { last_zxid: Zxid(7), ..Ticket::new(4_000) }.encode(&mut out);
         let frame = cut(&out).expect("a length").expect("whole");
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_taken_over_or_dropped() {
+    fn the_connect_response_sets_or_clears_the_session() {
         let mut ticket = Ticket::new(4_000);
         let mut out = Vec::new();
         connect::ConnectResponse { timeout_ms: 2_000, session: SessionId(5), password: [9; 16] }.encode_frame(Some(false), &mut out);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_and_headers_are_cut() {
+    fn frames_are_split_and_their_headers_parsed() {
         let mut out = Vec::new();
         paddock_proto::reply::encode_frame(&mut out, 3, Zxid(-2), ErrorCode::NO_NODE, |out| out.push(1));
         assert_eq!(cut(&out[..20]), Ok(None));
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn the_culprit_of_a_failed_multi_is_found() {
+    fn a_failed_multi_reports_the_error_of_the_failing_operation() {
         let result = |parts: &[(i32, i32)]| {
             let mut body = Vec::new();
             for (kind, err) in parts {

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_ports_and_chroot_are_told_apart() {
+    fn hosts_ports_and_chroot_are_parsed() {
         assert_eq!(list("127.0.0.1"), ("127.0.0.1:2181".to_owned(), String::new()));
         assert_eq!(list("127.0.0.1:5,127.0.0.2:6/a/b"), ("127.0.0.1:5,127.0.0.2:6".to_owned(), "/a/b".to_owned()));
         assert_eq!(list("[::1]:7/"), ("[::1]:7".to_owned(), String::new()));
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said() {
+    fn invalid_connection_strings_are_explained() {
         for (text, part) in [
             ("127.0.0.1:x", "\"x\" is not a port"),
             ("127.0.0.1:70000", "\"70000\" is not a port"),

@@ -713,7 +713,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_server_gives_no_session() {
+    fn an_invalid_handshake_response_gives_no_session() {
         assert!(failure(Vec::new()).contains("gave no session: it closed the connection"));
         assert!(failure(b"HTTP/1.1 400 Bad Request".to_vec()).contains("a frame of length 1213486160, where at most 1000 are allowed"));
         assert!(failure(b"\0\0\0\x01\0".to_vec()).contains("a reply that cannot be read"));
@@ -721,7 +721,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_to_no_request_breaks_the_connection() {
+    fn an_unexpected_xid_closes_the_connection() {
         let mut answer = accepted(10_000);
         paddock_proto::reply::encode_header(&mut answer, 9, Zxid(1), ErrorCode::OK);
         with_server(&[answer], |hosts| {
@@ -733,7 +733,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_falls_silent_is_left_for_the_next_and_an_expired_session_stays_so() {
+    fn an_unresponsive_server_causes_failover_and_expiry_is_permanent() {
         let mut expired = Vec::new();
         ConnectResponse::EXPIRED.encode_frame(Some(false), &mut expired);
         with_server(&[accepted(300), expired], |hosts| {
@@ -777,7 +777,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_are_not_there_are_named() {
+    fn the_error_names_the_unreachable_servers() {
         let address = SocketAddr::from(([127, 0, 0, 1], paddock_test_ports::free_port()));
         let briefly = Options { connect_timeout: Duration::from_secs(5), ..options() };
         let error = Session::open(&[host(address)], briefly).expect_err("nobody listens").to_string();

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_told_apart() {
+    fn responses_are_classified() {
         assert_eq!(classify(b"imok"), Answer::Text("imok".to_owned()));
         assert_eq!(classify(b"mntr is not executed because it is not in the whitelist.\n"), Answer::NotAllowed);
         assert_eq!(classify(b"This ZooKeeper instance is not currently serving requests\n"), Answer::NotServing);
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_ends() {
+    fn an_endless_response_stops_at_the_size_limit() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
         let flood = thread::spawn(move || {

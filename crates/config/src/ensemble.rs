@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_that_of_java() {
+    fn the_membership_text_matches_zookeepers() {
         let members =
             Members::of_lines(&[("server.2", "b:3:4:observer"), ("server.1", "[::1]:1:2|a:5:6;2181"), ("server.3", "c:1:2;h:2182")]);
         let expected = "server.1=[::1]:1:2|a:5:6:participant;0.0.0.0:2181\nserver.2=b:3:4:observer\n\
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_is_read_back() {
+    fn the_membership_text_round_trips() {
         let text = "server.1=höst:1:2:participant;0.0.0.0:2181\nserver.2=[::1]:3:4:observer\nversion=1f";
         let (members, version) = Members::parse(text.as_bytes()).expect("well formed");
         assert_eq!((members.text(version).as_str(), members.servers[&ServerId(1)].addresses[0].host.as_str()), (text, "höst"));
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_stands_alone_has_the_client_port_of_its_line() {
+    fn a_standalone_server_uses_the_client_port_of_its_server_line() {
         let dir = tempfile::tempdir().expect("a directory");
         let members = Members::of_lines(&[("server.1", "localhost:2888:3888;h:2181")]);
         let taken = |fixed: u16| {
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_line_says_at_which_address_clients_are_served() {
+    fn a_members_server_line_sets_its_client_address() {
         let members = Members::of_lines(&[("server.1", "localhost:2888:3888;10.0.0.5:2181")]);
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("myid"), "1").expect("writable");

@@ -99,7 +99,7 @@ mod tests {
     use crate::Settings;
 
     #[test]
-    fn odd_paths_are_told() {
+    fn suspicious_paths_are_reported() {
         for (raw, word) in [
             ("\"/var/lib/zookeeper\"", "quotes"),
             ("/data # the disk", "comment"),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn misplaced_and_missing_files_are_told() {
+    fn misplaced_and_missing_files_are_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let told = |data_dir: &Path| {
             let found = contents(&Settings::new(data_dir, 1).storage);

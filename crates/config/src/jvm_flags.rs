@@ -176,7 +176,7 @@ fn is_read(environment: &[(String, String)], word: &str) -> bool {
 
 impl Flags {
     fn take(&mut self, variable: &'static str, reading: Reading, fallbacks: &mut Vec<Flag>) {
-        self.name_those_without_effect(variable, &reading);
+        self.warn_about_ignored_flags(variable, &reading);
         reading.options.iter().for_each(|option| self.take_heap(variable, option));
         reading.difference.into_iter().chain(reading.warnings).for_each(|text| self.warn(variable, text));
         let mut ignored = Vec::new();
@@ -203,7 +203,7 @@ impl Flags {
     }
 
     /// Warns about flags that have no effect. Shows only their names, because the arguments of a Java agent may contain a password.
-    fn name_those_without_effect(&mut self, variable: &'static str, reading: &Reading) {
+    fn warn_about_ignored_flags(&mut self, variable: &'static str, reading: &Reading) {
         let options = reading.options.iter().filter_map(|option| option.split('=').next()).map(str::to_owned);
         let names: Vec<String> = options.chain(reading.properties.iter().map(|(name, _)| format!("-D{name}"))).collect();
         for (beginning, why) in WITHOUT_EFFECT {
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_count_in_the_order_in_which_a_jvm_reads_them() {
+    fn variables_have_the_same_precedence_as_in_a_jvm() {
         let flag = |value: u32| format!("-Dzookeeper.snapCount={value}");
         let names = ["_JAVA_OPTIONS", "JVMFLAGS", "SERVER_JVMFLAGS", "KAFKA_OPTS", "JDK_JAVA_OPTIONS", "JAVA_TOOL_OPTIONS"];
         let texts: Vec<String> = (0..6).map(flag).collect();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_heap_limit_counts() {
+    fn the_last_heap_limit_wins() {
         for (variable, text) in [("JVMFLAGS", "-Xmx1g -Xmx256M"), ("KAFKA_HEAP_OPTS", "-XX:MaxHeapSize=262144k"), ("ZOO_HEAP_SIZE", "256")]
         {
             assert_eq!(read_from(&[("ZK_SERVER_HEAP", "1000"), (variable, text)]).heap, Some((variable, 256 << 20)));

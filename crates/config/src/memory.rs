@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_limit_counts() {
+    fn the_lowest_limit_applies() {
         assert_eq!(limit("0::/a\n", &[("sys/fs/cgroup/a/memory.max", "max\n")]), Some(1_024_000));
         assert_eq!(limit("0::/a/b\n", &[("sys/fs/cgroup/a/b/memory.max", "900\n"), ("sys/fs/cgroup/a/memory.max", "700\n")]), Some(700));
         assert_eq!(limit("0::/a\n", &[("sys/fs/cgroup/a/memory.max", "900\n"), ("sys/fs/cgroup/a/memory.high", "600\n")]), Some(600));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_soft_limit_on_addresses_counts() {
+    fn half_of_the_soft_address_space_limit_applies() {
         let of = |data: &str, all: &str| {
             let text = format!("Max data size    {data}    unlimited    bytes\nMax address space    {all}    9000    bytes\n");
             limit("", &[("proc/self/limits", &text)])

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn beside_https_plain_http_is_served_only_on_request() {
+    fn with_https_plain_http_is_served_only_if_configured() {
         let ports = |keys: &str| {
             let metrics = loaded(&format!("ssl.trustStore.location=/t {keys}")).expect(keys);
             (metrics.serves_plain.then_some(metrics.port), metrics.https_port)
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn https_that_cannot_be_served_stops_the_start() {
+    fn an_invalid_https_configuration_prevents_startup() {
         for (keys, part) in
             [("httpsPort=7443", "keyStore.location is not"), (HTTPS, "trustStore.location"), ("httpsPort=x", "whole number")]
         {

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn files_in_a_usual_place_are_named() {
+    fn data_in_a_well_known_nearby_directory_is_reported() {
         assert_eq!(named(&["d/data/version-2/snapshot.0", "d/data/myid=1", "d/myid=1\n"], "d", "d"), ["d/data/version-2"]);
         assert_eq!(named(&["d/data/version-2/snapshot.0", "d/log/version-2/log.1"], "d", "l"), ["d/data/version-2", "d/log/version-2"]);
         assert_eq!(named(&["d/zookeeper/data/version-2/log.1"], "d", "d"), ["d/zookeeper/data/version-2"]);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_running_server_keeps_its_folder() {
+    fn the_directory_of_another_running_server_is_ignored() {
         let root = with(&["data/version-2/snapshot.0", "data/version-2/paddock.lock"]);
         assert!(look_nearby(root.path(), root.path()).is_err());
         let lock = fs::File::open(root.path().join("data/version-2/paddock.lock")).expect("readable");

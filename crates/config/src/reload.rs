@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_stays_due_and_secrets_stay_hidden() {
+    fn a_needed_restart_is_reported_on_every_reload_without_secrets() {
         let new = loaded("DigestAuthenticationProvider.superDigest=super:xyzzy\nsuperDigets=xyzzy\nflushDelay=1");
         let (next, first) = loaded("maxCnxns=5").reloaded(&new).expect("valid");
         assert_eq!(first.changed, [Change { key: "maxCnxns".into(), old: Some("5".into()), new: None }]);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_a_start_would_pass_over_are_refused() {
+    fn a_reload_rejects_invalid_values_that_startup_would_ignore() {
         for (lines, part) in
             [("maxCnxns=1O", "whole number"), ("audit.enable=ture", "true or false"), ("tickTime=9\nmaxSessionTimeout=99", "stays")]
         {

@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn members_go_and_everything_else_stays() {
+    fn only_the_membership_lines_are_removed() {
         let text = "# the ensemble\ndataDir=/d\nserver.1=a:1:2\n  server.2 = b:1:2\ngroup.1=1:2\nweight.1=1\npeerType=participant\n\
                     clientPort=2181\ndynamicConfigFile=/old\n#server.3 is gone\ntickTime=2000";
         let expected = "# the ensemble\ndataDir=/d\nclientPort=2181\n#server.3 is gone\ntickTime=2000\ndynamicConfigFile=/c/zoo.cfg.dynamic.100000000\n";
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_of_a_port_go_only_if_the_own_line_names_it() {
+    fn port_keys_are_removed_only_if_the_server_line_has_that_port() {
         let plain = "clientPort=3\n";
         let secure = "secureClientPort=4\nsecureClientPortAddress=h\n";
         let both = format!("{plain}{secure}");
@@ -109,14 +109,14 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_goes_on_goes_as_a_whole() {
+    fn a_continued_line_is_kept_or_removed_as_a_whole() {
         let text = "server.1=a:1:\\\n  2\ndataDir=\\\nserver.9\n# no \\\nserver.2=b:1:2\n";
         assert_eq!(rewritten(text, false), "dataDir=\\\nserver.9\n# no \\\ndynamicConfigFile=/c/zoo.cfg.dynamic.100000000\n");
         assert_eq!(rewritten("a=b\\", false), "a=b\\\n\ndynamicConfigFile=/c/zoo.cfg.dynamic.100000000\n");
     }
 
     #[test]
-    fn a_file_of_another_editor_is_rewritten() {
+    fn other_encodings_and_line_endings_are_rewritten() {
         let expected = "dataDir=/d\ndynamicConfigFile=/c/zoo.cfg.dynamic.100000000\n";
         let units: Vec<u8> = "\u{feff}server.1=a:1:2\ndataDir=/d\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(with_dynamic_file(&units, "/c/zoo.cfg.dynamic.100000000", false), expected.as_bytes());

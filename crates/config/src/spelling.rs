@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_key_means_the_closest_one() {
+    fn the_closest_key_is_suggested_for_a_misspelt_one() {
         for (key, expected) in [
             ("ClientPort", Some("clientPort")),
             ("datadir", Some("dataDir")),

@@ -127,7 +127,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn keys_and_defaults() {
+    fn store_keys_are_parsed_and_have_defaults() {
         let storage = load("").unwrap().settings.storage;
         assert_eq!((storage.store.on_disk, storage.store_dir()), (false, storage.data_dir.join("paddock-store")));
         let lines = "paddock.store=disk\npaddock.storeDir=/ssd\npaddock.storeCache=32M\npaddock.storeSnapshotInterval=2m";

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_prefixes_are_apart_and_flags_count() {
+    fn client_and_quorum_keys_are_independent_and_read_from_jvm_flags() {
         let flags =
             "-Dzookeeper.ssl.quorum.keyStore.location=/q.jks -Dzookeeper.ssl.clientAuth=WANT -Dzookeeper.ssl.keyStore.password=hidden";
         let found = examined(&format!("{SECURE}ssl.quorum.ciphersuites=A, B,\nssl.trustStore.location=\n"), flags);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn demands_that_cannot_be_met_are_refused() {
+    fn unsatisfiable_tls_requirements_are_rejected() {
         for line in ["ssl.ocsp=true", "ssl.authProvider=own", "ssl.clientAuth=required", "sslQuorum=true"] {
             let problems = examined(&format!("{SECURE}{line}"), "").problems;
             assert!(matches!(&problems[..], [one] if one.to_string().contains(&format!("zoo.cfg:4: {line}: "))), "{problems:?}");

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn no_key_passes_over_a_value_that_it_cannot_read() {
+    fn no_key_silently_ignores_an_invalid_value() {
         let has_text = ["paddock.storeDir", "paddock.audit.file", "paddock.logLevel"];
         for key in crate::keys::names().filter(|key| key.starts_with("paddock.") && !has_text.contains(&key.as_str())) {
             let line = format!("{}=12 apples", key.replace("NAME", "a"));

@@ -22,7 +22,7 @@ fn refusal(text: &str) -> String {
 }
 
 #[test]
-fn a_file_that_does_not_load_is_examined_all_the_same() {
+fn an_invalid_file_can_still_be_examined() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("zoo.cfg");
     let text = "dataDir=/nowhere\nclientPort=2181\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\nsslQuorum=true\nnio.numWorkerThreads=3\n";
@@ -38,7 +38,7 @@ fn a_file_that_does_not_load_is_examined_all_the_same() {
 }
 
 #[test]
-fn a_server_without_a_file_heeds_the_environment() {
+fn jvm_flags_apply_without_a_configuration_file() {
     let flags = [("JVMFLAGS".to_owned(), "-Dzookeeper.snapCount=1 -Dzookeeper.snapshot.compression.method=GZ".to_owned())];
     let loaded = embedded(Path::new("data"), &flags).expect("accepted");
     assert_eq!((loaded.settings.storage.snap_count, loaded.settings.storage.snapshot_compression), (Some(2), SnapshotCompression::Gzip));
@@ -46,7 +46,7 @@ fn a_server_without_a_file_heeds_the_environment() {
 }
 
 #[test]
-fn only_no_keeps_clients_from_a_leader() {
+fn only_the_value_no_disables_leader_serves() {
     for (value, serves, has_notice) in [("yes", true, false), ("no", false, false), ("No", true, true), ("false", true, true)] {
         let flags = [("JVMFLAGS".to_owned(), format!("-Dzookeeper.leaderServes={value}"))];
         let loaded = embedded(Path::new("data"), &flags).expect("accepted");
@@ -56,20 +56,20 @@ fn only_no_keeps_clients_from_a_leader() {
 }
 
 #[test]
-fn whether_a_server_stands_alone_is_no_flag() {
+fn standalone_enabled_is_ignored_as_a_jvm_flag() {
     let flags = [("JVMFLAGS".to_owned(), "-Dzookeeper.standaloneEnabled=false".to_owned())];
     assert!(from_arguments(&["2181".to_owned(), "/d".to_owned()], &flags).is_ok());
 }
 
 #[test]
-fn a_setting_without_its_effect_has_a_remark() {
+fn an_invalid_or_ineffective_setting_gets_a_remark() {
     assert_eq!(remark("snapCount", "1000"), None);
     assert!(remark("quorum.auth.serverRequireSasl", "yes").is_some_and(|text| text.contains("must be true or false")));
     assert!(remark("nio.numWorkerThreads", "3").is_some_and(|text| text.contains("has no effect")));
 }
 
 #[test]
-fn a_limit_that_zookeeper_does_not_take_from_a_file_is_told() {
+fn jute_maxbuffer_in_the_file_gets_a_notice() {
     let notices = |loaded: Loaded| loaded.notices.iter().map(ToString::to_string).collect::<Vec<_>>();
     let of_file = notices(with("jute.maxbuffer=4194304").expect("a limit"));
     assert!(matches!(&of_file[..], [one] if one.starts_with("zoo.cfg:3: jute.maxbuffer: applies only")), "{of_file:?}");
@@ -102,7 +102,7 @@ fn a_sample_file_loads() {
 
 /// Uses the keys that kazoo's test harness sets on every server.
 #[test]
-fn keys_of_tls_and_sasl_count() {
+fn tls_and_sasl_keys_take_effect() {
     let loaded = with("secureClientPort=2281\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
         ssl.keyStore.location=/k.jks\nssl.keyStore.password=x\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n")
         .expect("accepted");
@@ -133,7 +133,7 @@ fn the_ensemble_scheme_is_configured_by_its_provider() {
 }
 
 #[test]
-fn protection_that_is_not_there_stops_the_start() {
+fn a_security_feature_that_cannot_be_enabled_prevents_startup() {
     for line in [
         "sslQuorum=true",
         "sessionRequireClientSASLAuth=true",
@@ -155,7 +155,7 @@ fn protection_that_is_not_there_stops_the_start() {
 }
 
 #[test]
-fn a_login_that_is_off_by_mistake_is_warned_of() {
+fn authentication_disabled_by_a_malformed_value_gets_a_warning() {
     for key in ["sessionRequireClientSASLAuth", "quorum.auth.enableSasl", "enforce.auth.enabled"] {
         let is_warned_of = |value| {
             let loaded = with(&format!("java.security.auth.login.config=/j\nenforce.auth.schemes=sasl\n{key}={value}")).expect("loads");
@@ -175,7 +175,7 @@ fn bad_lines_are_named_with_file_line_key_and_reason() {
 }
 
 #[test]
-fn observers_of_one_server_need_it_to_be_no_standalone_one() {
+fn a_single_voter_with_observers_requires_standalone_disabled() {
     let lines = "initLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2:observer";
     assert!(refusal(lines).contains("observers without a quorum"));
     assert!(refusal(&format!("{lines}\nstandaloneEnabled=false")).contains("myid"), "the next thing that is missing");
@@ -202,7 +202,7 @@ fn a_member_of_an_ensemble_needs_its_limits_and_its_id() {
 }
 
 #[test]
-fn the_member_lines_may_stand_in_a_file_of_their_own() {
+fn members_can_be_listed_in_a_dynamic_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("zoo.cfg.dynamic");
     fs::write(dir.path().join("myid"), "1\n").expect("writable");
@@ -240,7 +240,7 @@ fn told(loaded: &Loaded) -> Vec<String> {
 }
 
 #[test]
-fn flags_for_keys_of_the_file_have_no_effect() {
+fn jvm_flags_for_file_only_keys_have_no_effect() {
     let flags = "-Dzookeeper.autopurge.purgeInterval=1 -Dzookeeper.maxClientCnxns=1 -Dzookeeper.server.1=a:1:2 -Dzookeeper.snapCount=9";
     let environment = [("SERVER_JVMFLAGS".to_owned(), flags.to_owned())];
     let loaded = parse(b"dataDir=/d\nclientPort=1\n", Path::new("zoo.cfg"), &environment).expect("accepted");
@@ -251,7 +251,7 @@ fn flags_for_keys_of_the_file_have_no_effect() {
 }
 
 #[test]
-fn a_flag_wins_where_java_reads_no_line() {
+fn a_jvm_flag_overrides_a_line_that_zookeeper_ignores() {
     let environment = [("JAVA_TOOL_OPTIONS".to_owned(), "-Djute.maxbuffer=5000 -Dzookeeper.snapCount=9".to_owned())];
     let text = b"dataDir=/d\nclientPort=1\njute.maxbuffer=6000\nsnapCount=7\n";
     let loaded = parse(text, Path::new("zoo.cfg"), &environment).expect("accepted");
@@ -260,7 +260,7 @@ fn a_flag_wins_where_java_reads_no_line() {
 }
 
 #[test]
-fn a_file_with_a_mark_or_in_utf_16_is_read() {
+fn a_file_with_a_byte_order_mark_or_in_utf_16_is_read() {
     let text = "\u{feff}tickTime=2500\r\ndataDir=/d\r\nclientPort=2181\r\n";
     let units: Vec<u16> = text.encode_utf16().collect();
     let little: Vec<u8> = units.iter().flat_map(|unit| unit.to_le_bytes()).collect();
@@ -277,7 +277,7 @@ fn a_file_with_a_mark_or_in_utf_16_is_read() {
 }
 
 #[test]
-fn a_refusal_tells_everything_in_the_order_of_the_lines() {
+fn all_problems_are_reported_in_line_order() {
     let text = "tickTime=2s\nmaxClientCnxns=1,000\nstandaloneEnabled=yes\njaasLoginRenew=3600000\nClientPort=2181;\n\
                 autopurge.purgeInterval=1x\ndataDir=\"C:\\zk\"\nminSessionTimeout=9000\n";
     let lines: Vec<String> = parsed(text).expect_err("refused").to_string().lines().map(str::to_owned).collect();
@@ -297,7 +297,7 @@ fn a_refusal_tells_everything_in_the_order_of_the_lines() {
 }
 
 #[test]
-fn a_backslash_at_the_end_of_a_path_is_told() {
+fn a_trailing_backslash_in_a_path_is_reported() {
     let error = parsed("dataDir=C:\\zk\\\nclientPort=2181\n").expect_err("no client port").to_string();
     assert!(error.starts_with("zoo.cfg:1: dataDir: the backslash at the end of the line makes the next one a part"), "{error}");
     let secret = parsed("dataDir=/d\nclientPort=\\\nssl.keyStore.password=hidden\n").expect_err("no port").to_string();
@@ -307,13 +307,13 @@ fn a_backslash_at_the_end_of_a_path_is_told() {
 }
 
 #[test]
-fn a_blank_that_is_a_letter_is_told() {
+fn an_invisible_character_is_reported() {
     let loaded = with("4lw.commands.whitelist=srvr,\u{a0}mntr\nx509\u{a0}=1").expect("accepted");
     assert!(told(&loaded)[0].starts_with("zoo.cfg:3: 4lw.commands.whitelist: an invisible character"));
 }
 
 #[test]
-fn of_a_key_that_comes_twice_the_last_one_counts() {
+fn the_last_value_of_a_duplicate_key_wins() {
     let loaded = with("tickTime=1000\nsnapCount=5\ntickTime=2000").expect("accepted");
     assert_eq!(loaded.settings.session.tick_time_ms, 2000);
     assert_eq!(told(&loaded), ["zoo.cfg:5: tickTime: is also set in line 3; the last value is used, as in ZooKeeper"]);
@@ -332,7 +332,7 @@ fn the_server_line_says_whether_a_member_votes() {
 }
 
 #[test]
-fn a_service_that_is_switched_off_is_not_missed() {
+fn a_disabled_feature_gets_no_notice() {
     for (text, count) in [
         ("admin.enableServer=false\nadmin.serverPort=9090", 0),
         ("jaasLoginRenew=3600000", 1),
@@ -357,7 +357,7 @@ fn a_member_needs_no_client_port() {
 }
 
 #[test]
-fn the_own_line_may_name_the_secure_port() {
+fn a_members_server_line_may_set_the_secure_port() {
     let (_dir, lines) = member_folder("1");
     let with_end = |end: &str, more: &str| {
         let text = format!("{lines}server.1=a:1:2{end}\nserver.2=b:1:2;;9\nserver.3=c:1:2\n{more}");
@@ -407,7 +407,7 @@ fn ids_that_look_like_ttls_are_refused() {
 }
 
 #[test]
-fn keys_of_the_links_between_servers() {
+fn peer_connection_keys_are_parsed() {
     let settings = with(
         "server.1=a:1:2|b:3:4\nmultiAddress.enabled=true\ninitLimit=10\nsyncLimit=5\nquorumListenOnAllIPs=true\n\
         cnxTimeout=100\nquorumCnxnTimeoutMs=-1\nelectionPortBindRetry=0\nleaderConnectDelayDuringRetryMs=7\ntcpKeepAlive=true\n\
@@ -439,7 +439,7 @@ fn keys_of_the_links_between_servers() {
 }
 
 #[test]
-fn sessions_are_local_where_the_file_says_so() {
+fn local_session_keys_are_parsed() {
     let local = |text: &str| {
         let loaded = with(text).expect("accepted");
         assert!(loaded.notices.is_empty(), "{text}: {:?}", loaded.notices);
@@ -452,7 +452,7 @@ fn sessions_are_local_where_the_file_says_so() {
 }
 
 #[test]
-fn flags_count_unless_the_file_says_otherwise() {
+fn jvm_flags_apply_unless_the_file_overrides_them() {
     let environment =
         [("JVMFLAGS".to_owned(), "-Dzookeeper.snapCount=50 -Djute.maxbuffer=4096 -Dzookeeper.extendedTypesEnabled=true".to_owned())];
     let text = b"dataDir=/d\nclientPort=1\nsnapCount=70\n";
@@ -462,7 +462,7 @@ fn flags_count_unless_the_file_says_otherwise() {
 }
 
 #[test]
-fn arguments_stand_for_a_file() {
+fn arguments_can_replace_the_configuration_file() {
     let arguments = ["2182", "/d", "500"].map(str::to_owned);
     let settings = from_arguments(&arguments, &[]).expect("accepted").settings;
     assert_eq!((settings.network.client_port, settings.session.tick_time_ms, settings.network.max_client_cnxns), (2182, 500, None));
@@ -488,6 +488,6 @@ fn random_bytes_never_panic() {
 #[cfg(debug_assertions)]
 #[test]
 #[should_panic(expected = "has no row")]
-fn a_key_cannot_be_read_without_its_row() {
+fn reading_a_key_that_is_not_in_the_table_panics() {
     Seen::default().get("paddock.withoutRow");
 }

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_and_a_unit() {
+    fn a_number_with_a_unit_is_parsed() {
         let minutes =
             [("2m", 2), ("2M", 2), ("2min", 2), ("1h30m", 90), ("6 h", 360), (" 1d ", 1_440), ("366d", 527_040), ("0", 0), ("0.0", 0)];
         let others = [("500ms", 500), ("1.5s", 1_500), (".29m", 17_400), ("+3s", 3_000), ("1e3ms", 1_000)];
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn units_may_be_spoken() {
+    fn units_may_be_spelled_out() {
         for (text, days) in
             [("2 weeks", 14), ("4w", 28), ("30 Days", 30), ("6mo", 186), ("1 month", 31), ("1y", 366), ("1 day 24 hours", 2)]
         {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_minutes_or_months_is_refused() {
+    fn a_unit_that_may_mean_minutes_or_months_is_rejected() {
         assert_eq!(parse_retention("1M", YEAR), Err("\"1M\" may mean minutes or months; write 1min or 1mo".to_owned()));
         assert!(parse_retention("6m", YEAR).is_err_and(|why| why.contains("6min or 6mo")));
         assert!(parse_with("1y6m", None, Duration::MAX).is_err());

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_pipe_is_no_error_and_a_full_disk_is_one() {
+    fn a_full_disk_is_an_error_but_a_closed_pipe_is_not() {
         assert!(write(&mut Vec::new(), b"text").expect("memory takes it"));
         assert!(!write(&mut Failing(io::ErrorKind::BrokenPipe), b"text").expect("the reader has gone"));
         assert!(write(&mut Failing(io::ErrorKind::StorageFull), b"text").is_err());

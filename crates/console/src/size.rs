@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_and_a_unit() {
+    fn a_number_with_a_unit_is_parsed() {
         for text in ["1610612736", "+1610612736", "1536m", "1536 MB", "1536Mi", "1.5GiB", " 1572864K "] {
             assert_eq!(parse(text), Ok(1536 << 20), "{text}");
         }

@@ -17,7 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_clear_words_are_taken() {
+    fn only_known_boolean_words_are_accepted() {
         assert_eq!(["TRUE", "yes", "On", "1"].map(|word| parse(word).ok()), [Some(true); 4]);
         assert_eq!(["False", "no", "OFF", "0"].map(|word| parse(word).ok()), [Some(false); 4]);
         assert_eq!(["", "2", "ture", "true # why"].map(|word| parse(word).ok()), [None; 4]);

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_those_of_java() {
+    fn time_formats_match_javas() {
         let times = Times(TimeZone::UTC);
         let ms = 1_797_845_222_345;
         assert_eq!(times.short(ms), "12/21/26, 9:27:02 AM UTC");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_a_zone() {
+    fn all_zone_formats_are_parsed() {
         for zone in ["T23:18:12+01:00", " 23:18:12 +0100", "t23:18:12+01", " 17:18:12-05:00", " 22:18:12 UTC", "T22:18:12z"] {
             assert_eq!(parse(&format!("2026-12-25{zone}")), parse("2026-12-25 22:18:12"), "{zone}");
         }
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_of_a_time() {
+    fn only_valid_time_formats_are_parsed() {
         assert_eq!(parse("2026-12-31 23:59:59"), parse("2026-12-31T23:59:59Z"));
         assert_eq!(parse("2026-12-31T23:59"), parse("2026-12-31T23:59:59Z"));
         for wrong in [

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_is_before_now() {
+    fn a_duration_means_that_long_ago() {
         for (text, seconds) in [("1h", 3_600), ("-1h", 3_600), ("2 weeks", 1_209_600), ("30 days AGO", 2_592_000), ("10m", 600), ("now", 0)]
         {
             assert_eq!(Times::utc().read(text, NOW), Ok((NOW - seconds * 1000, NOW - seconds * 1000)), "{text}");

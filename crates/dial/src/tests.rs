@@ -161,7 +161,7 @@ fn a_slow_answer_replaces_a_dead_address_during_the_attempt() {
 }
 
 #[test]
-fn errors_tell_the_lookup_from_the_connection() {
+fn errors_distinguish_lookup_from_connection_failures() {
     let network = Network::new(&[]);
     let _dead = dead_address(at(2, network.port));
     let briefly = Duration::from_millis(100);

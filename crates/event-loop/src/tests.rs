@@ -178,7 +178,7 @@ fn an_earlier_timer_interrupts_the_poll() {
 }
 
 #[test]
-fn a_handler_that_is_done_leaves_its_slot_and_no_timer() {
+fn a_finished_handler_frees_its_slot_and_timer() {
     let running = Running::start(1);
     let (mut peer, former) = running.add(Next::Wait(Some(Instant::now() + 10 * PATIENCE)), |_, _| Next::Done);
     former.wake();

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_whose_response_has_no_room_is_not_to_be_repeated() {
+    fn a_write_whose_response_exceeds_the_budget_gets_a_non_retryable_status() {
         static BUDGET: budget::Budget = budget::Budget::new(1);
         let large = |is_read| counted(Response::new(200, "text/plain", vec![0; 1 << 20]), is_read, &BUDGET);
         let unread = large(false);

@@ -32,7 +32,7 @@ async fn exchange(allowed_hosts: &[&str], headers: &str, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn on_the_network_only_browsers_need_a_known_name() {
+async fn on_a_non_loopback_port_only_browsers_need_a_known_host_name() {
     for (allowed, header, status) in [
         (&[][..], "User-Agent: Prometheus/3", "200"),
         (&[], "User-Agent: Mozilla/5.0", "403"),
@@ -47,7 +47,7 @@ async fn on_the_network_only_browsers_need_a_known_name() {
 }
 
 #[tokio::test]
-async fn a_body_is_bounded_and_a_value_begins_no_header() {
+async fn body_size_is_limited_and_header_injection_is_prevented() {
     assert!(exchange(&[], "Content-Length: 8", "a\r\nX: ü").await.contains("echo: a%0D%0AX: %C3%BC\r\n"));
     assert!(exchange(&[], "Content-Length: 9", "").await.starts_with("HTTP/1.1 413"));
     assert!(exchange(&[], "Transfer-Encoding: chunked", &"5\r\n12345\r\n".repeat(2)).await.starts_with("HTTP/1.1 413"));

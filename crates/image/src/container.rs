@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_volumes_of_the_image_are_not_named() {
+    fn anonymous_volumes_are_not_listed() {
         let mountinfo = format!(
             "7 1 0:9 / / rw - overlay overlay rw\n8 7 8:1 /volumes/{}/_data /data rw - ext4 /dev/sda rw\n\
              9 7 8:1 /volumes/zk/_data /bitnami rw - ext4 /dev/sda rw\n",

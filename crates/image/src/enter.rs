@@ -83,7 +83,7 @@ fn run(arguments: &Arguments) -> Result<ExitCode, Stop> {
         return Ok(ExitCode::SUCCESS);
     }
     if is_server {
-        leave_root(&container, &plan, &program)?;
+        drop_root_privileges(&container, &plan, &program)?;
         announce(&container, &plan)?;
     }
     prepare(&container, &plan, is_server.then_some(&words[0]), &mut command)?;
@@ -123,7 +123,7 @@ fn exec(mut command: Command) -> ExitCode {
 }
 
 /// If running as root, re-executes the entry point as the server's user.
-fn leave_root(container: &Container, plan: &Plan, program: &Path) -> Result<(), Stop> {
+fn drop_root_privileges(container: &Container, plan: &Plan, program: &Path) -> Result<(), Stop> {
     if !geteuid().is_root() {
         return Ok(());
     }

@@ -60,7 +60,7 @@ impl Scene {
 }
 
 #[test]
-fn the_style_is_told_despite_stray_variables() {
+fn the_style_is_detected_despite_stray_variables() {
     use Style::{Bitnami, Confluent, Official};
     let cases: [(Style, &str, &[&str]); 21] = [
         (Official, "", &[]),
@@ -91,7 +91,7 @@ fn the_style_is_told_despite_stray_variables() {
 }
 
 #[test]
-fn what_cannot_be_honoured_stops_the_start() {
+fn unsatisfiable_settings_prevent_startup() {
     let mounted = "opt/bitnami/zookeeper/conf/zoo.cfg=clientPort=2181";
     let cases: [(&str, &[&str], u8, &str); 19] = [
         ("ZOOKEEPER_CLIENT_PORT=2181|ZOOKEEPER_SERVERS=a:1:2;b:1:2", &[], 2, "needs ZOOKEEPER_SERVER_ID"),
@@ -121,7 +121,7 @@ fn what_cannot_be_honoured_stops_the_start() {
 }
 
 #[test]
-fn a_mounted_file_that_has_what_is_asked_for_starts() {
+fn a_mounted_file_with_the_requested_features_is_accepted() {
     let files = [
         "opt/bitnami/zookeeper/conf/zoo.cfg=server.1=a:1:2\nserver.2=b:1:2",
         "opt/bitnami/zookeeper/conf/java.env=JVMFLAGS=-Djava.security.auth.login.config=/jaas",
@@ -139,7 +139,7 @@ fn confluent_has_only_the_keys_that_are_set() {
 }
 
 #[test]
-fn confluent_ensemble_with_tls_and_flags() {
+fn confluent_ensemble_tls_and_flag_variables_are_translated() {
     let scene = Scene::new(
         "ZOOKEEPER_SECURE_CLIENT_PORT=2182|ZOOKEEPER_SERVER_ID=2|ZOOKEEPER_SERVERS=a:2888:3888;b:2888:3888;c:2888:3888:observer|\
          ZOOKEEPER_SYNC_LIMIT=2|ZOOKEEPER_GROUPS=1:2|ZOOKEEPER_WEIGHTS=1;3|ZOOKEEPER_SSL_KEYSTORE_LOCATION=/k.jks|\
@@ -166,14 +166,14 @@ fn bitnami_has_its_own_defaults() {
 }
 
 #[test]
-fn bitnami_ensembles() {
+fn bitnami_server_lists_are_translated() {
     Scene::new("ZOO_PORT_NUMBER=2999|ZOO_SERVERS=a:1:2, b:1:2;c:1:2:observer ", &[])
         .has(&["server.2=b:1:2;2999", "server.3=c:1:2:observer;2999"]);
     Scene::new("ZOO_SERVERS=a:1:2::4 b:1:2:participant::7", &[]).has(&["server.4=a:1:2;2181", "server.7=b:1:2:participant;2181"]);
 }
 
 #[test]
-fn bitnami_tls_files_and_any_key() {
+fn bitnami_tls_file_and_generic_variables_are_translated() {
     let scene = Scene::new(
         "ZOO_TLS_CLIENT_ENABLE=True|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k|ZOO_TLS_CLIENT_TRUSTSTORE_FILE=/t|ZOO_CFG_ssl_clientAuth=want|\
          ZOO_TLS_CLIENT_KEYSTORE_PASSWORD=old|ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE=ROOT/secret|ZOO_ENABLE_PROMETHEUS_METRICS=1",
@@ -190,7 +190,7 @@ fn bitnami_tls_files_and_any_key() {
 }
 
 #[test]
-fn bitnami_logins_reach_the_jaas_file_as_they_are() {
+fn bitnami_credentials_reach_the_jaas_file_unchanged() {
     let variables = "ZOO_ENABLE_QUORUM_AUTH=yes|ZOO_QUORUM_SERVER_USERS=q|ZOO_QUORUM_SERVER_PASSWORDS=p\"\\n|ZOO_QUORUM_LEARNER_USER=q|\
                      ZOO_QUORUM_LEARNER_PASSWORD=p\"\\n";
     let scene = Scene::new(&format!("{LOGIN}|{variables}"), &[]);
@@ -209,7 +209,7 @@ fn bitnami_logins_reach_the_jaas_file_as_they_are() {
 }
 
 #[test]
-fn the_official_style_takes_the_files_one_folder_down() {
+fn the_official_style_finds_data_in_a_subdirectory() {
     let dirs = |files: &[&str]| {
         let scene = Scene::new("", files);
         let dirs = scene.plan().map(|plan| plan.dirs).map_err(|stop| stop.code);

@@ -32,31 +32,31 @@ pub fn admit(container: &Container, plan: &Plan, user: u32) {
     if plan.style == Style::Official && !plan.takes_found_dirs(container) {
         for name in ["ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR", "ZOO_LOG_DIR"].into_iter().filter(|name| container.raw(name) != Some("")) {
             let dir = official::folder(container, name);
-            report(&dir, fs::create_dir_all(&dir).and_then(|()| give_tree(&dir.join("."), user)));
+            report(&dir, fs::create_dir_all(&dir).and_then(|()| chown_recursively(&dir.join("."), user)));
         }
         return;
     }
     // Do not use the directories from a configuration file: this code runs as root, and the server's user may have written that file.
     let dirs = plan.style.dirs(container);
     for dir in [&dirs.data, &dirs.log] {
-        report(dir, give_if_closed(dir, user));
+        report(dir, chown_if_unwritable(dir, user));
     }
 }
 
 /// Recursively changes the owner to `user`, without following symbolic links. If one change fails, it continues with the other files.
-fn give_tree(path: &Path, user: u32) -> io::Result<()> {
+fn chown_recursively(path: &Path, user: u32) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     let mut result = if found.uid() == user { Ok(()) } else { lchown(path, Some(user), None) };
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
-            result = result.and(give_tree(&entry?.path(), user));
+            result = result.and(chown_recursively(&entry?.path(), user));
         }
     }
     result
 }
 
 /// Changes the owner of an unused directory that `user` cannot write to, such as a root-owned mount point from the container engine.
-fn give_if_closed(dir: &Path, user: u32) -> io::Result<()> {
+fn chown_if_unwritable(dir: &Path, user: u32) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let found = fs::symlink_metadata(dir)?;
     let is_open = found.uid() == user || found.mode() & 0o002 != 0;

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_stays_one_word() {
+    fn a_path_is_quoted_as_one_shell_word() {
         assert_eq!(shell_word("/etc/zookeeper/zoo.cfg"), "/etc/zookeeper/zoo.cfg");
         assert_eq!(shell_word("a b/$c's"), r"'a b/$c'\''s'");
     }

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_ensemble_may_move() {
+    fn a_healthy_ensemble_passes_the_check() {
         let report = judged(&fixtures::survey(), Target::Paddock);
         assert!(report.is_go(), "{report}");
         assert_has(&report, "fact  server 1 (zk1:2181): follower, Java 3.9.6, zxid 0x100000100, 3 connections, 9 znodes\n");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_java_members_cannot_do_is_said_and_stops_nothing() {
+    fn limitations_of_java_members_are_reported_but_do_not_block() {
         let (mut survey, line) = (fixtures::survey(), "fact  self-repair: a ZooKeeper member with an empty directory votes");
         assert_has(&judged(&survey, Target::Paddock), line);
         survey.members.iter_mut().for_each(fixtures::replace);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn words_that_are_not_allowed_are_named_with_the_line_that_would() {
+    fn disallowed_four_letter_words_are_reported_with_the_whitelist_line() {
         let mut survey = fixtures::survey();
         let mut member = Member::new("zk1:2181".to_owned());
         member.take("srvr", Answer::Text("Zookeeper version: 3.9.6-ab\nMode: follower\nZxid: 0x100000100\n".to_owned()));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_count_once_and_mixtures_are_told() {
+    fn each_release_is_reported_once_and_mixed_ensembles_are_noted() {
         let mut survey = fixtures::survey();
         fixtures::status(&mut survey.members[0]).version = "3.9.3-x".to_owned();
         fixtures::replace(&mut survey.members[2]);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn no_release_stops_a_move() {
+    fn no_zookeeper_release_blocks_a_migration() {
         for version in ["3.4.5", "3.4.6", "3.4.14", "3.5.9", "3.6.4", "3.7.2", "3.8.0", "3.8.4", "3.9.0", "3.9.3"] {
             for target in [Target::Paddock, Target::Java] {
                 assert!(judged(&fixtures::survey_of(version), target).is_go(), "{version}");
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_back_asks_for_the_release_when_no_server_tells_it() {
+    fn a_rollback_asks_for_the_release_if_no_server_reports_it() {
         let mut survey = fixtures::survey();
         assert!(!judged(&survey, Target::Java).to_string().contains("--release"));
         survey.members.iter_mut().for_each(fixtures::replace);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_served_stops_it() {
+    fn an_unsupported_feature_blocks_the_migration() {
         let mut survey = fixtures::survey();
         survey.members[0].take("conf", Answer::Text("serverId=1\nsecureClientPort=2281\n".to_owned()));
         survey.acl_schemes.insert("custom".to_owned());
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn local_sessions_are_looked_at_as_the_configuration_is() {
+    fn running_and_configured_local_sessions_get_the_same_verdict() {
         let mut survey = fixtures::survey();
         survey.members[0].take("mntr", Answer::Text("zk_local_sessions\t4\n".to_owned()));
         assert_eq!(judged(&survey, Target::Paddock).is_go(), config::remark("localSessionsEnabled", "true").is_none());

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut() {
+    fn long_texts_are_truncated() {
         assert_eq!(clean(&"ä".repeat(1000)).chars().count(), PRINTED_CHARS_MAX + 1);
     }
 

@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_verdict_stands_in_the_last_line() {
+    fn the_verdict_is_the_last_line() {
         let mut report = Report::default();
         report.add(Level::Fact, "zk1:2181", "is there");
         report.expect(true, Level::Stop, "leader", "there is one");
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_servers_say_cannot_write_lines() {
+    fn server_text_cannot_inject_lines() {
         let mut report = Report::default();
         report.add(Level::Fact, "a\u{1b}[2J", "b\nok    leader: mine");
         assert_eq!(report.to_string().lines().count(), 2);

@@ -23,7 +23,7 @@ pub fn judge(survey: &Survey, report: &mut Report) {
     }
     judge_followers(survey, report);
     judge_trees(survey, report);
-    judge_spare(survey, report);
+    judge_redundancy(survey, report);
 }
 
 /// Checks that the given addresses cover all members, because other members cannot be examined.
@@ -192,7 +192,7 @@ fn judge_mismatches(member: &Member, count: i64, agrees_now: bool, report: &mut 
 }
 
 /// A member may only be stopped if the rest is still a quorum.
-fn judge_spare(survey: &Survey, report: &mut Report) {
+fn judge_redundancy(survey: &Survey, report: &mut Report) {
     let voters = voter_count(survey);
     let quorum = survey.membership.as_ref().map_or(voters / 2 + 1, super::membership::Membership::quorum_size);
     let serving =
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_ensemble_may_lose_one() {
+    fn a_healthy_ensemble_can_stop_one_member() {
         let mut report = Report::default();
         judge(&fixtures::survey(), &mut report);
         assert!(report.findings.iter().all(|finding| finding.level == Level::Good), "{report}");
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_down_leaves_no_spare() {
+    fn a_member_that_is_down_blocks_the_migration() {
         let mut survey = fixtures::survey();
         let id = survey.members[2].id;
         survey.members[2] = Member { address: "zk3:2181".to_owned(), id, silence: Some("refused".to_owned()), ..Member::default() };
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_not_named_is_missed() {
+    fn an_unlisted_member_blocks_the_migration() {
         let mut survey = fixtures::survey();
         survey.members.pop();
         assert_stops(&survey, &["server 3 is a member", "2 of 3 voters serve"]);
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_one_leader() {
+    fn exactly_one_leader_is_required() {
         let mut survey = fixtures::survey();
         fixtures::status(&mut survey.members[1]).mode = "follower".to_owned();
         assert_stops(&survey, &["no member is a leader"]);
@@ -299,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn who_is_behind_stops_it() {
+    fn a_lagging_member_blocks_the_migration() {
         let mut survey = fixtures::survey();
         survey.pace.as_mut().expect("there is a leader").lags[0] = Lag::Behind(Some(Zxid(0x1_0000_0001)));
         assert_stops(&survey, &["server 1 (zk1:2181): did not reach zxid 0x100000100 of the leader in time, it is at 0x100000001"]);
     }
 
     #[test]
-    fn trees_that_differ_stop_it() {
+    fn a_digest_mismatch_blocks_the_migration() {
         let mut survey = fixtures::survey();
         survey.members[0].digests.insert(Zxid(0x1_0000_0080), "6".to_owned());
         assert_stops(&survey, &[]);
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn two_voters_and_one_server_are_served_with_a_gap() {
+    fn one_or_two_voters_can_migrate_with_downtime() {
         let mut survey = fixtures::survey();
         survey.members.pop();
         survey.membership = Membership::parse("server.1=a:1:2\nserver.2=b:1:2\n");
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_whitelist_leaves_what_sessions_show() {
+    fn sessions_show_health_if_four_letter_words_are_disallowed() {
         let mut survey = fixtures::survey();
         survey.members[0].status = None;
         survey.members[0].has_given_session = Some(true);

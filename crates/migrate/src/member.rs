@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_it_says_becomes_facts() {
+    fn four_letter_word_responses_are_recorded() {
         let member = fixtures::member(2, "leader");
         assert_eq!((member.id, member.mode(), member.zxid()), (Some(ServerId(2)), Some("leader"), Some(Zxid(0x1_0000_0100))));
         assert!(member.leads() && member.serves());
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_it_does_not_say_is_known_to_be_missing() {
+    fn missing_responses_are_recorded_with_their_cause() {
         let mut member = Member::new("zk1:2181".to_owned());
         member.take("srvr", Answer::NotServing);
         member.take("mntr", Answer::NotAllowed);

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn no_member_is_no_membership() {
+    fn text_without_a_valid_server_line_has_no_membership() {
         assert_eq!(Membership::parse(""), None);
         assert_eq!(Membership::parse("version=1"), None);
         assert_eq!(Membership::parse("server.1=nonsense\nserver.x=a:1:2"), None);

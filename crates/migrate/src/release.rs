@@ -133,7 +133,7 @@ mod tests {
     use paddock_proto::version::full_version;
 
     #[test]
-    fn versions_are_told_apart() {
+    fn version_strings_identify_product_and_release() {
         assert_eq!(Kind::parse("3.9.6-ab, built on 2026-09-03 19:29 UTC"), Kind::Java(Release(3, 9, 6)));
         assert_eq!(Kind::parse("3.4.14-4c25d4, built on 03/06/2019"), Kind::Java(Release(3, 4, 14)));
         assert_eq!(Kind::parse(&full_version()), Kind::Paddock(env!("CARGO_PKG_VERSION").to_owned()));

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_costs_clients_stops_it_and_the_rest_is_told() {
+    fn settings_that_break_clients_block_and_others_are_reported() {
         let report = judged(
             "nio.numWorkerThreads=3\nsecureClientPort=2281\naudit.impl.class=a.B\njaasLoginRenew=false\njute.maxbuffer=4194304\n",
             None,
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn other_members_than_the_ensembles_are_told() {
+    fn a_membership_that_differs_from_the_ensembles_is_reported() {
         let same = judged("", Some("server.1=a:1:2:participant\nserver.2=b:1:2:participant\nserver.3=c:1:2:participant\nversion=0"));
         assert!(!same.to_string().contains("lists different members"), "{same}");
         let other = judged("", Some("server.1=a:1:2:participant\nversion=0"));

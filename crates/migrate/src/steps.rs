@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_back_is_the_other_server_on_the_same_files() {
+    fn a_rollback_starts_the_other_product_on_the_same_files() {
         let survey = fixtures::survey();
         let lines = back(&survey, &survey.members[0], &plan(Target::Paddock));
         assert_eq!(lines[1], "on server 1 (zk1:2181): zkServer.sh start /c    as the same user, with the same files");
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn with_a_stop_of_all_no_member_starts_before_the_leader_has_ended() {
+    fn a_full_stop_migration_starts_no_member_before_the_leader_has_stopped() {
         let mut survey = fixtures::survey();
         fixtures::replace(&mut survey.members[0]);
         let lines = next(&survey, &Plan { stop_all: true, ..plan(Target::Paddock) });

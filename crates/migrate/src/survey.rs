@@ -234,14 +234,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_names_its_server() {
+    fn a_session_id_identifies_its_server() {
         assert_eq!(id_in_session(SessionId(0x0300_0000_0000_0001)), Some(ServerId(3)));
         assert_eq!(id_in_session(SessionId(-1)), Some(ServerId(255)));
         assert_eq!(id_in_session(SessionId(5)), None);
     }
 
     #[test]
-    fn who_is_not_there_is_known_by_its_silence() {
+    fn an_unreachable_server_is_recorded_as_not_responding() {
         let host = Host { name: "127.0.0.1".to_owned(), port: 1 };
         let survey = take(std::slice::from_ref(&host), &Transport::default(), Duration::ZERO);
         assert!(survey.members[0].silence.is_some() && survey.pace.is_none() && survey.membership.is_none());

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_replaced_is_whole() {
+    fn a_replaced_member_must_run_the_target_and_serve_clients() {
         let mut survey = fixtures::survey();
         assert!(judged(&survey, None, Target::Paddock).to_string().contains("stop  server 1 (zk1:2181): runs Java 3.9.6: replace it"));
         assert!(judged(&survey, None, Target::Java).is_go());
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn trees_of_different_size_stop_it() {
+    fn different_znode_counts_block_the_migration() {
         let mut survey = fixtures::survey();
         survey.twins = Some(Twins { zxid: Zxid(7), leader_nodes: 9, member_nodes: 8 });
         let report = judged(&survey, None, Target::Java);

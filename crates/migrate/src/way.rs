@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn members_move_one_at_a_time_unless_they_cannot_be_partners() {
+    fn migration_is_rolling_unless_the_releases_are_incompatible() {
         let plan = fixtures::plan(Target::Paddock);
         for version in ["3.4.6-315--1", "3.4.14-4c", "3.5.9-83", "3.6.4--d6", "3.7.2-c0", "3.8.0-${id}", "3.8.4-93", "3.9.1-13"] {
             assert!(!all_stop(&fixtures::survey_of(version), &plan, Target::Paddock), "{version}");
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_goes_back_to_3_4_alone_only_while_3_4_leads() {
+    fn a_rolling_rollback_to_3_4_requires_a_3_4_leader() {
         let mut survey = fixtures::survey_of("3.4.6-1");
         let plan = fixtures::plan(Target::Java);
         fixtures::replace(&mut survey.members[0]);

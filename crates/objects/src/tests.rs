@@ -108,7 +108,7 @@ fn only_create_is_conditional_and_each_write_has_its_checksum_and_encryption() {
 }
 
 #[test]
-fn a_store_without_conditions_is_asked_first() {
+fn without_conditional_writes_existence_is_checked_first() {
     let server = Mock::new(vec![error(501, "NotImplemented"), error(404, "NoSuchKey"), answer(200, ""), answer(200, "1")]);
     let objects = server.s3(&[]);
     assert!(objects.create("x", b"1").expect("written") && objects.lacks_conditions() && !objects.create("x", b"2").expect("it exists"));
@@ -185,7 +185,7 @@ fn with_role(location: &str, variables: &[(&str, &str)], answers: &[&str]) -> (V
 }
 
 #[test]
-fn roles_on_eks_ecs_and_ec2_are_asked_once() {
+fn credentials_on_eks_ecs_and_ec2_are_fetched_once() {
     const JSON: &str = r#"{"AccessKeyId":"role","SecretAccessKey":"s","Token":"of-the-role","Expiration":"2100-01-01T00:00:00Z"}"#;
     const XML: &str = "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>role</AccessKeyId>\
         <SecretAccessKey>s</SecretAccessKey><SessionToken>of-the-role</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>\
@@ -205,7 +205,7 @@ fn roles_on_eks_ecs_and_ec2_are_asked_once() {
 }
 
 #[test]
-fn identities_on_azure_are_asked_once() {
+fn credentials_on_azure_are_fetched_once() {
     const TOKEN: &str = r#"{"access_token":"of-the-role","expires_in":3600,"expires_on":"4102444800"}"#;
     let account = [("AZURE_STORAGE_ACCOUNT_NAME", "account"), ("AZURE_AUTHORITY_HOST", "$URL")];
     let pod = [("AZURE_CLIENT_ID", "client"), ("AZURE_TENANT_ID", "tenant"), ("AZURE_FEDERATED_TOKEN_FILE", "$FILE")];
@@ -216,7 +216,7 @@ fn identities_on_azure_are_asked_once() {
 }
 
 #[test]
-fn a_machine_without_a_role_is_not_taken_for_a_missing_object() {
+fn missing_role_credentials_are_not_mistaken_for_a_missing_object() {
     let (service, store) = (Mock::new(vec![answer(200, "of-the-machine"), error(404, "NoSuchKey")]), Mock::new(Vec::new()));
     let objects = objects("s3://bucket", &[("AWS_ENDPOINT_URL", &store.url), ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &service.url)]);
     let text = objects.expect("valid").get("x").expect_err("no credentials").to_string();

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_those_of_the_tools() {
+    fn names_match_zookeepers_tools() {
         assert_eq!(OpCode::CREATE_TTL.name(), "createTTL");
         assert_eq!(OpCode(4711).name(), "unknown");
     }

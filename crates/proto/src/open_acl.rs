@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn every_acl_has_its_usual_form() {
+    fn the_fast_path_matches_the_generic_encoding() {
         let twice = acl(31, "world", Some("anyone")).map(|acl| [&acl[..], &acl[..]].concat());
         let others =
             [acl(30, "world", Some("anyone")), acl(31, "world", Some("anyone2")), acl(31, "world", None), None, Some(vec![]), twice];

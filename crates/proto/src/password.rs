@@ -38,7 +38,7 @@ mod tests {
 
     /// The vectors of docs/protocol/client.md §2.4 and docs/protocol/quorum.md §15.
     #[test]
-    fn passwords_are_those_of_java() {
+    fn passwords_match_zookeepers() {
         for (session, expected) in [
             (0x0100_0000_0000_0000, "f22acd4a97e69d6d20a49bb638eadb38"),
             (0x0100_0012_3456_78ab, "b7c3a6194c9474b12a7e41fccc5ebbcf"),
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn no_session_has_no_password() {
+    fn session_id_zero_and_truncated_passwords_never_match() {
         assert!(!matches(SessionId::NONE, &generate(SessionId::NONE)));
         assert!(matches(SessionId(7), &generate(SessionId(7))));
         assert!(!matches(SessionId(7), &generate(SessionId(7))[..15]));

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn valid_paths() {
+    fn valid_paths_are_accepted() {
         for path in ["/", "/a", "/a/b c", "/~", "/a/b/c", "/\u{e4}/b", "/...", "/.x", "/x.", "/\u{d7ff}", "/\u{f900}", "/\u{ffef}"] {
             assert!(is_valid(path), "{path:?}");
         }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_paths() {
+    fn invalid_paths_are_rejected() {
         for path in
             ["", "a", "//", "///", "/a/", "/a//b", "/a//", "/.", "/..", "/a/./b", "/a/..", "/\u{0}", "/\u{1f}", "/\u{7f}", "/\u{9f}"]
         {

@@ -21,7 +21,7 @@ macro_rules! check_record {
 
             proptest! {
                 #[test]
-                fn comes_back_as_written(value in $strategy) {
+                fn survives_a_round_trip(value in $strategy) {
                     let bytes = value.to_vec();
                     let mut reader = Reader::new(&bytes);
                     let decoded = <$record>::decode(&mut reader).expect("decodes what was encoded");
@@ -30,7 +30,7 @@ macro_rules! check_record {
                 }
 
                 #[test]
-                fn leaves_what_follows_alone(value in $strategy, tail in proptest::collection::vec(any::<u8>(), 0..9)) {
+                fn trailing_bytes_are_not_consumed(value in $strategy, tail in proptest::collection::vec(any::<u8>(), 0..9)) {
                     let mut bytes = value.to_vec();
                     bytes.extend_from_slice(&tail);
                     let mut reader = Reader::new(&bytes);
@@ -48,7 +48,7 @@ macro_rules! check_record {
                 }
 
                 #[test]
-                fn noise_decodes_to_what_encodes_again(noise in noise()) {
+                fn records_decoded_from_random_bytes_encode_again(noise in noise()) {
                     let mut reader = Reader::new(&noise);
                     if let Ok(value) = <$record>::decode(&mut reader) {
                         let bytes = value.to_vec();

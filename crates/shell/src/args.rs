@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_forms_of_zkcli_are_taken() {
+    fn zkcli_style_options_are_accepted() {
         let arguments = parse("-server zk1:5/a -timeout 4000 -r -waitforconnection ls -s --output x /").expect("are arguments");
         assert_eq!(
             (arguments.session.connect.server(), arguments.timeout_ms(), arguments.readonly, arguments.waitforconnection),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_common_options_are_taken() {
+    fn the_common_options_are_accepted() {
         for (line, ms) in [("", 30_000), ("--timeout 2147483647", i32::MAX), ("--timeout 4s", 4_000), ("--session-timeout 5s", 5_000)] {
             assert_eq!(parse(line).expect(line).timeout_ms(), Ok(ms), "{line}");
         }

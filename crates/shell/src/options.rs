@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_stand_anywhere() {
+    fn flags_may_appear_anywhere() {
         for line in ["set -sv 3 /a x", "set /a -v=3 x -s", "set -v3 /a -s -- x", "set -s /a -v 3 x"] {
             let call = parse(line).expect(line);
             assert_eq!(

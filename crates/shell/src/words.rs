@@ -83,12 +83,12 @@ mod tests {
     }
 
     #[test]
-    fn an_open_quote_is_reported_with_its_place() {
+    fn an_unterminated_quote_is_reported_with_its_position() {
         assert_eq!(split("set /ü 'a b"), Err(OpenQuote { quote: '\'', at: 8 }));
     }
 
     #[test]
-    fn places_include_the_quotes() {
+    fn word_positions_include_the_quotes() {
         let words = locate("get 'a b' c").expect("closed quotes");
         assert_eq!((words[1].start, words[1].end, &*words[1].text), (4, 9, "a b"));
     }

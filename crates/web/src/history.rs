@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_and_means_are_those_of_one_interval_also_after_a_reset() {
+    fn rates_and_means_cover_one_interval_even_after_a_reset() {
         let mut history = History::default();
         [reading(0, 100, 900), reading(1, 150, 1000), reading(2, 150, 1000), reading(3, 10, 5)]
             .into_iter()

@@ -42,7 +42,7 @@ fn errors_give_line_and_column() {
 }
 
 #[test]
-fn what_cannot_be_generated_is_refused() {
+fn invalid_schemas_are_rejected() {
     let undocumented = refusal("class C { /// F.\nint f; }\n}\n").1;
     assert!(matches!(undocumented, Error::Undocumented { .. }), "{undocumented}");
     let twice = refusal("/// C.\nclass C { /// F.\nint f; /// F.\nlong f; }\n}\n").1;
@@ -54,13 +54,13 @@ fn what_cannot_be_generated_is_refused() {
 }
 
 #[test]
-fn an_include_that_is_missing_is_named_where_it_stands() {
+fn a_missing_include_is_reported_with_its_location() {
     let error = generated(&[("m.jute", "include \"gone.jute\"\n/// M.\nmodule paddock.m {\n}\n")]).expect_err("refused");
     assert!(matches!(error, Error::Include { .. }), "{error}");
 }
 
 #[test]
-fn each_refusal_stands_at_the_culprit() {
+fn each_error_points_at_its_cause() {
     let cases = [
         ("/// C.\nclass C { /// F.\nmap<int,int> f; }\n}\n", "5:1: expected a type other than `map`"),
         ("/// C.\nclass C { /// F.\nvector<int f; }\n}\n", "5:12: expected `>`, found `f;`"),
@@ -82,7 +82,7 @@ fn each_refusal_stands_at_the_culprit() {
 }
 
 #[test]
-fn names_that_meet_in_rust_are_duplicates_of_the_first() {
+fn names_that_collide_in_rust_are_duplicates() {
     let (text, _) = refusal("/// C.\nclass C { /// A.\nint aB; /// B.\nint a_b; }\n}\n");
     assert!(text.starts_with("6:5: `a_b` is already at ") && text.ends_with("m.jute:5:5"), "{text}");
     let (text, _) = refusal("/// C.\nclass AclTxn { }\n/// C.\nclass ACLTxn { }\n}\n");

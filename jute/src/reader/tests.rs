@@ -10,7 +10,7 @@ fn frame(length: i32, content: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn null_and_empty_are_told_apart() {
+fn null_and_empty_are_distinguished() {
     assert_eq!(Reader::new(&frame(-1, b"")).read_buffer(), Ok(None));
     assert_eq!(Reader::new(&frame(0, b"")).read_buffer(), Ok(Some(&[][..])));
     assert_eq!(Reader::new(&frame(-1, b"")).read_ustring(), Ok(None));
@@ -99,14 +99,14 @@ fn numbers_are_big_endian() {
 }
 
 #[test]
-fn what_is_valid_is_borrowed_from_the_frame() {
+fn valid_text_is_borrowed_from_the_frame() {
     let bytes = frame(5, "zoö!".as_bytes());
     assert!(matches!(Reader::new(&bytes).read_ustring(), Ok(Some(Cow::Borrowed("zoö!")))));
     assert!(matches!(Option::<Cow<'_, [u8]>>::decode(&mut Reader::new(&bytes)), Ok(Some(Cow::Borrowed(_)))));
 }
 
 #[test]
-fn vectors_of_null_text_come_back() {
+fn vectors_of_null_strings_round_trip() {
     let names: Option<Vec<Option<Cow<'_, str>>>> = Some(vec![None, Some("".into()), Some("a".into())]);
     let bytes = names.to_vec();
     assert_eq!(bytes, [0, 0, 0, 3, 255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 1, 97]);

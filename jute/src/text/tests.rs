@@ -67,7 +67,7 @@ fn text_of_a_server_has_its_surrogates_joined() {
 }
 
 #[test]
-fn what_is_above_u_ffff_leaves_as_two_surrogates_and_comes_back_as_two_replacements() {
+fn a_supplementary_character_is_written_as_surrogates_and_read_as_replacements() {
     let bytes = written("a\u{1f600}\u{e9}");
     assert_eq!(bytes, b"a\xed\xa0\xbd\xed\xb8\x80\xc3\xa9");
     assert_eq!(decode_lenient(&bytes), "a\u{fffd}\u{fffd}\u{e9}");
@@ -78,7 +78,7 @@ fn what_is_above_u_ffff_leaves_as_two_surrogates_and_comes_back_as_two_replaceme
 
 proptest! {
     #[test]
-    fn the_wire_form_is_the_utf8_of_each_code_point_below_and_six_bytes_above(text in any::<String>()) {
+    fn the_wire_form_is_cesu_8(text in any::<String>()) {
         let bytes = written(&text);
         prop_assert_eq!(bytes.len(), cesu8_length(&text));
         prop_assert_eq!(bytes.len(), text.chars().map(|c| if c.len_utf8() == 4 { 6 } else { c.len_utf8() }).sum::<usize>());
@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_some_text_of_at_most_three_times_their_length(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn any_bytes_decode_to_at_most_three_times_their_length(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         prop_assert!(decode_lenient(&bytes).len() <= 3 * bytes.len());
     }
 }

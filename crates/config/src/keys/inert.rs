@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_found_by_its_name_or_its_beginning() {
+    fn a_key_is_found_by_name_or_prefix() {
         assert_eq!(find("authProvider.1").map(|group| group.reason), Some(AUTH_PROVIDERS.reason));
         assert_eq!(find("flushDelay").map(|group| group.reason), Some(GROUP_COMMIT.reason));
         assert!(find("snapCount").is_none());

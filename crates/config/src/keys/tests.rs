@@ -48,7 +48,7 @@ fn changed(name: &str) -> Option<Settings> {
 }
 
 #[test]
-fn the_page_is_the_table() {
+fn the_reference_page_matches_the_key_table() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join("docs/reference/keys.md");
     let expected = page::text();
     if std::env::var_os("UPDATE_KEYS_PAGE").is_some() {
@@ -76,7 +76,7 @@ fn the_stated_default_is_the_real_one() {
 }
 
 #[test]
-fn defaults_that_follow_from_other_settings_are_the_real_ones() {
+fn documented_derived_defaults_match_the_settings() {
     let settings = Settings::new(Path::new("/d"), 1);
     let ticks = |ms: i32| format!("{} ticks", ms / settings.session.tick_time_ms);
     let in_data_dir = |path: PathBuf| format!("`{}` in `dataDir`", path.strip_prefix("/d").expect("in dataDir").display());
@@ -112,7 +112,7 @@ fn no_key_has_two_rows() {
 }
 
 #[test]
-fn a_reload_takes_the_listed_keys_and_no_other() {
+fn a_reload_applies_only_reloadable_keys() {
     for (_, name) in spelled() {
         let Some(new) = changed(&name) else { continue };
         let mut running = defaults();
@@ -123,7 +123,7 @@ fn a_reload_takes_the_listed_keys_and_no_other() {
 }
 
 #[test]
-fn a_pattern_stands_for_its_keys_only() {
+fn a_key_pattern_matches_only_its_own_keys() {
     for name in ["ssl.crl", "ssl.quorum.crl", "superUser", "superUser.ops", "server.3"] {
         assert!(find(name).is_some(), "{name}");
     }

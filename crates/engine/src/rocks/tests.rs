@@ -58,7 +58,7 @@ fn rocksdb_keeps_the_contract() {
 }
 
 #[test]
-fn each_access_does_only_what_it_says() {
+fn each_access_mode_allows_only_its_own_operations() {
     let (dir, engine) = store(2);
     let flushed = all(&*engine.view());
     engine.write(&batch([5], b"not flushed"));
@@ -79,7 +79,7 @@ fn each_access_does_only_what_it_says() {
 }
 
 #[test]
-fn a_discarded_store_goes_with_its_last_view() {
+fn a_discarded_store_is_deleted_when_its_last_view_is_dropped() {
     let (dir, engine) = store(1);
     let view = engine.view();
     engine.discard();
@@ -112,7 +112,7 @@ fn a_flipped_bit_is_refused_or_harmless() {
 }
 
 #[test]
-fn a_manifest_that_a_crash_cut_off_opens_at_the_flush_before() {
+fn a_torn_manifest_opens_at_the_previous_flush() {
     let (dir, engine) = store(2);
     let (path, bytes) = file(dir.path(), "MANIFEST");
     drop(engine);
@@ -122,7 +122,7 @@ fn a_manifest_that_a_crash_cut_off_opens_at_the_flush_before() {
 }
 
 #[test]
-fn damage_that_a_compaction_finds_stops_an_idle_engine() {
+fn corruption_found_by_a_compaction_stops_an_idle_engine() {
     let (dir, engine) = store(5);
     let (path, mut bytes) = file(dir.path(), ".sst");
     bytes[5] ^= 1;
@@ -150,7 +150,7 @@ fn a_full_disk_stops_a_writer() {
 
 /// Each batch is larger than all write buffers, and the filters outgrow their part of the cache.
 #[test]
-fn a_store_far_beyond_its_budget_never_denies_a_key() {
+fn a_store_far_larger_than_its_memory_budget_finds_every_key() {
     let (dir, engine) = store(0);
     for round in 0..5 {
         engine.write(&batch((0..200_000).map(|key| key * 6 + round), &[1; 16]));

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_survive_as_text() {
+    fn entries_round_trip_as_text() {
         for text in [
             "world:anyone:cdrwa",
             "digest:bob:ZWVRmy3m5s0k8z0=:r",

@@ -41,7 +41,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
     drop(place.session.close());
     let old = old.unwrap_or_default();
     let file = write_file(&place.path, &old).map_err(|error| Failure::Message(format!("cannot write a temporary file: {error}")))?;
-    let edited = let_edit(&file);
+    let edited = run_editor(&file);
     // Ignore any Ctrl-C that was pressed in the editor.
     context.interrupted.store(false, Ordering::Relaxed);
     let new = without_added_line_end(&old, fs::read(&file).map_err(|error| Failure::Message(format!("{}: {error}", file.display())))?);
@@ -74,7 +74,7 @@ fn write_file(path: &str, data: &[u8]) -> io::Result<PathBuf> {
 }
 
 /// Runs the editor until the user ends it.
-fn let_edit(file: &Path) -> Result<(), Failure> {
+fn run_editor(file: &Path) -> Result<(), Failure> {
     let editor = ["VISUAL", "EDITOR"].iter().find_map(|name| env::var(name).ok().filter(|value| !value.trim().is_empty()));
     let editor = editor.unwrap_or_else(|| "vi".to_owned());
     // The variable may have arguments, as in `code --wait`.
@@ -134,14 +134,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_line_end_of_the_editor_goes() {
+    fn only_the_newline_added_by_the_editor_is_removed() {
         for (old, new, expected) in [("a", "b\n", "b"), ("a", "b\n\n", "b\n"), ("a\n", "b\n", "b\n"), ("a\n", "b", "b"), ("", "\n", "")] {
             assert_eq!(without_added_line_end(old.as_bytes(), new.as_bytes().to_vec()), expected.as_bytes(), "{old:?} {new:?}");
         }
     }
 
     #[test]
-    fn the_file_has_the_end_of_the_name() {
+    fn the_temporary_file_keeps_the_extension_of_the_znode_name() {
         for (path, end) in [("/app/config.json", Some("json")), ("/app/a.b c", None), ("/", None)] {
             let file = write_file(path, b"data").expect("is written");
             assert_eq!((file.extension().and_then(|end| end.to_str()), fs::read(&file).expect("is there")), (end, b"data".to_vec()));

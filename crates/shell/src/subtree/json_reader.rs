@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn every_znode_survives() {
+    fn every_znode_survives_a_round_trip() {
         let records = [
             record("/", None, &[], ZnodeKind::Persistent),
             record("/empty", Some(b""), &["world:anyone:r", "digest:bob:hash=:cdrwa"], ZnodeKind::Persistent),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_with_their_line() {
+    fn errors_include_the_line_number() {
         let znode = |line: &str| format!("{{\"version\": 1, \"znodes\": [\n{{\"path\": \"/\"}},\n{line}\n]}}");
         for (text, line, part) in [
             (znode("{\"path\": \"/a\", \"dta\": \"x\"}"), 3, "unknown field `dta`"),

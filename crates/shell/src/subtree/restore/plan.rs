@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_ends_where_it_was() {
+    fn a_sequence_counter_is_restored_to_its_earlier_value() {
         let past = [("/", "", 10), ("/q-0000000009", "job", 0)];
         assert_eq!(plan(&past, &[], PLAIN), writes(&[("/", Write::Create), ("/", Write::Fill(9)), ("/q-0000000009", Write::Create)]));
         let used = [("/", "", Stat { cversion: 8, ..Stat::default() })];
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn newer_znodes_go_only_with_prune_and_never_above_an_ephemeral() {
+    fn newer_znodes_are_deleted_only_with_prune_and_never_above_an_ephemeral() {
         let (plain, ephemeral) = (Stat::default, Stat { ephemeral_owner: 7, ..Stat::default() });
         let present = [("/", "new", plain()), ("/a", "", plain()), ("/a/b", "", plain()), ("/l", "", plain()), ("/l/e", "", ephemeral)];
         assert_eq!(plan(&[("/", "old", 0)], &present, PLAIN), writes(&[("/", Write::SetData)]));
