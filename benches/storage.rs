@@ -69,7 +69,7 @@ fn write_snapshot(tree: &mut DataTree, dir: &Path) {
     writer.finish(Sections { digest, last_zxid: Some(start.zxid) }).expect("the disk takes it");
 }
 
-/// Reads a data directory as a start does, and checks that it found everything.
+/// Loads a data directory as server startup does, and checks the result against `tree_before`.
 fn start_from(dir: &Path, tree_before: &DataTree) {
     let options = RecoveryOptions { snap_dir: dir.to_path_buf(), log_dir: dir.to_path_buf(), trust_empty: true, is_member: false };
     let mut target = Restored::new(world::SEED, OwnerRules::default(), true);

@@ -51,7 +51,7 @@ fn the_help_lists_every_command_once_under_its_task() {
     let mut listed: Vec<_> = tasks.iter().flat_map(|task| task.lines().skip(1)).filter_map(|line| line.split(' ').nth(2)).collect();
     listed.retain(|name| !["help", ""].contains(name));
     listed.sort_unstable();
-    // The man page has clap's own list.
+    // Compare with the man page, whose command list clap generates.
     let page = paddock(Path::new("."), "man", &[], 0).replace("\\-", "-");
     let mut all: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("paddock-")?.strip_suffix("(1)")).collect();
     all.sort_unstable();
@@ -68,7 +68,7 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
     let (_server, folder, _) = standalone();
     for (line, said) in [
         ("cli --config zoo.cfg -timeout 20000 create /a blue", "Created /a"),
-        // The shell prints its first argument, and needs no program on the PATH for that.
+        // Use the shell's built-in `echo` to print the argument, so that the test does not depend on PATH.
         ("lock --config zoo.cfg /lock -- /bin/sh -c echo${IFS}$0 --config", "--config"),
         ("bench get --config zoo.cfg -c 1 -k 1 -n 1 -w 0", "127.0.0.1"),
         ("status zoo.cfg", "Mode: standalone"),

@@ -27,7 +27,7 @@ pub fn path(number: u64) -> String {
     format!("/f{}/k{number}", number / FOLDER)
 }
 
-/// A cheap scattered order over `0..count`.
+/// Maps `step` to a pseudorandom index in `0..count`.
 pub fn scattered(step: u64, count: u64) -> u64 {
     step.wrapping_mul(0x9e37_79b9_7f4a_7c15) % count
 }
@@ -73,7 +73,7 @@ pub fn apply(tree: &mut DataTree, payload: &[u8]) {
     tree.apply(&txn, &mut ());
 }
 
-/// A tree without znodes of its own.
+/// A tree with only the system znodes.
 pub fn empty_tree() -> DataTree {
     DataTree::new(SEED, OwnerRules::default(), true)
 }

@@ -34,7 +34,7 @@ enum Place {
     InsideRecords,
 }
 
-/// Three bytes choose the kind of port, the place, and the size of the pieces in which the rest is sent.
+/// The first three bytes select the kind of port, where in the connection the remaining bytes are sent, and their chunk size.
 pub fn run(data: &[u8]) {
     let mut choices = Choices::new(data);
     let incoming = choices.pick(&[Incoming::Tls, Incoming::Unified]);

@@ -47,7 +47,7 @@ fn votes(bytes: &[u8], chunk: usize) {
             break;
         }
     }
-    // Of the signals that are read together, the last of each kind is kept.
+    // One read keeps only the last signal of each kind, so reading in pieces can yield more signals than reading all at once.
     assert!(whole.signals.iter().all(|signal| parts.signals.contains(signal)));
     assert_eq!(Notifications { signals: whole.signals.clone(), ..parts }, whole);
     let Some(newest) = whole.newest else { return };

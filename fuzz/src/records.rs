@@ -22,7 +22,7 @@ macro_rules! check {
             let Ok(value) = <$record>::decode(&mut reader) else { return };
             let used = reader.position();
             assert!(used <= bytes.len());
-            // Text beyond U+FFFF changes in the first round, as in Java, and is stable from then on.
+            // Code points above U+FFFF change in the first round trip, as in Java, and are stable afterwards.
             let encoded = again!($record, &value.to_vec());
             assert_eq!(again!($record, &encoded), encoded, "{value:?}");
         }

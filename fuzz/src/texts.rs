@@ -45,7 +45,7 @@ fn quotas(bytes: &[u8], text: &str) {
     if let Some(track) = StatsTrack::parse(Some(bytes)) {
         let text = track.to_text();
         let again = StatsTrack::parse(Some(text.as_bytes())).map(|again| (again.count(), again.bytes()));
-        // Each key without a value gets one, so the text can grow beyond the limit.
+        // Serializing fills in missing values, so the text can exceed the size limit and then fail to parse.
         assert_eq!(again, (text.len() <= QUOTA_TEXT_BYTES_MAX).then(|| (track.count(), track.bytes())), "{text:?}");
         let _ = track.changed_by(i64::MAX, i64::MIN);
     }

@@ -53,7 +53,7 @@ impl TurnWaker {
 }
 
 shuttle::thread_local! {
-    /// Whether this event-loop thread has claimed a txn; `None` on other threads, which cannot claim.
+    /// Whether this event-loop thread has claimed a txn to write it to the log itself. `None` on other threads, which cannot do that.
     static HAS_CLAIM: Cell<Option<bool>> = Cell::new(None);
 }
 

@@ -251,7 +251,7 @@ pub async fn join(learner: &Server, leader: &Server, leader_sid: i64) -> LinkId 
 }
 
 pub async fn join_as(first: Packet, learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
-    // If the election port of the leader is unreachable, only one attempt is made, and the quorum port may open a moment later.
+    // Wait for the leader's election port first. Otherwise the learner makes only one attempt, and the quorum port may not be open yet.
     learner.reachable(leader_sid).await;
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(leader_sid) });
     learner.inbox.expect(Input::LeaderConnected(LINK)).await;
@@ -273,7 +273,7 @@ pub fn introduction() -> Packet {
     Packet::FollowerInfo(info)
 }
 
-/// The introduction of a learner that reads checksums.
+/// The first packet of a learner that supports checksums.
 pub fn offer() -> Packet {
     let Packet::FollowerInfo(info) = introduction() else { unreachable!("that of a follower") };
     Packet::FollowerInfo(Introduction { reads_checksums: true, ..info })

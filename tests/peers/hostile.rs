@@ -241,7 +241,7 @@ async fn invalid_packets_of_a_leader_end_the_link() {
         head(i32::MAX),
         head((1 << 20) + 1),
         head(-2),
-        // More authentication ids than there can be, and one that is too long.
+        // One packet has too many authentication ids, and one has an id that is too long.
         [head(-1), i32::MAX.to_be_bytes().to_vec()].concat(),
         [head(-1), 1_i32.to_be_bytes().to_vec(), i32::MAX.to_be_bytes().to_vec()].concat(),
     ];

@@ -46,7 +46,7 @@ fn a_high_core_count_does_not_reduce_the_memory_for_the_tree() {
 
 #[test]
 fn a_thread_spawn_failure_names_the_relevant_limits() {
-    // The refused thread is the log writer, the first worker, a later worker, and a client thread.
+    // These limits make spawning fail for the log writer, the first worker, a later worker, and a client thread, respectively.
     for limit in [0, 1, 10, 40] {
         let mut server = launch_on(&format!("HOST_THREADS={limit}"), "paddock.threads=24");
         server.wait_until(Server::has_exited);

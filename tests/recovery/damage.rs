@@ -57,7 +57,7 @@ fn stopped_server_with_role(is_member: bool, compression: Compression, is_clean:
     StoppedServer { image, setup, last, state: history.state(last).expect("the last state") }
 }
 
-/// Result of a start.
+/// The result of starting a server on the files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
     Served,
@@ -103,7 +103,7 @@ impl StoppedServer {
 
 const CODECS: [Compression; 3] = [Compression::None, Compression::Gzip, Compression::Snappy];
 
-/// In long runs of zeros only a few bytes are tried.
+/// Whether to test corruption at offset `at`. Most bytes in long runs of zeros are skipped.
 fn is_of_interest(bytes: &[u8], at: usize) -> bool {
     at.is_multiple_of(61) || bytes[at.saturating_sub(16)..(at + 16).min(bytes.len())].iter().any(|&byte| byte != 0)
 }

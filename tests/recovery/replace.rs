@@ -24,7 +24,7 @@ const NOW: Now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
 const IMAGES_PER_MOMENT: u64 = 400;
 /// One in this many recoveries is interrupted by a second power cut.
 const SECOND_CUT_ONCE_IN: usize = 7;
-/// One image in this many is inspected before the start.
+/// One in this many disk images is also checked with an offline inspection before recovery.
 const INSPECTED_ONCE_IN: usize = 8;
 
 /// A data directory of a stopped server.

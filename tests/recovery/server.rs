@@ -144,7 +144,7 @@ pub fn inspect_and_recover(setup: &Setup, sim: &SimFileSystem) -> Result<(Direct
             assert_eq!(found(inspected), found(recovered), "an inspection finds what a start finds");
         }
         (Err(_), Err(_)) => {}
-        // An inspection takes and reads no lock file, and needs no permission to write.
+        // Only recovery can fail with these errors, because an inspection uses no lock file and needs no write permission.
         (Ok(_), Err(StorageError::LogElsewhere { .. } | StorageError::LogDirectoryEmpty { .. })) => {}
         (Ok(_), Err(StorageError::Locked { .. } | StorageError::Io { .. })) => {}
         (inspected, recovered) => {

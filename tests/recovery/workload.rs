@@ -29,9 +29,9 @@ pub struct Counts {
     pub every_sector: u64,
     /// Crash points at which a random sample of images was checked.
     pub sampled: u64,
-    /// Txns.
+    /// The number of txns in the workloads.
     pub txns: u64,
-    /// Starts.
+    /// Server starts.
     pub starts: u64,
     /// Files purged.
     pub purged: u64,
@@ -163,7 +163,7 @@ impl Workload {
                 }
             }
             14..=21 => self.log(&mut server)?,
-            // Without a schedule snapshots are rare, and a purge removes the last one.
+            // Usually skip the snapshot for a disk store without scheduled snapshots, so that a purge can remove its last one.
             22 | 23 if self.setup.store.as_ref().is_some_and(|store| !store.has_schedule) && !self.random.once_in(8) => {}
             22 | 23 => server.begin_snapshot().map_err(told)?,
             24..=26 => server.step_snapshot().map_err(told)?,

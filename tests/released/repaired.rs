@@ -40,7 +40,7 @@ pub fn start(folders: &[TempDir]) -> Vec<Server> {
     servers
 }
 
-/// Name and checksum of each file that the last repair has kept.
+/// The name and checksum of each file that the last repair quarantined.
 fn kept(folder: &TempDir) -> BTreeMap<OsString, Vec<u8>> {
     let entries = fs::read_dir(folder.path().join("data/version-2.damaged")).expect("the files were kept");
     let files = entries.map(|entry| entry.expect("readable"));
@@ -52,7 +52,7 @@ fn assert_repairs(server: &Server, count: u8) {
     assert!(metrics.contains(&format!("paddock_repairs\t{count}\n")), "{metrics}");
 }
 
-/// Two of three are a quorum only if both trust their data.
+/// Only two of three members run, so they form a quorum only if both are eligible to vote.
 #[test]
 fn repaired_members_vote_and_preserve_the_quarantined_files() {
     for member in recorded("repaired") {

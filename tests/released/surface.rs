@@ -160,7 +160,7 @@ fn tools_print_their_released_json_keys() {
     for release in releases() {
         let (surface, folder) = (read_json(release.join("surface.json")), unpack(&release.join("standalone")));
         let mut tools: Vec<_> = entries(&surface["tools"]).collect();
-        // A restore needs the backup.
+        // Run the backup first, because the restore command needs it.
         tools.sort_by_key(|(line, _)| !line.starts_with("backup"));
         for (line, keys) in tools {
             let output = run_in(folder.path(), &line.split(' ').chain(["--json"]).collect::<Vec<_>>());
@@ -179,7 +179,7 @@ fn routes_answer_as_before() {
     for surface in surfaces() {
         let (folder, port) = (TempDir::new().expect("a temporary folder"), free_port());
         let _server = Server::start(folder.path(), &format!("admin.serverPort={port}\nadmin.data.enabled=true\n"));
-        // The number before each request keeps their order.
+        // Each recorded request starts with a sequence number, which preserves the order of the requests.
         for (line, recorded) in entries(&surface["routes"]) {
             let (status, body) = http(port, line.split_once(' ').expect("a number").1);
             assert_eq!(status, recorded["status"], "{line}: {body}");

@@ -87,7 +87,7 @@ impl Clients {
         }
     }
 
-    /// New clients that have seen nothing, and that use other connections and names than these.
+    /// Returns fresh clients that have seen no zxid, and whose connection ids and znode names do not collide with those of `self`.
     pub fn successors(&self) -> Self {
         let Self { session_ms, next_slot, next_name, .. } = *self;
         Self { session_ms, next_slot, next_name, reconfigs: Reconfigs::None, ..Self::new(0, self.clients.len()) }
@@ -138,7 +138,7 @@ impl Clients {
         }
     }
 
-    /// The client leaves its connection, and the server does not learn of it.
+    /// The client abandons its connection without the server noticing.
     fn give_up(&mut self, index: usize) {
         let client = &mut self.clients[index];
         (client.connection, client.cell) = (None, None);
@@ -337,7 +337,7 @@ impl Clients {
             assert!(!parts.iter().any(is_ephemeral) || local != LocalSessions::Kept, "a local session owns no ephemerals");
             assert!(zxid > since, "linearizable writes: {parts:?} at {zxid}, begun after {since} was told");
             self.newest = self.newest.max(zxid);
-            // No client deletes these.
+            // Track only the names that start with `p` or `m`, because no client deletes those znodes.
             let names = created.iter().filter_map(|path| path.strip_prefix('/'));
             self.acknowledged.extend(names.filter(|name| name.starts_with(['p', 'm'])).map(Into::into));
         }

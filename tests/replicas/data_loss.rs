@@ -210,7 +210,7 @@ fn a_restart_during_the_revocation_ends_only_the_old_sessions() {
     assert_eq!(Vec::from_iter(run.opened), new);
 }
 
-/// The backup ends with the ensemble's last txn, so only the serving quorum shows that nothing is lost.
+/// The backup contains every txn, but a restored server can know that only if a quorum of other servers has kept serving.
 #[test]
 fn a_restore_ends_the_sessions_only_if_no_quorum_serves_without_it() {
     for seed in 0..8 {

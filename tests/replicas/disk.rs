@@ -42,7 +42,7 @@ pub struct Disk {
     pub loss: Option<Zxid>,
     /// Corruption prevents the server from loading its files.
     is_damaged: bool,
-    /// The tree has a wrong value after this txn, which no checksum on this disk shows.
+    /// The txn after which the tree has a corrupt value that no checksum on this disk detects.
     pub false_after: Option<Zxid>,
     /// `None` with the memory store.
     pub store: Option<Store>,

@@ -111,7 +111,7 @@ impl Run {
         let duration_ms = self.world.random.between(100, 2500);
         self.pass(duration_ms);
         self.heal();
-        // Clients also move and close their sessions by themselves.
+        // Count only disconnects that a fault can cause, because clients also reconnect and close sessions on their own.
         self.world.close_causes.retain(|cause| matches!(cause, CloseCause::NoLeader | CloseCause::LeaseLapsed | CloseCause::StateReplaced));
         assert_eq!(self.world.close_causes, [], "a fault of {duration_ms} ms disconnects nobody");
     }

@@ -75,7 +75,7 @@ fn run_to(world: &mut World, clients: &mut Clients, until: i64, (has_faults, has
     }
 }
 
-/// Runs without faults and requests until all servers are at rest, or for [`REST_MS`].
+/// Runs without faults or requests until all servers have converged, or for at most [`REST_MS`].
 fn rest(world: &mut World, clients: &mut Clients) {
     let is_over = |world: &World| world.is_at_rest() && (0..world.nodes.len()).all(|node| world.sessions(node).0.is_empty());
     // Require two consecutive idle seconds, so that every disk has caught up.
@@ -159,7 +159,7 @@ fn client_guarantees_hold_when_disks_are_harmed() {
     }
 }
 
-/// In this run a server with a wrong tree joins in a turn in which its leader commits, and no txn with a digest follows.
+/// With this seed, a server with a corrupt tree joins just as its leader commits, and no later txn carries a digest.
 #[test]
 fn a_digest_mismatch_is_detected_although_the_first_digest_is_old() {
     run(20_730, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);

@@ -79,7 +79,7 @@ pub enum Event {
         connection: ConnectionId,
         told: Told,
     },
-    /// A request on a connection that its client has given up.
+    /// A delayed request on a connection that its client has abandoned.
     Late {
         node: usize,
         connection: ConnectionId,

@@ -34,7 +34,7 @@ impl Checkers {
         self.acknowledged
     }
 
-    /// What none of these histories has is lost, outside of the promise. Its epochs must still not be used again.
+    /// Accepts the loss of the committed txns that none of `histories` contains. Their epochs must still never be reused.
     pub fn forget_all_but(&mut self, histories: &[State]) {
         let shared = |history: &State| self.committed.iter().zip(history).take_while(|(committed, txn)| committed == txn).count();
         let kept = histories.iter().map(shared).max().unwrap_or(0);

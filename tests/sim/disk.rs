@@ -79,7 +79,7 @@ pub struct Disk {
     pub is_damaged: bool,
     /// The last txn that corruption has made unreadable, or 0.
     pub hidden: Zxid,
-    /// Set if the server found, before restarting, that its readable data up to this txn is the ensemble's best copy.
+    /// Set if the server found, before restarting, that its readable data up to this txn is the most up-to-date replica.
     pub accepted: Option<Zxid>,
     /// The digest offsets (see `trees.rs`) of the stored tree and of the next snapshot to be installed.
     pub wrong_by: u64,
@@ -166,7 +166,8 @@ impl Disk {
         self.log.first().map(|(zxid, _)| *zxid).filter(|first| self.readable().first().is_some_and(|(zxid, _)| zxid == first))
     }
 
-    /// Adopts the readable data as the history if it was accepted as the best copy before the restart. Returns whether it was adopted.
+    /// Adopts the readable data as the history if it was chosen as the most up-to-date replica before the restart. Returns whether it was
+    /// adopted.
     pub fn accept(&mut self) -> bool {
         let last = self.last_zxid();
         if self.accepted.take() != Some(last) {

@@ -253,7 +253,7 @@ fn a_minority_renews_no_lease() {
     });
 }
 
-/// Grants wait in the socket of a paused leader.
+/// Lease grants that were queued in a paused leader's socket must not renew its lease when it resumes.
 #[test]
 fn old_grants_renew_no_lease() {
     Scene::each(default_setup, |scene| {
@@ -284,7 +284,7 @@ fn a_learner_of_a_replaced_leader_knows_that_it_is_isolated() {
     });
 }
 
-/// Heartbeats are answered until the followers, whose clocks are fast, leave at syncLimit.
+/// Replication stalls while heartbeats continue, until the followers disconnect at syncLimit. Their clocks run faster than the leader's.
 #[test]
 fn a_follower_that_leaves_keeps_its_grant() {
     Scene::each(with_slow_leader, |scene| {

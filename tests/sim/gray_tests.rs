@@ -376,7 +376,8 @@ fn a_manually_chosen_leader_stays_until_it_degrades_substantially() {
         scene.pass(15_000);
         scene.transfer_to(chosen);
         scene.expect_same_leader_for(90_000);
-        // The leader's cost must triple. Only two in three samples of this throttling show that, so the transfer takes longer than usual.
+        // A manually chosen leader moves only if its measured cost triples. With this CPU throttling, only two in three samples reach that
+        // level, so the transfer takes longer than usual.
         scene.expect_move(Sickness::Throttled(500), MoveCause::Cpu, 90_000);
     });
 }

@@ -197,7 +197,8 @@ impl World {
         StartFindings { is_tree_suspect: self.contradicts_log(disk), origin: disk.origin(), sole_in: disk.sole_in, ..stored }
     }
 
-    /// Schedules a restart if the server's readable data was accepted as the best copy. A real server polls for this, hence the delay.
+    /// Schedules a restart if the server's readable data was chosen as the most up-to-date replica. A real server polls for this, hence the
+    /// delay.
     pub(super) fn restart_if_best(&mut self, node: usize) {
         let Node { zab, disk, run, .. } = &mut self.nodes[node];
         if let Some(last) = zab.as_ref().and_then(Zab::accepted_copy).filter(|_| disk.accepted.is_none()) {

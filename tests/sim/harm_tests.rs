@@ -195,7 +195,7 @@ fn an_empty_server_does_not_cause_the_loss_of_txns_after_a_corrupt_record() {
     });
 }
 
-/// The other servers must wait while the server with the best copy restarts to adopt that copy.
+/// The other servers must wait while the most up-to-date server restarts to adopt its readable data.
 #[test]
 fn a_forced_recovery_still_waits_for_a_running_member() {
     for told in 0..3 {
@@ -660,7 +660,7 @@ fn the_second_winner_of_a_forced_recovery_also_skips_epochs() {
         [world.nodes[0].disk, world.nodes[1].disk] = older;
         world.nodes[0].disk.accepted_epoch = Some(Epoch(101));
         world.nodes[0].disk.loss = Some(Epoch(101).zxid());
-        // The rule needs the signal to arrive before the vote, as on one TCP connection. Simulated latency would reorder the two.
+        // Disable latency, which could reorder a server's recovery signal and its vote. A real TCP connection delivers the signal first.
         world.network.latency_max_ms = 0;
         world.nodes[2].disk.is_damaged = true;
         world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);

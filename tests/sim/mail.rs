@@ -24,7 +24,8 @@ impl World {
                 notification.vote.zxid,
                 disk.last_zxid()
             );
-            // With the zxid -1 a server abstains, and nobody adopts that vote. Its epoch 1 only tells blank servers that there is a history.
+            // A vote with zxid -1 is an abstention, which no server adopts. Its epoch 1 only tells empty servers that the ensemble has
+            // data.
             let only_tells_of_history = notification.vote.zxid == Zxid(-1) && notification.vote.peer_epoch == Epoch(1);
             assert!(only_tells_of_history || Some(notification.vote.peer_epoch) <= disk.current_epoch, "a vote's epoch is durable");
             assert!(notification.vote.peer_epoch >= notification.vote.zxid.epoch(), "a server with a txn of an epoch has adopted it");

@@ -209,7 +209,7 @@ fn rare_disasters_end_with_all_servers_serving() {
     }
 }
 
-/// With this seed the leader with the wrong tree is elected again before any report on the election port reaches it.
+/// With this seed, the leader with the corrupt tree is re-elected before any digest mismatch report reaches its election port.
 #[test]
 fn a_late_mismatch_report_does_not_lose_the_digest_vote() {
     run_with_common_harm(150_510_941_833_457, false);

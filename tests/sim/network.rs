@@ -52,7 +52,7 @@ pub struct Network {
     pub streams: Vec<Stream>,
     /// Streams with an index below this deliver nothing, even without a partition.
     pub stalled_streams: usize,
-    /// `cut[from][to]`.
+    /// `cut[from][to]` is true if traffic in that direction is dropped.
     pub cut: Vec<Vec<bool>>,
     pub mailboxes: Vec<Vec<Mailbox>>,
     pub latency_max_ms: i64,

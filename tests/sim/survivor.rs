@@ -78,7 +78,7 @@ impl World {
         self.nodes[survivor].disk.kept.clear();
         faults::heal(self);
         self.restart(survivor);
-        // Without a forced recovery, nothing has been decided until the survivor has met the new leader.
+        // Without a forced recovery, always wait: which data wins is decided only when the survivor contacts the new leader.
         if !is_forced || self.random.chance(50) {
             self.await_verdict(survivor, others);
         }

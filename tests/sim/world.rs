@@ -424,7 +424,7 @@ impl World {
             self.close(stream, end, clean);
         }
         for peer in 0..self.nodes.len() {
-            // Messages in flight arrive, perhaps when this server runs again.
+            // Clear only the vote that would be resent. Votes in flight still arrive, possibly after this server has restarted.
             self.network.mailboxes[node][peer].last = None;
             if clean && peer != node && !self.network.is_cut(node, peer) {
                 let latency = self.network.latency(&mut self.random);
@@ -434,7 +434,7 @@ impl World {
         }
     }
 
-    /// A clean stop: the core gives up its role first.
+    /// Stops a server cleanly, after Zab has left its leader or learner role.
     pub fn shut_down(&mut self, node: usize) {
         if self.nodes[node].zab.is_some() {
             self.nodes[node].links.clone().into_values().for_each(|(stream, _)| self.void_grant(stream));
@@ -446,7 +446,7 @@ impl World {
     // Zab's inputs and outputs.
 
     pub fn input(&mut self, node: usize, input: Input) {
-        // Clocks may be slow by a twentieth.
+        // The margin allows for simulated clocks that run up to 5 % slow.
         let bound_ms = (self.timing.sync_limit_ms() + self.timing.tick_ms) * 11 / 10;
         for node in self.nodes.iter().filter(|node| node.stopped_until.is_none()) {
             if let Some((ServerState::Leading, epoch)) = node.serving.filter(|_| node.has_clients) {

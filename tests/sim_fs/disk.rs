@@ -49,7 +49,7 @@ struct Pending {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
-    /// The next sync makes it durable.
+    /// The next sync makes the change durable.
     Open,
     /// A failed sync dropped the change. It may have reached the disk, but no later sync makes it durable.
     Doubtful,

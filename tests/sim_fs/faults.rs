@@ -37,7 +37,7 @@ const NEED_ROOM: [Kind; 4] = [Kind::Create, Kind::Write, Kind::Allocate, Kind::L
 /// A way for a change to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
-    /// Nothing is changed.
+    /// The operation fails without changing anything.
     Error,
     /// A write fails after this number of bytes.
     Short(u64),

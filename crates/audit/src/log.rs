@@ -29,14 +29,14 @@ const LAST_LINES: Duration = Duration::from_secs(3);
 struct Queue {
     lines: String,
     format: Format,
-    /// Looked up when the thread starts.
+    /// The local time zone, which is looked up when the writer thread starts.
     zone: Option<TimeZone>,
     /// The number of events that were dropped after those in `lines`.
     dropped: u64,
     drops_reported: Option<Instant>,
     /// The file to switch to, and how many bytes of `lines` still belong in the current file.
     next_file: Option<(LogFile, usize)>,
-    /// A caller waits until all lines are durable.
+    /// Set while a caller waits for all lines to become durable.
     is_finishing: bool,
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use paddock_client::servers::Servers;
 use paddock_console as console;
 
-/// This allows for one lost packet.
+/// The connect timeout for testing an address. It allows for one lost packet.
 const PROBE_LIMIT: Duration = Duration::from_millis(1500);
 
 /// Removes each address that accepts no connection although another address of the same name and port does. Its share of the connections

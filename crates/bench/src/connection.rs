@@ -26,7 +26,7 @@ const RETRY_PAUSE: u64 = 10_000_000;
 const RETRY_PAUSE_MAX: u64 = 500_000_000;
 /// A deadline that is never reached.
 const NEVER: u64 = u64::MAX;
-/// Any xid will do: no other request is in flight during a login.
+/// The xid of SASL requests. Any value works, because no other request is in flight during authentication.
 const SASL_XID: i32 = 1;
 
 /// A request in flight.

@@ -16,7 +16,7 @@ pub struct Layout {
     pub keys: u64,
     /// Keys in one folder.
     pub folder_keys: u64,
-    /// For a kept tree: how many of the keys exist before the run.
+    /// With `--tree`, the number of keys that exist before the run.
     pub kept_keys: Option<u64>,
 }
 
@@ -34,7 +34,7 @@ impl Layout {
         Self { root, keys, folder_keys, kept_keys: None }
     }
 
-    /// The kept tree at `root`, which has `present` of the plan's keys.
+    /// The layout of the persistent `--tree` at `root`, in which `present` of the plan's keys already exist.
     #[must_use]
     pub fn kept(root: String, plan: &RunPlan, present: u64) -> Self {
         Self { root, keys: plan.keys, folder_keys: FOLDER_KEYS, kept_keys: Some(present) }

@@ -47,7 +47,7 @@ use paddock_console as console;
 
 /// The exit status for invalid arguments.
 const INVALID_INVOCATION: u8 = 2;
-/// Open files besides the connections.
+/// The number of file descriptors needed in addition to the connections.
 const FILES_BESIDES: u64 = 64;
 
 /// Runs the benchmark and prints the result; errors go to standard error.

@@ -36,7 +36,7 @@ pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> 
     Session::open(&servers.hosts, options)
 }
 
-/// Finds the kept tree at `path`; for a fill, creates its first znodes.
+/// Opens the persistent `--tree` at `path`. The `fill` workload also creates its top-level znodes.
 ///
 /// # Errors
 /// When a server refuses, the connection breaks, or keys are missing that the run does not create.

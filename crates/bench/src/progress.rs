@@ -21,7 +21,7 @@ pub struct ProgressLine {
 }
 
 impl ProgressLine {
-    /// A meter that prints, or one that does nothing.
+    /// Creates the progress line. It prints nothing unless `is_on` is set.
     #[must_use]
     pub fn new(is_on: bool) -> Self {
         Self { is_on, began: None, printed: 0, latencies: latencies(DIGITS), failures: 0 }

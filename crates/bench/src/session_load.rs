@@ -57,7 +57,7 @@ impl SessionLoad {
     fn round(&mut self, event_loop: &mut EventLoop, plan: &RunPlan) -> Result<(), BenchError> {
         let began = event_loop.now();
         match event_loop.open_all(self, plan.outstanding) {
-            // The sessions that are open are closed before the run ends.
+            // After an interrupt, continue so that the open sessions are closed.
             Err(BenchError::Interrupted) => {}
             opened => opened?,
         }

@@ -53,7 +53,7 @@ struct SteadyLoad<'a> {
     path: String,
     parts: Vec<String>,
     makers: Vec<RequestBuilder>,
-    /// Keys that a fill has yet to create.
+    /// The keys that the `fill` workload still has to create.
     missing: Range<u64>,
     window: Window,
     schedule: Option<RateSchedule>,
@@ -271,7 +271,7 @@ impl Load for SteadyLoad<'_> {
     fn opened(&mut self, connection: &mut LoadConnection, now: u64) {
         // Sync first, because this server may lag behind the one on which the znodes were created.
         connection.send(&Request::Sync(&self.layout.root), OperationKind::Aside, now);
-        // Requests in flight on a lost connection may have been carried out or not: continue with names that are free in both cases.
+        // Requests on a lost connection may or may not have been executed, so continue with znode names that are unused in either case.
         let builder = &mut self.makers[connection.index];
         *builder = match self.plan.workload {
             Workload::Create => RequestBuilder { folder: builder.folder + u32::from(builder.next > 0), ..RequestBuilder::default() },

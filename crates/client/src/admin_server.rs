@@ -58,13 +58,13 @@ impl Address {
         Ok(Self { host, transport, path: if path.is_empty() { DEFAULT_PATH.to_owned() } else { path.to_owned() } })
     }
 
-    /// Its scheme, host and port.
+    /// Returns the scheme, host and port of the URL.
     #[must_use]
     pub fn origin(&self) -> String {
         format!("{}://{}", if self.transport.is_tls() { "https" } else { "http" }, self.host)
     }
 
-    /// Whether it accepts a connection now.
+    /// Whether the AdminServer currently accepts a connection.
     #[must_use]
     pub fn is_reachable(&self) -> bool {
         Socket::open(&self.host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok()

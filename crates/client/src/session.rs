@@ -571,7 +571,7 @@ impl Session {
                 Err(source) => return Err(failure.unwrap_or_else(|| self.unreachable(&self.hosts[untried[0]].to_string(), source))),
             };
             let handshake_deadline = Instant::now() + share(untried.len() - position);
-            // The servers that were overtaken are probably down, so they go last.
+            // Move the servers before `position` to the end. They did not accept the connection first, so they are probably down.
             untried.rotate_left(position);
             let index = untried.remove(0);
             self.next_host = (index + 1) % count;
@@ -757,7 +757,7 @@ mod tests {
             session.connection = None;
             session.options.connect_timeout = ACCEPT_TIMEOUT;
             let resumed = session.wait(Duration::ZERO);
-            // The mock server ends only after its last answer.
+            // Reconnect before asserting, because the mock server exits only after it has sent its last response.
             session.reconnect(PATIENCE).expect("the election is over");
             assert!(resumed.is_ok(), "{resumed:?}");
         });

@@ -38,7 +38,7 @@ impl Transport {
         self.sasl.as_deref()
     }
 
-    /// Whether it is TLS.
+    /// Whether connections use TLS.
     #[must_use]
     pub fn is_tls(&self) -> bool {
         self.tls.is_some()

@@ -11,7 +11,7 @@ use super::values::{not_empty, strict};
 
 /// The name that ZooKeeper's `logback.xml` gives the audit log.
 const AUDIT_FILE_NAME: &str = "zookeeper_audit.log";
-/// A smaller `paddock.audit.maxFileBytes` was probably meant in another unit.
+/// The minimum `paddock.audit.maxFileBytes`. A smaller value probably lacks its unit.
 const FILE_BYTES_MIN: u64 = 4096;
 /// Limits the number of backups, because each rotation renames all of them.
 const BACKUPS_MAX: i32 = 1000;

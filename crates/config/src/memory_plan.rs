@@ -22,7 +22,7 @@ const BESIDE_TREE_BYTES: u64 = 64 * MIB;
 /// The minimum memory that tree growth must leave free. Clients, snapshots and a lagging learner's queue each need a fixed minimum
 /// regardless of total memory, and may all need it at the same time.
 const BEYOND_GROWTH_BYTES_MIN: u64 = 53 * MIB;
-/// Less memory than this was probably meant in another unit.
+/// The minimum `paddock.memory`. A smaller value probably lacks its unit.
 const MEMORY_BYTES_MIN: u64 = 32 * MIB;
 /// The minimum memory used by a watch, excluding its path.
 const WATCH_BYTES: u64 = 24;

@@ -109,7 +109,7 @@ mod tests {
 
     const HTTPS: &str = "httpsPort=7443 ssl.keyStore.location=/k";
 
-    /// The settings, or the refusal, of the Prometheus provider with these keys.
+    /// Loads a configuration with the Prometheus provider and `keys`. Returns the metrics settings or the error message.
     fn loaded(keys: &str) -> Result<MetricsSettings, String> {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let lines: String = keys.split_whitespace().map(|key| format!("metricsProvider.{key}\n")).collect();

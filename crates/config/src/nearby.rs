@@ -105,7 +105,7 @@ pub fn look_nearby(data_dir: &Path, log_dir: &Path) -> Result<(), DataNearby> {
     if folders.is_empty() { Ok(()) } else { Err(DataNearby { data_dir, folders }) }
 }
 
-/// The usual places that have snapshots or logs, apart from the server's own folders.
+/// Lists the well-known nearby directories that contain snapshots or logs, excluding the server's own.
 fn folders_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for dir in [data_dir, log_dir] {

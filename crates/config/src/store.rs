@@ -12,7 +12,7 @@ use super::values::{Fault, duration_ms};
 
 /// The memory size that is assumed if the system does not report one.
 const MEMORY_BYTES_ASSUMED: u64 = 4 << 30;
-/// A smaller cache was probably meant in another unit.
+/// A cache size below this probably lacks its unit.
 const CACHE_BYTES_SMALL: u64 = 16 << 20;
 
 /// The store of znodes.

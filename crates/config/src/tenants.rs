@@ -92,7 +92,7 @@ impl FromStr for TenantMatch {
 }
 
 impl TenantSettings {
-    /// The tenant that a key of the table names.
+    /// Returns the limits of the tenant that `key`, such as `paddock.tenant.NAME.rate`, refers to.
     pub(super) fn of_key(&mut self, key: &str) -> &mut TenantLimits {
         self.named.entry(split(key).map(|(name, _)| name.to_owned()).unwrap_or_default()).or_default()
     }

@@ -55,9 +55,9 @@ pub struct Examined {
 #[derive(Clone)]
 struct Value {
     origin: Origin,
-    /// As Java reads it.
+    /// The value as Java's properties parser reads it.
     text: String,
-    /// As an editor shows it, with its escapes.
+    /// The value as it appears in an editor, with its escapes unresolved.
     typed: String,
 }
 

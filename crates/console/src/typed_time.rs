@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn each_printed_form_reads_back() {
-        // The last two have the same time of day in Berlin.
+        // The last two timestamps have the same local time in Berlin, in the hour that repeats when daylight saving time ends.
         for ms in [NOW, 1_792_888_200_000, 1_792_891_800_000] {
             for times in ["UTC0", BERLIN, "EST5EDT,M3.2.0,M11.1.0", "<+0545>-5:45"].map(zone) {
                 let (utc, second) = (times::utc(ms), ms / 1000 * 1000);

@@ -23,7 +23,7 @@ const DEFAULTS: [(&str, &str); 8] = [
     ("initLimit", "10"),
     ("syncLimit", "5"),
     ("4lw.commands.whitelist", "*"),
-    // All clients connect from the same address.
+    // Disable the per-address limit, because all clients connect from loopback.
     ("maxClientCnxns", "0"),
     // Parallel tests would fill a small /tmp with the default of 64 MiB per server.
     ("preAllocSize", "1024"),

@@ -24,7 +24,8 @@ pub fn host_of(uri: &Uri) -> &str {
 }
 
 impl Resolver for HttpDialer {
-    /// Only keeps the first lookup out of the connect timeout. The connector reads the addresses from the cache, and reports any error.
+    /// Waits for the first DNS lookup, so that it does not count towards the connect timeout. Returns no addresses: the connector reads
+    /// them from the cache, and reports any error.
     fn resolve(&self, uri: &Uri, _: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
         crate::wait_for_any(&[host_of(uri)], Instant::now() + LOOKUP_LIMIT.min(*timeout.after));
         Ok(self.empty())

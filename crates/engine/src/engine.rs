@@ -2,7 +2,7 @@
 
 use crate::Batch;
 
-/// The answer is not in memory.
+/// The value is not cached, and must be read from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NeedsDisk;
 

@@ -142,7 +142,7 @@ fn no_wake_up_is_lost() {
             IDLE
         });
         for _ in 0..2000 {
-            // The handler may still be in its last run.
+            // This wake-up may arrive while the handler is still running, and must not be lost.
             registration.wake();
             next(&ran);
         }

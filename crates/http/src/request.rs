@@ -45,7 +45,7 @@ pub struct Request {
     /// Whether both ends of the connection have loopback addresses. The peer's address alone does not prove that the client is on this
     /// host: Istio's sidecar forwards remote clients from 127.0.0.6 to the pod's address.
     pub is_loopback: bool,
-    /// Whether it came through TLS.
+    /// Whether the request arrived over TLS.
     pub is_secure: bool,
     /// The verified chain of the client, in DER.
     pub certificates: Arc<[Vec<u8>]>,

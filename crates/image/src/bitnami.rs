@@ -137,7 +137,7 @@ const LOGINS: [Logins; 2] = [
     },
 ];
 
-/// The variables that are in no table above.
+/// The supported variables that the tables above do not list.
 const OTHERS: [&str; 8] =
     ["ZOO_SERVER_ID", "ZOO_SERVERS", "ZOO_DATA_LOG_DIR", "ZOO_LOG_LEVEL", "ZOO_HEAP_SIZE", "ZOO_HC_TIMEOUT", FIPS, ANONYMOUS];
 

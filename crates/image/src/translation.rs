@@ -89,7 +89,7 @@ impl DataDirs {
         Self { log: log.filter(|log| !log.as_os_str().is_empty()).unwrap_or_else(|| data.clone()), data }
     }
 
-    /// Whether one of them has snapshots or logs.
+    /// Whether either directory contains snapshots or logs.
     pub fn hold_data(&self) -> bool {
         paddock_config::holds_data(&self.data) || paddock_config::holds_data(&self.log)
     }

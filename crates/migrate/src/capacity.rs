@@ -61,7 +61,7 @@ pub fn compare_with_running(examined: &Examined) -> Comparison {
     Comparison { remarks: told.map(|finding| finding.text.clone()).collect(), is_exceeded: !report.is_go() }
 }
 
-/// A member whose line has no client port is taken to have the same as this server.
+/// Returns the members' client addresses. If a server line has no client port, this server's port is assumed.
 fn hosts(Examined { settings, members, .. }: &Examined) -> Vec<Host> {
     let network = &settings.network;
     let is_one_address = |name: &&String| !["0.0.0.0", "::"].contains(&name.as_str());

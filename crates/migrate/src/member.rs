@@ -19,9 +19,9 @@ pub struct Member {
     pub address: String,
     /// The member's server id, if known.
     pub id: Option<ServerId>,
-    /// Why it does not answer, if so.
+    /// Why the member does not respond, if it does not.
     pub silence: Option<String>,
-    /// Whether it answered that it does not serve requests.
+    /// Whether the member reported that it is not serving requests.
     pub is_without_role: bool,
     /// Whether the server accepted a session, or `None` if that was not tried.
     pub has_given_session: Option<bool>,
@@ -37,7 +37,7 @@ pub struct Member {
     pub environment: Option<Table>,
     /// `hash`.
     pub digests: BTreeMap<Zxid, String>,
-    /// Words that are not in its whitelist.
+    /// The four-letter words that the member's whitelist does not allow.
     pub refused: Vec<&'static str>,
 }
 
@@ -136,7 +136,7 @@ impl Member {
         self.id.map_or_else(|| self.address.clone(), |id| format!("server {id} ({})", self.address))
     }
 
-    /// The whitelist line that it needs, if words are missing.
+    /// Returns the `4lw.commands.whitelist` line to configure, if the member disallows a required four-letter word.
     #[must_use]
     pub fn missing_whitelist(&self) -> Option<String> {
         (!self.refused.is_empty()).then(|| format!("4lw.commands.whitelist={}", WORDS.join(",")))

@@ -13,7 +13,7 @@ use super::membership::Membership;
 const ABOUT: &str = "zoo.cfg";
 /// Settings without which clients would fail after the migration.
 const STOPS: [(&str, &str); 2] = [("secureClientPort", ""), ("localSessionsEnabled", "true")];
-/// Longer than the default wait for a silent KDC, so that the report can name it.
+/// The time limit for testing Kerberos credentials. It exceeds the default KDC timeout, so that the report can name an unresponsive KDC.
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Reads the file as the server would, and reports on each setting. `environment` holds the variables of the process.

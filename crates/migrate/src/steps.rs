@@ -97,7 +97,7 @@ fn stop(member: &Member, plan: &Plan, running: Target) -> String {
     format!("on {}, {}: {command}, and wait until it has exited", member.name(), member.mode().unwrap_or("role unknown"))
 }
 
-/// The commands that make the files of a stopped member readable for the other server.
+/// The commands that convert a stopped member's files for the product that will run next.
 fn adapt(member: &Member, plan: &Plan, way: &Way) -> Vec<String> {
     let name = member.name();
     let config = &plan.config;

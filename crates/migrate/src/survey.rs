@@ -18,7 +18,7 @@ use super::queries;
 /// The total time limit for all operations of one session.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
-/// Number of attempts to see two trees at the same zxid.
+/// How many times to try to observe the leader and a member at the same zxid.
 const TWIN_TRIES: u32 = 10;
 
 /// Lag of a member behind the leader.
@@ -104,7 +104,7 @@ fn ask_once(host: &Host, transport: &Transport) -> Member {
         member.has_given_session = Some(opened.is_ok());
         if let Ok(session) = opened {
             member.id = id_in_session(session.id());
-            // A session that cannot be closed ends by its timeout.
+            // Ignore a failed close, because the session expires anyway.
             let _ = session.close();
         }
     }
@@ -208,7 +208,7 @@ impl Survey {
     }
 }
 
-/// The sizes of both trees, if nothing was written meanwhile.
+/// Returns the znode counts of `leader` and `member`, if both were read at the same zxid.
 fn twins(leader: &Host, member: &Host, transport: &Transport) -> Option<Twins> {
     let before = status(leader, transport)?;
     let own = status(member, transport)?;
@@ -224,7 +224,7 @@ fn read(host: &Host, transport: &Transport, member: &Member) -> Result<(Option<S
     let mut session = queries::open(host, transport, SESSION_TIMEOUT)?;
     let text = if member.is_before_35() { None } else { Some(queries::configuration(&mut session)?) };
     let schemes = queries::acl_schemes(&mut session)?;
-    // A session that cannot be closed ends by its timeout.
+    // Ignore a failed close, because the session expires anyway.
     let _ = session.close();
     Ok((text, schemes))
 }

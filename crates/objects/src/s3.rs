@@ -18,7 +18,7 @@ use crate::variables::{Variables, text_of};
 
 const FILE_VARIABLE: &str = "AWS_SHARED_CREDENTIALS_FILE";
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// What servers without regions expect.
+/// The region name that S3-compatible servers without regions expect.
 const DEFAULT_REGION: &str = "us-east-1";
 const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
 const KMS_KEY: &str = "AWS_SSE_KMS_KEY_ID";

@@ -59,7 +59,7 @@ impl Transport {
         let bundle = variables.first(names);
         let tls = TlsArguments { tls: Some(true), tls_ca: bundle.map(|(_, file)| file.into()), ..TlsArguments::default() }.transport();
         let name = bundle.map_or(names[0], |(name, _)| name);
-        // Without CAs a store can still be reached by http://.
+        // A failure to load the CAs is not fatal yet, because an http:// endpoint does not need them.
         let trust = (name, tls.as_ref().err().map(|why| format!("the trusted CA certificates ({name}) cannot be used: {why}")));
         if let (Some(_), Some(why)) = (bundle, &trust.1) {
             return Err(why.clone());

@@ -7,8 +7,8 @@ const COMPATIBLE_RELEASE: &str = "3.9.6";
 /// When this version was released, in the form of ZooKeeper 3.9 (`yyyy-MM-dd HH:mm zone`).
 const RELEASE_DATE: &str = "2026-12-31 00:00 UTC";
 
-/// The full version, e.g. `3.9.6-paddock-0.6.0, built on 2026-12-31 00:00 UTC`. In place of ZooKeeper's commit hash stands the
-/// name and version of this server: letters, digits, dots and dashes only, as go-zookeeper's pattern asks.
+/// The full version, e.g. `3.9.6-paddock-0.6.0, built on 2026-12-31 00:00 UTC`. Paddock's name and version replace ZooKeeper's commit hash.
+/// They may contain only letters, digits, dots and dashes, because go-zookeeper parses them with that pattern.
 #[must_use]
 pub fn full_version() -> String {
     format!("{COMPATIBLE_RELEASE}-paddock-{}, built on {RELEASE_DATE}", env!("CARGO_PKG_VERSION"))
@@ -18,7 +18,7 @@ pub fn full_version() -> String {
 mod tests {
     use super::*;
 
-    /// kazoo: `([\d\.]*).*`, the group split at dots, every part an integer.
+    /// kazoo matches the version with `([\d\.]*).*`, splits the group at dots, and parses each part as an integer.
     #[test]
     fn kazoo_reads_three_numbers() {
         let version = full_version();

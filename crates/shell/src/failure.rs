@@ -103,9 +103,9 @@ fn write_refusal(code: &ErrorCode, path: &str, f: &mut fmt::Formatter<'_>) -> fm
     }
 }
 
-/// Gives an error of a session the path that the user typed.
+/// Attaches the path that the user typed to a session error.
 pub trait At<T> {
-    /// The result, with `path` in a refusal.
+    /// Converts the error to a `Failure`, which names `path` if the server rejected the request.
     ///
     /// # Errors
     /// The failure, when there was an error.
@@ -121,7 +121,7 @@ impl<T> At<T> for Result<T, SessionError> {
     }
 }
 
-/// Takes a refusal with this code for an answer without a value.
+/// Maps the expected error `code` to `Ok(None)`, and passes other errors on.
 pub(crate) fn unless<T>(code: ErrorCode, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
         Err(Failure::Refused { code: found, .. }) if found == code => Ok(None),

@@ -26,7 +26,7 @@ pub fn start(context: &Context) -> io::Result<()> {
     thread::Builder::new().name("keep-alive".to_owned()).spawn(move || while step(&shared) {}).map(drop)
 }
 
-/// Waits for something to do and does it; `false` when the shell has ended.
+/// Runs one iteration of the keep-alive loop. Returns `false` once the shell has exited.
 fn step(shared: &Weak<Shared>) -> bool {
     let Some(shared) = shared.upgrade() else { return false };
     let mut link = shared.link.lock();

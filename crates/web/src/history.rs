@@ -13,7 +13,7 @@ const READINGS_MAX: usize = 3600 / SAMPLE_INTERVAL.as_secs() as usize + 1;
 /// Operations since the start or the last reset of the statistics.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Total {
-    /// Their number.
+    /// The number of operations.
     pub count: u64,
     /// The sum of their durations.
     pub sum_ms: i64,

@@ -33,7 +33,7 @@ pub type Pending<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
 /// The sender of a request, and its access to the server.
 pub trait Caller: Send + Sync {
-    /// Its address and its identities. Callers with equal keys have equal permissions.
+    /// The caller's address and identities. Callers with equal keys have equal permissions.
     fn key(&self) -> (IpAddr, Vec<String>);
 
     /// Opens a client connection with its address and identities. The socket does not block.

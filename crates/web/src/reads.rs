@@ -80,7 +80,7 @@ impl Call<'_> {
         Response::new(200, content_type, body).with_header("X-Zxid", json::hex(self.session.zxid.0))
     }
 
-    /// The names are read after the zxid, so a caller that waits with it misses no change.
+    /// Lists the children. The zxid is read before the names, so a long poll that starts from that zxid misses no change.
     async fn children(&mut self, is_raw: bool) -> Result<Response, Error> {
         let limit = self.parameters.number("limit", 1..=CHILDREN_MAX)?;
         let contains = self.parameters.text("contains")?;

@@ -55,7 +55,7 @@ impl Call<'_> {
             }
         }
         match self.create(data.as_deref()).await {
-            // Another client has created it in between.
+            // Another client has created the znode concurrently.
             Err(error) if error.is(ErrorCode::NODE_EXISTS) => Ok((200, set.execute(self.session).await?)),
             result => result,
         }

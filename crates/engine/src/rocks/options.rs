@@ -7,16 +7,16 @@ use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, 
 use crate::{Budget, descriptor_share};
 
 const MIB: usize = 1 << 20;
-/// With more than three, RocksDB delays writes itself: see [`super::pace`].
+/// The number of memtables. With more than three, RocksDB would throttle writes itself, which is the job of [`super::pace`].
 const WRITE_BUFFERS: usize = 3;
 /// Files in level 0 at which all writes are refused. Pacing begins far below.
 const LEVEL_0_FILES_MAX: u64 = 64;
 /// Files in level 0 at which a compaction begins.
 const LEVEL_0_FILES_DUE: u64 = 6;
-/// About one false positive in a hundred.
+/// The Bloom filter size, which gives about 1 % false positives.
 pub(super) const FILTER_BITS_PER_KEY: u32 = 10;
 
-/// Options without a setter in the crate.
+/// RocksDB options that are set by name, because the `rocksdb` crate has no setter for them.
 const NAMED: [&str; 7] = [
     // Verify each new table before it replaces its inputs, and checksum write buffer entries. Otherwise memory corruption could end up in
     // tables with valid checksums.
@@ -41,7 +41,7 @@ pub(super) fn block_cache(bytes: usize) -> Cache {
     }
     let mut options = LruCacheOptions::default();
     options.set_capacity(bytes);
-    // A shard must have room for many whole filters.
+    // Keep the cache shards large, because each must hold many complete Bloom filters.
     options.set_num_shard_bits((bytes / (32 * MIB)).clamp(1, 64).ilog2().cast_signed());
     let cache = Cache::new_lru_cache_opts(&options);
     caches.push((bytes, cache.clone()));
@@ -103,7 +103,7 @@ fn set_compaction(options: &mut Options, buffer: usize) {
 fn table(budget: Budget) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&block_cache(budget.block_cache));
-    // Fixed, so that a newer library writes nothing that this one cannot read.
+    // Pin the table format, so that files written with a newer RocksDB stay readable by this version.
     table.set_format_version(7);
     table.set_block_size(8192);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);

@@ -27,7 +27,7 @@ pub(super) struct Reclaimer(#[expect(dead_code, reason = "dropping it wakes the 
 
 impl Reclaimer {
     pub(super) fn start(dir: &Path, files_max: u64) -> io::Result<Self> {
-        // The other descriptors stay for RocksDB, the server and its clients.
+        // Use at most a quarter of the file descriptors, leaving the rest for RocksDB, the server and its clients.
         let descriptors_end = files_max / 4;
         let mut tables = OpenTables::new(dir, descriptors_end);
         let (alive, dropped) = sync_channel(0);

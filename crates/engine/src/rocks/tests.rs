@@ -116,7 +116,7 @@ fn a_torn_manifest_opens_at_the_previous_flush() {
     let (dir, engine) = store(2);
     let (path, bytes) = file(dir.path(), "MANIFEST");
     drop(engine);
-    // A short record follows the one that names the table file.
+    // Truncate far enough to tear the record that adds the newest table file, which is followed by one short record.
     fs::write(path, &bytes[..bytes.len() - 50]).unwrap();
     assert_eq!(open(dir.path(), Access::Write).unwrap().get(&[0; 4]), Some(vec![0]));
 }

@@ -15,7 +15,7 @@ self_cell::self_cell!(
     }
 );
 
-/// A walk over the tree must not displace the blocks that clients use.
+/// Read options that do not fill the block cache, so that a tree scan does not evict the blocks that clients use.
 fn uncached() -> ReadOptions {
     let mut options = ReadOptions::default();
     options.fill_cache(false);

@@ -229,7 +229,7 @@ fn is_option(word: &str) -> bool {
 
 fn read_file(file: &str) -> Result<String, String> {
     let read = || {
-        // Opening a pipe would wait for a writer.
+        // Check the file type first, because opening a FIFO would block.
         if !fs::metadata(file)?.is_file() {
             return Err(io::Error::other("it is not a regular file"));
         }

@@ -275,7 +275,7 @@ impl Destination {
                 tally.created += 1;
             }
             Comparison::Refused(code) => return Err(BatchError::Refused { path: self.full(&record.path), code }),
-            // An earlier attempt may have written it.
+            // The znode already matches, possibly because an earlier attempt wrote it.
             Comparison::There { data: false, acl: false } => match self.sent[index] {
                 Some(ZnodeWrite::Create) => tally.created += 1,
                 Some(ZnodeWrite::SetData | ZnodeWrite::SetAcl) => tally.changed += 1,
@@ -445,7 +445,7 @@ mod tests {
             |_, _| Err(ErrorCode::NO_NODE),
             |session| Destination::new(session, "/to", Existing::Overwrite).expect("the server answers"),
         );
-        // The first znode needs no write, and another client was faster with the second.
+        // The first znode needs no write, and another client has created the second concurrently.
         target.sent.resize(5, None);
         let actions =
             [(1, ZnodeWrite::Create), (2, ZnodeWrite::Create), (3, ZnodeWrite::SetData), (3, ZnodeWrite::SetAcl), (4, ZnodeWrite::Create)];

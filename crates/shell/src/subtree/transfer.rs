@@ -167,7 +167,7 @@ fn check_interrupt(reporter: &Reporter) -> Result<(), String> {
 /// Sends a ping if one is due.
 fn keep_alive(session: &mut Session) -> Result<(), String> {
     match session.wait(Duration::ZERO) {
-        // The next request connects again.
+        // A lost connection is not an error here, because the next request reconnects.
         Ok(_) | Err(SessionError::ConnectionLost { .. }) => Ok(()),
         Err(error) => Err(error.to_string()),
     }

@@ -320,7 +320,7 @@ impl Walk {
 }
 
 impl Task {
-    /// Keeps the reply to one of its requests.
+    /// Stores the reply to one of this task's requests.
     fn take(&mut self, op: ReadOp, reply: &Reply<'_>, last_acl: &mut Option<(Vec<u8>, SharedAcl)>) -> Result<(), jute::DecodeError> {
         let is_refused = reply.err != ErrorCode::OK;
         match op {

@@ -44,7 +44,7 @@ pub(super) const WATCH: Command = Command {
 /// What is known of a znode.
 #[derive(Clone, Copy, Debug)]
 struct Known {
-    /// The zxids that created it and changed its data.
+    /// The znode's czxid and mzxid.
     version: (i64, i64),
     /// The number of the last full scan that found this znode.
     look: u32,

@@ -23,7 +23,7 @@ const MULTI_BYTES_MAX: usize = 512 << 10;
 const PARTS_MAX: usize = 2_000;
 /// The size of each operation's header in a multi.
 const PART_HEADER_BYTES: usize = 9;
-/// The child that raises a counter. No client sees it: one multi creates and deletes it.
+/// The temporary child that raises a sequence counter. No client sees it, because one multi creates and deletes it.
 const FILLER: &str = "/paddock-restore-filler";
 
 /// One encoded operation of a request.
