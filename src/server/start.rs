@@ -79,7 +79,7 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartE
     let repairs = Repairs::new(&settings, file.as_deref());
     let mut builder = thread_limits::runtime(settings.limits.threads, plan.memory_bytes);
     // Forbid file calls on tokio's workers. The park hook runs only on workers, so `spawn_blocking` threads can still use files.
-    let runtime = builder.enable_all().on_thread_park(ForbidFileCalls::permanently).build()?;
+    let runtime = builder.enable_all().on_thread_park(ForbidFileCalls::until_shutdown).build()?;
     let pacing = runtime.spawn(memory::allocator::keep_pace(plan));
     let stop = stop_signals(&runtime)?;
     repairs.note_stop_signals()?;
@@ -104,6 +104,7 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartE
         notify::notify("STOPPING=1");
     }
     join::leave(&server.node);
+    ForbidFileCalls::begin_shutdown();
     runtime.shutdown_background();
     server.stop(join::timing(&settings).stall_limit_ms());
     served

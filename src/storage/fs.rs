@@ -12,6 +12,7 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -258,7 +259,10 @@ pub struct DirectoryLock(#[expect(dead_code, reason = "closing it releases the l
 
 thread_local! {
     static MAY_BLOCK: Cell<bool> = const { Cell::new(true) };
+    static IS_ASYNC_WORKER: Cell<bool> = const { Cell::new(false) };
 }
+
+static IS_SHUTTING_DOWN: AtomicBool = AtomicBool::new(false);
 
 /// In debug builds, makes [`RealFileSystem`] panic on this thread until the guard is dropped. A frozen file system blocks its callers
 /// indefinitely, so the server forbids file calls on threads and under locks that unrelated work depends on.
@@ -271,14 +275,20 @@ impl ForbidFileCalls {
         Self { were_allowed: MAY_BLOCK.replace(false) }
     }
 
-    /// Forbids file calls for the rest of this thread's life.
-    pub(crate) fn permanently() {
-        MAY_BLOCK.set(false);
+    /// Forbids file calls on this thread, which runs async tasks, until [`Self::begin_shutdown`].
+    pub(crate) fn until_shutdown() {
+        IS_ASYNC_WORKER.set(true);
+    }
+
+    /// Allows file calls on former async workers. While tokio shuts down, those threads run the `spawn_blocking` tasks that are queued.
+    pub(crate) fn begin_shutdown() {
+        IS_SHUTTING_DOWN.store(true, Ordering::SeqCst);
     }
 
     /// Allows file calls again on a thread that is about to end the process.
     pub(crate) fn lift() {
         MAY_BLOCK.set(true);
+        IS_ASYNC_WORKER.set(false);
     }
 }
 
@@ -289,7 +299,8 @@ impl Drop for ForbidFileCalls {
 }
 
 fn assert_may_block() {
-    debug_assert!(MAY_BLOCK.get(), "file call on an async worker or under the replica lock");
+    debug_assert!(MAY_BLOCK.get(), "file call under the replica lock");
+    debug_assert!(!IS_ASYNC_WORKER.get() || IS_SHUTTING_DOWN.load(Ordering::SeqCst), "file call on an async worker");
 }
 
 /// The file system of the operating system.
@@ -559,6 +570,18 @@ impl File for RealFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(debug_assertions)]
+    fn an_async_worker_may_use_files_only_during_shutdown() {
+        let is_allowed = || std::panic::catch_unwind(assert_may_block).is_ok();
+        ForbidFileCalls::until_shutdown();
+        assert!(!is_allowed());
+        ForbidFileCalls::begin_shutdown();
+        assert!(is_allowed());
+        let _replica_lock = ForbidFileCalls::new();
+        assert!(!is_allowed());
+    }
 
     /// The kernel accepts at most 1,024 slices per call, so this write has to be continued.
     #[test]

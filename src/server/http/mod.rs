@@ -94,7 +94,7 @@ pub(super) fn start(snapshots: &Snapshots, reloader: &Arc<Reloader>, settings: &
         return Ok(None);
     }
     let thread = HttpThread::start()?;
-    thread.spawn(async { ForbidFileCalls::permanently() });
+    thread.spawn(async { ForbidFileCalls::until_shutdown() });
     services.node.stats.metrics.set_exported();
     thread.spawn(metrics::advance_window(Arc::clone(&services)));
     for (listener, options) in metrics_ports {
