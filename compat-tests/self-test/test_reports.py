@@ -1,11 +1,12 @@
 """Plants failures in tests and stage scripts, and checks that the harness detects and explains them."""
 import os
+import pathlib
 import subprocess
 import sys
 import textwrap
 
 import pytest
-from testkit import stage
+from testkit import servers, stage, wait_for
 
 PRELUDE = """
 import pathlib, threading, time
@@ -130,6 +131,15 @@ def test_a_hanging_test_fails_and_its_processes_end(tmp_path):
     """)
     assert "Failed: Timeout" in done.stdout
     assert "test_process_has_ended PASSED" in done.stdout
+
+
+def test_a_run_kills_its_orphans_and_no_other_process(tmp_path):
+    other = servers.launch(["sleep", "600"], tmp_path, tmp_path / "sleep.log")
+    done = run_pytest(tmp_path, f"def test_detaches(): import os; os.system('setsid sleep 60 >/dev/null 2>&1 & echo $! >{tmp_path}/pid')")
+    assert done.returncode == 0, done.stdout
+    orphan = pathlib.Path("/proc", (tmp_path / "pid").read_text().strip(), "exe")
+    wait_for(lambda: not orphan.exists(), "the orphan's exit")
+    assert other.poll() is None
 
 
 @pytest.mark.parametrize(("options", "quick", "passed"), [((), "true", 1), ((), "", 2), (("--long",), "", 3)])
