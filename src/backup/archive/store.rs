@@ -100,7 +100,7 @@ impl ObjectStore {
         for (name, data) in entries(root)? {
             match data.is_dir() && name.starts_with(super::catalog::LINE_PREFIX) {
                 true => found.extend(entries(&root.join(&name))?.into_iter().map(|(inner, data)| (format!("{name}/{inner}"), data.len()))),
-                false if name == "lost+found" || name.starts_with('.') => {}
+                false if is_ignored(&name) => {}
                 false => found.push((name, data.len())),
             }
         }
@@ -183,14 +183,27 @@ pub(super) fn with_retries<T>(attempts: u32, pause: Duration, request: impl Fn()
     request()
 }
 
-/// Lists a directory, skipping entries that are removed concurrently.
+/// Lists a directory, skipping entries that are removed concurrently. Skipping an unreadable entry could hide the newest timeline.
 fn entries(dir: &Path) -> Result<Vec<(String, fs::Metadata)>> {
-    let entry = |entry: fs::DirEntry| Some((entry.file_name().to_string_lossy().into_owned(), fs::metadata(entry.path()).ok()?));
+    let entry = |entry: fs::DirEntry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        match fs::metadata(entry.path()) {
+            Ok(data) => Some(Ok((name, data))),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle) => None,
+            Err(_) if is_ignored(&name) => None,
+            Err(error) => Some(Err(BackupError::io("read", &entry.path(), &error))),
+        }
+    };
     match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-        Ok(entries) => Ok(entries.into_iter().filter_map(entry).collect()),
+        Ok(entries) => entries.into_iter().filter_map(entry).collect(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(BackupError::io("list", dir, &error)),
     }
+}
+
+/// Whether a directory entry is a temporary file or belongs to the file system, and so is not an object.
+fn is_ignored(name: &str) -> bool {
+    name == "lost+found" || name.starts_with('.')
 }
 
 fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool> {

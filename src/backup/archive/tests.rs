@@ -1,6 +1,7 @@
 //! Tests corruption, pruning and restores on archives that are written without a server. The `archive` stage tests the archiver process.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -262,5 +263,19 @@ fn an_archive_without_a_recorded_retention_period_keeps_its_contents() {
     for keep in [Duration::from_millis(1500), Duration::from_secs(5400), retention::KEEP_MAX] {
         retention::record(&written.store, keep).expect("writable");
         assert_eq!(retention::recorded(&written.store).ok(), Some(Some(keep)));
+    }
+}
+
+#[test]
+fn an_unreadable_timeline_is_not_skipped_in_favor_of_an_older_one() {
+    let written = Written::new().segment(1, 2);
+    // A link to itself is unreadable even for root, and a dangling link looks like a file that was just removed.
+    let link = |name, to| symlink(to, written.dir.path().join(name)).expect("writable");
+    link(".snapshot", ".snapshot");
+    link("line-000001/removed", "nowhere");
+    assert_eq!(written.count(Moment::End), Ok(2));
+    link("line-000002", "line-000002");
+    for said in [written.refusal(Moment::End), written.verify().expect_err("refused")] {
+        assert!(said.contains("cannot read") && said.contains("line-000002"), "{said}");
     }
 }
