@@ -1,12 +1,17 @@
 //! Backups and restores of small databases on a real disk.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::args::{Arguments, RestoreArguments};
+use super::past::Past;
 use super::state::{self, LOG_OPTIONS};
 use super::{BackupReport, Result, back_up, restore};
+use crate::client::admin_server::Address;
+use crate::history::Moment;
 use crate::ids::Zxid;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::{Acl, Id};
@@ -107,6 +112,35 @@ impl Place {
     fn newest(&self) -> PathBuf {
         super::folder::list(&self.path("backups")).expect("a folder").pop().expect("a backup")
     }
+}
+
+/// Answers one connection with each of `answers`. Returns the host and port.
+fn serve(answers: Vec<Vec<u8>>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("bound").to_string();
+    std::thread::spawn(move || {
+        for answer in answers {
+            let (mut link, _) = listener.accept().expect("a connection");
+            link.read_exact(&mut [0]).and_then(|()| link.write_all(&answer)).expect("a request");
+            // Closing with unread input would reset the connection. The client may already have left.
+            let _ = link.shutdown(Shutdown::Write).and_then(|()| link.read_to_end(&mut Vec::new()));
+        }
+    });
+    address
+}
+
+/// An AdminServer that sends these responses: status, header lines and body.
+pub(super) fn admin_server(responses: &[(u16, &str, &[u8])]) -> Address {
+    let encode = |&(status, headers, body): &(u16, &str, &[u8])| {
+        [format!("HTTP/1.1 {status} X\r\n{headers}connection: close\r\ncontent-length: {}\r\n\r\n", body.len()).as_bytes(), body].concat()
+    };
+    Address::parse(&serve(responses.iter().map(encode).collect()), &Default::default()).expect("an address")
+}
+
+#[track_caller]
+pub(super) fn assert_refused<T>(result: std::result::Result<T, impl ToString>, reason: &str) {
+    let said = result.err().map(|error| error.to_string());
+    assert!(said.as_ref().is_some_and(|said| said.contains(reason)), "expected {reason:?}, got {said:?}");
 }
 
 fn why(result: Result<BackupReport>) -> String {
@@ -304,4 +338,19 @@ fn a_restored_directory_is_as_private_as_the_replaced_one() {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(place.path("target/version-2.before")).expect("writable");
     place.restore(&place.path("backups"), "target", None, None).expect("restored");
     assert_eq!(place.path("target/version-2").metadata().expect("there").permissions().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn a_failed_history_request_names_its_cause() {
+    for (status, body, reason) in [
+        (200, "<html>", "not JSON"),
+        (200, r#"{"zxid": "0x1"}"#, "not a valid subtree"),
+        (401, r#"{"message": "denied"}"#, "denied. Set PADDOCK_ADMIN_AUTHORIZATION"),
+        (400, r#"{"message": "zxid is unknown or given twice"}"#, "version is too old"),
+        (404, "<html>", "the server is ZooKeeper"),
+        (502, "<html>", "any proxy"),
+        (503, r#"{"message": "no leader"}"#, "no leader"),
+    ] {
+        assert_refused(Past::Member(admin_server(&[(status, "", body.as_bytes())])).subtree("/", Moment::End), reason);
+    }
 }

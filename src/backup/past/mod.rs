@@ -107,6 +107,7 @@ fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Re
         }
         // Version 0.2.0 treats the URL as a znode path. Only the message distinguishes its error: the status and error name are the same.
         (_, Some(message)) if head.status != 404 && !message.starts_with("data over HTTP") => message.to_owned(),
+        (status @ 500.., None) => format!("HTTP status {status}: check the server, and any proxy in front of it"),
         (status, _) => format!("HTTP status {status}: the server is ZooKeeper or Paddock before 0.3.0, and has no history over HTTP"),
     };
     Err(failure(FeedFault::of_status(head.status), &why))
