@@ -15,7 +15,7 @@ use crate::tree::path::is_excluded_from_digest;
 use crate::tree::stat::StatFields;
 
 /// Size above which a snapshot is not loaded.
-pub(super) const LARGE_BYTES: u64 = 256 << 20;
+pub(super) const LARGE_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 256 << 20 };
 
 /// A backup's snapshot file, which holds the exact state at one zxid.
 pub(super) struct LargeSnapshot {

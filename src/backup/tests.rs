@@ -6,8 +6,9 @@ use std::net::{Shutdown, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::args::{Arguments, RestoreArguments};
+use super::args::{Arguments, DataPaths, RestoreArguments};
 use super::past::Past;
+use super::sources::in_step::{self, Currency};
 use super::state::{self, LOG_OPTIONS};
 use super::{BackupReport, Result, back_up, restore};
 use crate::client::admin_server::Address;
@@ -17,14 +18,14 @@ use crate::proto::op_code::OpCode;
 use crate::proto::records::data::{Acl, Id};
 use crate::proto::records::txn::CreateTxn;
 use crate::proto::txn::{self, Body, TxnHeader};
-use crate::storage::{RealFileSystem, RecoveryOptions, TxnLog};
+use crate::storage::{Compression, RealFileSystem, RecoveryOptions, Sections, SnapshotWriter, TxnLog, copy_snapshot};
 use crate::times;
 
 /// Creates `/n<zxid>` at second `zxid` of 2026.
-fn create(zxid: i64) -> Vec<u8> {
+fn create(zxid: i64, data: &[u8]) -> Vec<u8> {
     let anyone = Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
     let path = Some(format!("/n{zxid}").into());
-    let body = Body::Create(CreateTxn { path, data: Some(b"x".into()), acl: Some(vec![anyone]), ephemeral: false, parent_c_version: -1 });
+    let body = Body::Create(CreateTxn { path, data: Some(data.into()), acl: Some(vec![anyone]), ephemeral: false, parent_c_version: -1 });
     let time = times::parse("2026-01-01T00:00:00Z").expect("a time") - 999 + zxid * 1000;
     txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid, time, type_: OpCode::CREATE.0 }, &body, None)
 }
@@ -54,8 +55,12 @@ impl Place {
     }
 
     fn append(&self, first: i64, last: i64) {
+        self.append_data(first, last, b"x");
+    }
+
+    fn append_data(&self, first: i64, last: i64, data: &[u8]) {
         let mut log = TxnLog::new(Arc::new(RealFileSystem), self.options("data").log_dir, LOG_OPTIONS, Zxid(first - 1));
-        (first..=last).for_each(|zxid| log.append(Zxid(zxid), &create(zxid)).expect("in order"));
+        (first..=last).for_each(|zxid| log.append(Zxid(zxid), &create(zxid, data)).expect("in order"));
         log.roll().expect("writable");
     }
 
@@ -87,6 +92,24 @@ impl Place {
             subtree: Default::default(),
             json: false,
         })
+    }
+
+    /// Parses a command line, in which `@` stands for the test's directory.
+    fn parse<A: clap::Args>(&self, line: &str) -> A {
+        let words = line.split(' ').map(|word| word.replace('@', &self.path("").to_string_lossy()));
+        let matches = A::augment_args(clap::Command::new("paddock").no_binary_name(true)).try_get_matches_from(words);
+        A::from_arg_matches(&matches.expect("valid")).expect("valid")
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().expect("a parent")).and_then(|()| fs::write(&path, content)).expect("writable");
+    }
+
+    /// Adds a snapshot of the last txn to the data directory.
+    fn take_snapshot(&self) {
+        let options = self.options("data");
+        state::load(&options).expect("a database").write(&options.snap_dir, &Default::default()).expect("writable");
     }
 
     fn summary(&self, name: &str) -> state::StateSummary {
@@ -141,6 +164,19 @@ pub(super) fn admin_server(responses: &[(u16, &str, &[u8])]) -> Address {
 pub(super) fn assert_refused<T>(result: std::result::Result<T, impl ToString>, reason: &str) {
     let said = result.err().map(|error| error.to_string());
     assert!(said.as_ref().is_some_and(|said| said.contains(reason)), "expected {reason:?}, got {said:?}");
+}
+
+/// A snapshot of three txns, which claims to end at `last`, and has a wrong digest if `is_corrupt`.
+pub(super) fn snapshot(last: i64, is_corrupt: bool) -> Vec<u8> {
+    let place = Place::new(3);
+    place.take_snapshot();
+    let writer = SnapshotWriter::new(Arc::new(RealFileSystem), place.dir.path(), Zxid(3), Compression::None).expect("writable");
+    let change = |sections: Sections| Sections {
+        digest: sections.digest.map(|(at, version, digest)| (at, version, digest + i64::from(is_corrupt))),
+        last_zxid: Some(Zxid(last)),
+    };
+    let copy = copy_snapshot(&RealFileSystem, &place.path("data/version-2/snapshot.3"), Compression::None, writer, change);
+    fs::read(copy.expect("writable")).expect("readable")
 }
 
 fn why(result: Result<BackupReport>) -> String {
@@ -353,4 +389,188 @@ fn a_failed_history_request_names_its_cause() {
     ] {
         assert_refused(Past::Member(admin_server(&[(status, "", body.as_bytes())])).subtree("/", Moment::End), reason);
     }
+}
+
+#[test]
+fn a_large_backup_is_restored_into_a_new_epoch() {
+    let place = Place::new(0);
+    place.append_data(1, 12, &vec![7; 100_000]);
+    back_up(&place.parse("@backups --data-dir @data --history 0")).expect("an intact source");
+    assert_refused(place.restore(&place.newest(), "target", Some("2"), None), "has only transaction 0xc");
+    let report = place.restore(&place.newest(), "target", None, None).expect("restored");
+    let last = crate::ids::Epoch(report.json["epoch"].as_i64().expect("a number")).zxid();
+    assert_eq!(place.summary("target"), state::StateSummary { last, ..place.summary("data") });
+}
+
+#[test]
+fn a_state_that_differs_from_the_manifest_is_not_restored() {
+    let place = Place::new(3);
+    let intact = place.back_up(None).expect("an intact source").json;
+    for (key, value, reason) in [
+        ("digest", serde_json::Value::from("0x1"), "does not read back as it was written: 8 znodes, 0 sessions"),
+        ("last_zxid", "0x4".into(), "does not read back"),
+        ("znodes", 9.into(), "does not read back"),
+        ("sessions", 1.into(), "does not read back"),
+        ("format", 0.into(), "no valid format version"),
+        ("first_zxid", "x".into(), "has the wrong type"),
+    ] {
+        let mut manifest = intact.clone();
+        manifest[key] = value;
+        fs::write(place.newest().join("backup.json"), manifest.to_string()).expect("writable");
+        assert_refused(place.restore(&place.newest(), "target", None, None), reason);
+        assert!(!place.path("target").exists());
+    }
+}
+
+#[test]
+fn a_backup_that_reads_back_differently_fails_verification() {
+    let place = Place::new(3);
+    let partial = super::Folder::open(&place.path("backups")).and_then(|folder| folder.begin()).expect("writable");
+    fs::write(partial.options().snap_dir.join("snapshot.3"), snapshot(3, false)).expect("writable");
+    let summary = place.summary("data");
+    assert_eq!(super::verify(&partial, &summary).ok(), Some(summary));
+    assert_refused(super::verify(&partial, &state::StateSummary { digest: 1, ..summary }), "does not read back");
+}
+
+#[test]
+fn wrong_sources_and_targets_are_explained() {
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    place.write("zoo.cfg", "tickTime=2000\n");
+    fs::create_dir_all(place.path("empty/version-2")).expect("writable");
+    for (line, reason) in [
+        ("@empty/version-2 --data-dir @target", "give a directory that `paddock backup`"),
+        ("@missing --data-dir @target", "cannot list"),
+        ("s3:bucket --data-dir @target", "the location must be a directory"),
+        ("@backups --data-dir @zoo.cfg", "cannot list"),
+        ("@backups --config @zoo.cfg", "has no dataDir"),
+        ("@backups --data-dir @target --data-log-dir @data", "is not empty"),
+        ("@backups --data-dir @target --before-zxid 4", "no backup can be restored"),
+        ("@backups --data-dir @target --to-time 2999-01-01T00:00:00Z", "no backup can be restored"),
+    ] {
+        assert_refused(restore::restore(&place.parse(line)), reason);
+        assert!(!place.path("target").exists(), "{line}");
+    }
+    fs::rename(place.newest(), place.path("single")).expect("movable");
+    for (line, reason) in [
+        ("@single --data-dir @data", "is a backup itself"),
+        ("@backups --data-dir @data/version-2", "give the directory above version-2"),
+        ("@backups --data-dir @data --data-log-dir @missing", "does not exist"),
+        ("@backups --data-dir @empty --data-log-dir @empty", "holds no data"),
+        ("@backups --quorum 127.0.0.1:x", "is not a port"),
+    ] {
+        assert_refused(back_up(&place.parse(line)), reason);
+    }
+}
+
+#[test]
+fn restored_files_belong_to_the_owner_of_the_data_directory() {
+    use std::os::unix::fs::{MetadataExt, chown};
+
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    for name in ["target", "log"] {
+        fs::create_dir_all(place.path(name).join("version-2")).expect("writable");
+        // Only root can give the directory to another user.
+        let _ = chown(place.path(name), Some(1), Some(2));
+    }
+    restore::restore(&place.parse("@backups --data-dir @target --data-log-dir @log --keep-sessions")).expect("restored");
+    let owner = |name| place.path(name).metadata().map(|data| (data.uid(), data.gid())).expect("there");
+    assert_eq!(["target/version-2", "target/version-2/snapshot.3", "log/version-2"].map(owner), [owner("target"); 3]);
+}
+
+#[test]
+fn a_backup_of_restored_data_warns_unless_the_sessions_were_kept() {
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    for (target, option, count, warns) in [("one", "--before-zxid 3", 2, true), ("two", "--keep-sessions", 3, false)] {
+        restore::restore(&place.parse(&format!("@backups --data-dir @{target} {option}"))).expect("restored");
+        assert_eq!(place.last(target), count);
+        let notes = back_up(&place.parse(&format!("@again --data-dir @{target} --data-log-dir @{target}"))).expect("intact").notes;
+        assert_eq!(notes.concat().contains("do not restore this backup with --keep-sessions"), warns, "{notes:?}");
+    }
+}
+
+#[test]
+fn a_configuration_file_names_a_restore_target_and_a_history() {
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    let members = "initLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4";
+    place.write("zoo.cfg", format!("dataDir={}\nsecureClientPort=5\n{members}\n", place.path("target").display()));
+    let open = || Past::open(&place.path("zoo.cfg"), &Default::default());
+    assert_refused(open(), "Run this on the server's host");
+    let notes = restore::restore(&place.parse("@backups --config @zoo.cfg")).expect("restored").notes;
+    assert!(notes.concat().contains("write this server's id"), "{notes:?}");
+    assert_eq!(open().and_then(|mut past| past.subtree("/", Moment::End)).expect("readable").1, Zxid(3));
+    assert_refused(DataPaths::of_config(&place.path("zoo.cfg")).expect("valid").access(&Default::default()), "requires the TLS options");
+}
+
+#[test]
+fn a_subtree_is_not_read_from_a_backup_with_a_missing_log() {
+    let place = Place::new(2);
+    place.append(3, 5);
+    place.back_up(None).expect("an intact source");
+    let read = || Past::open(&place.newest(), &Default::default()).and_then(|mut past| past.subtree("/", Moment::Zxid(Zxid(4))));
+    assert_eq!(read().map(|(_, last)| last).ok(), Some(Zxid(4)));
+    fs::remove_file(place.newest().join("version-2/log.3")).expect("there");
+    assert_eq!(read().map(|(_, last)| last).ok(), None);
+}
+
+#[test]
+fn a_backup_has_only_the_history_that_leads_to_its_state() {
+    for (fault, first) in [("none", "0x0"), ("gap", "0x4"), ("log", "0x4"), ("snapshot", "0x4"), ("purged", "0x4"), ("diverged", "0x4")] {
+        let place = Place::new(2);
+        place.append(3, 4);
+        place.take_snapshot();
+        place.append(5, 6);
+        let remove = |name: &str| fs::remove_file(place.path("data/version-2").join(name)).expect("there");
+        match fault {
+            "gap" => remove("log.3"),
+            "log" => place.write("data/version-2/log.1", [9; 100]),
+            "snapshot" => place.write("data/version-2/snapshot.0", [9; 100]),
+            "purged" => {
+                remove("snapshot.0");
+                std::os::unix::fs::symlink("nowhere", place.path("data/version-2/snapshot.0")).expect("writable");
+            }
+            "diverged" => {
+                remove("log.1");
+                place.append_data(1, 2, b"other");
+            }
+            _ => {}
+        }
+        assert_eq!(place.back_up(None).expect(fault).json["first_zxid"], first, "{fault}");
+        place.restore(&place.newest(), "target", Some("5"), None).expect(fault);
+        assert_eq!(place.last("target"), 5, "{fault}");
+    }
+}
+
+#[test]
+fn an_admin_server_backup_is_retried_until_it_is_exact() {
+    let place = Place::new(0);
+    let take = |responses: &[(u16, &str, &[u8])]| back_up(&place.parse(&format!("@backups --admin-server {}", admin_server(responses))));
+    let bodies = [snapshot(3, false), snapshot(4, false), snapshot(3, true)];
+    let [exact, fuzzy, corrupt] = bodies.each_ref().map(|body| (200, "last_zxid: 0x3\r\n", body.as_slice()));
+    let report = take(&[(429, "", &[]), fuzzy, corrupt, exact]).expect("the last one is exact");
+    assert!(report.notes.is_empty() && report.json["last_zxid"] == "0x3", "{}", report.text);
+    assert!(take(&[fuzzy; 5]).expect("usable").notes[0].contains("up to 0x4 may be included only in part"));
+    assert_refused(take(&[corrupt; 5]), "digest mismatch");
+    assert_refused(take(&[(200, "last_zxid: 0x3\r\nsnapshot_size: 99999\r\n", exact.2)]), "of 99999 bytes");
+    for (status, reason) in [(200, "no last_zxid"), (404, "from 3.9 on"), (500, "status 500"), (503, "admin.snapshot.enabled")] {
+        assert_refused(take(&[(status, "", &[])]), reason);
+    }
+}
+
+#[test]
+fn a_member_that_does_not_serve_is_backed_up_only_if_it_may_be_the_leader() {
+    let place = Place::new(0);
+    let check = |answer: &str, leader_serves| {
+        let mut source = DataPaths::new(&place.path("data"), None);
+        source.leader_serves = leader_serves;
+        let host = crate::client::servers::parse(&serve(vec![answer.into()])).expect("an address").0.remove(0);
+        in_step::check(&source, &Ok((host, Default::default())))
+    };
+    let not_serving = "This ZooKeeper instance is not currently serving requests\n";
+    assert_refused(check("Zookeeper version: 3.9.5\nMode: read-only\n", true), "is in read-only mode");
+    assert_refused(check(not_serving, true), "does not serve");
+    assert!(matches!(check(not_serving, false), Ok(Currency::Unknown(why)) if why.contains("leaderServes=no")));
 }

@@ -7,20 +7,23 @@ use std::time::Duration;
 
 use super::base::{LocalSnapshot, Scratch};
 use super::catalog::{self, LineId};
-use super::feed::{FeedCursor, LogPage, MemberCopy};
+use super::feed::{self, FeedCursor, LogPage, MemberCopy};
 use super::owner::Succession;
-use super::segment::TxnHead;
-use super::store::ObjectStore;
+use super::segment::{TxnHead, compress};
+use super::store::{ObjectStore, with_retries};
 use super::tail::LineTail;
 use super::{Archive, report, retention};
+use crate::backup::BackupError;
+use crate::backup::members::{FeedFault, FeedMembers};
 use crate::backup::state::{LoadedState, SnapshotSections};
-use crate::history::Moment;
+use crate::backup::tests::{admin_server, assert_refused, snapshot};
+use crate::history::{HistorySource, Moment};
 use crate::ids::{Epoch, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::{Acl, Id};
 use crate::proto::records::txn::CreateTxn;
 use crate::proto::txn::{self, Body, TxnHeader};
-use crate::storage::{Compression, put_record, snapshot_name};
+use crate::storage::{Compression, log_header, put_record, snapshot_name};
 
 /// The znodes of an empty tree, as a server counts them.
 const PREDEFINED: usize = 5;
@@ -47,7 +50,15 @@ fn page(payloads: &[Vec<u8>], applied: Zxid) -> LogPage {
     LogPage { anchor: None, records, last, exhausts: Some(applied), copy: Some("own".to_owned()) }
 }
 
+fn log_of(payloads: &[Vec<u8>]) -> Vec<u8> {
+    [&log_header()[..], &page(payloads, Zxid::ZERO).records[..]].concat()
+}
+
 impl Written {
+    fn open(&self) -> Archive {
+        Archive::open(self.dir.path()).expect("readable").expect("an archive")
+    }
+
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let store = ObjectStore::new(dir.path()).expect("a folder");
@@ -277,5 +288,138 @@ fn an_unreadable_timeline_is_not_skipped_in_favor_of_an_older_one() {
     link("line-000002", "line-000002");
     for said in [written.refusal(Moment::End), written.verify().expect_err("refused")] {
         assert!(said.contains("cannot read") && said.contains("line-000002"), "{said}");
+    }
+}
+
+#[test]
+fn only_an_archive_of_a_known_format_is_read() {
+    let written = Written::new();
+    for (marker, reason) in [(r#"{"format":2}"#, "a later version"), (r#"{"format":0}"#, "is corrupt"), ("", r#"write {"format":1} into"#)]
+    {
+        written.store.replace(catalog::MARKER, marker.as_bytes()).expect("writable");
+        assert_refused(written.count(Moment::End), reason);
+    }
+    written.store.remove(catalog::MARKER).expect("removable");
+    assert_refused(written.verify(), "is not an archive");
+}
+
+#[test]
+fn wrong_txns_with_valid_checksums_are_detected() {
+    let written = Written::new().segment(1, 1).segment(2, 2).base(Zxid(2));
+    let store = |payload| written.store.replace(&LineId(1).segment(Zxid::ZERO), &compress(&[&log_of(&[payload])])).expect("writable");
+    let intact = &written.payloads[0][..];
+    let with_wrong_digest = [intact, &2_i32.to_be_bytes(), &77_i64.to_be_bytes()].concat();
+    for (payload, reason) in [
+        (with_wrong_digest, "digest mismatch at transaction 0x1"),
+        (intact[..38].to_vec(), "cannot be applied"),
+        (written.payloads[1].clone(), "0x2 does not follow 0x0"),
+    ] {
+        store(payload);
+        assert_refused(written.count(Moment::Zxid(Zxid(1))), reason);
+        assert_refused(written.verify(), reason);
+        assert_eq!(written.count(Moment::End), Ok(2));
+    }
+    store(payload(Zxid(1), 5));
+    assert_refused(written.verify(), "but the next base snapshot has");
+}
+
+#[test]
+fn a_base_with_the_parts_of_another_snapshot_is_skipped() {
+    let written = Written::new().segment(1, 2).base(Zxid(2));
+    let parts: Vec<_> = written.files().into_iter().filter(|file| file.to_string_lossy().contains("snapshot.")).collect();
+    fs::copy(&parts[0], &parts[1]).expect("writable");
+    assert_eq!(written.count(Moment::End), Ok(2));
+    assert_refused(written.verify(), "belong to a snapshot at transaction 0x0");
+}
+
+#[test]
+fn segments_that_the_listing_missed_are_restored() {
+    let written = Written::new().segment(1, 2).segment(3, 4).segment(5, 6).segment(7, 8);
+    let mut archive = written.open();
+    archive.lines[0].0.segments.retain(|(after, _)| after.0 % 4 == 0);
+    for count in 0..=8 {
+        assert_eq!(archive.state_at(time_of(count)).expect("complete").0.summary().znodes - PREDEFINED, count);
+    }
+}
+
+#[test]
+fn a_replay_starts_at_the_last_base_before_its_time_and_reports_gaps() {
+    let written = Written::new().segment(1, 2).base(Zxid(2)).segment(3, 4).new_line(4, Zxid(6)).segment(7, 7);
+    let all = [1, 2, 3, 4, 7];
+    for (since_ms, skipped, has_gap) in
+        [(None, 0, true), (Some(1_002_000), 0, true), (Some(1_002_001), 2, true), (Some(1_014_001), 4, false)]
+    {
+        let mut zxids = Vec::new();
+        let notes = written.open().replay(since_ms, &mut |txn| zxids.push(TxnHead(*txn.first_chunk().expect("a header")).zxid().0));
+        assert_eq!((&zxids[..], notes.expect("intact").concat().contains("has a gap")), (&all[skipped..], has_gap), "{since_ms:?}");
+    }
+    let mut large = written.open();
+    large.lines[1].0.segments[0].1 = 1 << 30;
+    assert!(large.replay(None, &mut |_| {}).expect("intact").concat().contains("use --since"));
+}
+
+#[test]
+fn a_rollback_does_not_lower_the_highest_epoch_of_the_archive() {
+    let rolled_back = Written::new().segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1).new_line(0, Zxid::ZERO);
+    assert_eq!(rolled_back.open().highest_epoch(), Epoch(2));
+}
+
+#[test]
+fn only_an_exact_snapshot_becomes_a_base() {
+    let fetch = |body: Vec<u8>| LocalSnapshot::fetch(&admin_server(&[(200, "last_zxid: 0x3\r\n", &body)]));
+    assert_refused(fetch(snapshot(4, false)), "parts of later transactions");
+    assert_refused(fetch(snapshot(3, true)), "digest does not match");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let unwritable = ObjectStore::Folder(file.path().to_owned());
+    assert_refused(fetch(snapshot(3, false)).expect("exact").upload(&unwritable, LineId(1)), "cannot write");
+    assert_refused(unwritable.list(), "cannot list");
+}
+
+#[test]
+fn a_page_of_the_feed_must_continue_the_archived_history() {
+    let txn = |zxid| payload(Zxid(zxid), 0);
+    let cursor = FeedCursor::from(TxnHead(*txn(1).first_chunk().expect("a header")));
+    for (status, txns, expected) in [
+        (200, vec![txn(1), txn(2)], Ok(Some(Zxid(2)))),
+        (200, vec![payload(Zxid(1), 5), txn(2)], Err(FeedFault::Apart)),
+        (200, vec![txn(2)], Err(FeedFault::Apart)),
+        (200, vec![txn(1), txn(3)], Err(FeedFault::Silent)),
+        (404, vec![], Err(FeedFault::Refused)),
+        (409, vec![], Err(FeedFault::Apart)),
+        (500, vec![], Err(FeedFault::Other)),
+        (503, vec![], Err(FeedFault::NotServing)),
+    ] {
+        let mut members = FeedMembers::new(vec![admin_server(&[(status, "paddock-applied: 0x2\r\n", &log_of(&txns))])]);
+        let page = feed::read(&mut members, cursor, &mut Duration::from_secs(60));
+        assert_eq!(page.map(|page| page.exhausts).map_err(|failure| failure.0), expected, "{status} {txns:?}");
+    }
+}
+
+#[test]
+fn a_directory_store_reports_errors_and_removes_only_abandoned_files() {
+    let written = Written::new();
+    assert_refused(written.store.get("line-000001"), "cannot read");
+    assert_refused(written.store.remove("line-000001"), "cannot remove");
+    assert_refused(written.store.replace("line-000001", b""), "cannot write");
+    assert_refused(written.store.create("a/b/c", b""), "cannot write");
+    let paths = [".partial-new", ".partial-old", "old"].map(|name| written.dir.path().join(name));
+    let files = paths.each_ref().map(|path| fs::File::create(path).expect("writable"));
+    files[1..].iter().for_each(|file| file.set_modified(std::time::UNIX_EPOCH).expect("writable"));
+    written.store.tidy().expect("writable");
+    assert_eq!(paths.map(|path| path.exists()), [true, false, true]);
+}
+
+#[test]
+fn only_an_unavailable_store_is_retried() {
+    use paddock_objects::Error::{Refused, Unavailable};
+
+    for (is_transient, expected) in [(true, 3), (false, 1)] {
+        let attempts = std::cell::Cell::new(0);
+        let request = || {
+            attempts.set(attempts.get() + 1);
+            Err::<(), _>(BackupError::from(if is_transient { Unavailable("failed".into()) } else { Refused("failed".into()) }))
+        };
+        assert_refused(with_retries(3, Duration::ZERO, request), "failed");
+        assert_eq!(attempts.get(), expected);
     }
 }

@@ -24,7 +24,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(300);
 /// The number of attempts to get a snapshot without concurrent writes.
 const ATTEMPTS: u32 = 5;
 /// The pause between attempts. ZooKeeper rejects a snapshot request within 0.3 s of the previous one.
-const PAUSE: Duration = Duration::from_millis(500);
+const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 500 });
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
