@@ -62,7 +62,7 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
 }
 
 fn ask(admin: &Address, command: &str) -> Option<Value> {
-    let (_, body) = Exchange::open(admin, "GET", command, SILENCE_MAX).and_then(Exchange::finish).ok()?;
+    let (_, body) = Exchange::open_anonymous(admin, command, SILENCE_MAX).and_then(Exchange::finish).ok()?;
     serde_json::from_slice(&body).ok()
 }
 
@@ -160,7 +160,10 @@ fn is_open_on_this_host(address: &SocketAddr) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
+    use std::sync::mpsc;
+    use std::thread;
 
     use super::*;
 
@@ -187,5 +190,23 @@ mod tests {
             let member = MemberIdentity { client_addresses: vec![(known.to_owned(), known_port)], ..MemberIdentity::default() };
             assert_eq!(compare_addresses(&[member], &[Host { name: name.to_owned(), port }]), expected, "{known} and {name}");
         }
+    }
+
+    #[test]
+    fn only_the_command_itself_sends_credentials() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let tls = TlsArguments::default();
+        let admin = Address::parse(&listener.local_addr().expect("bound").to_string(), &tls).expect("valid");
+        let (sender, has_credentials) = mpsc::channel();
+        thread::spawn(move || {
+            for link in listener.incoming().flatten() {
+                let head: Vec<_> = BufReader::new(&link).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+                sender.send(head.iter().any(|line| line.starts_with("authorization:"))).expect("the test is running");
+                (&link).write_all(b"HTTP/1.1 200 OK\r\n\r\nnull").expect("sent");
+            }
+        });
+        compare(&admin, &[], None, &tls);
+        Exchange::open(&admin, "GET", "sessions", SILENCE_MAX).expect("sent");
+        assert_eq!(Vec::from_iter(has_credentials.try_iter()), [false, false, false, true]);
     }
 }

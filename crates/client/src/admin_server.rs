@@ -77,7 +77,7 @@ impl Address {
     /// When the server is unreachable or times out, or the body is truncated or longer than `bytes_max`.
     pub fn fetch(&self, target: &str, silence_max: Duration, bytes_max: usize) -> io::Result<(AnswerHead, Vec<u8>)> {
         let prefix = self.path.strip_suffix(DEFAULT_PATH).unwrap_or_default();
-        let (head, body) = Exchange::send(self, "GET", &format!("{prefix}{target}"), silence_max)?.take_answer()?;
+        let (head, body) = Exchange::send(self, "GET", &format!("{prefix}{target}"), Some(authorization()?), silence_max)?.take_answer()?;
         Ok((head, http::read_all(body, bytes_max)?))
     }
 }
@@ -118,16 +118,22 @@ impl Exchange {
     /// # Errors
     /// When the server cannot be reached.
     pub fn open(address: &Address, method: &str, command: &str, silence_max: Duration) -> io::Result<Self> {
-        Self::send(address, method, &format!("{}/{command}", address.path), silence_max)
+        Self::send(address, method, &format!("{}/{command}", address.path), Some(authorization()?), silence_max)
     }
 
-    fn send(address: &Address, method: &str, target: &str, silence_max: Duration) -> io::Result<Self> {
-        let authorization = std::env::var(AUTHORIZATION).unwrap_or_else(|_| DEFAULT_AUTHORIZATION.to_owned());
-        if authorization.contains(char::is_control) {
-            return Err(io::Error::other(format!("{AUTHORIZATION} contains a control character")));
+    /// Like [`Self::open`] with `GET`, but sends no credentials. Use it while the server may belong to another ensemble.
+    ///
+    /// # Errors
+    /// When the server cannot be reached.
+    pub fn open_anonymous(address: &Address, command: &str, silence_max: Duration) -> io::Result<Self> {
+        Self::send(address, "GET", &format!("{}/{command}", address.path), None, silence_max)
+    }
+
+    fn send(address: &Address, method: &str, target: &str, authorization: Option<String>, silence_max: Duration) -> io::Result<Self> {
+        let mut request = Request::builder().method(method).uri(format!("{}{target}", address.origin())).header("connection", "close");
+        if let Some(authorization) = authorization {
+            request = request.header("authorization", authorization);
         }
-        let request = Request::builder().method(method).uri(format!("{}{target}", address.origin()));
-        let request = request.header("authorization", in_ascii(authorization)).header("connection", "close");
         let client = HttpClient::new(&address.transport, None, silence_max, None);
         match client.send(request.body(&[][..]).map_err(io::Error::other)?) {
             Err(error) if !client.has_connected() => Err(error),
@@ -177,6 +183,14 @@ impl Exchange {
         self.body = Some(body);
         Ok(head)
     }
+}
+
+fn authorization() -> io::Result<String> {
+    let authorization = std::env::var(AUTHORIZATION).unwrap_or_else(|_| DEFAULT_AUTHORIZATION.to_owned());
+    if authorization.contains(char::is_control) {
+        return Err(io::Error::other(format!("{AUTHORIZATION} contains a control character")));
+    }
+    Ok(in_ascii(authorization))
 }
 
 /// Converts non-ASCII digest credentials to `Basic`, because `ureq` sends only ASCII in this header. Paddock treats both forms alike, and
