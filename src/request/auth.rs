@@ -358,6 +358,8 @@ mod tests {
         let address = IpAddr::from([127, 0, 0, 1]);
         let verdict = rules.authenticate(Some("digest"), Some(b"super:test"), address);
         assert!(matches!(verdict, Verdict::Granted(identities) if identities[0] == Identity::new("super", "")));
+        let wrong = rules.authenticate(Some("digest"), Some(b"super:wrong"), address);
+        assert_eq!(wrong, Verdict::Granted(vec![Identity::new("digest", &digest_id(DigestAlgorithm::Sha1, b"super:wrong"))]));
         assert_eq!(rules.authenticate(Some("digest"), None, address), Verdict::Refused);
         assert_eq!(rules.authenticate(Some("world"), Some(b""), address), Verdict::Refused);
     }
@@ -374,5 +376,48 @@ mod tests {
         assert_eq!(verdict(named(), Some(b"")), Verdict::Granted(Vec::new()));
         assert_eq!(verdict(named(), None), Verdict::Granted(Vec::new()));
         assert_eq!(verdict(named(), Some(b"baz")), Verdict::Closed);
+    }
+
+    /// The expected values come from Python's hashlib.
+    #[test]
+    fn each_digest_algorithm_uses_its_hash() {
+        for (algorithm, id) in [
+            (DigestAlgorithm::Sha224, "a:NO5ox74+wWKYdzIKr5itkCWCbJdqfZxBpaBhqg=="),
+            (DigestAlgorithm::Sha256, "a:Z4OjHqv2jMwGYPk1wIJigr3SJB86gKny0Q1Zrqnrtdg="),
+            (DigestAlgorithm::Sha384, "a:M/NiZn7HTqhVZ8t77kPIHIPTVGoTvNRnilTr5ieaJY334TdVUc5jsR1iIyM0tnOD"),
+            (DigestAlgorithm::Sha512, "a:mdoaJYs51sQ7xY1yh5/CxU2MLd6OyA+mb0neO06R7P3yavbdaDJ9XFm/4RaKEBLXUxeYO/0qTS5uXf3tYf0Smw=="),
+            (DigestAlgorithm::Sha3x224, "a:xUG45FovgCHfY6uJPFHPSB/BTsoY27AAOeVvgg=="),
+            (DigestAlgorithm::Sha3x384, "a:XCsbsbQ8VMzkEzd3pfBut1KO09iPMOdqmY+VjSDBbQ2U6jtPU5iTtajvXRaQYUgK"),
+            (DigestAlgorithm::Sha3x512, "a:+iQ01vZsS/KKa3tYbcDQCiSvKFghApgRg4c0xnxZ04YdCCoLNpe8Cd6ADfwYSBvLIcDub+4ghTFvLGxjcX0IgQ=="),
+        ] {
+            assert_eq!(digest_id(algorithm, b"a:b"), id);
+        }
+    }
+
+    #[test]
+    fn the_entry_limit_also_applies_after_auth_is_expanded() {
+        let who: Vec<_> = (0..=ACL_ENTRIES_MAX).map(|index| Identity::new("digest", &format!("u{index}:h"))).collect();
+        let count = |who: &[Identity]| AuthRules::default().fix_up(acl(Some("auth"), None), who).map(|fixed| fixed.len());
+        assert_eq!(count(&who[1..]), Ok(ACL_ENTRIES_MAX));
+        assert_eq!(count(&who), Err(ErrorCode::INVALID_ACL));
+    }
+
+    #[test]
+    fn only_the_configured_certificate_field_gives_an_identity() {
+        // The subject is CN=a, and the alternative names are DNS:b, DNS:c, email:d@e and IP:127.0.0.1.
+        let encoded = "MIHkMIGXoAMCAQICAQEwBQYDK2VwMAwxCjAIBgNVBAMMAWEwHhcNMjcwMTAxMDMxMDA0WhcNMjcwMTMxMDMxMDA0WjAMMQowCAYDVQQDDAFhMC\
+            owBQYDK2VwAyEASrEApXV7k6AX7lYcBN85+RL3Iw8J6Zz0naqeM+gk3OyjHjAcMBoGA1UdEQQTMBGCAWKCAWOBA2RAZYcEfwAAATAFBgMrZXAD\
+            QQDyn41YK3y0LzBOTmZlQhf2ZumdMsZF2PbzCASPHswJ0v7yip/vbFc1QEaul3DLExisOQigeNcTv5yiyL3OM5AL";
+        let certificate = STANDARD.decode(encoded).expect("base64");
+        for (identity, expected) in [
+            (IdentitySource::Subject, vec![Identity::new("x509", "CN=a")]),
+            (IdentitySource::Dns, vec![Identity::new("super", "b"), Identity::new("x509", "b")]),
+            (IdentitySource::Email, vec![Identity::new("x509", "d@e")]),
+            (IdentitySource::Ip, vec![Identity::new("x509", "127.0.0.1")]),
+            (IdentitySource::Uri, Vec::new()),
+        ] {
+            let rules = AuthRules { x509: Some(X509Rules { identity, super_user: Some("b".to_owned()) }), ..AuthRules::default() };
+            assert_eq!(rules.certificate_identities(&certificate), expected);
+        }
     }
 }

@@ -194,3 +194,23 @@ fn logged_in(client: Client, limit: Duration) -> Result<Client, Error> {
 fn is_on(properties: &Properties, key: &str) -> bool {
     properties.get(key).is_none_or(|value| value.trim().eq_ignore_ascii_case("true"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn conflicting_options_are_explained_without_the_password() {
+        let valid = SaslArguments { sasl_user: Some("a".into()), sasl_password: Some("hidden".into()), ..SaslArguments::default() };
+        assert!(matches!(valid.client(&Properties::new()), Ok(Some(_))));
+        for (arguments, cause) in [
+            (SaslArguments { sasl_jaas: Some("jaas".into()), ..valid.clone() }, "cannot be combined"),
+            (SaslArguments { sasl_password: None, ..valid.clone() }, "needs --sasl-password-file"),
+            (SaslArguments { sasl_user: None, ..valid.clone() }, "needs --sasl-user"),
+            (SaslArguments { sasl_kerberos: true, ..valid }, "with a password is not supported"),
+        ] {
+            let text = format!("{arguments:?}: {}", arguments.client(&Properties::new()).expect_err("a conflict"));
+            assert!(text.contains(cause) && !text.contains("hidden"), "{text}");
+        }
+    }
+}

@@ -13,11 +13,13 @@ use crate::{Error, Options, Result, bail};
 
 pub fn path(options: &Options, config: &Config) -> PathBuf {
     let name = options.ticket_cache.clone().or_else(|| std::env::var_os("KRB5CCNAME").map(PathBuf::from));
-    files::without_type(name.unwrap_or_else(|| {
-        let configured = config.libdefault("default_ccache_name").filter(|name| name.starts_with('/') || name.starts_with("FILE:"));
-        let uid = rustix::process::getuid().as_raw().to_string();
-        configured.unwrap_or("/tmp/krb5cc_%{uid}").replace("%{uid}", &uid).replace("%{euid}", &uid).into()
-    }))
+    files::without_type(name.unwrap_or_else(|| default_name(config)))
+}
+
+pub fn default_name(config: &Config) -> PathBuf {
+    let configured = config.libdefault("default_ccache_name").filter(|name| name.starts_with('/') || name.starts_with("FILE:"));
+    let uid = rustix::process::getuid().as_raw().to_string();
+    configured.unwrap_or("/tmp/krb5cc_%{uid}").replace("%{uid}", &uid).replace("%{euid}", &uid).into()
 }
 
 /// Returns the cache owner's ticket-granting ticket with the latest expiry time. It may already have expired.

@@ -157,7 +157,7 @@ fn resolve(kdc: &str) -> io::Result<Vec<SocketAddr>> {
     paddock_dial::resolve(host, port)
 }
 
-fn host_and_port(kdc: &str) -> io::Result<(&str, u16)> {
+pub fn host_and_port(kdc: &str) -> io::Result<(&str, u16)> {
     let has_port = kdc.contains("]:") || kdc.matches(':').count() == 1;
     let (host, port) = match kdc.rsplit_once(':').filter(|_| has_port) {
         Some((host, port)) => (host, port.parse::<u16>().map_err(|_| io::Error::other("invalid port value"))?),

@@ -187,6 +187,7 @@ mod tests {
         for (port, nonce, token, cause) in [
             (Port::Client, "m", right.clone(), "replay"),
             (Port::Quorum, "n", right.clone(), "another service"),
+            (Port::Client, "n", String::from_utf8_lossy(&right).replace("qop=auth", "qop=auth-conf").into_bytes(), "security layer"),
             (Port::Client, "n", response(NAME, "").0, "wrong password"),
             (Port::Client, "n", response("b", "").0, "unknown user"),
             (Port::Client, "n", [&right[..], b",authzid=super"].concat(), "wrong password"),

@@ -302,4 +302,14 @@ mod tests {
             assert!(error.contains(expected) && !error.contains("hidden"), "{error}");
         }
     }
+
+    #[test]
+    fn files_and_expanded_values_have_size_limits() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        file.as_file().set_len(FILE_BYTES_MAX + 1).expect("extended");
+        assert!(Jaas::read(file.path(), &Options::new()).is_err_and(|error| error.to_string().contains("it has more than")));
+        let expand = |length| Jaas::parse(b"S { m required a=\"${x}${x}\"; };", "f", &[("x".to_owned(), "y".repeat(length))].into());
+        assert!(expand(VALUE_BYTES_MAX / 2).is_ok());
+        assert!(expand(VALUE_BYTES_MAX / 2 + 1).is_err_and(|error| error.to_string().contains("too long")));
+    }
 }

@@ -12,6 +12,8 @@ mod names;
 pub mod quorum;
 mod server;
 mod settings;
+#[cfg(test)]
+mod tests;
 pub mod trial;
 
 pub use client::{Client, ClientExchange, ServiceName};

@@ -316,3 +316,18 @@ fn client_address(services: &Services, request: &Request) -> Option<IpAddr> {
         None => Some(request.peer.ip()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tree::acl::AclEntry;
+
+    #[test]
+    fn an_administrator_needs_every_permission() {
+        let who = [Identity::new("digest", "u:h")];
+        for missing in [0, perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {
+            let acl = AclList::new(vec![AclEntry { perms: perms::ALL & !missing, who: who[0].clone() }]);
+            assert_eq!(allows_all(&acl, &who), missing == 0, "{missing}");
+        }
+    }
+}

@@ -3,6 +3,8 @@
 mod acceptor_tests;
 mod crypto_tests;
 mod dns_tests;
+mod fixtures;
+mod initiator_tests;
 mod text_tests;
 mod ticket_tests;
 mod transport_tests;

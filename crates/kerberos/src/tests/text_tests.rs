@@ -3,10 +3,10 @@
 use std::fs;
 
 use super::assert_fails;
-use crate::NameRules;
 use crate::config::{self, Config};
 use crate::crypto::Enctype;
 use crate::principal::Principal;
+use crate::{NameRules, ticket_cache};
 
 const KRB5_CONF: &str = "\
 # comment
@@ -56,6 +56,8 @@ fn common_krb5_conf_syntax_is_parsed() {
 #[test]
 fn errors_in_krb5_conf_are_reported() {
     assert_fails(load("[realms]\n\n}"), "krb5.conf, line 3");
+    assert_fails(load(&format!("[realms]\n{}", "a = {\n".repeat(8))), "line 9…too many keys or open braces");
+    assert_fails(load(&format!("[realms]\n{} = b", "a".repeat(256))), "line 2: a name is too long");
     assert_fails(load("include FOLDER/krb5.conf"), "includes itself");
     assert_fails(load("include FOLDER/absent"), "cannot read…absent");
     assert_fails(load("[libdefaults]\nclockskew = soon").unwrap().seconds("clockskew", 0), "clockskew = soon");
@@ -67,9 +69,13 @@ fn errors_in_krb5_conf_are_reported() {
 fn kdc_lists_are_parsed_as_in_java() {
     assert_eq!(load("[realms]\nA = {\nkdc = a,b:1 , c\nkdc = d\te\n}").unwrap().kdcs("A"), ["a", "b:1", "c", "d", "e"]);
     assert_eq!(config::split_flag("a:10.0.0.1:c:750:d"), ["a", "10.0.0.1", "c:750", "d"]);
-    for (lines, searches) in
-        [("", true), ("dns_lookup_kdc = No", false), ("dns_fallback = false", false), ("dns_fallback = no\ndns_lookup_kdc = yes", true)]
-    {
+    for (lines, searches) in [
+        ("", true),
+        ("dns_lookup_kdc = No", false),
+        ("dns_fallback = false", false),
+        ("dns_lookup_kdc = maybe", true),
+        ("dns_fallback = no\ndns_lookup_kdc = yes", true),
+    ] {
         let config = load(&format!("[libdefaults]\n{lines}")).unwrap();
         assert_eq!((config.searches_dns(), config.check_has_kdc("A").is_ok()), (searches, searches), "{lines}");
     }
@@ -122,5 +128,14 @@ fn the_first_rule_that_applies_gives_the_short_name() {
     assert_fails(rules.short_name(r"s\/a.b.c@A", "A"), "neither the form");
     for bad in ["default", "RULE:[1:$2]", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/$1/", "RULE:[1:$1]s/a/b"] {
         assert_fails(NameRules::parse(bad), bad);
+    }
+}
+
+#[test]
+fn the_default_ticket_cache_is_a_file_of_the_user() {
+    let uid = rustix::process::getuid().as_raw();
+    for (value, prefix) in [("", "/tmp/krb5cc_"), ("KEYRING:%{uid}", "/tmp/krb5cc_"), ("FILE:/a/%{uid}", "FILE:/a/"), ("/%{euid}", "/")] {
+        let config = load(&format!("[libdefaults]\ndefault_ccache_name = {value}")).unwrap();
+        assert_eq!(ticket_cache::default_name(&config).display().to_string(), format!("{prefix}{uid}"));
     }
 }

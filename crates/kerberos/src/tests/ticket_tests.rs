@@ -1,57 +1,37 @@
 //! Tests which tickets the acceptor accepts, using generated keytabs and tickets.
 
-use std::fs;
 use std::sync::Arc;
 
 use super::assert_fails;
-use crate::crypto::{Key, Usage};
-use crate::messages::{self, ApRequest, Authenticator, Credential, EncryptedData, encode_typed};
-use crate::principal::Principal;
+use super::fixtures::{AES, SERVICE, credential, key, options};
+use crate::crypto::{Enctype, Key, Usage};
+use crate::gss::Sender;
+use crate::messages::{ApRequest, Authenticator, Credential};
 use crate::{Acceptor, Options, Result, ServerStep, clock, der, gss};
 
-const AES: u16 = 17;
 const RC4: u16 = 23;
-const KEY: [u8; 16] = [7; 16];
 
-/// Each key is a principal, a version and an encryption type.
 fn acceptor(principal: &str, keys: &[(&str, u8, u16)]) -> Result<Arc<Acceptor>> {
-    let counted = |bytes: &[u8]| [&(bytes.len() as u16).to_be_bytes(), bytes].concat();
-    let mut keytab = vec![5, 2];
-    for (name, version, enctype) in keys {
-        let name = Principal::parse(name).unwrap();
-        let mut entry = (name.components.len() as u16).to_be_bytes().to_vec();
-        entry.extend([&name.realm].into_iter().chain(&name.components).flat_map(|part| counted(part.as_bytes())));
-        entry.extend([&[0; 8][..], &[*version], &enctype.to_be_bytes(), &counted(&KEY)].concat());
-        keytab.extend((entry.len() as u32).to_be_bytes().into_iter().chain(entry));
-    }
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name, bytes: &[u8]| Some(folder.path().join(name)).inspect(|path| fs::write(path, bytes).unwrap());
-    let files = Options { keytab: write("keytab", &keytab), krb5_conf: write("krb5.conf", b""), ..Options::default() };
-    Acceptor::new(&Options { principal: Some(principal.into()), use_keytab: true, ..files }).map(Arc::new)
+    Acceptor::new(&options(tempfile::tempdir().unwrap().path(), principal, keys, "")).map(Arc::new)
 }
 
-/// Presents the acceptor with a ticket for `service` that has `data_bytes` bytes of authorization data.
-fn show(acceptor: &Arc<Acceptor>, service: &str, data_bytes: usize) -> Result<ServerStep> {
-    let client = Principal::parse("alice@A")?;
-    let service = Principal::parse(service)?;
-    let key = Key::new(AES.into(), &KEY)?;
+fn first_token(credential: &Credential) -> Vec<u8> {
     let (time, microseconds) = clock::now_precise();
-    let part = [
-        (0, der::flags(0)),
-        (1, encode_typed((AES.into(), &KEY))),
-        (2, der::string(&client.realm)),
-        (3, client.encode_name()),
-        (5, der::time(time)),
-        (7, der::time(time + 3600)),
-        (10, der::list(&[encode_typed((1, &vec![0; data_bytes]))])),
-    ];
-    let part = EncryptedData::encode(&key, Usage::Ticket, &der::message(messages::ENC_TICKET_PART, &part))?;
-    let fields = [(0, der::integer(messages::VERSION)), (1, der::string(&service.realm)), (2, service.encode_name()), (3, part)];
-    let ticket = der::message(messages::TICKET, &fields);
-    let authenticator = Authenticator { client: client.clone(), checksum: gss::CHECKSUM, time, microseconds, subkey: None, sequence: 0 };
-    let credential = Credential { client, service, session_key: key, start: time, end: time + 3600, renew_until: 0, ticket };
-    let request = ApRequest::encode(&credential, Usage::Authenticator, &authenticator.encode())?;
-    acceptor.start().step(&gss::context_token(gss::AP_REQUEST, &request))
+    let client = credential.client.clone();
+    let authenticator = Authenticator { client, checksum: gss::CHECKSUM, time, microseconds, subkey: None, sequence: 0 };
+    gss::context_token(gss::AP_REQUEST, &ApRequest::encode(credential, Usage::Authenticator, &authenticator.encode()).unwrap())
+}
+
+/// A first token in which the first occurrence of `old` is replaced.
+fn changed_token(old: &[u8], new: &[u8]) -> Vec<u8> {
+    let mut token = first_token(&credential(SERVICE, 0));
+    let at = token.windows(old.len()).position(|bytes| bytes == old).unwrap();
+    token[at..at + old.len()].copy_from_slice(new);
+    token
+}
+
+fn show(acceptor: &Arc<Acceptor>, service: &str, data_bytes: usize) -> Result<ServerStep> {
+    acceptor.start().step(&first_token(&credential(service, data_bytes)))
 }
 
 #[test]
@@ -83,4 +63,56 @@ fn only_a_current_weak_key_of_the_server_gets_a_warning() {
     let warning = |other| acceptor("*", &[("zookeeper/a@A", 2, AES), other]).unwrap().key_warning();
     assert!(warning(("zookeeper/a@A", 2, RC4)).unwrap().contains("zookeeper/a@A with the encryption type 23 (RC4)"));
     assert_eq!([("zookeeper/a@A", 1, RC4), ("HTTP/a@A", 2, RC4)].map(warning), [None, None]);
+}
+
+#[test]
+fn an_invalid_first_token_ends_the_exchange() {
+    let acceptor = acceptor(SERVICE, &[(SERVICE, 1, AES), ("zookeeper/b@A", 1, AES)]).unwrap();
+    let valid = credential(SERVICE, 0);
+    let used = first_token(&valid);
+    acceptor.start().step(&used).unwrap();
+    let other_key = Key::random(Enctype::Aes128Sha1).unwrap();
+    for (token, cause) in [
+        (used, "is a replay"),
+        (b"nonsense".to_vec(), "not a Kerberos request"),
+        (changed_token(&der::integer(5), &der::integer(4)), "not a Kerberos request"),
+        (changed_token(&der::integer(17), &der::integer(18)), "has no aes256-cts-hmac-sha1-96 key…only aes128-cts-hmac-sha1-96"),
+        (first_token(&credential("zookeeper/b@A", 0)), "the ticket is for zookeeper/b@A, but this server is zookeeper/a@A"),
+        (first_token(&Credential { session_key: other_key, ..valid.clone() }), "does not have its session key"),
+        (first_token(&Credential { client: valid.service.clone(), ..valid.clone() }), "a ticket that belongs to alice@A"),
+    ] {
+        let mut exchange = acceptor.start();
+        assert_fails(exchange.step(&token), cause);
+        assert_fails(exchange.step(&first_token(&valid)), "after the end");
+    }
+}
+
+#[test]
+fn mutual_authentication_needs_an_empty_token_and_then_a_signed_choice() {
+    let acceptor = acceptor(SERVICE, &[(SERVICE, 1, AES)]).unwrap();
+    let run = |second: &[u8], sender, choice: &[u8]| {
+        let mut exchange = acceptor.start();
+        exchange.step(&changed_token(&der::flags(0), &der::flags(der::flag(2))))?;
+        exchange.step(second)?;
+        exchange.step(&gss::wrap(&key(), sender, 0, choice))
+    };
+    let done = ServerStep::Done { principal: "alice@A".into(), authorization_id: Some("bob".into()) };
+    assert_eq!(run(b"", Sender::Initiator, b"\x01\0\0\0bob").unwrap(), done);
+    assert_fails(run(b"x", Sender::Initiator, &[1, 0, 0, 0]), "requires an empty token");
+    assert_fails(run(b"", Sender::Acceptor, &[1, 0, 0, 0]), "no valid checksum");
+    assert_fails(run(b"", Sender::Initiator, &[4, 0, 0, 0]), "asks for a SASL security layer");
+    assert_fails(run(b"", Sender::Initiator, &[1, 0, 0, 0, 0xff]), "the authorization id is malformed");
+}
+
+#[test]
+fn a_server_needs_a_key_of_a_permitted_type() {
+    let folder = tempfile::tempdir().unwrap();
+    let valid = options(folder.path(), SERVICE, &[(SERVICE, 1, AES)], "permitted_enctypes = aes256-cts");
+    assert_fails(Acceptor::new(&Options { use_keytab: false, ..valid.clone() }), "set useKeyTab=true");
+    assert_fails(Acceptor::new(&Options { keytab: Some(folder.path().into()), ..valid.clone() }), "not a regular file");
+    let acceptor = Arc::new(Acceptor::new(&valid).unwrap());
+    assert_fails(show(&acceptor, SERVICE, 0), "uses aes128-cts-hmac-sha1-96, which is not among the permitted_enctypes");
+    assert_fails(acceptor.try_own_ticket(), "names no KDC for the realm A");
+    options(folder.path(), SERVICE, &[("HTTP/a@A", 1, AES)], "");
+    assert_fails(acceptor.try_own_ticket(), "no longer has a key of this server");
 }

@@ -88,3 +88,17 @@ fn the_flags_override_krb5_conf_and_serve_realms_that_it_lacks() {
     assert_eq!(config.default_realm(), Some("A"));
     assert_eq!(["A", "B", "C"].map(|realm| transport::send(&config, realm, b"request").unwrap()), [ticket(), error(6), ticket()]);
 }
+
+#[test]
+fn an_oversized_reply_is_rejected() {
+    let kdc = serve(4, |_| Some(vec![0; (1 << 20) + 1]), |_| Some(error(52)));
+    assert_fails(send(&[kdc], ""), "over TCP: the reply is of another protocol, or too long");
+}
+
+#[test]
+fn a_kdc_without_a_port_has_port_88() {
+    for (kdc, host, port) in [("a", "a", 88), ("a:750", "a", 750), ("::1", "::1", 88), ("[::1]", "::1", 88), ("[::1]:750", "::1", 750)] {
+        assert_eq!(transport::host_and_port(kdc).unwrap(), (host, port));
+    }
+    assert!(transport::host_and_port("a:b").is_err());
+}
