@@ -118,3 +118,26 @@ fn replace(store: &mut Option<Store>, path: &Option<PathBuf>, password: &Option<
         store.password_file = password_file.clone();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn debug_output_omits_passwords() {
+        let secret = Some("secret".to_owned());
+        let tls =
+            TlsArguments { tls_ca: Some("ca.p12".into()), tls_password: secret.clone(), tls_ca_password: secret, ..Default::default() };
+        let text = format!("{tls:?}");
+        assert!(text.contains("ca.p12") && !text.contains("secret"), "{text}");
+    }
+
+    #[test]
+    fn a_request_for_ocsp_is_refused_if_tls_is_on() {
+        for (is_on, ocsp, is_refused) in [(true, "true", true), (true, "false", false), (false, "true", false)] {
+            let tls = TlsArguments { tls: Some(is_on), tls_ca: Some("../tls/fixtures/rsa.der".into()), ..Default::default() };
+            let error = tls.transport_with(&[("zookeeper.ssl.ocsp".to_owned(), ocsp.to_owned())].into()).err();
+            assert_eq!(error.as_ref().map(|text| text.contains("OCSP is not supported")), is_refused.then_some(true), "{error:?}");
+        }
+    }
+}

@@ -154,3 +154,53 @@ fn download(url: &str, issuer: &[u8]) -> Result<Crl, String> {
     list.check_current(now()).map_err(|what| format!("the list {what}"))?;
     Ok(list)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::asn1::INTEGER;
+    use crate::tests::issuing::{DAY, DELTA, ca, extension, revocation_list};
+
+    fn running(list: Option<Crl>) -> Point {
+        Point {
+            url: "url".to_owned(),
+            issuer: Vec::new(),
+            list: list.map(Arc::new),
+            failure: None,
+            is_running: true,
+            since: Instant::now(),
+        }
+    }
+
+    #[test]
+    fn a_valid_list_is_replaced_only_by_a_newer_one_of_its_series() {
+        let list = |age: i64, extensions: &[u8]| revocation_list(now() - age * DAY, &[], extensions).expect("decodes");
+        let delta = extension(DELTA, true, &[INTEGER, 1, 1]);
+        for (old, new, failure) in [
+            (list(2, &[]), list(1, &[]), None),
+            (list(2, &[]), list(3, &[]), Some("the list is older than the one in use")),
+            (list(2, &[]), list(1, &delta), Some("the list is for other certificates than the one in use")),
+            (list(20, &delta), list(1, &[]), None),
+        ] {
+            let expected = if failure.is_some() { old.this_update } else { new.this_update };
+            let downloads = Downloads::default();
+            downloads.0.lock().push(running(Some(old)));
+            downloads.finish("url", &[], Ok(new));
+            let point = downloads.0.lock().remove(0);
+            assert_eq!(point.failure.as_deref(), failure);
+            assert_eq!(point.list.expect("a list").this_update, expected, "{failure:?}");
+        }
+    }
+
+    #[test]
+    fn a_new_download_waits_for_a_free_thread() {
+        let root = ca("root").by("root");
+        let root = Certificate::parse(&root).expect("decodes");
+        for (busy, starts) in [(THREADS_MAX - 1, true), (THREADS_MAX, false)] {
+            let downloads = Downloads::default();
+            downloads.0.lock().extend((0..busy).map(|_| running(None)));
+            assert!(matches!(downloads.list("new", &root, true), Ok(None)));
+            assert_eq!(downloads.0.lock().iter().any(|point| point.url == "new"), starts);
+        }
+    }
+}

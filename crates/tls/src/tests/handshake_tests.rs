@@ -161,3 +161,31 @@ fn protocol_versions_and_cipher_suites_use_java_names() {
     assert_outcome("1.1", Tls::load(Options { protocols: vec!["TLSv1.1".to_owned()], ..good.clone() }), "use TLSv1.3 or TLSv1.2");
     assert_outcome("apart", handshake(&load(&with(&[GCM])), &with(&["TLS_AES_128_GCM_SHA256"])), "in common");
 }
+
+#[test]
+fn an_unusable_protocol_version_is_reported() {
+    let folder = Folder::new();
+    folder.add("openssl/stores");
+    let up_to = |version: &str, store| Tls::load(Options { protocol: Some(version.to_owned()), ..folder.options(store, "ca.crt") });
+    assert_outcome("1.1", up_to("TLSv1.1", "good.pem"), "ssl.protocol: not offered: TLSv1.1");
+    assert_outcome("PSS", up_to("TLSv1.2", "rsa-pss.p12"), "the RSA-PSS key of the key store needs TLSv1.3");
+    let mixed = load(&Options { protocols: vec!["TLSv1.1".to_owned(), "TLSv1.2".to_owned()], ..folder.options("good.pem", "ca.crt") });
+    assert_eq!(mixed.warnings(), ["ssl.enabledProtocols: not offered: TLSv1.1; use TLSv1.3 or TLSv1.2"]);
+    let connection = handshake(&mixed, &folder.options("good.pem", "ca.crt")).expect("agrees");
+    assert_eq!(connection.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_2));
+}
+
+#[test]
+fn a_failed_handshake_is_explained_with_a_remedy() {
+    use rustls::AlertDescription::{CertificateExpired, InternalError, ProtocolVersion};
+    use rustls::Error::AlertReceived;
+    for (error, expected) in [
+        (AlertReceived(CertificateExpired), "(TLS alert: certificate expired); our certificate has expired"),
+        (AlertReceived(ProtocolVersion), "(TLS alert: protocol version); compare protocols"),
+        (AlertReceived(InternalError), "(TLS alert: internal error); its log has the cause"),
+        (rustls::CertificateError::BadEncoding.into(), "examine it with `openssl verify`"),
+    ] {
+        let text = explain(&io::Error::other(error));
+        assert!(text.contains(expected), "{text}");
+    }
+}

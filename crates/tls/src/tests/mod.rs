@@ -1,8 +1,11 @@
 //! Tests that use the keytool and openssl files in `fixtures/`. The scripts there describe each file. Handshakes run in memory.
 
 mod handshake_tests;
+pub mod issuing;
 mod name_tests;
+mod path_tests;
 mod revocation_tests;
+mod signature_tests;
 mod store_tests;
 mod verdict_tests;
 

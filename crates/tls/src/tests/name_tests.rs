@@ -31,3 +31,11 @@ fn hosts_are_matched_against_the_certificate_alone() {
     assert_outcome("on", handshake(&server, &client), "is for [zk1], not for localhost");
     assert_outcome("off", handshake(&server, &Options { verify_server_name: false, ..client }), "accepted");
 }
+
+#[test]
+fn a_bmp_string_is_decoded_only_if_it_is_valid_utf16() {
+    for (value, expected) in [(&[0, b'a', 0, 0xfc][..], "CN=aü"), (&[0, b'a', 0], "CN=#1e03006100"), (&[0xd8, 0], "CN=#1e02d800")] {
+        let der = issuing::common_name(0x1e, value);
+        assert_eq!(asn1::Reader(&der).any().and_then(name::Name::parse).expect("decodes").text, expected);
+    }
+}

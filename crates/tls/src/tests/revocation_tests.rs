@@ -9,6 +9,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
 
+use super::issuing::*;
 use super::*;
 use crate::asn1::{BIT_STRING, CONTEXT, INTEGER, OCTET_STRING, OID, Reader, SEQUENCE, encode};
 
@@ -86,7 +87,6 @@ fn a_required_crl_must_be_issued_by_the_peers_ca() {
 fn issue_with_points(folder: &Folder, name: &str, signer: &str, points: &str) {
     const URI: u8 = 0x86;
     const DISTRIBUTION_POINTS: &[u8] = &[0x55, 0x1d, 0x1f];
-    let nested = |tags: &[u8], content: &[u8]| tags.iter().rfold(content.to_vec(), |inner, &tag| encode(tag, &[&inner]));
     let points: Vec<u8> = points.split(',').flat_map(|point| nested(&[SEQUENCE, CONTEXT, CONTEXT, URI], point.as_bytes())).collect();
     let extension = [nested(&[OID], DISTRIBUTION_POINTS), nested(&[OCTET_STRING, SEQUENCE], &points)].concat();
     let extensions = nested(&[CONTEXT + 3, SEQUENCE, SEQUENCE], &extension);
@@ -116,6 +116,7 @@ fn publish(folder: PathBuf) -> String {
                 "/moved" => b"HTTP/1.1 302 Found\r\nlocation: /gone.crl\r\n\r\n".to_vec(),
                 "/circle" => b"HTTP/1.1 302 Found\r\nLocation: /circle\r\n\r\n".to_vec(),
                 "/to-file" => format!("HTTP/1.1 302 Found\r\nLocation: file://{}/gone.crl\r\n\r\n", folder.display()).into_bytes(),
+                "/other-protocol" => b"SSH-2.0-server\r\n\r\n".to_vec(),
                 "/huge" => [b"HTTP/1.0 200 OK\r\n\r\n".as_slice(), &vec![0; 17 << 20]].concat(),
                 path => match fs::read(folder.join(&path[1..])) {
                     Ok(content) => [b"HTTP/1.0 200 OK\r\n\r\n".as_slice(), &content].concat(),
@@ -142,6 +143,7 @@ fn distribution_points_are_followed_within_bounds() {
         ("$U/missing", "HTTP status 404"),
         ("$U/circle", "over 3 redirects"),
         ("$U/to-file", "a redirect points to a URL that is not http:"),
+        ("$U/other-protocol", "the response is not HTTP"),
         ("$U/huge", "over 16 MiB"),
         ("$U/ca.crt", "not a revocation list"),
         ("$U/forged.crl", "does not have the signature"),
@@ -167,4 +169,34 @@ fn a_server_neither_blocks_on_a_crl_nor_downloads_one_for_an_untrusted_peer() {
     let mut request = String::new();
     BufReader::new(silent.accept().expect("a download").0).read_line(&mut request).expect("a request");
     assert_eq!(request, "GET /own HTTP/1.1\r\n");
+}
+
+#[test]
+fn a_partial_list_can_revoke_a_certificate_but_cannot_clear_one() {
+    let encoded = ["gone", "kept"].map(|name| leaf(name).by("root"));
+    let [gone, kept] = encoded.each_ref().map(|der| Certificate::parse(der).expect("decodes"));
+    let scope = |flag: u8| extension(SCOPE, true, &[SEQUENCE, 3, flag, 1, 0xff]);
+    for (case, of_entry, of_list, is_complete) in [
+        ("a critical reason", extension(REASON, true, &[0x0a, 1, 1]), vec![], true),
+        ("an optional entry extension", extension(INVALIDITY_DATE, false, &[]), vec![], true),
+        ("a critical entry extension", extension(INVALIDITY_DATE, true, &[]), vec![], false),
+        ("a delta", vec![], extension(DELTA, false, &[INTEGER, 1, 1]), false),
+        ("only end entities", vec![], scope(0x81), true),
+        ("only CAs", vec![], scope(0x82), false),
+    ] {
+        let list = revocation_list(0, &of_entry, &of_list).expect(case);
+        assert_eq!([list.revokes(&gone), list.revokes(&kept), list.covers(&kept)], [true, false, is_complete], "{case}");
+    }
+    assert!(revocation_list(0, &extension(CERTIFICATE_ISSUER, true, &[SEQUENCE, 0]), &[]).is_none());
+}
+
+#[test]
+fn lists_are_ordered_by_date_and_then_by_number() {
+    let list = |issued, number: &[u8]| revocation_list(issued, &[], &extension(CRL_NUMBER, false, &nested(&[INTEGER], number)));
+    let ascending = [list(0, &[2]), list(0, &[0, 0xff]), list(0, &[1, 0]), list(1, &[1])].map(|list| list.expect("decodes"));
+    for (i, first) in ascending.iter().enumerate() {
+        for (j, second) in ascending.iter().enumerate() {
+            assert_eq!(first.is_older_than(second), i < j, "{i} and {j}");
+        }
+    }
 }

@@ -48,6 +48,9 @@ fn a_message_has_key_file_cause_and_remedy() {
     folder.write("cut.jks", &folder.read("rsa.jks")[..38]);
     folder.join("mismatch", &["ca.key", "good.crt"]);
     folder.join("scrypt", &["good.crt", "scrypt.key"]);
+    folder.join("md5", &["good.crt", "md5.key"]);
+    folder.write("jceks", [0xce; 4]);
+    fs::File::create(folder.path("huge")).and_then(|file| file.set_len(files::FILE_BYTES_MAX + 1)).expect("is made");
     mknodat(CWD, folder.path("fifo"), FileType::Fifo, Mode::RUSR, 0).expect("is made");
     for (name, expected) in [
         ("absent", "cannot read the file: No such file"),
@@ -62,6 +65,9 @@ fn a_message_has_key_file_cause_and_remedy() {
         ("key-password.jks", "the key has a different password from the store"),
         ("weak.pem", "the private key is of an unsupported kind"),
         ("scrypt", "the key derivation 1.3.6.1.4.1.11591.4.11 is not"),
+        ("md5", "key derivation with the hash 1.2.840.113549.2.6 is not"),
+        ("jceks", "the format JCEKS is not supported"),
+        ("huge", "cannot read the file: it has over 16 MiB"),
         ("fifo", "cannot read the file: it is not a regular file"),
     ] {
         let expected = format!("ssl.keyStore.location: {}: {expected}", folder.path(name).display());
@@ -109,4 +115,46 @@ fn changed_files_are_used_and_broken_ones_are_not() {
     let names: Vec<_> = expiries.iter().map(|expiry| (expiry.store, &*expiry.subject)).collect();
     assert_eq!(names, [("key", "CN=localhost"), ("key", "CN=ca"), ("trust", "CN=ca")]);
     assert!(jiff::Timestamp::from_second(expiries[0].not_after).expect("a time").to_string().starts_with("2119-12-08T"));
+}
+
+#[test]
+fn the_errors_of_a_command_name_its_flags() {
+    let folder = Folder::new();
+    let good = Options { prefix: Options::FLAGS.to_owned(), ..folder.options("good.pem", "ca.p12") };
+    let store = good.trust_store.clone().expect("is set");
+    let trusting = |store| Options { trust_store: Some(store), ..good.clone() };
+    for (options, expected) in [
+        (trusting(Store { kind: Some("jks".to_owned()), ..store.clone() }), "accepted"),
+        (trusting(Store { kind: Some("BCFKS".to_owned()), ..store.clone() }), "zookeeper.ssl.trustStore.type: ca.p12: the type BCFKS is"),
+        (trusting(Store { password: None, ..store.clone() }), "--tls-ca: ca.p12: the file needs a password; set --tls-ca-password"),
+        (trusting(Store { password_file: Some(folder.path("absent")), ..store }), "--tls-ca-password-file: absent: cannot read"),
+        (Options { crl_file: Some(folder.path("ca.crt")), ..good.clone() }, "--tls-crl: ca.crt: the file has no revocation list"),
+        (Options { key_store: None, key_file: Some(folder.path("good.key")), ..good.clone() }, "--tls-cert: not set"),
+    ] {
+        let outcome = client_config(&options).map_err(|error| error.to_string().replace(&*folder.path("").to_string_lossy(), ""));
+        assert_outcome("a command", outcome, expected);
+    }
+}
+
+#[test]
+fn debug_output_omits_passwords() {
+    let text = format!("{:?}", load(&Folder::new().options("good.pem", "ca.crt")));
+    assert!(text.contains("good.pem") && !text.contains("changeit"), "{text}");
+}
+
+#[test]
+fn only_the_certificate_entries_of_a_jks_store_are_trusted() {
+    let all = ["own", "issuer", "trusted"].map(|name| issuing::ca(name).by("issuer"));
+    for (version, kind) in [(1, &b""[..]), (2, b"\0\x05X.509")] {
+        let number = |value: usize| (value as u32).to_be_bytes().to_vec();
+        let certificate = |at: usize| [kind, &number(all[at].len()), &all[at]].concat();
+        let alias_and_time = vec![0; 10];
+        let key_entry = [number(1), alias_and_time.clone(), number(0), number(2), certificate(0), certificate(1)].concat();
+        let certificate_entry = [number(2), alias_and_time, certificate(2)].concat();
+        let file = [number(0xfeed_feed), number(version), number(2), key_entry, certificate_entry, vec![0; 20]].concat();
+        let contents = store::Contents::decode(&file, "", 0).expect("decodes");
+        assert_eq!(contents.certificates, all);
+        assert_eq!(contents.of_keys, all[..1]);
+        assert_eq!(contents.trusted, all[2..]);
+    }
 }

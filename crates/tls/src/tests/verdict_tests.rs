@@ -1,5 +1,6 @@
 //! Tests how a server validates and selects its own certificates, and which expiry dates it reports.
 
+use super::issuing::{ca, leaf, private_key, revocation_list};
 use super::*;
 
 fn member(options: Options) -> Tls {
@@ -84,4 +85,48 @@ fn an_expired_trust_store_entry_is_trusted_and_reported_once_used() {
     assert_outcome("root", handshake(&server, &folder.options("below-former.pem", "trusted")), "accepted");
     assert_eq!(expired(&server), ["trust CN=former", "trust CN=old"]);
     assert_eq!(expired(&load(&folder.options("old.pem", "ca.crt"))), ["key CN=old"]);
+}
+
+/// Loads DER stores. `chain` starts with a certificate for `own`.
+fn server_with(chain: &[Vec<u8>], trusted: &[Vec<u8>]) -> Tls {
+    let folder = Folder(tempfile::tempdir().expect("a folder"));
+    folder.write("key", private_key("own"));
+    folder.write("chain", chain.concat());
+    folder.write("trusted", trusted.concat());
+    load(&Options { key_file: Some(folder.path("key")), ..folder.options("chain", "trusted") })
+}
+
+#[test]
+fn a_certificate_that_is_not_valid_yet_is_reported() {
+    let found = worst(&server_with(&[leaf("own").valid(1, 2).by("root")], &[ca("root").by("root")]));
+    assert!(found.starts_with("doubt") && found.contains("\"CN=own\" is not valid before"), "{found}");
+}
+
+#[test]
+fn an_expired_intermediate_ca_is_reported_unless_the_trust_store_replaces_it() {
+    let chain = [leaf("own").by("middle"), ca("middle").valid(-2, -1).by("root")];
+    for (trusted, expected) in [(ca("root"), "key CN=middle"), (leaf("middle"), "key CN=middle"), (ca("middle"), "")] {
+        assert_eq!(expired(&server_with(&chain, &[trusted.by("root")])).concat(), expected);
+    }
+}
+
+#[test]
+fn an_expiry_warning_is_given_only_for_a_certificate_in_use_near_the_end_of_its_lifetime() {
+    let root = || ca("root").by("root");
+    let expiring = |name| ca(name).valid(-365, 13).by(name);
+    let list = revocation_list(asn1::now(), &[], &[]).expect("decodes").der;
+    for (case, own, trusted, expected) in [
+        ("13 days left", leaf("own").valid(-365, 13), vec![root()], "CN=own"),
+        ("15 days left", leaf("own").valid(-365, 15), vec![root()], ""),
+        ("short-lived", leaf("own").valid(-20, 10), vec![root()], ""),
+        ("a CA in use", leaf("own"), vec![expiring("root")], "CN=root"),
+        ("a reissued CA", leaf("own"), vec![expiring("root"), ca("root").serial("second").by("root")], ""),
+        ("an unused CA", leaf("own"), vec![expiring("other"), root()], ""),
+        ("a revocation list", leaf("own"), vec![root(), list], ""),
+    ] {
+        let server = server_with(&[own.by("root")], &trusted);
+        assert_eq!(worst(&server), "none", "{case}");
+        let warnings: Vec<_> = server.expiries().iter().filter_map(|expiry| server.expiry_warning(expiry)).collect();
+        assert_eq!(warnings.iter().filter_map(|text| text.split('"').nth(1)).collect::<String>(), expected, "{case}");
+    }
 }
