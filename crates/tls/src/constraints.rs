@@ -1,6 +1,6 @@
 //! Checks name constraints (RFC 5280, section 4.2.1.10). A name or constraint that cannot be decoded or compared counts as a violation.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use crate::asn1::{CONTEXT, Element, Reader, SEQUENCE};
 use crate::certificate::{ALT_NAMES, AltName, Certificate};
@@ -82,6 +82,10 @@ fn names(certificate: &Certificate<'_>, common_name: CommonName) -> Option<Vec<(
         }
         None => names.extend(subject.emails.iter().map(|email| (EMAIL, email.to_vec()))),
     }
+    // Host name verification accepts `::ffff:10.0.0.1` for the host 10.0.0.1, so the constraints must permit both forms.
+    let ipv6 = names.iter().filter(|(tag, _)| *tag == IP).filter_map(|(_, name)| <[u8; 16]>::try_from(name.as_slice()).ok());
+    let mapped: Vec<_> = ipv6.filter_map(|octets| Ipv6Addr::from(octets).to_ipv4_mapped()).collect();
+    names.extend(mapped.iter().map(|address| (IP, address.octets().to_vec())));
     if common_name == CommonName::Host {
         match subject.common_name.as_deref().and_then(|name| name.parse().ok()) {
             Some(_) if names.iter().any(|(tag, _)| *tag == IP) => {}

@@ -117,6 +117,14 @@ fn constraints_apply_to_wildcards_and_common_names() {
 }
 
 #[test]
+fn ipv4_constraints_apply_to_ipv4_mapped_addresses() {
+    for (name, expected) in [("IP:::ffff:10.0.0.1", OUTSIDE), ("IP:::ffff:11.0.0.1", "accepted"), ("IP:fd00::10.0.0.1", "accepted")] {
+        assert_constrained(EXCLUDED, "IP:10.0.0.0/255.0.0.0", "peer", name, expected);
+        assert_constrained(PERMITTED, "IP:11.0.0.0/255.0.0.0 IP:::/::", "peer", name, expected);
+    }
+}
+
+#[test]
 fn constraints_that_cannot_be_evaluated_refuse_the_certificate() {
     for field in [PERMITTED, EXCLUDED] {
         // The tag 88 is a registered ID, and a2 is a host name in BER's constructed encoding.
