@@ -78,7 +78,11 @@ impl Builder {
         let keys = Keys(keys.cloned().collect());
         match first.kind {
             _ if !keys.0.is_empty() => Ok(keys),
-            KeyKind::RsaPss => Err(self.options.error("enabledProtocols", "the RSA-PSS key of the key store needs TLSv1.3; add it")),
+            KeyKind::RsaPss => {
+                let suites = self.options.name("ciphersuites");
+                let text = format!("the RSA-PSS key of the key store needs TLSv1.3; add it, and a TLS 1.3 suite if {suites} is set");
+                Err(self.options.error("enabledProtocols", &text))
+            }
             _ => {
                 let algorithm = first.certified.key.algorithm();
                 let text =

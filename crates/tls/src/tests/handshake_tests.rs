@@ -169,6 +169,8 @@ fn an_unusable_protocol_version_is_reported() {
     let up_to = |version: &str, store| Tls::load(Options { protocol: Some(version.to_owned()), ..folder.options(store, "ca.crt") });
     assert_outcome("1.1", up_to("TLSv1.1", "good.pem"), "ssl.protocol: not offered: TLSv1.1");
     assert_outcome("PSS", up_to("TLSv1.2", "rsa-pss.p12"), "the RSA-PSS key of the key store needs TLSv1.3");
+    let cipher_suites = vec!["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".to_owned()];
+    assert_outcome("PSS", Tls::load(Options { cipher_suites, ..folder.options("rsa-pss.p12", "ca.crt") }), "ssl.ciphersuites");
     let mixed = load(&Options { protocols: vec!["TLSv1.1".to_owned(), "TLSv1.2".to_owned()], ..folder.options("good.pem", "ca.crt") });
     assert_eq!(mixed.warnings(), ["ssl.enabledProtocols: not offered: TLSv1.1; use TLSv1.3 or TLSv1.2"]);
     let connection = handshake(&mixed, &folder.options("good.pem", "ca.crt")).expect("agrees");
