@@ -8,7 +8,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::json::{self, RecordError};
-use super::{Action, Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term};
+use super::view::{RoleView, View};
+use super::{Action, Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term, advice};
 use crate::output::answers::SavedAnswer;
 use crate::role::guard::GuardState;
 use crate::session::link::SavedSession;
@@ -158,4 +159,17 @@ fn a_member_of_patroni_needs_only_its_url() {
     let odd = patroni_member(br#"{"conn_url":"postgres://pg2:5432/","state":7,"timeline":"x","replication_state":"streaming"}"#).unwrap();
     assert!(odd.state == Condition::Starting && odd.term == 0 && odd.lag == Some(Duration::ZERO));
     assert_eq!(patroni_member(br#"{"conn_url":"pg2"}"#), Err(RecordError::Field("conn_url")));
+}
+
+#[test]
+fn accepting_data_loss_is_not_advised_while_another_host_can_take_over() {
+    for (token, other, is_advised) in
+        [(None, Condition::Failed, true), (Some(1), Condition::Failed, false), (None, Condition::Standby, false)]
+    {
+        let diverged = Candidate { state: Condition::Diverged, reason: Some("0-2-8".to_owned()), ..round_trip(STANDBY) };
+        let candidates = [("db2".to_owned(), diverged), ("db3".to_owned(), Candidate { state: other, ..round_trip(STANDBY) })].into();
+        let role = RoleView { term: Some(round_trip(RELEASED_TERM)), token, candidates, ..RoleView::default() };
+        let remedy = advice::of_role(&View::default(), "db", &role).remove(0).remedy.unwrap();
+        assert_eq!(remedy.contains("--accept-loss"), is_advised, "{remedy}");
+    }
 }

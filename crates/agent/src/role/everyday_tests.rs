@@ -115,3 +115,17 @@ fn the_master_reports_a_peer_without_an_agent() {
     pair.run(S * 2);
     assert!(pair.agent(A).problems.lock()["standby of db"].as_ref().unwrap().starts_with("no agent of b:1"));
 }
+
+#[test]
+fn an_unhealthy_existing_master_is_demoted_once_another_host_is_elected() {
+    let mut pair = with_writer(B);
+    pair.world().databases[A].is_down = true;
+    pair.run(S);
+    pair.world().databases[B].failing = vec!["probe"];
+    pair.run(S);
+    assert!(pair.world().databases[B].is_writable);
+    pair.world().databases[A].is_down = false;
+    pair.world().ask(Action::AcceptLoss, A);
+    pair.until(is_master(A));
+    assert!(!pair.world().databases[B].is_writable);
+}

@@ -238,3 +238,27 @@ impl Guard {
         result.is_ok()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expired_lease_is_enforced_unless_it_was_renewed_or_cleared() {
+        let lease = Lease { sent: Moment(0), timeout: Duration::from_secs(600) };
+        let expired = GuardState { guard_id: 1, token: 1, lease, is_on: true, is_demoting: false, hook: None };
+        let renewed = GuardState { lease: Lease { sent: Moment(1), ..lease }, ..expired };
+        for (content, is_enforced) in [(Some(Some(expired)), true), (None, true), (Some(Some(renewed)), false), (Some(None), false)] {
+            let dir = tempfile::tempdir().unwrap();
+            let run_dir = dir.path();
+            let table = format!("[hooks]\nfence = ['touch', '{}']", run_dir.join("off").display());
+            let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", lease.timeout).unwrap();
+            let service = service::open(&role, "a", run_dir, run_dir).unwrap();
+            if let Some(content) = content {
+                SharedFile::open(&GuardState::path(run_dir, "db"), 0o600).unwrap().write(&content).unwrap();
+            }
+            assert!(Guard { role, run_dir: run_dir.to_owned(), service, escalation: None }.act(&expired, true));
+            assert_eq!([run_dir.join("off").exists(), fenced(run_dir, "db").is_some()], [is_enforced; 2], "{content:?}");
+        }
+    }
+}

@@ -149,4 +149,18 @@ mod tests {
         file.save(&with_token(1)).unwrap();
         assert_eq!(TermFile::open(&below, "db").1, Ok(with_token(1)));
     }
+
+    #[test]
+    fn an_oversized_record_is_refused_and_the_outdated_file_is_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut file = TermFile::open(dir.path(), "db").0;
+        file.save(&with_token(1)).unwrap();
+        let mut term = crate::records::Term { host: "a".to_owned(), timeout: std::time::Duration::from_secs(6), ..Default::default() };
+        // The term itself is just within the limit. Each entry takes 13 bytes.
+        term.in_step = (0..(RECORD_BYTES_MAX - json::bytes(&term).len()) / 13).map(|host| (format!("h{host:07}"), 0)).collect();
+        let mut known = json::value(&with_token(2));
+        known["term"] = json::value(&term);
+        assert!(file.save(&serde_json::from_value(known).unwrap()).unwrap_err().contains("too long"));
+        assert!(!dir.path().join("db.term").exists());
+    }
 }

@@ -1,10 +1,12 @@
-//! Unit tests for the in-sync list, eligibility for promotion, and lag measurement.
+//! Unit tests for the in-sync list, eligibility for promotion, lag measurement, and the lease file.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use super::{lag::Lag, standbys::Standbys, succession::obstacle};
+use super::rule::{Lease, Machine, Phase};
+use super::state::Renewal;
+use super::{Candidacy, lag::Lag, standbys::Standbys, succession::obstacle};
 use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::records::position::Position;
@@ -63,4 +65,34 @@ fn lag_is_unknown_until_one_position_is_reached() {
     assert_eq!(lag.measure(Moment(1000), &at(5), &at(20)), None);
     assert_eq!(lag.measure(Moment(5000), &at(15), &at(30)), Some(Duration::from_secs(4)));
     assert_eq!(lag.measure(Moment(6000), &at(30), &at(30)), Some(Duration::ZERO));
+}
+
+#[test]
+fn the_lag_of_a_stalled_standby_becomes_unknown_instead_of_small() {
+    let mut lag = Lag::default();
+    let number = |number: u64| Position::parse(&number.to_string()).unwrap();
+    for second in 0..3700 {
+        let expected = (second <= 3600).then(|| Duration::from_secs(u64::saturating_sub(second, 1)));
+        assert_eq!(lag.measure(Moment(second * 1000), &number(0), &number(second)), expected);
+    }
+    assert_eq!(lag.measure(Moment(3_700_000), &number(3700), &number(3700)), Some(Duration::ZERO));
+}
+
+#[test]
+fn a_master_is_demoted_unless_its_renewal_reaches_the_lease_file_in_time() {
+    for (written_at, is_writable, phase) in [(2999, true, Phase::On), (3000, true, Phase::Unknown), (2999, false, Phase::Unknown)] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut candidacy = Candidacy::open(&lossless(), dir.path(), dir.path(), false).unwrap();
+        let lease = Lease { sent: Moment(0), timeout: candidacy.role.timeout };
+        candidacy.state.get_mut().machine = Machine::resumed(1, lease, true);
+        candidacy.state.get_mut().is_guarded = true;
+        if !is_writable {
+            candidacy.lease_file.file = std::fs::File::open(dir.path().join("db.lease")).unwrap();
+        }
+        let clock = std::cell::Cell::new(Moment(2000));
+        let renewal = Renewal { token: 1, version: 0, term: Term::default() };
+        candidacy.proven(&|| clock.replace(Moment(written_at)), &renewal, Lease { sent: Moment(1000), ..lease });
+        let state = candidacy.state.get_mut();
+        assert_eq!((state.machine.phase(), state.report.reason.is_none()), (phase, is_writable));
+    }
 }

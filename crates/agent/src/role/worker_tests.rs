@@ -290,7 +290,7 @@ fn a_promotion_waits_while_the_guard_runs_a_hook() {
     pair.world().databases[A].kill();
     pair.run(S * 2);
     assert!(pair.world().view.number() == 2 && calls(&pair, B, "promote").is_empty());
-    drop(guard);
+    guard.unlock().unwrap();
     pair.until(is_master(B));
 }
 

@@ -156,3 +156,23 @@ impl Database {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::fake::Scripted;
+    use super::*;
+
+    #[test]
+    fn a_failed_audit_keeps_its_warnings_and_is_repeated_early() {
+        let mut host = Scripted::new("mysql", "audit) fail 2013");
+        let database = &mut host.database;
+        database.poll_audit(true, &Call::PLAIN);
+        database.audit.found = vec!["earlier".to_owned()];
+        database.audit.due = Moment(u64::MAX);
+        while database.audit.running.is_some() {
+            database.poll_audit(false, &Call::PLAIN);
+        }
+        assert!(database.audit.due <= Moment::now() + database.role.timeout);
+        assert_eq!(database.warnings(), ["earlier"]);
+    }
+}

@@ -296,6 +296,7 @@ impl Database {
 
 #[cfg(test)]
 mod tests {
+    use super::super::fake::{PATIENCE, Scripted, check, row};
     use super::*;
 
     #[test]
@@ -316,5 +317,44 @@ mod tests {
         assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 4444 ab'"), Some(("db2", 4444, "ab", None)));
         assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 4444 ab cd'"), Some(("db2", 4444, "ab", Some("cd"))));
         assert_eq!(parse_request("DO SLEEP(12), 'paddock_copy db2 70000 ab'").or(parse_request("")), None);
+    }
+
+    #[test]
+    fn the_receiver_learns_whether_the_backup_succeeded() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let receiver = ("127.0.0.1", listener.local_addr().unwrap().port());
+        let progress = Progress::new(&Call::PLAIN, String::new(), 0);
+        for (program, status) in [("true", "ok"), ("false", "mariadb-backup has failed"), ("/nonexistent/backup", "cannot run")] {
+            let copy = OutgoingCopy { request: String::new(), state: Arc::default() };
+            let mut seal = FrameCipher::new(None).unwrap();
+            assert_eq!(copy.send(receiver, "", &mut seal, Command::new(program), log.path()).unwrap().is_ok(), status == "ok");
+            let mut incoming = Incoming { stream: listener.accept().unwrap().0, bytes: 0, deadline: Moment(0), progress: &progress };
+            assert_eq!(receive_frames(&mut incoming, &mut io::sink(), &mut seal).unwrap_err().kind(), ErrorKind::TimedOut);
+            incoming.deadline = Moment::now() + PATIENCE;
+            assert!(receive_frames(&mut incoming, &mut io::sink(), &mut seal).unwrap().starts_with(status), "{program}");
+        }
+    }
+
+    #[test]
+    fn a_copy_is_accepted_only_with_the_secret_of_the_request() {
+        for (knows_secret, expected) in [(true, Ok("")), (false, Err("no agent on 127.0.0.1 has connected"))] {
+            let mut host = Scripted::new("mariadb", "");
+            host.database.settings.copy_port = paddock_test_ports::free_port();
+            let sender = std::cell::OnceCell::new();
+            // Connects once the request has arrived, and cancels the wait once the receiver has closed that connection.
+            let cancelled = || {
+                let Some(request) = host.ran(&["2:DO SLEEP"]).pop() else { return false };
+                let stream = sender.get_or_init(|| {
+                    let (address, port, secret, _) = parse_request(request.trim_end_matches(';')).unwrap();
+                    let mut stream = TcpStream::connect((address, port)).unwrap();
+                    stream.write_all(if knows_secret { secret.as_bytes() } else { &[b'0'; SECRET_BYTES * 2] }).unwrap();
+                    stream
+                });
+                wait_readable(&[stream], Duration::ZERO)
+            };
+            let plan = CopyPlan { source: &host.database.role.peers[0], history: &Position::default(), own: row(""), peer: row("") };
+            check(host.database.await_source(&plan, None, &Call { cancelled: &cancelled, ..Call::PLAIN }), expected);
+        }
     }
 }

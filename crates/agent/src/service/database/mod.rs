@@ -485,3 +485,10 @@ impl Service for Database {
             .map(|done| self.log(done))
     }
 }
+
+#[cfg(test)]
+mod failover_tests;
+#[cfg(test)]
+mod fake;
+#[cfg(test)]
+mod setup_tests;

@@ -203,4 +203,15 @@ mod tests {
         assert_eq!(Facts { is_managed: true, ..beside(FRESH, WRITER) }.plan(), Ok(Plan::Copy));
         assert_eq!(Facts { holder: Holder::ThisHost, ..beside(FRESH, READER) }.plan(), Ok(Plan::Admit));
     }
+
+    #[test]
+    fn setup_refuses_if_the_direction_of_replication_is_unclear() {
+        let mut foreign = replica(WRITER, None, false);
+        foreign.source.as_mut().unwrap().is_peer = false;
+        let related = |has_replica| Facts { is_related: true, peer: beside(WRITER, READER).peer, ..replica(WRITER, None, has_replica) };
+        assert!(foreign.plan().unwrap_err().contains("which is not in peers"));
+        assert!(related(false).plan().unwrap_err().contains("does not replicate from it"));
+        assert_eq!(related(true).plan(), Ok(Plan::Admit));
+        assert!(Facts { has_replica: true, replaces_data: true, ..beside(WRITER, WRITER) }.plan().unwrap_err().starts_with("both"));
+    }
 }

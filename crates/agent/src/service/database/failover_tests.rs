@@ -1,0 +1,247 @@
+//! Tests health checks, promotion, demotion, fencing and the repair of errant transactions against the scripted client of `fake`.
+
+use std::fs;
+use std::time::Duration;
+
+use super::client::QueryError;
+use super::fake::{PATIENCE, Scripted, check, row};
+use super::process::ServerProcess;
+use crate::records::Term;
+use crate::records::advice::UNFINISHED_REBUILD;
+use crate::records::names::Address;
+use crate::role::rule::Lease;
+use crate::service::{Call, Service};
+use crate::system::clock::Moment;
+use crate::system::process::POLL;
+
+const UUID: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562";
+
+fn lease() -> Lease {
+    Lease { sent: Moment::now(), timeout: PATIENCE }
+}
+
+fn during(term: &Term) -> Call<'_> {
+    Call { term: Some(term), ..Call::PLAIN }
+}
+
+#[test]
+fn a_standby_is_prepared_only_with_all_the_data_that_it_received() {
+    for (status, accepts_loss, expected) in [
+        ("position=0-2-9", false, Ok("0-2-9")),
+        ("position=0-2-8", false, Err("relay log has not been fully applied")),
+        ("position=0-2-8", true, Ok("0-2-8")),
+        ("position=0-2-8 Last_IO_Errno=1045 Last_IO_Error=denied", false, Err("correct password_file")),
+        ("position=0-2-9 unfinished_rebuild=1", true, Err(UNFINISHED_REBUILD)),
+        ("position=0-2-9 missing=log-bin", true, Err("restart MariaDB: log-bin")),
+    ] {
+        let mut host = Scripted::new("mariadb", &format!("position) row Gtid_IO_Pos=0-2-9 {status}"));
+        check(host.database.prepare(&Call::PLAIN, accepts_loss), expected);
+        assert_eq!(host.ran(&["detach", "position", "end_sessions"]), ["detach", "position"]);
+    }
+}
+
+#[test]
+fn a_writable_master_without_an_agent_prevents_a_promotion() {
+    for (peer, expected) in [("row writable=1", Err("without holding the role")), ("row writable=0", Ok("")), ("fail 2003", Ok(""))] {
+        let mut host = Scripted::new("mysql", &format!("2:adoption) {peer}"));
+        let term = Term { is_final: true, ..host.term("") };
+        check(host.database.prepare(&during(&term), false), expected);
+        assert_eq!(host.ran(&["detach"]).is_empty(), expected.is_err());
+    }
+}
+
+#[test]
+fn a_lock_holder_is_disconnected_only_from_a_read_only_server() {
+    for (status, kills) in [("locker=backup writable=0", 1), ("locker=backup writable=1", 0), ("writable=0", 0)] {
+        let mut host = Scripted::new("mysql", "");
+        host.database.status = row(status);
+        check(host.database.prepare(&Call::PLAIN, false), Ok(""));
+        assert_eq!(host.ran(&["end_sessions"]).len(), kills, "{status}");
+    }
+}
+
+#[test]
+fn sessions_that_block_the_applier_or_the_promotion_are_disconnected() {
+    let mut host = Scripted::new(
+        "mariadb",
+        "end_sessions) : > free;;
+         position) row Gtid_IO_Pos=0-2-9 Slave_SQL_Running=Yes; [ -e free ] && row position=0-2-9;;
+         renew) until [ -e free ]; do sleep 0.2; done",
+    );
+    host.database.role.timeout = Duration::from_secs(12);
+    let term = host.term("");
+    check(host.database.prepare(&during(&term), true), Ok("0-2-9"));
+    fs::remove_file(host.database.dir.join("free")).unwrap();
+    check(host.database.promote(&during(&term), lease(), true), Ok(""));
+}
+
+#[test]
+fn a_server_becomes_writable_only_under_an_enforced_lease() {
+    for (responses, expected, statements) in [
+        ("", Ok(""), "renew promote"),
+        ("watchdog) runs=1;; arm) row watched=$runs", Ok(""), "renew watchdog promote"),
+        ("arm) row watched=0", Err("watchdog does not run"), "renew watchdog"),
+        ("renew) fail 2013", Err("2013"), "renew"),
+        ("promote) fail 2013", Err("2013"), "renew promote"),
+        ("promote) row read_only=1", Err("the lease expired"), "renew promote"),
+    ] {
+        let mut host = Scripted::new("mysql", responses);
+        check(host.database.promote(&Call::PLAIN, lease(), true), expected);
+        assert_eq!(host.ran(&["renew", "watchdog", "promote"]).join(" "), statements);
+        assert_eq!(host.database.has_stayed_off(), !statements.contains("promote"), "{responses}");
+    }
+}
+
+#[test]
+fn a_master_is_unhealthy_if_its_lease_event_stops() {
+    for (status, expected) in [("writable=1", Err("end_lease does not run")), ("writable=1 ticks=1", Ok("")), ("writable=0", Ok(""))] {
+        let mut host = Scripted::new("mariadb", &format!("position) row scheduler_state=ON {status}"));
+        host.database.reading.instance = 1;
+        host.database.reading.at = host.database.ticked_at + PATIENCE * 2;
+        check(host.database.probe(&Call::PLAIN), expected);
+    }
+}
+
+#[test]
+fn a_standbys_scheduler_starts_only_without_enabled_events() {
+    for enabled in [0, 1] {
+        let mut host = Scripted::new("mariadb", &format!("events) row enabled_events={enabled}"));
+        host.database.status = row("enabled_events=21 scheduler_state=OFF");
+        host.database.reconcile_events(false, &Call::PLAIN).unwrap();
+        assert_eq!(host.ran(&["scheduler"]).is_empty(), enabled > 0);
+    }
+}
+
+#[test]
+fn a_server_that_would_start_writable_is_corrected_or_reported() {
+    for (response, warning) in [("row is_loaded=1", ""), ("row is_loaded=0", "add super-read-only=1"), ("fail 1227", "SET PERSIST")] {
+        let mut host = Scripted::new("mysql", &format!("persist) {response}"));
+        host.database.status = row("persists_writable=1");
+        host.database.ensure_read_only_start();
+        let found = host.database.warnings().concat();
+        assert!(found.contains(warning) && found.is_empty() == warning.is_empty(), "{found}");
+        host.database.status = row("persists_read_only=1");
+        host.database.ensure_read_only_start();
+        assert!(host.database.warnings().is_empty());
+        assert_eq!(host.ran(&["persist"]).len(), 1);
+    }
+}
+
+#[test]
+fn an_adopted_master_skips_only_its_first_demotion() {
+    for is_writable in [true, false] {
+        let mut host = Scripted::new("mysql", &format!("position) row writable={}", u8::from(is_writable)));
+        host.database.mark_writer().unwrap();
+        host.database.demote(&Call::PLAIN).unwrap();
+        assert!(host.ran(&["demote"]).is_empty());
+        assert_eq!(host.database.probe(&Call::PLAIN).unwrap().is_adopted_writer, is_writable);
+        host.database.demote(&Call::PLAIN).unwrap();
+        assert_eq!(host.ran(&["demote", "disarm"]), ["demote", "disarm"]);
+        assert!(!host.database.state_file("adopted-writer").exists());
+    }
+}
+
+#[test]
+fn fencing_succeeds_only_if_the_server_is_read_only_or_has_ended() {
+    let mut host = Scripted::new("mysql", "demote) fail 1045");
+    check(host.database.demote(&Call::PLAIN), Err("1045"));
+    check(host.database.fence(&Call::PLAIN), Err("no mysqld was found"));
+
+    let mut server = host.start_server();
+    host.respond("");
+    host.database.probe(&Call::PLAIN).unwrap();
+    check(host.database.fence(&Call::PLAIN), Ok(""));
+    assert!(server.query("", PATIENCE, &|| false).is_ok(), "a read-only server is not killed");
+
+    host.respond("demote) fail 1045;; position) row instance=2");
+    check(host.database.fence(&Call::PLAIN), Ok(""));
+    assert!(matches!(server.query("", PATIENCE, &|| false), Err(QueryError::Failed(_))));
+    while ServerProcess::load(&host.database.process_file()).is_some() {
+        std::thread::sleep(POLL);
+    }
+    check(host.database.fence(&Call::PLAIN), Ok(""));
+}
+
+#[test]
+fn a_server_without_a_listener_is_not_down_while_its_process_runs() {
+    let mut host = Scripted::new("mysql", "");
+    assert!(!host.database.is_down());
+    // A regular file refuses connections, like a socket without a listener.
+    host.database.settings.socket = host.database.dir.join("statements");
+    assert!(host.database.is_down());
+    let _server = host.start_server();
+    host.database.probe(&Call::PLAIN).unwrap();
+    assert!(!host.database.is_down());
+}
+
+#[test]
+fn only_a_configured_peer_is_followed() {
+    let mut host = Scripted::new("mysql", "");
+    let term = host.term("");
+    let foreign = Term { address: Address::parse("127.0.0.1:3").ok(), ..term.clone() };
+    check(host.database.follow(&during(&foreign)), Err("not in peers"));
+    check(host.database.follow(&during(&term)), Ok(""));
+    assert_eq!(host.ran(&["follow"]).len(), 1);
+}
+
+#[test]
+fn mysql_injects_each_harmless_errant_transaction_and_resumes_after_a_failure() {
+    let gtids: Vec<String> = (1..=21).map(|number| format!("{UUID}:{number}")).collect();
+    let log = format!(
+        r#"position) row position={UUID}:1-21;;
+        *EVENTS*) event Previous_gtids; for id in {}; do event Gtid "SET GTID_NEXT= '$id'"; event Query 'FLUSH LOGS'; done;;"#,
+        gtids.join(" ")
+    );
+    let mut host = Scripted::new("mysql", &log);
+    let term = host.term("");
+    let probe = host.database.probe(&during(&term)).unwrap();
+    check(host.database.mend(&during(&term), false), Err("while another host is the active holder"));
+    for (fault, expected) in
+        [("2:login) fail 2003", Err("cannot connect")), ("2:inject*:21) fail 1227", Err("rejected")), ("", Ok("mended"))]
+    {
+        host.respond(&format!("{log} {fault}"));
+        check(host.database.mend(&during(&term), true), expected);
+        let errant = host.database.divergence(&during(&term), &probe).unwrap();
+        assert_eq!((errant.divergence, errant.needs_mend), (None, expected.is_err()));
+        assert_eq!(errant.data_position.unwrap().as_str(), "");
+        // Another test's child process may briefly have inherited the lock.
+        fs::remove_file(host.database.state_file("copy.lock")).unwrap();
+    }
+    let sent: Vec<String> = gtids.iter().chain(gtids.last()).map(|gtid| format!("2:inject {gtid}")).collect();
+    assert_eq!(host.ran(&["2:inject"]), sent);
+}
+
+#[test]
+fn mariadb_discards_its_binary_log_only_if_the_errant_transactions_changed_no_data() {
+    let flush = "event Query 'FLUSH LOGS'";
+    // The end of this long line would be parsed as a data change if it were not skipped.
+    let long = r"printf 'bin.1\t4\tQuery\t2\t9\tFLUSH LOGS%20000s' ''; event Write_rows";
+    for (status, events, has_holder, expected, statements) in [
+        ("", flush, true, Ok("0-1-6"), "drop_errant"),
+        ("", long, true, Ok("0-1-6"), "drop_errant"),
+        ("", "event Write_rows", true, Err("0-1-6 changes data"), ""),
+        ("", "fail 2013", true, Err("has failed"), ""),
+        ("position=0-2-5,0-1-7", flush, true, Err("purged"), ""),
+        ("unfinished_rebuild=1", flush, true, Err(UNFINISHED_REBUILD), ""),
+        ("locker=backup", flush, true, Err("backup; the repair must wait"), ""),
+        ("locker=backup", flush, false, Ok("0-1-6"), "end_sessions drop_errant"),
+    ] {
+        let log = format!("event Gtid_list '[0-2-5]'; event Gtid 'GTID 0-1-6'; {events}");
+        let mut host = Scripted::new("mariadb", &format!("position) row position=0-2-5,0-1-6 {status};; *EVENTS*) {log}"));
+        let term = host.term("0-2-5");
+        let probe = host.database.probe(&during(&term)).unwrap();
+        assert!(host.database.divergence(&during(&term), &probe).unwrap().divergence.is_some());
+        check(host.database.mend(&during(&term), has_holder), expected);
+        assert_eq!(host.ran(&["end_sessions", "drop_errant"]).join(" "), statements);
+    }
+}
+
+#[test]
+fn a_cancelled_binary_log_scan_counts_as_a_divergence() {
+    let mut host = Scripted::new("mysql", &format!("position) row position={UUID}:1;; SHOW*) sleep 60"));
+    let term = host.term("");
+    let probe = host.database.probe(&during(&term)).unwrap();
+    let errant = host.database.divergence(&Call { cancelled: &|| true, ..during(&term) }, &probe).unwrap();
+    assert!(errant.divergence.is_some() && !errant.needs_mend);
+    check(host.database.mend(&during(&term), true), Err("timed out"));
+}
