@@ -160,6 +160,10 @@ fn fencing_succeeds_only_if_the_server_is_read_only_or_has_ended() {
         std::thread::sleep(POLL);
     }
     check(host.database.fence(&Call::PLAIN), Ok(""));
+
+    // The server is back, as a process that the agent cannot find.
+    host.database.probe(&Call::PLAIN).unwrap();
+    check(host.database.fence(&Call::PLAIN), Err("no mysqld was found"));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::adoption::Adoption;
 use super::client::{QueryError, Row};
+use super::process::ServerProcess;
 use super::{Call, ClockSample, Database, copy};
 use crate::records::names::one_line;
 use crate::service::Probe;
@@ -41,6 +42,9 @@ impl Database {
         let is_new = reading.instance != self.reading.instance;
         if is_new && let Some(process) = self.server_process(&self.status) {
             process.save(&self.process_file())?;
+        } else if is_new && ServerProcess::has_ended(&self.process_file()) {
+            // `fence` must not take the exit of an earlier process as proof that this server has stopped.
+            ServerProcess::forget(&self.process_file())?;
         }
         let old = std::mem::replace(&mut self.reading, reading);
         if is_adopted_writer {

@@ -34,6 +34,11 @@ impl ServerProcess {
         SharedFile::open(file, 0o600)?.write(&(self.pid.as_raw_pid(), self.started))
     }
 
+    /// Clears the record. The file stays, because it also shows that an agent has managed the database.
+    pub fn forget(file: &Path) -> Result<(), String> {
+        SharedFile::open(file, 0o600)?.write(&())
+    }
+
     /// Returns the database process that is recorded in `file`, if that process is still running.
     pub fn load(file: &Path) -> Option<Self> {
         let (pid, started): (i32, u64) = SharedFile::read(file)?;
