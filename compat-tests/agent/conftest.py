@@ -21,6 +21,11 @@ from .network import Network
 PREFIX = (*OWN_HOST, "bash", "-c", '"$@"; exit', "case")
 
 
+def pytest_configure(config):
+    # Parallel and isolated tests inherit the first process's directory, which pytest empties for each run.
+    os.environ.setdefault("DATABASE_TEMPLATES", os.path.abspath(config.option.basetemp))
+
+
 def previous_program():
     return os.path.abspath(os.environ.get("RELEASED") or released_debug.program())
 

@@ -2,6 +2,7 @@
 import contextlib
 import json
 import os
+import pathlib
 import re
 import shutil
 import threading
@@ -55,7 +56,7 @@ class Database(Host):
 
     def initialize(self):
         """Fills an empty data directory, as a package does. The cases of a run share one template, because creating it is slow."""
-        template = self.network.folder.parent / f"empty-{self.kind}"
+        template = pathlib.Path(os.environ["DATABASE_TEMPLATES"], f"empty-{self.kind}")
         with deps.locked(f"agent-{template.parent.name}-{template.name}"):
             if not template.exists():
                 self.create_system_tables()
