@@ -17,7 +17,8 @@ STOP_SECONDS = 60
 
 
 def pytest_collect_file(file_path: pathlib.Path, parent: pytest.Collector) -> pytest.File | None:
-    return Script.from_parent(parent, path=file_path) if file_path.name == "run" else None
+    is_stage = file_path.name == "run" and file_path.parent != stage.TESTS
+    return Script.from_parent(parent, path=file_path) if is_stage else None
 
 
 class Script(pytest.File):
