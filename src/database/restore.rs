@@ -236,4 +236,20 @@ mod tests {
             assert_eq!(kept, expected.collect::<Vec<_>>());
         }
     }
+
+    #[test]
+    fn the_memory_store_needs_a_snapshot_if_a_disk_store_has_the_data() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let options = RecoveryOptions::new(dir.path(), dir.path(), true);
+        std::fs::create_dir(&options.snap_dir).expect("writable");
+        let check = |link: &StoreLink| {
+            link.write(&storage::RealFileSystem, &options.snap_dir).expect("writable");
+            refuse_without_store(&storage::RealFileSystem, &options).map_err(|error| error.to_string())
+        };
+        assert_eq!(check(&StoreLink::default()), Ok(None));
+        let in_use = StoreLink { durable: Zxid(7), anchor: Some(storage::Anchor::Log(Zxid(1), 0)), ..StoreLink::default() };
+        assert!(check(&in_use).is_err_and(|why| why.contains("no snapshot for the memory store")));
+        std::fs::write(options.snap_dir.join("snapshot.7"), "").expect("writable");
+        assert_eq!(check(&in_use), Ok(Some(in_use)));
+    }
 }

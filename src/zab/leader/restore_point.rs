@@ -34,3 +34,23 @@ impl RestorePoint {
         if self.is_standalone { self.epoch.max(of_snapshot).next().zxid() } else { Zxid::new(self.epoch, COUNTER) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::zab::{Recovered, fixture};
+
+    #[test]
+    fn a_restored_snapshot_follows_every_proposal_and_waits_for_a_reconfiguration() {
+        let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
+        let zxid =
+            |core: &Core, counter, epoch| RestorePoint::new(core, Zxid::new(Epoch(5), counter)).map(|point| point.zxid(Epoch(epoch)));
+        assert_eq!(zxid(&core, COUNTER - 2, 9), Ok(Zxid::new(Epoch(5), COUNTER)));
+        assert!(zxid(&core, COUNTER - 1, 9).is_err_and(|why| why.contains("nearly used up")));
+        core.is_standalone = true;
+        assert_eq!([1, 9].map(|epoch| zxid(&core, COUNTER, epoch)), [6, 10].map(|epoch| Ok(Epoch(epoch).zxid())));
+        core.is_standalone = false;
+        core.membership.propose(Configuration { version: Zxid::new(Epoch(5), 1).0, ..fixture::voters(5) });
+        assert!(zxid(&core, 1, 9).is_err_and(|why| why.contains("reconfiguration")));
+    }
+}

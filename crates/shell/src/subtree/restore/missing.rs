@@ -166,3 +166,24 @@ impl Deleted {
         plan.check_fillers().map(|()| (plan, left))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::subtree::record::{ZnodeKind, open_acl};
+
+    #[test]
+    fn a_znode_is_recreated_only_if_it_is_missing_below_a_persistent_parent() {
+        let past = PastZnode { data: None, acl: open_acl(), kind: ZnodeKind::Persistent, counter: 0, created_ms: 0 };
+        let deleted = Deleted { znodes: [("/a/b".to_owned(), past)].into(), ..Deleted::default() };
+        let plan = |owners: &[i64]| {
+            let znode = |&ephemeral_owner: &i64| PresentZnode { stat: Stat { ephemeral_owner, ..Stat::default() }, ..Default::default() };
+            let present = ["/", "/a", "/a/b"].map(str::to_owned).into_iter().zip(owners.iter().map(znode)).collect();
+            deleted.plan(present, true).map(|(plan, left)| (plan.writes.len(), left.first().map(|(_, why)| *why)))
+        };
+        assert!(plan(&[0]).is_err_and(|why| why.starts_with("/a does not exist")));
+        assert_eq!(plan(&[0, 0]), Ok((1, None)));
+        assert_eq!(plan(&[0, 7]), Ok((0, Some(LeftOut::BelowEphemeral))));
+        assert_eq!(plan(&[0, 0, 0]), Ok((0, Some(LeftOut::Exists))));
+    }
+}
