@@ -496,7 +496,10 @@ fn a_configuration_file_names_a_restore_target_and_a_history() {
     let place = Place::new(3);
     place.back_up(None).expect("an intact source");
     let members = "initLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4";
-    place.write("zoo.cfg", format!("dataDir={}\nsecureClientPort=5\n{members}\n", place.path("target").display()));
+    place.write(
+        "zoo.cfg",
+        format!("dataDir={}\nsecureClientPort=5\nssl.keyStore.location=key.pem\n{members}\n", place.path("target").display()),
+    );
     let open = || Past::open(&place.path("zoo.cfg"), &Default::default());
     assert_refused(open(), "Run this on the server's host");
     let notes = restore::restore(&place.parse("@backups --config @zoo.cfg")).expect("restored").notes;
