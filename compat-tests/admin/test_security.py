@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import socket
 
+import pytest
 from testkit import HOST, certificates, digest, free_port, same, wait_for, zk
 
 from .rig import BY_IP, SECONDS, ask, watch
@@ -181,3 +182,31 @@ def test_https_without_a_key_store_closes_this_port_alone(rig):
         rig.client(server).create("/served")
         wait_for(lambda server=server: "running without the AdminServer" in server.log_text(), "the warning", SECONDS)
         same((outcome(server, None), "ssl.quorum.keyStore.location" in server.log_text()), ("closed", True))
+
+
+@pytest.mark.slow
+def test_an_open_root_does_not_bypass_required_client_certificates(rig):
+    ca = certificates.Authority(rig.folder)
+    own = ca.issue("server")
+    server = rig.server({
+        **certificates.settings(own, ca), **certificates.settings(own, ca, "ssl.quorum."),
+        "secureClientPort": free_port(), "secureClientPortAddress": HOST, "admin.portUnification": "true", "admin.needClientAuth": "true",
+        "DigestAuthenticationProvider.superDigest": digest("super:s"),
+    }, start=False)
+    server.settings.update({"clientPort": None, "clientPortAddress": None})
+    server.launch()
+    wait_for(lambda: outcome(server, None, "/health/ready") == 200, "the start", SECONDS)
+    ask(server, "snapshot", BY_IP).expect(403, "Clients need a certificate")
+    ask(server, "snapshot", BY_IP, tls=certificates.context(ca, ca.issue("client"))).expect(200)
+    ask(server, "snapshot", {"Authorization": "digest super:s"}).expect(200)
+
+
+@pytest.mark.slow
+def test_basic_credentials_are_found_among_many_acls(rig):
+    server = rig.server()
+    client = rig.client(server)
+    # The server searches about 8,000 entries in one step.
+    for node in range(11):
+        client.create(f"/n{node}", acl=[(31, "digest", digest(f"u{node}:{entry}")) for entry in range(1000)])
+    for login, status in [*((f"u{node}:7", 200) for node in range(11)), ("u9:wrong", 401)]:
+        ask(server, "snapshot", {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}).expect(status)

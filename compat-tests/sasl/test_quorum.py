@@ -110,3 +110,13 @@ def test_rolling_restarts_enable_sasl(site, letters):
     assert takes_server(ensemble, None) == [False, False]
     if "J" not in letters:
         replace_silent_leader(ensemble)
+
+
+@pytest.mark.slow
+def test_a_peer_that_stalls_during_authentication_is_refused(site):
+    ensemble = new_ensemble(site, "PPP", "digest", {"tickTime": "500", "initLimit": "10", "syncLimit": "10"}).start()
+    _, election_port = ensemble.ports[1]
+    with secured.connect(election_port) as link:
+        link.sendall(struct.pack(">qqii", 99, MAGIC, 0, 0))
+        assert secured.read_to_end(link).endswith(struct.pack(">qii", MAGIC, -1, 0))
+    wait_for_log(ensemble.servers[1], "the other server did not answer in time")

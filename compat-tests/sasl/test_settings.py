@@ -138,3 +138,12 @@ def test_mistakes_stop_the_start(site):
         config = site.file(f"dataDir={site.folder}\nclientPortAddress={servers.HOST}\nclientPort={servers.free_port()}\n{lines}\n")
         for command in ("config", "server"):
             site.paddock(command, config, says=message, fails=True)
+
+
+@pytest.mark.slow
+def test_a_server_without_sasl_grants_no_identity_and_a_null_token_closes_the_connection(tmp_path):
+    client = Client(servers.Server("paddock", tmp_path).start(PATIENCE))
+    assert client.step(b"") is None
+    assert client.identities() == {"ip": servers.HOST}
+    with pytest.raises(zk.Closed):
+        client.step(None)
