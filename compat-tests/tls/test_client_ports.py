@@ -4,6 +4,7 @@ import socket
 import ssl
 import subprocess
 
+import pytest
 from testkit import certificates, servers, stage, zk
 from testkit.secured import PATIENCE, Client, answer, connect, error_of, number, read_to_end, wait_for, wait_for_log
 
@@ -111,3 +112,12 @@ def test_host_names_of_clients_are_checked_on_request(site):
     for value, from_elsewhere in ((None, b"imok"), ("true", b"")):
         with site.server({"ssl.clientHostnameVerification": value}) as server:
             assert [answer(server.secure_port, named, source=source) for source in (servers.HOST, "127.0.0.2")] == [b"imok", from_elsewhere]
+
+
+@pytest.mark.slow
+def test_a_missing_key_store_that_no_port_uses_yet_only_causes_a_warning(site):
+    ensemble = site.ensemble("PPP", {"reconfigEnabled": "true", "ssl.keyStore.location": str(site.folder / "absent")})
+    leader = ensemble.servers[ensemble.start().leader(PATIENCE)]
+    wait_for_log(leader, "a reconfiguration cannot open a secure client port")
+    with Client(leader.port, None) as client:
+        client.create("/served")
