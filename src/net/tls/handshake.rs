@@ -64,7 +64,7 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add(ca).expect("a CA");
         let mut provider = default_provider();
-        provider.kx_groups = vec![kx_group::MLKEM768, kx_group::X25519];
+        provider.kx_groups = vec![kx_group::MLKEM768, kx_group::X25519MLKEM768];
         let builder = ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions().expect("versions");
         let key = PrivateKeyDer::from_pem_file(STORE).expect("a key");
         let mut config = builder.with_root_certificates(roots).with_client_auth_cert(chain, key).expect("a key pair");
