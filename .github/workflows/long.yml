@@ -119,7 +119,9 @@ jobs:
         if: always()
         with:
           name: logs-${{ matrix.target }}
-          path: target/long
+          path: |
+            target/long
+            target/coverage/html
       - uses: ./.github/actions/keep-logs
         if: failure()
         with:
