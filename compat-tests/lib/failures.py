@@ -9,6 +9,8 @@ import linecache
 import os
 import pathlib
 import re
+import signal
+import subprocess
 import sys
 import threading
 import time
@@ -16,6 +18,8 @@ import traceback
 from collections.abc import Iterator
 
 PANIC = re.compile(rb"thread '.*panicked at ")
+# No test sends these signals. A stack overflow or a failed allocation aborts a server without a panic message.
+CRASH_SIGNALS = (signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV)
 TAIL_LINES = 20
 TAIL_BYTES = 16_000
 MAX_TAILS = 10
@@ -23,6 +27,7 @@ MAX_TAILS = 10
 _lock = threading.RLock()
 _unreported: list[str] = []
 _scanned_bytes: dict[pathlib.Path, int] = {}
+_running: list[subprocess.Popen] = []
 
 
 def watch_threads() -> None:
@@ -32,6 +37,19 @@ def watch_threads() -> None:
             _unreported.append("A thread failed:\n" + "".join(traceback.format_exception(failure.exc_value)))
 
     threading.excepthook = record
+
+
+def watch_process(process: subprocess.Popen) -> None:
+    """Makes `check` report a crash of the process."""
+    with _lock:
+        _running.append(process)
+
+
+def scan_processes() -> None:
+    for process in [process for process in _running if process.poll() is not None]:
+        _running.remove(process)
+        if -process.returncode in CRASH_SIGNALS:
+            _unreported.append(f"{process.args!r} crashed with {signal.Signals(-process.returncode).name}")
 
 
 def scan_log(path: pathlib.Path | str) -> None:
@@ -58,10 +76,19 @@ def scan_logs() -> None:
         scan_log(path)
 
 
+def forget_logs(folder: pathlib.Path) -> None:
+    """Keeps the logs of a finished test out of later reports."""
+    with _lock:
+        for path in [path for path in _scanned_bytes if path.is_relative_to(folder)]:
+            scan_log(path)
+            del _scanned_bytes[path]
+
+
 def take() -> str:
     """Describes the failures since the last call. The result is empty if there were none."""
     with _lock:
         scan_logs()
+        scan_processes()
         text = "\n".join(_unreported)
         _unreported.clear()
     return text

@@ -104,6 +104,9 @@ def launch(command, folder, log_path, **streams):
         streams = {"stdin": subprocess.DEVNULL, "stdout": log, **streams}
         process = subprocess.Popen(command, cwd=folder, stderr=log, start_new_session=own_sessions, **streams)
     _launched.append(process)
+    # Other programs may abort by design, as a database does on a full disk.
+    if any(os.path.basename(word) in ("paddock", stage.paddock_binary().name) for word in command):
+        failures.watch_process(process)
     return process
 
 
@@ -189,7 +192,7 @@ class Server:
             return deps.java_command(self.version, JAVA_MAIN, str(self.config_path), jvm=self.jvm, properties=properties)
         binary = self.program or stage.paddock_binary()
         if not binary.exists():
-            raise stage.Missing(f"no server at {binary}: cargo build --release, or set PADDOCK")
+            raise FileNotFoundError(f"no server at {binary}: cargo build --release, or set PADDOCK")
         return [str(binary), "server", str(self.config_path)]
 
     def launch(self):

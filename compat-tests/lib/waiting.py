@@ -36,5 +36,9 @@ def retry(attempt: Callable[[], T], what: str, seconds: float = SECONDS) -> T:
 
 
 def eventually(check: Callable[[], T], seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = (AssertionError,)) -> T:
-    """Returns the result of the first call that raises none of `errors`."""
-    return wait_for(lambda: [check()], "a call without an error", seconds, pause, errors)[0]
+    """Returns the result of the first call that neither raises one of `errors` nor returns False."""
+    def results() -> list[T]:
+        result = check()
+        return [] if result is False else [result]
+
+    return wait_for(results, "a successful call", seconds, pause, errors)[0]

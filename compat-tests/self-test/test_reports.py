@@ -10,7 +10,7 @@ from testkit import servers, stage, wait_for
 
 PRELUDE = """
 import pathlib, threading, time
-from testkit import Server, servers, stage
+from testkit import Server, eventually, servers, stage
 
 def run_server_that_logs(folder, text):
     server = Server("paddock", folder / "mock")
@@ -31,6 +31,8 @@ FAULTS = {
     "thread": ("fail_in_thread()", "ZeroDivisionError"),
     "panic": ("run_server_that_logs(tmp_path, PANIC)", "index out of bounds"),
     "panic_in_deleted_log": ("run_server_that_logs(tmp_path, PANIC).log_path.unlink()", "index out of bounds"),
+    "crash": ("servers.launch(['sh', '-c', 'ulimit -c 0; kill -11 $$', 'paddock'], tmp_path, tmp_path / 'log').wait()", "SIGSEGV"),
+    "false_result": ("eventually(lambda: 1 == 2, seconds=0)", "did not come in 0 s"),
     "values": ("found = 1111 * 3; assert found == 1", "3333"),
     "log_tail": ("run_server_that_logs(tmp_path, 'last line'.upper()); assert False", "LAST LINE"),
     "skip_in_ci": ("stage.need('no-such-tool')", "no-such-tool not on the PATH"),
@@ -67,6 +69,7 @@ def test_each_fault_fails_only_its_own_test(tmp_path):
         assert explanation in done.stdout
     assert done.stdout.splitlines()[-1] == f"{len(FAULTS)} passed, {len(FAULTS)} failed, 0 skipped"
     assert len(list(tmp_path.glob(".tmp/test[0-9]*"))) == len(FAULTS), "only failed tests keep their files"
+    assert done.stdout.count("LAST LINE") == 1, "a report shows only the logs of its own test"
 
 
 @pytest.mark.parametrize(("marker", "jobs"), [("", 2), pytest.param("pytestmark = pytest.mark.isolated('env')", 0, marks=pytest.mark.slow)])
@@ -150,7 +153,14 @@ def test_markers_select_tests_and_a_missing_tool_skips_outside_ci(tmp_path, opti
         def test_missing(): stage.need("no-such-tool")
     """, *options, QUICK=quick, CI="")
     assert done.returncode == 0, done.stdout
+    assert "no-such-tool not on the PATH" in done.stdout
     assert done.stdout.splitlines()[-1] == f"{passed} passed, 0 failed, 1 skipped"
+
+
+def test_a_missing_binary_fails_also_outside_ci(tmp_path):
+    done = run_pytest(tmp_path, "def test_one(server): pass", PADDOCK=str(tmp_path / "misspelled"), CI="")
+    assert done.returncode == 1, done.stdout
+    assert f"no server at {tmp_path}/misspelled" in done.stdout
 
 
 def test_a_selection_that_matches_no_test_fails(tmp_path):

@@ -82,7 +82,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, None, None]:
     stage.current = item.path.parent.name
     item.stash[STARTED] = time.monotonic()
     random.seed(SEED)
-    item.add_report_section("setup", "seed", f"SEED={SEED}")
+    item.add_report_section("setup", "environment", f"SEED={SEED} PADDOCK={stage.paddock_binary()}")
     yield from checked_phase()
 
 
@@ -140,6 +140,7 @@ def tmp_path(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
     request.node.add_report_section("setup", "tmp_path", str(path))
     failed_before = request.session.testsfailed
     yield path
+    failures.forget_logs(path)
     if request.session.testsfailed == failed_before and not request.config.getoption("keep"):
         shutil.rmtree(path, ignore_errors=True)
 
