@@ -282,7 +282,9 @@ impl Archiver<'_> {
 
     fn begin_at(&mut self, line: LineId, snapshot: LocalSnapshot) -> Result<()> {
         let zxid = snapshot.id.zxid;
-        let page = feed::read(&mut self.members, FeedCursor { zxid, head: None }, &mut self.silence_max);
+        // A failure discards the snapshot. The adaptive timeout would never grow here, because each attempt begins with a successful probe.
+        let mut silence_max = feed::SILENCE_MAX;
+        let page = feed::read(&mut self.members, FeedCursor { zxid, head: None }, &mut silence_max);
         let page = page.map_err(|failure| BackupError::Unavailable(failure.to_string()))?;
         let Some(mut tail) = LineTail::create(&self.store, line, FeedCursor { zxid, head: page.anchor }, page.copy.as_deref())? else {
             self.phase = ArchiverPhase::Joining;

@@ -12,7 +12,7 @@ use crate::ids::Zxid;
 
 /// The initial read timeout. It is short because it adds to the data lost in a disaster. It doubles when all members fail.
 pub(super) const SILENCE_FIRST: Duration = Duration::from_secs(4);
-const SILENCE_MAX: Duration = Duration::from_secs(64);
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(64);
 /// How long all members must lack the archive's last txn before a gap is declared. A follower may lag briefly.
 const GAP_WAIT: Duration = Duration::from_secs(3);
 /// Replaces `GAP_WAIT` while some members do not answer. The wait is limited, because no write is archived until a new timeline starts.
