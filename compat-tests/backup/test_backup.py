@@ -70,7 +70,7 @@ def under_load(server, folder, *source):
     return made, tree
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", [pytest.param("java", marks=pytest.mark.slow), "paddock"])
 def test_a_data_directory_backup_restores_to_any_transaction(tmp_path, kind):
     """With a history: the backup is restored to the transaction before a mistake too."""
     with Server(kind, tmp_path / "source", {"snapCount": SNAP_COUNT}) as server:
@@ -162,6 +162,7 @@ def test_a_member_that_requires_sasl_is_backed_up(kind: str, tmp_path: pathlib.P
         members.stop()
 
 
+@pytest.mark.slow
 def test_restores_reuse_no_epoch(tmp_path):
     """No epoch comes twice: neither one that followed the backup, nor one that followed an earlier restore of it."""
     members, epochs = Ensemble(["paddock", "paddock", "java"], tmp_path / "members"), []

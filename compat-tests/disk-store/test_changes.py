@@ -97,6 +97,7 @@ def test_purged_directory_is_refused_without_the_store(tmp_path, options):
     ledger.check(server.start())
 
 
+@pytest.mark.slow
 def test_a_mixed_ensemble_keeps_one_tree(tmp_path, options):
     """ZooKeeper and both stores. Each leader is killed, and gets a snapshot from the next."""
     members = stores.ensemble(tmp_path, ["paddock", "java", "paddock"], {"forceSnapshotSync": "true"})

@@ -9,7 +9,7 @@ import pytest
 from . import diagnosis
 from .incidents import INCIDENTS
 
-GATE = ("myid_missing", "follower_killed", "quorum_lost", "disk_nearly_full")
+GATE = ("myid_missing", "quorum_lost")
 
 
 @pytest.mark.parametrize("name", [name if name in GATE else pytest.param(name, marks=pytest.mark.long) for name in INCIDENTS])

@@ -16,7 +16,7 @@ pytestmark = pytest.mark.usefixtures("patient")
 
 
 @pytest.mark.parametrize(("way", "members", "count", "clients"), [
-    ("killed", 3, 4, 60), ("killed", 5, 4, 60), ("stopped", 3, 4, 60), ("transferred", 5, 4, 60),
+    ("killed", 3, 4, 60), pytest.param("killed", 5, 4, 60, marks=pytest.mark.slow), ("stopped", 3, 4, 60), ("transferred", 5, 4, 60),
     *(pytest.param(way, members, CHANGES, CLIENTS, marks=pytest.mark.long) for members in (3, 5) for way in rig.WAYS),
 ])
 def test_busy_clients_keep_their_connections(tmp_path, way, members, count, clients):

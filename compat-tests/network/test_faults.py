@@ -76,7 +76,7 @@ def test_commands_reach_the_server(dns, tmp_path, fault):
     assert "cannot resolve unknown.test: DNS has no address" in unknown.result().stderr
 
 
-@each_fault
+@pytest.mark.parametrize("fault", [pytest.param("address", marks=pytest.mark.slow), "name-server"])
 def test_an_agent_keeps_its_role_through_a_rolling_restart(dns, tmp_path, fault):
     ensemble = CustomEnsemble("paddock", tmp_path / "ensemble", settings={"tickTime": "2000"}).start()
     hooks = tmp_path / "hooks"

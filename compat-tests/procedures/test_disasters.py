@@ -291,7 +291,7 @@ def play(folder, is_dynamic, procedures, chance):
             site.verify()
 
 
-@pytest.mark.parametrize("is_dynamic", [False, True], ids=["static", "dynamic"])
+@pytest.mark.parametrize("is_dynamic", [False, pytest.param(True, marks=pytest.mark.slow)], ids=["static", "dynamic"])
 def test_each_procedure_ends_sessions_exactly_if_it_may_lose_writes(tmp_path, is_dynamic):
     play(tmp_path, is_dynamic, PROCEDURES, random)
 

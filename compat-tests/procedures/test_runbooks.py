@@ -22,7 +22,7 @@ from . import directories, machines, play, sequences, verdict
 
 CONTROLS = stage.WORK / "procedures-controls"
 # None of these seeds needs the released binary.
-GATE_SEEDS = {2, 12, 14, 19, 49}
+GATE_SEEDS = {2, 14, 49}
 SEEDS = sorted(GATE_SEEDS.union(range(1, int(os.environ.get("SEQUENCES", "20")) + 1)))
 
 

@@ -158,8 +158,10 @@ def test_both_shells_print_the_same_answers(transcripts):
     compare(transcripts.zkcli, transcripts.paddock, differences.SHELLS)
 
 
-@pytest.mark.parametrize(("kind", "reasons"), [("java", differences.OLDER_SERVER), ("paddock", differences.PADDOCK_SERVER)],
-                         ids=[OLDER, "paddock"])
+@pytest.mark.parametrize(("kind", "reasons"), [
+    pytest.param("java", differences.OLDER_SERVER, id=OLDER, marks=pytest.mark.slow),
+    pytest.param("paddock", differences.PADDOCK_SERVER, id="paddock"),
+])
 def test_other_servers_give_the_same_answers(tmp_path, transcripts, kind, reasons):
     other = Member(kind, tmp_path, version=OLDER).start()
     answers, _ = play(players.Paddock(other.address), other, transcripts.ends)

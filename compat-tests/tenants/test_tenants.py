@@ -346,6 +346,7 @@ def test_the_writes_through_a_zookeeper_follower_are_not_reordered(tmp_path):
         write_quietly()
 
 
+@pytest.mark.slow
 def test_the_writes_of_an_unlisted_zookeeper_observer_are_not_reordered(tmp_path):
     """The observer connects through a follower and no voter lists it, so the leader cannot know that a ZooKeeper server takes part."""
     ensemble = Observed(["paddock"] * 3, ["java"], tmp_path, {"maxSessionTimeout": "60000", "syncLimit": "20"})
