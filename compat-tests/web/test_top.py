@@ -133,12 +133,15 @@ def test_one_member_reports_the_load_of_all_and_names_missing_members(tmp_path):
 @pytest.mark.parametrize("released", [None, *RELEASED], ids=lambda path: "released" if path else "java")
 def test_a_member_that_cannot_report_load_is_named_and_not_disturbed(tmp_path, released):
     members = Ensemble(["paddock" if released else "java", "paddock", "paddock"], tmp_path, settings={"initLimit": "40", "syncLimit": "20"})
-    old, asked, _ = members.servers.values()
+    old, asked, other = members.servers.values()
     old.program = released
     asked.settings.update(admin_settings())
+    other.settings.update(admin_settings())
+    expected = {1: "unsupported", 2: "answered", 3: "answered"}
     try:
         members.start()
-        wait_slowly(lambda: states(asked) == {1: "unsupported", 2: "answered", 3: "answered"}, "the answers")
+        # The old server also logs the background queries of each member, until that member has found them to be unsupported.
+        wait_slowly(lambda: states(asked) == states(other) == expected, "the answers")
         before = old.log_text()
         for _ in range(3):
             assert "1 is missing: ZooKeeper and Paddock before 0.3.0 do not report load" in top(asked, "--by", "path")
