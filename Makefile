@@ -260,7 +260,7 @@ agent-recipes: build ## database copies, scheduled events, adoption and setup er
 
 .PHONY: agent-everyday
 agent-everyday: build ## 150 operator actions and faults on MariaDB and MySQL 8.4; TLS, new hosts, hung logs, adoption; as root, 30 minutes
-	$(AGENT_TESTS) -n 4 -k 'survives_maintenance or one_released_agent'
+	$(AGENT_TESTS) -n 4 -k 'survives_maintenance or released_agent'
 	$(AGENT_TESTS) -n 3 -k everyday_actions
 
 .PHONY: agent-procedures

@@ -358,7 +358,8 @@ def upgrade(network: Network, program: str) -> None:
     db2.start_agent()
     diverge(db2)
     db2.command("rebuild", "db")
-    assert "start or upgrade it" in db2.log()
+    copies = db2.log().count("by a physical copy")
+    assert copies, "the released agent sent no physical copy"
     lead(db2, db1)
     diverge(db1)
     db1.command("rebuild", "db")
@@ -371,6 +372,6 @@ def upgrade(network: Network, program: str) -> None:
     assert all(host.command("setup", "db").startswith("This database is set up.") for host in (db1, db2))
     diverge(db2)
     db2.command("rebuild", "db")
-    assert "by a physical copy" in db2.log()
+    assert db2.log().count("by a physical copy") > copies
     lead(db2, db1)
     assert {row for writer in writers for row, _ in list(writer.acknowledged)} <= db2.rows()
