@@ -2,6 +2,7 @@
 
     lost_syn.py FOLDER KIND,KIND,KIND      within the namespaces of names.NAMESPACE
 """
+import contextlib
 import pathlib
 import subprocess
 import sys
@@ -31,12 +32,20 @@ def syns_to(port):
     return f"{len(steps)}," + ",".join(" ".join(map(str, step)) for step in steps)
 
 
-def waits_for_answer(ports):
-    """Whether a connection to one of these ports has sent its first packet, and got no answer."""
+def open_files(server):
+    names = set()
+    for descriptor in pathlib.Path(f"/proc/{server.pid}/fd").glob("*"):
+        with contextlib.suppress(FileNotFoundError):
+            names.add(str(descriptor.readlink()))
+    return names
+
+
+def waits_for_answer(server, ports):
+    """Whether a connection from `server` to one of these ports has sent its first packet, and got no answer."""
     for table in ("/proc/self/net/tcp", "/proc/self/net/tcp6"):
         for line in pathlib.Path(table).read_text().splitlines()[1:]:
-            _, _, remote, state, *_ = line.split()
-            if state == SYN_SENT and int(remote.rpartition(":")[2], 16) in ports:
+            _, _, remote, state, _, _, _, _, _, inode, *_ = line.split()
+            if state == SYN_SENT and int(remote.rpartition(":")[2], 16) in ports and f"socket:[{inode}]" in open_files(server):
                 return True
     return False
 
@@ -48,7 +57,8 @@ def lose_one_syn(ensemble, launched):
         subprocess.run([*FILTER, "bytecode", syns_to(port)], check=True)
     for sid in launched:
         ensemble.servers[sid].launch()
-    wait_for(lambda: waits_for_answer(ports), "a connection to the leader")
+    # The servers that already run also connect to these ports, for their connection checks.
+    wait_for(lambda: any(waits_for_answer(ensemble.servers[sid], ports) for sid in launched), "a connection to the leader")
     subprocess.run(["tc", "filter", "delete", "dev", "lo", "ingress"], check=True)
     began = time.monotonic()
     ensemble.wait_all_serving()
