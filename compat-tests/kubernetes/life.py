@@ -134,7 +134,7 @@ def logins_and_key_stores(space: Space) -> None:
     assert "written" in shell_from_outside(service, "--sasl-user=alice", f"--sasl-password={password}", "ls", "/").stdout
     for refused in ([], ["--sasl-user=alice", "--sasl-password=second"]):
         assert shell_from_outside(service, *refused, "ls", "/").returncode != 0
-    space.run("helm", "uninstall", "guarded", "--wait", "--cascade=foreground")
+    space.uninstall("guarded")
 
     store = node.write_secret(space.folder, f"DNS:stores-paddock.{space.domain}").jks()
     space.run("keytool", "-importcert", "-noprompt", "-file", "ca.crt", "-keystore", "trust", "-storepass", "trusted")

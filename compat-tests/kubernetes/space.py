@@ -54,6 +54,11 @@ class Space:
     def wait(self, what: str, condition):
         return wait_for(condition, what, SECONDS, pause=1)
 
+    def uninstall(self, release: str) -> None:
+        """Removes the namespace's only release. Helm's own --wait can return, or fail, while the StatefulSet still waits for its pods."""
+        self.run("helm", "uninstall", release, "--cascade=foreground")
+        self.wait("the end of the StatefulSet", lambda: not self.items("statefulsets", "apis/apps/v1"))
+
     def wait_ready(self, count: int) -> None:
         """Until the StatefulSet has this many pods, all of them of its newest revision and ready."""
         def is_done() -> bool:

@@ -182,9 +182,7 @@ def after_uninstall(space: Space) -> None:
     """Only the claims are left of Bitnami's release."""
     install_bitnami(space, "3.9.3", replicaCount=3, dataLogDir="/datalog")
     with writer.writing(space, NAME) as client:
-        space.run("helm", "uninstall", "zk", "--wait", "--cascade=foreground")
-        # Helm may return while the StatefulSet still waits for its pods.
-        space.wait("the end of the StatefulSet", lambda: not space.run("kubectl", "get", "statefulsets", "--output=name").strip())
+        space.uninstall("zk")
         assert_refused(space, "install", {
             f"data-{NAME}-0": [],
             "add -f from-bitnami.yaml": [f"--set=fullnameOverride={NAME}"],
