@@ -16,7 +16,8 @@ from testkit.deployment import commands, engine
 from . import anonymous_volumes, containers, release_site, service, test_release, test_rpm_package, tutorials
 from .platforms import STORES, Platforms
 
-BUILD_SECONDS = 7200
+# The six optimized builds take about 90 minutes on two idle cores.
+BUILD_SECONDS = 4 * 3600
 IS_GIVEN = "PADDOCK" in os.environ
 
 pytestmark = pytest.mark.long
