@@ -12,7 +12,7 @@ import subprocess
 import sys
 import threading
 import urllib.request
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import measure
@@ -98,8 +98,8 @@ class Store(Contender):
     def fill(self, keys: int) -> None: ...
 
     @abc.abstractmethod
-    def longest_gap_ms(self, addresses: list[str], seconds: float) -> float:
-        """Writes through these members, and returns the longest time without an acknowledgement."""
+    def longest_gap_ms(self, addresses: list[str], seconds: float, fault: Callable[[], None]) -> float:
+        """Writes through these members, calls `fault` after a second, and returns the longest time without an acknowledgement."""
 
 
 class Keeper(Store):
@@ -136,9 +136,20 @@ class Keeper(Store):
     def fill(self, keys: int) -> None:
         measure.keep_znodes(self.members[0], keys)
 
-    def longest_gap_ms(self, addresses: list[str], seconds: float) -> float:
+    def longest_gap_ms(self, addresses: list[str], seconds: float, fault: Callable[[], None]) -> float:
         command = [stage.paddock_binary(), "bench", "failover", ",".join(addresses), "--json", "-d", f"{seconds}s", "--warm-up", "0s"]
-        return float(json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)["longest_silence_ms"])
+        with subprocess.Popen([*command, "--progress"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as generator:
+            # The generator tolerates a fault only after it has created its znodes, which a restarted JVM can delay.
+            messages = []
+            for line in generator.stderr or ():
+                messages.append(line)
+                if "ops/s" in line:
+                    fault()
+                    break
+            result, later_messages = generator.communicate()
+        if generator.returncode != 0:
+            raise measure.BenchFailed(f"failover of {self.members[0].kind}: {''.join(messages)}{later_messages}")
+        return float(json.loads(result)["longest_silence_ms"])
 
 
 @functools.cache
@@ -215,8 +226,12 @@ class Etcd(Store):
     def fill(self, keys: int) -> None:
         self.generate(self.addresses, "fill", "-k", keys)
 
-    def longest_gap_ms(self, addresses: list[str], seconds: float) -> float:
-        return float(self.generate(addresses, "failover", "-c", 8, "-o", 1, "-d", f"{seconds}s")["longest_gap_ms"])
+    def longest_gap_ms(self, addresses: list[str], seconds: float, fault: Callable[[], None]) -> float:
+        timer = threading.Timer(1, fault)
+        timer.start()
+        result = self.generate(addresses, "failover", "-c", 8, "-o", 1, "-d", f"{seconds}s")
+        timer.join()
+        return float(result["longest_gap_ms"])
 
 
 class SocketsOnly(Contender):
@@ -241,10 +256,8 @@ class SocketsOnly(Contender):
 def kill_leader(store: Store) -> list[float]:
     """Kills and restarts the leader. Returns the longest time without an acknowledged write, in ms."""
     leader = store.leader()
-    killer = threading.Timer(1, store.kill, [leader])
-    killer.start()
-    gap_ms = store.longest_gap_ms([address for member, address in enumerate(store.addresses) if member != leader], 4)
-    killer.join()
+    followers = [address for member, address in enumerate(store.addresses) if member != leader]
+    gap_ms = store.longest_gap_ms(followers, 4, lambda: store.kill(leader))
     store.start(leader)
     return [gap_ms]
 
