@@ -111,6 +111,10 @@ pub trait Effects {
         false
     }
 
+    /// Reports that the replica starts or restarts a handshake. From now on, the end of the role must close the connection, unless
+    /// [`Self::hold_handshake`] is called first.
+    fn begin_handshake(&mut self, _connection: ConnectionId) {}
+
     /// Keeps a connection open through a leader change so that its handshake can restart. Any unsent handshake response must be dropped.
     fn hold_handshake(&mut self, _connection: ConnectionId) {}
 
@@ -128,7 +132,7 @@ pub trait Effects {
         self.close(connection);
     }
 
-    /// Closes all connections that are not suspended, including those that are still in their handshake.
+    /// Closes all connections that are not suspended, including those whose handshake has begun and is not held.
     fn close_all(&mut self, _cause: CloseCause) {}
 
     /// A session has expired.

@@ -62,6 +62,9 @@ impl Replica {
     }
 
     pub(super) fn handle_one(&mut self, input: Input, step: &mut Step<'_, impl Effects>) {
+        if let Input::OpenSession { connection, .. } | Input::ResumeSession { connection, .. } = input {
+            step.effects.begin_handshake(connection);
+        }
         match input {
             Input::Request(request) => self.request(request, step),
             Input::OpenSession { connection, .. } | Input::ResumeSession { connection, .. }

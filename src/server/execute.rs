@@ -338,6 +338,12 @@ impl Effects for Execute<'_> {
         self.node.table.get(connection).is_some_and(|connection| connection.is_opening())
     }
 
+    fn begin_handshake(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.node.table.get(id) {
+            connection.begin_handshake();
+        }
+    }
+
     fn hold_handshake(&mut self, id: ConnectionId) {
         self.opened.retain(|&(opened, _)| opened != id);
         self.with(id, Connection::hold_handshake);
@@ -369,7 +375,8 @@ impl Effects for Execute<'_> {
     fn close_all(&mut self, cause: CloseCause) {
         self.node.audit.abandon_unsuspended_writes();
         for connection in self.node.table.all() {
-            if connection.end_service() {
+            // The replica cannot have held a handshake that is still in its input queue. It holds or closes that handshake on receipt.
+            if connection.is_known_to_replica() && connection.end_service() {
                 self.node.stats.metrics.connections_closed[cause as usize].inc();
                 self.closed.push(connection);
             }
@@ -390,5 +397,85 @@ impl Effects for Execute<'_> {
             self.node.stats.count_digest_mismatch();
             tracing::error!(%zxid, expected, got, "digest mismatch");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+    use std::net::{SocketAddr, TcpStream};
+
+    use tokio::runtime::Runtime;
+
+    use super::*;
+    use crate::admin::{FourLetterWords, Word};
+    use crate::config::Settings;
+    use crate::net::{self, Context};
+    use crate::server::settings;
+    use crate::server::testing::TestNode;
+
+    struct NoWords;
+
+    impl FourLetterWords for NoWords {
+        fn allows(&self, _: Word) -> bool {
+            false
+        }
+
+        fn answer(&self, _: Word, _: Option<[u8; 8]>) -> Vec<u8> {
+            Vec::new()
+        }
+    }
+
+    fn listen(TestNode { node, dir, .. }: &TestNode, runtime: &Runtime) -> SocketAddr {
+        let _entered = runtime.enter();
+        let context = Context::new(
+            Arc::clone(&node.shared),
+            Arc::clone(node) as _,
+            Arc::new(NoWords),
+            Arc::clone(&node.table),
+            Arc::clone(&node.stats),
+            settings::net(&Settings::embedded_default(dir.path())),
+            node.clock.monotonic(),
+        );
+        let listener = net::reserve(([127, 0, 0, 1], 0).into()).and_then(|port| port.listen(1)).expect("a free port");
+        let address = listener.address().expect("bound");
+        runtime.spawn(listener.accept(Arc::new(context)));
+        address
+    }
+
+    fn wait_until(is_done: impl Fn() -> bool) {
+        let began = Instant::now();
+        while !is_done() {
+            assert!(began.elapsed() < Duration::from_secs(60), "the handshake makes no progress");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// The node has no log thread, so the handshake is never answered.
+    #[test]
+    fn the_end_of_a_role_closes_only_the_handshakes_that_the_role_has_begun() {
+        let runtime = Runtime::new().expect("threads");
+        let server = TestNode::standalone();
+        let node = &server.node;
+        let mut client = TcpStream::connect(listen(&server, &runtime)).expect("the port is open");
+        let connection = node.with_replica(|_| {
+            let connect_request = [&28_u32.to_be_bytes()[..], &[0; 28]].concat();
+            client.write_all(&connect_request).expect("connected");
+            wait_until(|| node.inbox_count() == 1);
+            let connection = node.table.all().remove(0);
+            Execute::new(node, 0).close_all(CloseCause::NotKept);
+            assert!(connection.is_opening(), "a queued handshake stays open");
+            connection
+        });
+        wait_until(|| connection.is_known_to_replica());
+        node.with_replica(|_| {
+            let mut effects = Execute::new(node, 0);
+            effects.hold_handshake(connection.id());
+            effects.close_all(CloseCause::NotKept);
+            assert!(connection.is_opening(), "a held handshake stays open");
+            effects.begin_handshake(connection.id());
+            effects.close_all(CloseCause::NotKept);
+            assert!(!connection.is_opening(), "a restarted handshake is no longer held");
+        });
     }
 }

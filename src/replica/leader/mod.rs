@@ -354,9 +354,10 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
     }
 
     fn resume_confirmed(&mut self, claim: &Claim) {
-        // A server that has just lost its leadership no longer knows which sessions are alive.
+        // A server that has just lost its leadership no longer knows which sessions are alive. The end of its role will hold or close
+        // the handshake.
         if !self.common.zab.can_propose() {
-            return self.step.effects.close(claim.connection);
+            return;
         }
         if !self.common.check_claim(claim, self.step) {
             return;

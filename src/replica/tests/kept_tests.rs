@@ -2,7 +2,7 @@
 
 use jute::Encode;
 
-use super::testing::{Ensemble, TICK_MS, Told, connection};
+use super::testing::{Ensemble, TICK_MS, Told, connection, resumption};
 use crate::ids::ServerId;
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{CreateRequest, SyncRequest};
@@ -115,6 +115,27 @@ fn a_leader_that_can_no_longer_propose_leaves_requests_to_the_next() {
     ensemble.advance(6 * TICK_MS);
     assert!(ensemble.goes_on(0, 1));
     assert!(matches!(ensemble.told(0, 1), [Told::Done(1), Told::Failed(2, _), Told::Done(3)]), "{:?}", ensemble.told(0, 1));
+}
+
+#[test]
+fn a_leader_that_can_no_longer_propose_holds_handshakes_until_the_next_leader_or_a_timeout() {
+    for finds_leader in [true, false] {
+        let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
+        let session = ensemble.open(1, 1, TIMEOUT_MS).id();
+        let links = [2, 3].map(|sid| ensemble.nodes[0].replica.learner_link(ServerId(sid)).expect("it follows"));
+        let mut inputs = Vec::from(links.map(|link| Input::Zab(zab::Input::LearnerDisconnected(link))));
+        inputs.push(resumption(2, session, TIMEOUT_MS));
+        inputs.push(Input::OpenSession { connection: connection(3), timeout_ms: TIMEOUT_MS, takes_read_only: false });
+        if !finds_leader {
+            ensemble.isolated.insert(0);
+        }
+        ensemble.turn(0, inputs);
+        ensemble.advance(1000 + TICK_MS);
+        let outside = &ensemble.nodes[0].outside;
+        for client in [2, 3].map(connection) {
+            assert_eq!((outside.open.contains_key(&client), outside.closed.contains(&client)), (finds_leader, !finds_leader), "{client:?}");
+        }
+    }
 }
 
 #[test]

@@ -49,6 +49,8 @@ pub(super) struct Outside {
     /// The op codes of the create results in the last multi.
     pub(super) created_parts: Vec<OpCode>,
     pub(super) open: BTreeMap<ConnectionId, Arc<SessionCell>>,
+    /// The unanswered handshakes, and whether each is held through a leader change.
+    handshakes: BTreeMap<ConnectionId, bool>,
     pub(super) refused: BTreeSet<ConnectionId>,
     pub(super) closed: BTreeSet<ConnectionId>,
     pub(super) suspended: BTreeSet<ConnectionId>,
@@ -77,6 +79,10 @@ impl Effects for Outside {
     }
 
     fn role_changed(&mut self, change: RoleChange) {
+        if !matches!(change, RoleChange::Discovered { .. } | RoleChange::Serving { .. }) {
+            self.closed.extend(self.handshakes.iter().filter(|(_, is_held)| !**is_held).map(|(connection, _)| *connection));
+            self.handshakes.retain(|_, is_held| *is_held);
+        }
         self.is_read_only = false;
         self.serving = if let RoleChange::Serving { state, .. } = change { Some(state) } else { None };
         self.outputs.push(Output::Role(change));
@@ -103,6 +109,7 @@ impl Effects for Outside {
     fn event(&mut self, _: &[Watcher], _: Zxid, _: EventType, _: &str, _: &AclList) {}
 
     fn session_opened(&mut self, connection: ConnectionId, session: Arc<SessionCell>) {
+        self.handshakes.remove(&connection);
         self.open.insert(connection, session);
     }
 
@@ -111,11 +118,25 @@ impl Effects for Outside {
     }
 
     fn session_refused(&mut self, connection: ConnectionId) {
+        self.handshakes.remove(&connection);
         self.refused.insert(connection);
     }
 
     fn close(&mut self, connection: ConnectionId) {
+        self.handshakes.remove(&connection);
         self.closed.insert(connection);
+    }
+
+    fn is_opening(&self, connection: ConnectionId) -> bool {
+        self.handshakes.contains_key(&connection)
+    }
+
+    fn begin_handshake(&mut self, connection: ConnectionId) {
+        self.handshakes.insert(connection, false);
+    }
+
+    fn hold_handshake(&mut self, connection: ConnectionId) {
+        self.handshakes.insert(connection, true);
     }
 
     fn suspend(&mut self, connection: ConnectionId) {

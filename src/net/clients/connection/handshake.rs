@@ -27,7 +27,38 @@ pub(super) enum SlowWord {
     Started,
 }
 
+/// What the replica has done with the client's ConnectRequest. Changes only under the replica lock.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Handshake {
+    /// The request has not arrived, or is still in the replica's input queue.
+    Unseen,
+    /// The replica's current role is handling the request, or has answered it.
+    Begun,
+    /// The request waits until the next leader is established.
+    Held,
+}
+
 impl Connection {
+    /// Whether the replica is still creating or resuming this connection's session.
+    pub(crate) fn is_opening(&self) -> bool {
+        self.state.lock().phase == Phase::Connecting
+    }
+
+    /// Whether the replica has taken this connection's ConnectRequest from its input queue.
+    pub(crate) fn is_known_to_replica(&self) -> bool {
+        self.state.lock().handshake != Handshake::Unseen
+    }
+
+    /// Records that the replica has started or restarted the handshake.
+    pub(crate) fn begin_handshake(&self) {
+        self.state.lock().handshake = Handshake::Begun;
+    }
+
+    /// Keeps a connection whose session is still being opened from being closed by a leader change.
+    pub(crate) fn hold_handshake(&self) {
+        self.state.lock().handshake = Handshake::Held;
+    }
+
     /// Answers a four-letter word, if the connection begins with one.
     pub(super) fn four_letter_word(&self, bytes: &[u8]) -> FirstMessage {
         let Some((first, rest)) = bytes.split_first_chunk::<4>() else { return FirstMessage::Incomplete };

@@ -60,7 +60,7 @@ use crate::tree::store::NodeId;
 use crate::tree::watch::WatchExcess;
 use diagnosis::LargeReply;
 use disk_wait::DiskWait;
-use handshake::SlowWord;
+use handshake::{Handshake, SlowWord};
 use memory::MemoryShares;
 use pause::Pause;
 use socket::ClientSocket;
@@ -118,8 +118,7 @@ pub(super) struct State {
     pause: Option<Pause>,
     /// Whether the connection is being kept open during a leader change. It executes no requests and holds back new output meanwhile.
     is_suspended: bool,
-    /// Whether the handshake is being kept waiting until the next leader is established.
-    is_handshake_held: bool,
+    handshake: Handshake,
     /// When the client was last known to be alive, on the monotonic clock.
     heard_ms: i64,
     /// The bytes read under each top-level znode, batched for the `read_per_namespace` metric.
@@ -169,7 +168,7 @@ impl Connection {
             stats: ConnectionStats::new(established_ms),
             pause: None,
             is_suspended: false,
-            is_handshake_held: false,
+            handshake: Handshake::Unseen,
             heard_ms: 0,
             namespaces: Namespaces::new(Direction::Read),
             slow_word: None,
@@ -239,7 +238,7 @@ impl Connection {
         state.stats.sent += 1;
         state.session = Some(session);
         state.phase = Phase::Open;
-        state.is_handshake_held = false;
+        state.handshake = Handshake::Begun;
         state.heard(self.context.now_ms());
         self.resume(&mut state, Pause::Handshake);
         drop(state);
@@ -270,7 +269,7 @@ impl Connection {
     /// during a leader change. Returns true if it closed the connection; the caller must then call [`Self::leave`].
     pub fn end_service(&self) -> bool {
         let mut state = self.state.lock();
-        if state.is_suspended || state.is_handshake_held || !matches!(state.phase, Phase::Connecting | Phase::Open) {
+        if state.is_suspended || state.handshake == Handshake::Held || !matches!(state.phase, Phase::Connecting | Phase::Open) {
             return false;
         }
         state.phase = Phase::Closed;

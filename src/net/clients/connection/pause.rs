@@ -69,16 +69,6 @@ impl Connection {
         state.phase == Phase::Open
     }
 
-    /// Whether the replica is still creating or resuming this connection's session.
-    pub(crate) fn is_opening(&self) -> bool {
-        self.state.lock().phase == Phase::Connecting
-    }
-
-    /// Keeps a connection whose session is still being opened from being closed by a leader change.
-    pub(crate) fn hold_handshake(&self) {
-        self.state.lock().is_handshake_held = true;
-    }
-
     /// Resumes a connection that was suspended for a leader change. The caller must then call [`Self::flush`] to send the held-back output.
     pub fn unsuspend(&self) {
         let mut state = self.state.lock();
