@@ -77,6 +77,11 @@ def is_open(port: int) -> bool:
     return False
 
 
+def all_members_are_up(log: pathlib.Path) -> bool:
+    text = log.read_text()
+    return text.count(" is DOWN") == text.count(" is UP")
+
+
 def test_a_rolling_restart_behind_haproxy_fails_no_session(tmp_path: pathlib.Path) -> None:
     root = debian.unpacked("haproxy", "haproxy", "liblua5.3-0", "libopentracing-c-wrapper0", "libopentracing1")
     ensemble = Ensemble("paddock", tmp_path, settings={"tickTime": "2000", "maxSessionTimeout": str(SESSION_MS)}).start()
@@ -91,6 +96,8 @@ def test_a_rolling_restart_behind_haproxy_fails_no_session(tmp_path: pathlib.Pat
         server.restart()
         enough = clients.opened + 20
         wait_for(lambda enough=enough: clients.opened >= enough or clients.failures, "new sessions")
+        # HAProxy needs two checks to use a member again. Faster restarts could leave it without any member.
+        wait_for(lambda: all_members_are_up(tmp_path / "haproxy.log"), "HAProxy's check of the restarted member")
     wait_for(lambda: clients.moved >= CLIENTS or clients.failures, "a reconnect of each client", 120)
     clients.end()
     print(f"       {clients.opened} new sessions, {clients.moved} reconnects, {len(clients.failures)} failures")
