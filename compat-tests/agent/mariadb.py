@@ -21,7 +21,7 @@ NEEDED = {
 SMALL = "innodb-buffer-pool-size=32M\ninnodb-use-native-aio=0\nskip-name-resolve\nmax-connect-errors=1000000\n"
 OWN = {
     "mariadb": "innodb-log-file-size=8M\n",
-    "mysql": "innodb-redo-log-capacity=8M\nmysqlx=OFF\nsecure-file-priv=NULL\ninnodb-doublewrite=OFF\n"
+    "mysql": "innodb-redo-log-capacity=8M\nmysqlx=OFF\nsecure-file-priv=NULL\n"
              "performance-schema-digests-size=0\nperformance-schema-error-size=0\n",
 }
 # Without a password, since PyMySQL needs a further package for that of MySQL.
