@@ -25,6 +25,8 @@ struct Run {
     world: World,
     /// The sessions that a server has opened or resumed for a client.
     opened: BTreeSet<SessionId>,
+    /// How many clients were told that their session has expired.
+    refused: usize,
     next_slot: u32,
 }
 
@@ -33,7 +35,7 @@ impl Run {
     fn start(seed: u64) -> (Self, Vec<SessionId>) {
         let mut world = World::with_health(seed, Variant { changes: false, has_disk_stores: false, has_harm: true }, false);
         world.local_sessions = LocalSessions::Off;
-        let mut run = Self { world, opened: BTreeSet::new(), next_slot: 0 };
+        let mut run = Self { world, opened: BTreeSet::new(), refused: 0, next_slot: 0 };
         run.start_all();
         run.settle();
         for _ in 0..SESSION_COUNT {
@@ -94,6 +96,7 @@ impl Run {
     fn pass(&mut self, ms: i64) {
         let until = self.world.now + ms;
         while let Some(event) = self.world.run_until(until) {
+            self.refused += usize::from(matches!(event, Event::Client { told: Told::Refused, .. }));
             if let Event::Client { connection, told: Told::Opened(cell) } = event {
                 self.opened.insert(cell.id());
                 if connection.slot as usize <= SESSION_COUNT && connection.slot.is_multiple_of(2) {
@@ -161,6 +164,7 @@ fn a_lock_outlasts_the_loss_of_a_quorum_until_its_holder_reconnects_or_times_out
     run.resume(&holders[1..]);
     run.pass(i64::from(TIMEOUT_MS) - 5000);
     assert_eq!(run.world.sessions(0).1, holders[..1]);
+    assert_eq!(run.refused, holders.len() - 1, "each holder is told, also by the leader");
     run.pass(5000);
     assert_eq!(run.world.sessions(0), (Vec::new(), Vec::new()));
     assert_eq!(run.opened, BTreeSet::new());

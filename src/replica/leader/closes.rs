@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::propose::{RequestId, Requester};
 use super::{LeaderTurn, Origin};
-use crate::ids::{SessionId, Zxid};
+use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::replica::effects::Effects;
 use crate::replica::input::Request;
@@ -42,6 +42,8 @@ struct QueuedClose {
     cause: Cause,
     /// The learners that have asked whether the session is alive.
     validations: Vec<LinkId>,
+    /// The connection to this server on which the client tries to resume the session.
+    handshake: Option<ConnectionId>,
 }
 
 /// The closes that are not proposed yet, and the packets that wait behind them.
@@ -74,7 +76,7 @@ impl Closes {
     pub(super) fn push(&mut self, session: SessionId, cause: Cause) {
         let queue = if matches!(cause, Cause::Expiry) { &mut self.expired } else { &mut self.requested };
         queue.push_back(session);
-        let earlier = self.queued.insert(session, QueuedClose { cause, validations: Vec::new() });
+        let earlier = self.queued.insert(session, QueuedClose { cause, validations: Vec::new(), handshake: None });
         debug_assert!(earlier.is_none(), "a session has at most one queued close");
     }
 
@@ -83,6 +85,11 @@ impl Closes {
         let Some(close) = self.queued.get_mut(&session) else { return false };
         close.validations.push(link);
         true
+    }
+
+    /// Postpones the answer to a client's handshake until the session's queued close is applied.
+    pub(super) fn hold_handshake(&mut self, session: SessionId, connection: ConnectionId) {
+        self.queued.entry(session).and_modify(|close| close.handshake = Some(connection));
     }
 
     /// The sessions whose clients are waiting to reconnect, because their REVALIDATE is among the held packets.
@@ -225,6 +232,9 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
                 self.leading.push(self.common.zab.next_zxid(), Origin::Request(*request));
             }
             Cause::Request(cxid) => id.cxid = cxid,
+        }
+        if let Some(connection) = close.handshake {
+            self.leading.push(self.common.zab.next_zxid(), Origin::SessionExpired(connection));
         }
         self.propose_write(id, Requester::SERVER, Write::CloseSession);
         for link in close.validations {

@@ -92,11 +92,14 @@ impl<E> LeaderTurn<'_, '_, E> {
         }
     }
 
-    pub(super) fn close_if_revoked(&mut self, session: SessionId) {
-        if self.leading.revoked.remove(&session).is_some() {
+    /// Queues the close of a revoked session. Returns whether the session was revoked.
+    pub(super) fn close_if_revoked(&mut self, session: SessionId) -> bool {
+        let is_revoked = self.leading.revoked.remove(&session).is_some();
+        if is_revoked {
             self.queue_expiry(session);
             self.queue_expiry(counterpart(session));
         }
+        is_revoked
     }
 
     fn queue_expiry(&mut self, session: SessionId) {

@@ -51,6 +51,8 @@ pub(super) enum Origin {
         /// The session.
         session: Arc<SessionCell>,
     },
+    /// The handshake response for a session that the txn closes.
+    SessionExpired(ConnectionId),
 }
 
 /// An action that waits until a quorum confirms that this server is still the leader. A deposed leader would serve stale data, and would
@@ -111,7 +113,7 @@ impl Leading {
             match origin {
                 Origin::Request(request) => unanswered.push((request, Awaits::Txn { is_ephemeral_of_local: false })),
                 Origin::WithoutTxn(request, reply) => unanswered.push((request, Awaits::Predecessor(reply))),
-                Origin::OpenSession { connection, .. } => drop(handshakes.insert(connection)),
+                Origin::OpenSession { connection, .. } | Origin::SessionExpired(connection) => drop(handshakes.insert(connection)),
             }
         }
         (unanswered, self.closes.into_requests().chain(self.too_late).collect(), handshakes)
@@ -145,6 +147,7 @@ impl Leading {
                     super::apply::answer_write(view, &request, applied, effects);
                 }
                 Origin::WithoutTxn(request, reply) => effects.reply(view, request.connection, request.xid, &reply.applied()),
+                Origin::SessionExpired(connection) => effects.session_refused(connection),
                 Origin::OpenSession { connection, session } => {
                     debug_assert_eq!(due, zxid, "a session is open when its own txn is applied");
                     effects.session_opened(connection, session);
@@ -362,7 +365,10 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
         if !self.common.check_claim(claim, self.step) {
             return;
         }
-        self.close_if_revoked(claim.session);
+        if self.close_if_revoked(claim.session) {
+            // The close frees the session's locks before its timeout, so the client must learn of the expiry at the same moment.
+            return self.leading.closes.hold_handshake(claim.session, claim.connection);
+        }
         let sessions = &mut self.common.sessions;
         match sessions.get(claim.session).map(Arc::clone) {
             // The closeSession may never be committed, so the client must not be told that its session expired. It will retry.
