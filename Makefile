@@ -168,7 +168,7 @@ sim: ## simulates ensembles of Zab state machines, with SEEDS (20000) seeds
 
 .PHONY: recovery-model
 recovery-model: ## the exhaustive model of the recovery rules, with up to five voters
-	MODEL_LARGE=1 $(CARGO) test --release --locked --lib eligibility::model_tests -- --nocapture
+	MODEL_LARGE=1 $(CARGO) test --release --locked --lib model_tests -- --nocapture
 
 sim-replicas: ## simulates ensembles of complete replicas with clients, with REPLICA_SEEDS (1000) seeds
 	REPLICA_FIRST_SEED=$${REPLICA_FIRST_SEED:-$$(date +%s)} REPLICA_SEEDS=$(REPLICA_SEEDS) $(CARGO) test --release --locked --test replicas -- --nocapture

@@ -11,7 +11,7 @@ use super::args::DataPaths;
 use super::folder;
 use crate::ids::Epoch;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};
-use crate::storage::restored_epoch::{beyond_lost_history, next_step};
+use crate::storage::restored_epoch::{beyond_lost_history, next_step, of_repeated_restore};
 use crate::storage::{RealFileSystem, list_logs, list_snapshots, whole_file};
 
 /// The file that lists the last restore's epoch, followed by one line for each data directory restored with that epoch.
@@ -38,7 +38,7 @@ impl NewEpoch {
         let own = name_of(target);
         let mut targets = lines.collect::<Vec<_>>();
         // A directory that is already listed starts a new restore. An unlisted directory is another member of the listed restore.
-        let by_list = if targets.contains(&own.as_str()) { next_step(listed) } else { listed };
+        let by_list = if targets.contains(&own.as_str()) { of_repeated_restore(listed, now_ms) } else { listed };
         let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(next_step(moved_away(&target.data_dir)));
         if epoch != listed {
             targets.clear();

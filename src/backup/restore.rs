@@ -28,8 +28,9 @@ use crate::history::records::quoted;
 use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, WAITING_NAME};
-use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError, loss_record};
+use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError, loss_record, restore_record};
 use crate::times;
+use crate::zab::{RestoreRecord, TreeDigest};
 
 /// The folder in the data directory in which the new database is prepared.
 const TEMPORARY: &str = "paddock-restore.tmp";
@@ -299,6 +300,11 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, ta
         state.write(at, &prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;
         loss_record::store(&RealFileSystem, &prepared.snap_dir, (!keeps_sessions).then_some(at))?;
+        if !keeps_sessions {
+            let data = TreeDigest { zxid: at, value: expected.digest };
+            let record = RestoreRecord::new(data, Epoch(epochs.current.unwrap_or(0)), now_ms());
+            restore_record::store(&RealFileSystem, &prepared.snap_dir, &record)?;
+        }
         let found = summarize(&prepared, expected.last)?;
         if found != expected {
             return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));

@@ -15,12 +15,14 @@ use super::store::dir::Generation;
 use super::store::flush_due::FlushDue;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::divergence;
-use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH, SOLE_EPOCH};
+use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::kept_files::Keeping;
+use crate::storage::ran_alone::{self, RanAlone};
 use crate::storage::{
     Checkpoint, Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog,
-    kept_files, loss_record, rebuild, remove_if_there, truncate, truncate_and_rebuild,
+    kept_files, loss_record, rebuild, restore_record, truncate, truncate_and_rebuild,
 };
+use crate::zab::RestoreRecord;
 
 /// With a disk store, snapshots up to this size are scheduled by `snapCount` alone.
 const SMALL_SNAPSHOT_BYTES: u64 = 64 << 20;
@@ -252,14 +254,13 @@ impl Journal {
         loss_record::store(self.fs.as_ref(), &self.options.snap_dir, record)
     }
 
-    /// Records the epoch in which this server is the only voter. `None` removes the record.
-    pub(crate) fn store_sole_epoch(&self, epoch: Option<Epoch>) -> Result<(), StorageError> {
-        let fs = self.fs.as_ref();
-        let dir = &self.options.snap_dir;
-        match epoch {
-            Some(epoch) => epoch_file::write(fs, dir, SOLE_EPOCH, epoch.0),
-            None => remove_if_there(fs, dir, SOLE_EPOCH).map(drop),
-        }
+    pub(crate) fn store_restore(&self, record: &RestoreRecord) -> Result<(), StorageError> {
+        restore_record::store(self.fs.as_ref(), &self.options.snap_dir, record)
+    }
+
+    /// Records the epoch in which this server runs without other voters. `None` removes the record.
+    pub(crate) fn store_ran_alone(&self, epoch: Option<Epoch>) -> Result<(), StorageError> {
+        ran_alone::store(self.fs.as_ref(), &self.options.snap_dir, epoch.map(|epoch| RanAlone { epoch, was_voter: self.options.is_member }))
     }
 
     /// Replaces the whole durable history by a received snapshot, and returns its state. No snapshot may be in progress.
@@ -350,7 +351,7 @@ impl Journal {
             self.store_loss(Some(zxid))?;
             self.replace(restored, generation)?;
             if !self.options.is_member {
-                epoch_file::write(self.fs.as_ref(), &self.options.snap_dir, epoch_file::STANDALONE_EPOCH, zxid.epoch().0)?;
+                self.store_ran_alone(Some(zxid.epoch()))?;
             }
         }
         Ok(kept)

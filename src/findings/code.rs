@@ -76,6 +76,9 @@ codes! {
     LeaderDistant "leader-distant" Outage,
     FrequentElections "frequent-elections" Symptom,
     NoQuorum "no-quorum" Outage,
+    // Past events that may have cost data.
+    RestoreReplaced "restore-replaced" Fault,
+    DataLoss "data-loss" Fault,
     // Clients.
     ConnectionLimit "connection-limit" Failure,
     RequestTooLarge "request-too-large" Failure,

@@ -322,9 +322,14 @@ impl Replica {
         self.common.zab.note_loss(record);
     }
 
-    /// Tells Zab that this member last served as a standalone server. Call it before the first input.
-    pub(crate) fn note_standalone_past(&mut self) {
-        self.common.zab.note_standalone_past();
+    /// Passes the stored record of a restore to Zab. Call it after [`Self::note_loss`], and before the first input.
+    pub(crate) fn note_restore(&mut self, record: crate::zab::RestoreRecord, now: Now) {
+        self.common.zab.note_restore(record, now.wall_ms, now.monotonic_ms, &mut self.common.outputs);
+    }
+
+    /// Tells Zab that this member last served without other voters. Call it before the first input.
+    pub(crate) fn note_ran_alone(&mut self) {
+        self.common.zab.note_ran_alone();
     }
 
     /// The global sessions, which are replicated to every server.

@@ -35,6 +35,7 @@ use super::process::fatal::fatal;
 use super::process::log_filter::{configured_filter, set_filter};
 use super::process::signals::{handle_other_signals, reload_on, reload_signal, stop_signals};
 use super::process::{notify, open_files};
+use super::repair::loss::Records;
 use super::repair::recover::{Data, RecoveredData, recover};
 use super::repair::rewrite::RepairState;
 use super::repair::{Repairs, scrub};
@@ -140,7 +141,7 @@ fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<(ClientPorts<Reser
 
 fn assemble(
     data: Data,
-    RecoveredData { database, store, member, findings, loss, seed }: RecoveredData,
+    RecoveredData { database, store, member, findings, records, seed }: RecoveredData,
     settings: &Settings,
     runtime: &Handle,
     started: Instant,
@@ -155,7 +156,7 @@ fn assemble(
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
     });
     let is_tree_suspect = database.differs_at.is_some();
-    let node = new_node(settings, &data, seed, database, member.map(|member| (member, findings)), loss, ensemble)?;
+    let node = new_node(settings, &data, seed, database, member.map(|member| (member, findings)), records, ensemble)?;
     if is_tree_suspect {
         node.stats.count_digest_mismatch();
     }
@@ -200,7 +201,7 @@ fn new_node(
     seed: u64,
     database: RestoredDatabase,
     member: Option<(zab::Recovered, zab::StartFindings)>,
-    loss: Option<crate::ids::Zxid>,
+    records: Records,
     ensemble: Option<Ensemble>,
 ) -> Result<Arc<Node>, StartError> {
     let RestoredDatabase { tree, sessions, succeeded, .. } = database;
@@ -211,19 +212,21 @@ fn new_node(
     let mut replica = match member {
         Some((member, findings)) => {
             let overridden = join::overridden(data.fs.as_ref(), &data.directories, settings, &member);
-            let was_standalone = join::was_standalone(data.fs.as_ref(), &data.directories, &member);
             let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), member);
             let mut replica = Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now());
             replica.note_findings(&findings, clock.now());
-            if was_standalone {
-                replica.note_standalone_past();
+            if records.ran_alone.is_some() {
+                replica.note_ran_alone();
             }
-            if let Some(record) = loss {
+            if let Some(record) = records.loss {
                 replica.note_loss(record);
+            }
+            if let Some(record) = records.restore {
+                replica.note_restore(record, clock.now());
             }
             replica
         }
-        None => Replica::standalone_after_loss(replica_settings, Arc::clone(&shared), &sessions, loss, clock.now()),
+        None => Replica::standalone_after_loss(replica_settings, Arc::clone(&shared), &sessions, records.loss, clock.now()),
     };
     if ensemble.is_some() && settings.ensemble.keeps_connections {
         replica.keep_connections();

@@ -14,10 +14,6 @@ use crate::ids::{Epoch, Zxid};
 pub const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 /// The file with the epoch of the last leader whose history this server adopted.
 pub const CURRENT_EPOCH: &str = "currentEpoch";
-/// A Paddock-specific file with the epoch in which this server was the only voter. Its format is that of `currentEpoch`.
-pub(crate) const SOLE_EPOCH: &str = "paddock.sole";
-/// A Paddock-specific file with the epoch in which this server ran standalone. Its format is that of `currentEpoch`.
-pub(crate) const STANDALONE_EPOCH: &str = "paddock.standalone";
 
 const NUMBER_BYTES_MAX: usize = 32;
 

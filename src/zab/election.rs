@@ -15,6 +15,8 @@
 //! A server that may have lost data is not eligible to vote, and normally only joins an existing leader (the lower path). If all other
 //! voters are LOOKING, no better history can appear, so the server supports the voter with the most data (`eligibility/best_copy.rs`).
 
+#[path = "eligibility/matching.rs"]
+mod matching;
 #[path = "eligibility/ranking.rs"]
 mod ranking;
 
@@ -51,6 +53,8 @@ pub(super) struct ElectionContext<'a> {
     pub(super) eligibility: &'a VoteEligibility,
     pub(super) accepted_epoch: Epoch,
     pub(super) last_logged: Zxid,
+    /// Names the restore from which this server's history starts.
+    pub(super) restore_signal: Option<Signal>,
     pub(super) failed_elections: u64,
     /// Reconfiguration is enabled.
     pub(super) is_changeable: bool,
@@ -144,12 +148,14 @@ pub(super) struct Election {
     /// The voters that have reported possible data loss during this election. They must be remembered, because such a voter casts ordinary
     /// votes again once the voters have compared their data.
     not_intact: BTreeSet<ServerId>,
-    /// Whether a voter has reported that it last served as a standalone server.
-    has_former_standalone: bool,
+    /// A voter that last served as a standalone server or as the only voter.
+    ran_alone: Option<ServerId>,
     /// A server that claims to be the only voter that has ever held its txns, and the election round in which it made the claim.
     sole: Option<(ServerId, i64)>,
     /// This server may have lost data, but has compared all voters' data in this round and now votes for the most recent.
     has_heard_all: bool,
+    /// Since when this restored server votes in this round, together with a quorum that has the same restore.
+    matched_ms: Option<i64>,
     /// This server may have lost data, but a comparison showed that no other voter has more.
     pub(super) is_best: bool,
     /// The voter that was found to have the most recent data may still lack acknowledged txns.
@@ -217,6 +223,7 @@ impl Election {
         for signal in context.eligibility.signals(context.accepted_epoch, context.last_logged).filter(|_| self.initial != Vote::NONE) {
             outputs.push(Output::Failover(FailoverOp::Signal { to, signal: Signal { stamp_ms: *context.round, ..signal } }));
         }
+        outputs.extend(context.restore_signal.map(|signal| Output::Failover(FailoverOp::Signal { to, signal })));
         outputs.push(Output::Network(NetworkOp::Notify { to, notification: self.notification(context) }));
     }
 
@@ -234,6 +241,7 @@ impl Election {
 
     /// Finalizes the vote if the wait for a better one is over, or else resends the vote when that is due.
     pub(super) fn tick(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        self.expire_match(now_ms, context, outputs);
         let elected = self.decide(now_ms, context, outputs);
         if elected.is_none() && now_ms >= self.resend_at_ms {
             self.broadcast(context, outputs);
@@ -286,6 +294,7 @@ impl Election {
         self.proposal = proposal;
         self.final_at_ms = None;
         self.has_heard_all = false;
+        self.matched_ms = None;
         self.broadcast(context, outputs);
     }
 
@@ -314,6 +323,10 @@ impl Election {
         }
         if self.is_ranking() {
             return self.rank_replicas(now_ms, context, outputs);
+        }
+        if self.matched_ms.is_some() && ballot.vote != self.proposal && !self.keeps_restore(from, &ballot, context) {
+            self.received.remove(&from);
+            return None;
         }
         if ballot.vote.zxid == UNINITIALIZED {
             return None;
@@ -347,7 +360,8 @@ impl Election {
     fn conclude(&mut self, now_ms: i64, context: &ElectionContext<'_>) -> Option<Elected> {
         let backs = |ballot: &Ballot| ballot.vote == self.proposal && ballot.election_epoch == *context.round;
         let backers: BTreeSet<ServerId> = self.received.iter().filter(|(_, ballot)| backs(ballot)).map(|(&sid, _)| sid).collect();
-        let abstains = context.uses_observer_master || self.is_ranking() || self.proposal.zxid < EMPTY;
+        let has_candidate = self.proposal.zxid >= EMPTY || self.matched_ms.is_some();
+        let abstains = context.uses_observer_master || self.is_ranking() || !has_candidate;
         if abstains || !context.membership.committed().verifier.contains_quorum(&backers) {
             self.final_at_ms = None;
             return None;
@@ -370,7 +384,7 @@ impl Election {
             return Some(DelayReason::FirstStart);
         }
         let after_failures = (context.failed_elections >= 2).then_some(DelayReason::FailedElections);
-        self.is_outranked(context).then_some(DelayReason::BetterReplica).or(after_failures)
+        (self.matched_ms.is_none() && self.is_outranked(context)).then_some(DelayReason::BetterReplica).or(after_failures)
     }
 
     /// Whether a voter that is recovering from corruption has more data than the candidate and can vote soon. Its recovery can finish only

@@ -18,7 +18,7 @@
 //! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the damaged data files at that zxid and restarts the server.
 //! * The driver reports [`Input::Vitals`] every `Timing::pulse_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are off.
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
-//!   notification must not overtake the signals `Holds`, `SoleVoter`, `WasStandalone` and `Loss`.
+//!   notification must not overtake the signals `Holds`, `SoleVoter`, `WasStandalone`, `Loss` and `Tree`.
 
 mod ceilings;
 mod core;
@@ -46,7 +46,7 @@ mod zab;
 pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
 pub(crate) use eligibility::data_loss;
-pub use eligibility::{Difference, Doubt, Holding, Objection, ReadableCopy, Stake, StartFindings, TreeDigest, Waiting};
+pub use eligibility::{Difference, Doubt, Holding, Objection, ReadableCopy, RestoreRecord, Stake, StartFindings, TreeDigest, Waiting};
 pub use health::placement::Placement;
 pub use health::report::{Ailment, HealthReport, MemberHealth};
 pub use health::{MoveCause, Vitals};

@@ -9,6 +9,8 @@
 
 #[path = "health/roles.rs"]
 mod health;
+#[path = "eligibility/records.rs"]
+mod records;
 #[path = "views.rs"]
 mod views;
 
@@ -20,7 +22,8 @@ use super::LinkId;
 use super::ceilings::Ceiling;
 use super::core::{Core, Recovered, Settings};
 use super::election::{Elected, Election};
-use super::eligibility::{Difference, Doubt, EMPTY, Mismatch, Stake, StartFindings, TreeDigest, Waiting};
+use super::eligibility::data_loss::epoch_after_loss;
+use super::eligibility::{Difference, Doubt, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
 use super::health::MoveCause;
 use super::input::Input;
 use super::leader::lease::UNLIMITED;
@@ -328,31 +331,6 @@ impl Zab {
         self.note_loss(zxid);
     }
 
-    /// Takes over the stored record of possible data loss ([`StorageOp::StoreLoss`]). Call before the first input.
-    pub fn note_loss(&mut self, record: Zxid) {
-        self.core.eligibility.loss_record = Some(record);
-        if !self.has_pending_loss() {
-            return;
-        }
-        self.core.epoch_floor = self.core.epoch_floor.max(record.epoch());
-        if let ZabRole::Leading(leader) = &mut self.role
-            && self.core.is_standalone
-        {
-            leader.epoch = record.epoch();
-            leader.last_proposed = record;
-        }
-    }
-
-    /// Whether acknowledged txns may have been lost after the last logged txn.
-    pub(crate) fn has_pending_loss(&self) -> bool {
-        self.core.pending_loss().is_some()
-    }
-
-    /// Records that this server last served as a standalone server. Call before the first input.
-    pub(crate) fn note_standalone_past(&mut self) {
-        self.core.eligibility.was_standalone = true;
-    }
-
     #[cold]
     fn transfer(&mut self, to: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         match &mut self.role {
@@ -379,26 +357,6 @@ impl Zab {
     /// Records that a txn's digest matches the local tree again.
     pub fn digest_agrees(&mut self) {
         self.core.digest_vote.agrees();
-    }
-
-    /// Records what startup found in the data files, such as corruption. Call before the first input, with the outputs of [`Self::start`].
-    ///
-    /// # Panics
-    /// If `findings` describes corrupt files, but the server was not started with `Recovered::is_damaged`.
-    pub fn note_findings(&mut self, findings: &StartFindings, now_ms: i64, outputs: &mut Vec<Output>) {
-        self.core.origin = findings.origin;
-        self.core.eligibility.note_findings(findings);
-        if findings.is_tree_suspect {
-            self.core.digest_vote.suspect();
-        }
-        if matches!(self.role, ZabRole::Looking(_)) && (findings.is_tree_suspect || findings.has_diverged || findings.copy.is_some()) {
-            // Withdraw the vote that `start` queued before these findings were known.
-            outputs.retain(|output| !matches!(output, Output::Network(NetworkOp::Notify { .. }) | Output::Failover(_)));
-            self.role = ZabRole::Pausing { since_ms: now_ms, designated: None };
-        }
-        if findings.is_tree_suspect && matches!(self.role, ZabRole::Pausing { .. }) {
-            self.core.delay_vote(DelayReason::SuspectTree, now_ms);
-        }
     }
 
     /// Returns the last readable zxid of this server's corrupt data files, once an election has shown that no voter has more data. The
@@ -455,6 +413,7 @@ impl Zab {
             SignalKind::OtherHistory { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
                 return self.vote_changed(now_ms);
             }
+            SignalKind::Tree(_) => self.core.eligibility.hears_of_restore(from, signal),
             SignalKind::Differs(_) => self.core.digest_vote.note_report(),
             // Older Paddock servers found this leader's tree digest wrong, but would elect it again unless it delays its vote.
             SignalKind::Upheld(_) if has_led && self.core.digest_vote.suspect() => {
@@ -530,10 +489,8 @@ impl Zab {
             ZabRole::Looking(election) => {
                 // Reply to a non-voter, unless its round is newer: a ZooKeeper observer would then reply in turn.
                 if asks && notification.election_epoch <= core.round {
-                    outputs.push(Output::Network(NetworkOp::Notify {
-                        to: from,
-                        notification: election.notification(&core.election_context()),
-                    }));
+                    let vote = election.notification(&core.election_context());
+                    core.reply(from, vote, outputs);
                 }
             }
             ZabRole::Pausing { .. } => {
@@ -543,9 +500,7 @@ impl Zab {
             }
             ZabRole::Leading(_) | ZabRole::Learning(_) => {
                 if asks {
-                    let loss = core.pending_loss().map(|record| Signal::new(SignalKind::Loss(record), Epoch(0)));
-                    outputs.extend(loss.map(|signal| Output::Failover(FailoverOp::Signal { to: from, signal })));
-                    outputs.push(Output::Network(NetworkOp::Notify { to: from, notification: core.settled_notification() }));
+                    core.reply(from, core.settled_notification(), outputs);
                 }
                 let result = match &mut self.role {
                     ZabRole::Learning(learner) => learner.notified(from, &notification, core),
@@ -570,11 +525,11 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use SignalKind::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, SoleVoter, Upheld, WasStandalone};
+        use SignalKind::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, SoleVoter, Tree, Upheld, WasStandalone};
         if let Pulse(_) | Resigns | Check { .. } | Checked(_) = signal.kind {
             return self.health_signal(from, signal, now_ms, outputs);
         }
-        if let Holds(_) | SoleVoter | WasStandalone | Loss(_) | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
+        if let Holds(_) | SoleVoter | WasStandalone | Loss(_) | Tree(_) | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, signal, now_ms, outputs) } else { Ok(()) };
         }
         if let SignalKind::PreVote(leader) = signal.kind {
@@ -736,6 +691,8 @@ impl Zab {
             return;
         }
         self.core.vote_delay.end(now_ms);
+        self.core.eligibility.clock.now_ms = now_ms;
+        self.core.eligibility.review_restore(self.core.history.last(), self.core.current_epoch);
         if let Some(leader) = designated {
             self.begin_designated_role(leader, now_ms, outputs);
         } else {
@@ -758,6 +715,8 @@ impl Zab {
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
+        self.core.eligibility.clock.now_ms = now_ms;
+        let is_pending = self.core.eligibility.is_pending();
         let accepted = self.core.accepted_epoch;
         // Include the epochs that other voters reported: the only voter that knows the last epoch may miss the new leader's first quorum.
         let known = accepted.max(election.highest_reported_epoch());
@@ -770,6 +729,9 @@ impl Zab {
                 if epoch > accepted {
                     self.core.store_accepted_epoch(epoch, outputs);
                 }
+            }
+            if is_pending {
+                self.core.settle_restore(true, now_ms, outputs);
             }
             self.core.eligibility.accept_copy();
             self.role = ZabRole::Pausing { since_ms: now_ms, designated: None };
@@ -784,16 +746,34 @@ impl Zab {
             let epoch = self.core.eligibility.skip_epochs(elected.vote.zxid.max(Zxid::ZERO), known.max(elected.vote.peer_epoch));
             self.core.epoch_floor = self.core.epoch_floor.max(epoch);
             self.core.store_loss(epoch.zxid(), outputs);
-        } else if leader_has_quorum && !election.has_heard_of_loss() {
-            self.core.withdraw_loss(outputs);
+        }
+        let withdraws_loss = leader_has_quorum && !election.has_heard_of_loss() && !(backs_best && may_lose_txns);
+        let is_matched = election.matched(&elected.vote);
+        if is_matched && elected.state == ServerState::Leading {
+            let heard = election.highest_heard_epoch().max(self.core.current_epoch);
+            self.core.epoch_floor = self.core.epoch_floor.max(epoch_after_loss(heard, self.core.eligibility.clock.epoch()));
+        }
+        if is_matched {
+            self.core.settle_restore(true, now_ms, outputs);
         }
         if backs_best && elected.state == ServerState::Leading && elected.vote.zxid == EMPTY {
             // This empty server won, so all voters are empty and there is no data to recover.
             self.core.eligibility.accept_copy();
         }
         self.begin_role(elected, took_ms, now_ms, outputs);
-        if let ZabRole::Learning(learner) = &mut self.role {
-            learner.leader_has_quorum = leader_has_quorum;
+        match &mut self.role {
+            ZabRole::Learning(learner) => {
+                learner.leader_has_quorum = leader_has_quorum;
+                learner.withdraws_loss = withdraws_loss;
+            }
+            ZabRole::Leading(leader) if is_matched => leader.required_restore = self.core.unused_restore(),
+            _ => {}
+        }
+        if is_matched {
+            // Voters with other data took no part in this election, and may not ask for its result again for a minute.
+            for to in self.core.membership.participants().into_iter().filter(|&sid| sid != self.core.own) {
+                self.core.reply(to, self.core.settled_notification(), outputs);
+            }
         }
     }
 

@@ -42,6 +42,13 @@ impl Checkers {
         self.acknowledged = self.acknowledged.min(kept);
     }
 
+    /// Expects the ensemble to continue from a backup, which may be from another ensemble.
+    pub fn restore(&mut self, backup: &State) {
+        self.committed.clone_from(backup);
+        self.acknowledged = backup.len();
+        self.origins.insert(backup[0]);
+    }
+
     /// A quorum has received intact older files, or has started as a new ensemble. Its disks are then identical to those of a quorum
     /// that never saw the later epochs, so no algorithm can avoid reusing them. The epochs of the remaining txns must still not repeat.
     pub fn start_unnoticed_history(&mut self, histories: &[State]) {

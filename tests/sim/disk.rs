@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{Configuration, Doubt, HistorySlice, Input, ReadableCopy, Recovered, follows};
+use paddock::zab::{Configuration, Doubt, HistorySlice, Input, ReadableCopy, Recovered, RestoreRecord, TreeDigest, follows};
 
 use crate::random::Random;
 
@@ -92,9 +92,37 @@ pub struct Disk {
     pub sole_in: Option<Epoch>,
     pub has_diverged: bool,
     pub loss: Option<Zxid>,
+    pub restore: Option<RestoreRecord>,
+    pub ran_alone: bool,
 }
 
 impl Disk {
+    /// What `paddock restore` writes in place of `old`. The backup was taken `idle_epochs` elections after its last txn.
+    pub fn restored(backup: &State, old: &Self, idle_epochs: i64, now_ms: i64) -> Self {
+        let &(zxid, id) = backup.last().expect("a backup has txns");
+        let current_epoch = Epoch(zxid.epoch().0 + idle_epochs);
+        Self {
+            accepted_epoch: Some(Epoch(200.max((old.accepted_epoch.unwrap_or_default().0 / 100 + 1) * 100))),
+            current_epoch: Some(current_epoch),
+            snapshots: [(zxid, backup.clone())].into(),
+            was_lost: true,
+            loss: Some(zxid),
+            restore: Some(RestoreRecord::new(TreeDigest { zxid, value: id }, current_epoch, now_ms)),
+            ..Self::default()
+        }
+    }
+
+    /// The restore record, unless a snapshot with the same zxid but other data has replaced the restore.
+    pub fn restore_record(&self) -> Option<RestoreRecord> {
+        let has_other_data = |data: TreeDigest| self.readable().last().is_some_and(|&(zxid, id)| zxid == data.zxid && id != data.value);
+        self.restore.filter(|record| !has_other_data(record.data))
+    }
+
+    /// Whether a leader with this disk ends all sessions in the txn after `last`.
+    pub fn has_loss_after(&self, last: Zxid) -> bool {
+        self.loss.is_some_and(|record| record == last || (record.counter() == 0 && last < record))
+    }
+
     pub fn push(&mut self, write: Write) {
         self.queue.push_back(write);
     }

@@ -20,7 +20,7 @@ pub struct Failover {
     events: Vec<FailoverEvent>,
     /// When the last signal to each server arrives. Signals arrive in order, as over TCP, except for late signals, which simulate an older
     /// connection.
-    arrivals: std::collections::BTreeMap<usize, i64>,
+    pub(super) arrivals: std::collections::BTreeMap<usize, i64>,
 }
 
 impl World {
@@ -51,7 +51,8 @@ impl World {
                 let arrival = self.nodes[node].failover.arrivals.entry(to).or_default();
                 *arrival = (*arrival).max(self.now + self.network.latency(&mut self.random) + self.network.distance(node, to));
                 let delay = *arrival - self.now + late;
-                if !self.network.drops_votes(node, to) {
+                let is_lost = self.network.lost_signal_percent > 0 && self.random.chance(self.network.lost_signal_percent);
+                if !self.network.drops_votes(node, to) && !is_lost {
                     self.after(delay, Event::Answer { node: to, run: self.nodes[to].run, input: Input::Signal { from, signal } });
                 }
             }

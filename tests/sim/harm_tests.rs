@@ -261,6 +261,37 @@ fn the_only_voter_serves_with_one_of_two_new_ones() {
     });
 }
 
+/// The new servers may start first, and each attempt may be interrupted at any point before the old server serves.
+#[test]
+fn growth_from_one_server_ends_no_session() {
+    for (voters, head_start_ms, attempts) in [(3, 0, 1), (3, 0, 4), (3, 1000, 0), (3, 1000, 4), (5, 0, 4), (5, 1000, 4)] {
+        play(voters, |world| {
+            world.stop_all_after(500);
+            world.stop_workload();
+            (1..voters).for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+            let data = world.nodes[0].disk.readable();
+            world.nodes[0].disk.sole_in = world.nodes[0].disk.accepted_epoch;
+            world.nodes[0].disk.ran_alone = true;
+            world.network.keeps_order = true;
+            world.checkers.start_unnoticed_history(&[]);
+            world.pass(200);
+            (1..voters).for_each(|node| world.restart(node));
+            world.pass(head_start_ms);
+            for _ in 0..attempts {
+                (0..voters).for_each(|node| world.restart(node));
+                while world.nodes[0].serving.is_none() && !(world.nodes.iter().any(|node| node.disk.is_busy()) && world.random.chance(20)) {
+                    world.pass(1);
+                }
+                (0..voters).for_each(|node| world.crash(node, true));
+                world.pass(200);
+            }
+            world.expect_equal_trees();
+            assert_eq!(world.nodes[0].state, data);
+            assert!(world.nodes.iter().all(|node| node.disk.loss.is_none()), "{voters} voters, {head_start_ms} ms, {attempts} attempts");
+        });
+    }
+}
+
 /// Two empty servers begin a new history before the server with the data starts. No client has written to the new history.
 #[test]
 fn a_history_without_client_data_is_replaced() {

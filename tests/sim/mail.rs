@@ -38,6 +38,8 @@ impl World {
         let mailbox = &mut self.network.mailboxes[from][to];
         // The new notification replaces a pending one, and arrives no later than that one would have.
         let arrival = mailbox.due.as_ref().map_or(arrival, |(due, _)| arrival.min(*due).max(self.now));
+        let last_signal = self.nodes[from].failover.arrivals.get(&to).filter(|_| self.network.keeps_order);
+        let arrival = last_signal.map_or(arrival, |last| arrival.max(last + 1));
         mailbox.due = Some((arrival, notification));
         self.at(arrival, Event::Mail { from, to });
     }

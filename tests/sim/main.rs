@@ -185,6 +185,11 @@ fn invariants_hold_when_one_server_survives_a_disaster() {
     check_seeds(world::survivor::run);
 }
 
+#[test]
+fn a_restore_takes_effect_only_with_a_quorum() {
+    check_seed_count(60, world::survivor::restores::run);
+}
+
 /// In these seeds a voter does not know a proposed member, and ends each election just before that member's better vote arrives.
 #[test]
 fn elections_that_fail_repeatedly_wait_for_a_better_vote() {

@@ -57,6 +57,9 @@ pub struct Network {
     pub mailboxes: Vec<Vec<Mailbox>>,
     pub latency_max_ms: i64,
     pub late_percent: i64,
+    pub lost_signal_percent: i64,
+    /// No vote overtakes a signal, as on a real connection.
+    pub keeps_order: bool,
     /// Extra one-way latency to and from each server.
     pub distance_ms: Vec<i64>,
     /// Servers whose quorum port passes nothing.
@@ -78,6 +81,8 @@ impl Network {
             mailboxes: vec![vec![Mailbox::default(); count]; count],
             latency_max_ms,
             late_percent,
+            lost_signal_percent: 0,
+            keeps_order: false,
             distance_ms: vec![0; count],
             filtered: Vec::new(),
             narrow: Vec::new(),

@@ -3,6 +3,9 @@
 //! The survivor may be a voter, a voter without weight or an observer, and may be running or stopped. Servers restart at every stage. The
 //! operator only does what a waiting server advises.
 
+#[path = "restores.rs"]
+pub mod restores;
+
 use paddock::ids::{Epoch, ServerId};
 use paddock::zab::{Doubt, Input};
 

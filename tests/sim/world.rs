@@ -157,6 +157,8 @@ pub struct World {
     hosts: Vec<gray::Host>,
     workload_pause_max_ms: i64,
     next_id: u64,
+    /// The ids of the txns in which a real leader would end all sessions.
+    session_ends: Vec<u64>,
     next_sync: u64,
     trace: bool,
     pub event_count: u64,
@@ -200,6 +202,7 @@ impl World {
             hosts: Vec::new(),
             workload_pause_max_ms: 60,
             next_id: 0,
+            session_ends: Vec::new(),
             next_sync: 0,
             random,
             trace,
@@ -384,6 +387,10 @@ impl World {
         let mut zab = Zab::start(settings, recovered, now_ms, &mut outputs);
         zab.note_findings(&findings, now_ms, &mut outputs);
         self.nodes[node].disk.loss.into_iter().for_each(|record| zab.note_loss(record));
+        self.nodes[node].disk.restore_record().into_iter().for_each(|record| zab.note_restore(record, self.now, now_ms, &mut outputs));
+        if self.nodes[node].disk.ran_alone {
+            zab.note_ran_alone();
+        }
         let old = &mut self.nodes[node];
         let (disk, file, keeps_file) = (std::mem::take(&mut old.disk), old.file.take(), old.keeps_file);
         let tree = trees::Tree::of(&disk);
@@ -499,7 +506,7 @@ impl World {
                 self.nodes[node].disk.push(if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) });
             }
             Output::Storage(StorageOp::KeepFiles(doubt)) => self.nodes[node].disk.keep_files(doubt),
-            Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].disk.loss = record,
+            Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].store_loss(record),
             Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.nodes[node].disk.push(Write::Diverged(has_diverged)),
             Output::Deliver { zxid, payload } => self.apply(node, zxid, id_of(&payload)),
             Output::LeaderDigest(digest) => self.compare_with_leader(node, digest),
@@ -852,7 +859,9 @@ impl World {
     fn propose_payload(&mut self, node: usize, id: u64, payload: Bytes) {
         let mut outputs = Vec::new();
         let run = self.nodes[node].run;
-        let zab = self.nodes[node].zab.as_mut().expect("it runs");
+        let Node { zab, disk, .. } = &mut self.nodes[node];
+        let zab = zab.as_mut().expect("it runs");
+        self.session_ends.extend(disk.has_loss_after(zab.last_logged()).then_some(id));
         let zxid = zab.propose(payload, &mut outputs);
         self.say(|| format!("{node} proposes {zxid}"));
         self.checkers.broadcast(node, run, id, zxid);
@@ -939,6 +948,11 @@ impl Node {
             failover: failover::Failover::default(),
             tree: trees::Tree::default(),
         }
+    }
+
+    fn store_loss(&mut self, record: Option<Zxid>) {
+        self.disk.loss = record;
+        self.disk.restore = self.zab.as_ref().and_then(Zab::restore_record).or(self.disk.restore);
     }
 
     fn is_open(&self, to_observers: bool) -> bool {

@@ -16,7 +16,7 @@ use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
 use crate::database::{Journal, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
 use crate::findings::{self, Code};
-use crate::ids::Zxid;
+use crate::ids::{Epoch, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::ensemble::ConfigFiles;
@@ -24,6 +24,7 @@ use crate::server::ensemble::received_snapshots::ReceivedSnapshots;
 use crate::server::node::Node;
 use crate::server::process::fatal::fatal;
 use crate::server::queues::log_queue::LogBatch;
+use crate::server::repair::notices::Notice;
 use crate::server::repair::rewrite::RepairState;
 use crate::storage::StorageError;
 use crate::storage::directory::WAITING_NAME;
@@ -142,41 +143,63 @@ impl LogThread {
                 self.write_epoch(|journal| journal.store_accepted_epoch(*epoch))?;
                 self.tell(zab::Input::AcceptedEpochStored(*epoch));
             }
-            Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
-                self.write_epoch(|journal| journal.store_current_epoch(*epoch))?;
-                let sole_in = self.node.view_replica(|replica| replica.ordering().is_only_voter()).then_some(*epoch);
-                self.write_epoch(|journal| journal.store_sole_epoch(sole_in))?;
-                if self.node.view_replica(Replica::waiting).is_none() {
-                    self.remove_waiting_note();
-                }
-                self.tell(zab::Input::CurrentEpochStored(*epoch));
-            }
+            Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.adopt_epoch(*epoch)?,
             Command::Storage(StorageOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
             Command::Storage(StorageOp::InstallSnapshot(zxid)) => {
                 self.replace_history(|this| this.install(*zxid))?;
                 self.remove_waiting_note();
             }
-            Command::Storage(StorageOp::StoreLoss(record)) => self.write_epoch(|journal| journal.store_loss(*record))?,
-            Command::Storage(StorageOp::KeepFiles(doubt)) => {
-                doubt.iter().for_each(|doubt| self.node.repairs.replace_data(*doubt));
-                self.journal.keep_files_as(match doubt {
-                    None => Keeping::Unconfirmed,
-                    Some(Doubt::Damaged) => Keeping::Superseded,
-                    Some(_) => Keeping::OnlyCopy,
-                });
+            Command::Storage(StorageOp::StoreLoss(record)) => {
+                self.write_epoch(|journal| journal.store_loss(*record))?;
+                if let Some(restore) = self.node.view_replica(|replica| replica.ordering().restore_record()) {
+                    self.write_epoch(|journal| journal.store_restore(&restore))?;
+                }
             }
+            Command::Storage(StorageOp::KeepFiles(doubt)) => self.keep_files(*doubt),
             Command::Storage(StorageOp::StoreDiverged(has_diverged)) => {
                 let own = self.node.view_replica(|replica| replica.ordering().own_id());
                 self.write_epoch(|journal| journal.store_diverged(own, *has_diverged))?;
             }
             Command::Configuration(ConfigurationChange::Proposed(next)) => {
-                self.journal.store_sole_epoch(None)?;
+                self.journal.store_ran_alone(None)?;
                 self.config_files.iter().for_each(|files| files.propose(next));
             }
             Command::Configuration(ConfigurationChange::Activated(next)) => self.config_files.iter().for_each(|files| files.activate(next)),
             Command::Wake => {}
         }
         Ok(())
+    }
+
+    fn adopt_epoch(&mut self, epoch: Epoch) -> Result<(), StorageError> {
+        self.write_epoch(|journal| journal.store_current_epoch(epoch))?;
+        if self.node.view_replica(|replica| replica.ordering().is_only_voter()) {
+            self.write_epoch(|journal| journal.store_ran_alone(Some(epoch)))?;
+        }
+        if let Some(last) = self.node.view_replica(|replica| replica.ordering().recovers_from()) {
+            Notice::RecoveredFrom(last).store(self.snapshots.directories.snap_dir());
+        }
+        if self.node.view_replica(Replica::waiting).is_none() {
+            self.remove_waiting_note();
+        }
+        self.tell(zab::Input::CurrentEpochStored(epoch));
+        Ok(())
+    }
+
+    /// Makes the next snapshot installation keep the old files, and tells the operator if they may have data that the leader lacks.
+    fn keep_files(&mut self, doubt: Option<Doubt>) {
+        doubt.iter().for_each(|doubt| self.node.repairs.replace_data(*doubt));
+        self.journal.keep_files_as(match doubt {
+            None => Keeping::Unconfirmed,
+            Some(Doubt::Damaged) => Keeping::Superseded,
+            Some(_) => Keeping::OnlyCopy,
+        });
+        let notice = self.node.view_replica(|replica| match replica.ordering() {
+            zab if zab.has_pending_restore() => Some(Notice::RestoreReplaced(zab.stake().own)),
+            zab => (doubt == Some(Doubt::OtherHistory) && zab.has_client_data()).then(|| Notice::DataReplaced(zab.stake().own)),
+        });
+        if let Some(notice) = notice {
+            notice.store(self.snapshots.directories.snap_dir());
+        }
     }
 
     /// Removes `paddock.waiting` before the recovered server logs a txn, because tools believe the file even after a crash. The thread that

@@ -71,10 +71,22 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
     } else {
         let waiting = node.view_replica(|replica| waiting::view(replica, repair_command));
         waiting.into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
-        let (code, text) = why_not_serving(&status, &members, peers);
+        let conflict =
+            node.view_replica(|replica| replica.ordering().conflicting_voters().first().copied().filter(|_| replica.waiting().is_none()));
+        let (code, text) = conflict.map_or_else(|| why_not_serving(&status, &members, peers), undecided_conflict);
         add(code, own, text);
     }
     findings::replace(&POLLED, &found);
+}
+
+/// Neither history has a quorum, and their zxids are not comparable, so the servers must not choose between them.
+fn undecided_conflict(other: ServerId) -> (Code, String) {
+    let text = format!(
+        "this server has no quorum, because its data has diverged from that of server {other}, as after `--force-new-ensemble` on both. If \
+         no absent voter has the data of either, decide which data to keep. Then stop the server with the other data, back up and empty \
+         its data directories except for myid, and start it"
+    );
+    (Code::NoQuorum, text)
 }
 
 fn why_not_serving(status: &MemberStatus, members: &Members, peers: &Peers) -> (Code, String) {

@@ -14,7 +14,7 @@ use crate::replica::{self, Input};
 use crate::server::node::Node;
 use crate::server::settings::kept_history;
 use crate::server::timers::CoreTicks;
-use crate::storage::epoch_file::{self, Epochs};
+use crate::storage::epoch_file::Epochs;
 use crate::storage::{Directories, FileSystem, HistoryReader, HistoryReaderSettings, StorageError, read_txn};
 use crate::zab::{self, Configuration, Membership, Placement, Recovered, Timing};
 
@@ -80,11 +80,6 @@ pub(crate) fn placement(settings: &Settings) -> Placement {
 pub(crate) fn is_only_voter(settings: &Settings) -> bool {
     let verifier = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version).verifier;
     verifier.participants() == [server_id(settings)].into()
-}
-
-/// Whether this member ran standalone in the epoch of its last txn, and has not served in an ensemble since.
-pub(crate) fn was_standalone(fs: &dyn FileSystem, directories: &Directories, member: &Recovered) -> bool {
-    epoch_file::read(fs, directories.snap_dir(), epoch_file::STANDALONE_EPOCH).ok().flatten() == Some(member.last_zxid.epoch().0)
 }
 
 /// How to interpret an empty database at startup.

@@ -11,8 +11,7 @@ use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, OTHER_HISTORY, VERSION_DIR, WAITING_NAME};
-use crate::storage::epoch_file::STANDALONE_EPOCH;
-use crate::storage::{RealFileSystem, remove_if_there};
+use crate::storage::{RealFileSystem, ran_alone, remove_if_there};
 use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
@@ -26,6 +25,14 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
     let give_up = format!("`{repair_command} --give-up`");
     let (reason, why) = match doubt {
         Doubt::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
+        Doubt::Lost if replica.ordering().has_pending_restore() => {
+            let why = format!(
+                "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore; otherwise the \
+                 data of any member that was not restored replaces it",
+                stake.own
+            );
+            ("lost", why)
+        }
         Doubt::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
             let text = "this member has no vote: it has no database. It will copy the leader's data. If no member has any and \
                         db.autocreate=false, create the empty file `initialize` in the dataDir of each, and start them again";
@@ -102,7 +109,7 @@ fn watch(node: &Node, data_dir: &Path) {
     let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
     let _ = std::fs::remove_file(&note);
     let snap_dir = data_dir.join(VERSION_DIR);
-    let mut was_standalone = snap_dir.join(STANDALONE_EPOCH).exists();
+    let mut has_run_alone = ran_alone::read(&RealFileSystem, &snap_dir).is_some();
     let mut told = None;
     let mut was_missing = false;
     let mut decided = None;
@@ -133,8 +140,8 @@ fn watch(node: &Node, data_dir: &Path) {
         if is_serving {
             // Forget any forced recovery, so that the operator's consent to data loss does not carry over to a later incident.
             decided = None;
-            if std::mem::take(&mut was_standalone) {
-                let _ = crate::storage::remove_if_there(&crate::storage::RealFileSystem, &snap_dir, STANDALONE_EPOCH);
+            if std::mem::take(&mut has_run_alone) && !node.view_replica(|replica| replica.ordering().is_only_voter()) {
+                let _ = ran_alone::store(&RealFileSystem, &snap_dir, None);
             }
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {

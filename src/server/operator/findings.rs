@@ -12,6 +12,7 @@ use crate::findings::{self, Code, disk_space};
 use crate::server::clock::until_next;
 use crate::server::ensemble;
 use crate::server::node::Node;
+use crate::server::repair::notices;
 use crate::storage::directory::is_of_member;
 
 const TICK: Duration = Duration::from_secs(1);
@@ -53,6 +54,7 @@ async fn poll(node: Arc<Node>, view: Arc<NodeView>, repair_command: String) {
 fn check_files(node: &Node, Settings { storage, ensemble, .. }: &Settings) {
     let snapshot_bytes = if storage.store.on_disk { 0 } else { node.shared.tree.read().snapshot_bytes() };
     disk_space::check(storage, snapshot_bytes);
+    notices::report(storage);
     let text = || {
         format!(
             "this server runs standalone, but dataDir {} belongs to an ensemble member, so clients may see different data than on the \

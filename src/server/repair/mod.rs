@@ -3,7 +3,8 @@
 //! Startup verifies the data and chooses the repair. A server that cannot repair corruption while running therefore re-executes its binary,
 //! which needs no supervisor.
 
-mod loss;
+pub(super) mod loss;
+pub(super) mod notices;
 pub(super) mod recover;
 pub(super) mod rewrite;
 pub(super) mod scrub;

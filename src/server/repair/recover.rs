@@ -4,11 +4,10 @@
 //! txns before the corruption, provided that none follow it. Any other server starts with an empty tree and does not vote. Its files must
 //! stay untouched until a leader's snapshot replaces them, because the ensemble needs their readable part if no other voter has newer data.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::loss::LoadedFiles;
+use super::loss::{LoadedFiles, Records};
 use super::{Repairs, is_on, now_s};
 use crate::config::Settings;
 use crate::database::{self, DatabaseSettings, DiskStore, Readable, RestoredDatabase, Salvage, StoreStart};
@@ -61,8 +60,7 @@ pub(in crate::server) struct RecoveredData {
     /// Epochs and history of a member of an ensemble.
     pub(in crate::server) member: Option<zab::Recovered>,
     pub(in crate::server) findings: StartFindings,
-    /// The stored record of possible data loss.
-    pub(in crate::server) loss: Option<Zxid>,
+    pub(in crate::server) records: Records,
     /// The random seed of the hash tables, which prevents clients from causing hash collisions on purpose.
     pub(in crate::server) seed: u64,
 }
@@ -234,24 +232,25 @@ impl Recovery<'_> {
             tracing::warn!(%error, "no database found: this server does not vote until it has copied the leader's data");
         }
         report_recovery(&database, directories, self.started);
-        let files = LoadedFiles { fs: fs.as_ref(), snap_dir, last: database.report.last_zxid, clock_epoch: clock_epoch() };
+        let digest = database.tree.digest_enabled().then(|| database.tree.digest());
+        let files = LoadedFiles { fs: fs.as_ref(), snap_dir, last: database.report.last_zxid, digest, clock_epoch: clock_epoch() };
         if !settings.ensemble.is_member {
-            let loss = files.start_standalone()?;
-            return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), loss, seed });
+            let records = Records { loss: files.start_standalone()?, ..Records::default() };
+            return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), records, seed });
         }
         let mut member = join::recovered(fs.as_ref(), directories, &mut database, emptiness)?;
-        let loss = files.start_member(join::is_only_voter(settings))?;
-        if let Some(record) = loss.filter(|_| join::is_only_voter(settings)) {
+        let records = files.start_member(join::is_only_voter(settings))?;
+        if let Some(record) = records.loss.filter(|_| join::is_only_voter(settings)) {
             // A sole voter chooses its epoch as soon as Zab starts, before Zab is given the record.
             member.accepted_epoch = member.accepted_epoch.map(|accepted| accepted.max(record.epoch()));
         }
         let findings = StartFindings {
             is_tree_suspect: database.differs_at.is_some(),
             origin: database::origin(fs.as_ref(), directories.log_dir(), database_settings),
-            sole_in: sole_in(fs.as_ref(), snap_dir),
+            sole_in: records.ran_alone.filter(|alone| alone.was_voter).map(|alone| alone.epoch),
             ..self.findings()?
         };
-        Ok(RecoveredData { database, store, member: Some(member), findings, loss, seed })
+        Ok(RecoveredData { database, store, member: Some(member), findings, records, seed })
     }
 
     /// Collects what Zab needs whether or not the data is corrupt: any recorded divergence, and an epoch derived from the wall clock.
@@ -276,18 +275,13 @@ impl Recovery<'_> {
             // A repair was abandoned. The voters now compare their data, which determines whether anything is lost.
             loss_record::store(fs.as_ref(), directories.snap_dir(), None)?;
         }
-        Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, loss, seed })
+        let records = Records { loss, ..Records::default() };
+        Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, records, seed })
     }
 }
 
 fn clock_epoch() -> Epoch {
     restored_epoch::of_clock(now_s() as i64 * 1000)
-}
-
-/// The epoch in which this server was the only voter, if recorded. Ignoring an unreadable file is safe: the server then merely waits for
-/// other voters that it could have done without.
-fn sole_in(fs: &dyn FileSystem, snap_dir: &Path) -> Option<Epoch> {
-    epoch_file::read(fs, snap_dir, epoch_file::SOLE_EPOCH).ok().flatten().map(Epoch)
 }
 
 fn report_recovery(database: &RestoredDatabase, directories: &Directories, started: Instant) {

@@ -7,6 +7,7 @@
 pub(crate) mod divergence;
 pub(crate) mod lost_members;
 mod overlap;
+pub(crate) mod ran_alone;
 pub(super) mod replay;
 pub(crate) mod salvage;
 #[cfg(test)]

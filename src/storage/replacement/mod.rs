@@ -17,6 +17,7 @@
 pub(super) mod install;
 pub(crate) mod kept_files;
 pub(crate) mod loss_record;
+pub(crate) mod restore_record;
 pub(crate) mod restored_epoch;
 pub(crate) mod rewrite;
 #[cfg(test)]

@@ -2,13 +2,14 @@
 //! epochs are unknown, so the choice uses a safety margin and the wall clock.
 
 use crate::ids::Epoch;
+use crate::zab::data_loss::CLOCK_EPOCH_MS;
 
 /// How far a restore raises the epoch so that no zxid is reused. At most this many elections are assumed to follow a backup or restore on
 /// the same day.
 const STEP: i64 = 100;
 /// The epoch chosen after a restore grows by this much per calendar day. At this rate, zxids stay below 2^53 until 2037, and so are exact
 /// in clients that use doubles.
-const PER_DAY: i64 = 500;
+const PER_DAY: i64 = DAY_MS / CLOCK_EPOCH_MS;
 /// The beginning of 2026, ms since 1970.
 const ORIGIN_MS: i64 = 1_767_225_600_000;
 const DAY_MS: i64 = 86_400_000;
@@ -21,15 +22,21 @@ pub(crate) fn next_step(epoch: Epoch) -> Epoch {
 }
 
 /// Returns the epoch to use after restoring a backup from epoch `of_backup`. The ensemble may have used later epochs since the backup, so
-/// the result includes a safety margin and exceeds [`of_clock`] until the end of the day. Members restored on the same day agree.
+/// the result includes a safety margin. Members restored on the same day agree, which a ZooKeeper leader requires.
 pub(crate) fn beyond_lost_history(of_backup: Epoch, now_ms: i64) -> Epoch {
     let of_day = Epoch(((now_ms - ORIGIN_MS).div_euclid(DAY_MS) + 1) * PER_DAY + STEP).min(RAISED_MAX);
     next_step(Epoch(of_backup.0 + STEP)).max(of_day).max(of_backup)
 }
 
-/// The lowest epoch that a recovery may choose now. It grows during the day, to exceed the epoch of a recovery earlier that day.
+/// The lowest epoch that a leader may choose now after a restore or recovery. It exceeds today's result of [`beyond_lost_history`], and
+/// grows during the day, to exceed the epoch of an earlier restore or recovery.
 pub(crate) fn of_clock(now_ms: i64) -> Epoch {
-    Epoch((now_ms - ORIGIN_MS).max(0) / (DAY_MS / PER_DAY)).min(RAISED_MAX)
+    Epoch((now_ms - ORIGIN_MS).max(0) / CLOCK_EPOCH_MS + PER_DAY + 2 * STEP).min(RAISED_MAX)
+}
+
+/// The epoch for a restore that repeats one with the epoch `earlier`, whose leader may have continued at the clock epoch.
+pub(crate) fn of_repeated_restore(earlier: Epoch, now_ms: i64) -> Epoch {
+    next_step(earlier.max(Epoch(of_clock(now_ms).0 + STEP)))
 }
 
 #[cfg(test)]
@@ -37,9 +44,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_restore_exceeds_the_clock_epoch_of_any_recovery_on_the_same_day() {
-        assert!(beyond_lost_history(Epoch(1), ORIGIN_MS + 10 * DAY_MS).0 > of_clock(ORIGIN_MS + 11 * DAY_MS - 1).0 + STEP);
-        assert_eq!([-DAY_MS, 10 * DAY_MS, 11 * DAY_MS - 1].map(|ms| of_clock(ORIGIN_MS + ms).0), [0, 5000, 5499]);
+    fn the_clock_epoch_exceeds_the_epoch_that_a_restore_stores_on_the_same_day() {
+        assert!(of_clock(ORIGIN_MS + 10 * DAY_MS).0 >= beyond_lost_history(Epoch(1), ORIGIN_MS + 11 * DAY_MS - 1).0 + STEP);
+        assert_eq!([-DAY_MS, 10 * DAY_MS, 11 * DAY_MS - 1].map(|ms| of_clock(ORIGIN_MS + ms).0), [700, 5700, 6199]);
+        assert_eq!([5600, 5900].map(|earlier| of_repeated_restore(Epoch(earlier), ORIGIN_MS + 10 * DAY_MS).0), [5900, 6000]);
     }
 
     #[test]

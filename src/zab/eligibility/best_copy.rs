@@ -46,8 +46,8 @@ impl ReadableCopy {
 pub struct Holding {
     /// The last readable txn, or a negative value if the voter has no usable data.
     pub last: Zxid,
-    /// The last txn that may exist after a corrupt part of the files, or 0. A diverged voter sends its negated last zxid here, because
-    /// releases up to 0.5.0 ignore a negative value.
+    /// The last txn that may exist after a corrupt part of the files, or 0. A diverged or restored voter sends its negated last zxid here,
+    /// because releases up to 0.5.0 ignore a negative value.
     pub hidden: Zxid,
     /// An operator has accepted possible data loss by running `repair --give-up`.
     pub has_given_up: bool,
@@ -57,7 +57,8 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::zab) struct DataReport {
     pub(in crate::zab) holding: Holding,
-    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable, or the voter runs a release up to 0.5.0.
+    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable, or the voter runs a release up to 0.5.0. A negative value
+    /// identifies a pending restore.
     pub(in crate::zab) current_epoch: Epoch,
 }
 
@@ -68,6 +69,11 @@ impl DataReport {
     /// is not enough either, because the leader of a later epoch has discarded that txn.
     fn exceeds(&self, zxid: Zxid, (epoch, last): (Epoch, Zxid)) -> bool {
         zxid > last && self.current_epoch.max(zxid.epoch()) >= epoch
+    }
+
+    /// Whether both voters were restored to the same zxid and digest, and have not synchronized since.
+    pub(in crate::zab) fn has_same_restore(&self, other: &Self) -> bool {
+        self.current_epoch < Epoch(0) && self.current_epoch == other.current_epoch && self.holding.hidden == other.holding.hidden
     }
 
     /// Orders the voters that cannot vote. All diverged voters report the same `last`, so their real last zxid breaks the tie.
@@ -112,13 +118,25 @@ pub(in crate::zab) fn outranks(report: &DataReport, vote: &Vote) -> bool {
     last > Zxid::ZERO && hidden <= last && report.exceeds(last, rank(vote.peer_epoch, vote.zxid))
 }
 
+/// Whether a quorum of the `claims` has the same restore. That quorum elects the leader, so no ranking may compete with it.
+pub(in crate::zab) fn has_restored_quorum(claims: &[(ServerId, Candidacy)], membership: &Membership) -> bool {
+    reports(claims).any(|(_, report)| {
+        let matching = reports(claims).filter(|(_, other)| report.has_same_restore(other));
+        membership.committed().verifier.contains_quorum(&matching.map(|(sid, _)| sid).collect())
+    })
+}
+
+fn reports(claims: &[(ServerId, Candidacy)]) -> impl Iterator<Item = (ServerId, &DataReport)> + Clone {
+    claims.iter().filter_map(|(sid, claim)| if let Candidacy::Copy(report) = claim { Some((*sid, report)) } else { None })
+}
+
 /// Picks the voter with the newest data among those that may lead. The returned `Stake` tells whether that choice would lose txns that
 /// follow a corrupt record. The caller must set `Stake::own`.
 pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membership) -> (Option<Winner>, Stake) {
     let may_lead = |sid: ServerId| membership.committed().verifier.weight(sid) != 0;
     let votes = claims.iter().filter_map(|(_, claim)| if let Candidacy::Vote(vote) = claim { Some(*vote) } else { None });
     let votes = votes.filter(|vote| may_lead(vote.leader));
-    let reports = claims.iter().filter_map(|(sid, claim)| if let Candidacy::Copy(report) = claim { Some((*sid, report)) } else { None });
+    let reports = reports(claims);
 
     let best_intact = votes.clone().map(|vote| (rank(vote.peer_epoch, vote.zxid), vote.leader)).max();
     let best_damaged = reports
@@ -133,10 +151,12 @@ pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membe
     };
 
     let best = best_damaged.or(best_intact);
+    let negated_last = |sid| reports.clone().find(|(other, _)| *other == sid).map_or(0, |(_, report)| report.holding.hidden.0.min(0));
+    let shown = best.map(|((_, last), sid)| (sid, last.max(Zxid(negated_last(sid).saturating_neg()))));
     let hidden = reports
         .filter(|(_, report)| report.holding.hidden > Zxid::ZERO)
         .filter(|(_, report)| best.is_none_or(|(best, _)| report.exceeds(report.holding.hidden, best)))
         .map(|(sid, report)| (sid, report.holding.hidden))
         .max_by_key(|&(sid, hidden)| (hidden, sid));
-    (verdict, Stake { own: Zxid::ZERO, best: best.map(|((_, last), sid)| (sid, last.max(Zxid::ZERO))), hidden })
+    (verdict, Stake { own: Zxid::ZERO, best: shown, hidden })
 }

@@ -7,7 +7,7 @@ use super::super::core::Core;
 use super::super::learner::{Learner, LearnerPhase};
 use super::super::output::{Output, Reason, StorageOp};
 use super::Doubt;
-use super::data_loss::SKIPPED_EPOCHS;
+use super::data_loss::may_be_discarded;
 use crate::ids::Zxid;
 use crate::zab::wire::signal::{Signal, SignalKind};
 
@@ -50,7 +50,8 @@ impl Learner {
                     core.eligibility.meets_other_history(self.leader, is_established, &core.membership);
                     return Err(Reason::OtherHistory);
                 }
-                if fingerprint.is_some() && core.history.last().counter() > 0 {
+                // A restored leader has no log, so it names its last txn without a fingerprint.
+                if (fingerprint.is_some() || zxid > Zxid::ZERO) && core.history.last().counter() > 0 {
                     self.detect_rollback(zxid, core);
                 }
                 self.shares_end = is_same == Some(true) && zxid == core.own_end();
@@ -63,6 +64,7 @@ impl Learner {
                 return Err(Reason::OtherHistory);
             }
             SignalKind::Loss(record) if self.phase == LearnerPhase::Promised && record.epoch() <= self.epoch => {
+                self.withdraws_loss = false;
                 core.store_loss(record, outputs);
             }
             SignalKind::Counts => self.leader_counts = true,
@@ -79,17 +81,12 @@ impl Learner {
         Ok(())
     }
 
-    /// Whether the ensemble has recovered from data loss since this server last synchronized. Half of the usual gap is enough, because this
-    /// server may have been some epochs ahead of the surviving data.
-    fn has_skipped_epochs(&self, core: &Core) -> bool {
-        self.epoch.0 - core.current_epoch.0 > SKIPPED_EPOCHS / 2
-    }
-
     /// Records and returns whether the ensemble was rolled back, given that the leader lacks this server's txns after `shared`. It was if
     /// this server saw any of those txns committed, or if a jump in the epoch reveals a recovery from data loss.
     pub(in crate::zab) fn detect_rollback(&self, shared: Zxid, core: &mut Core) -> bool {
         let last = core.history.last();
-        let is_rollback = last.epoch() < self.epoch && shared < if self.has_skipped_epochs(core) { last } else { core.committed };
+        let protected = if may_be_discarded(shared, core.current_epoch, self.epoch) { last } else { core.committed };
+        let is_rollback = last.epoch() < self.epoch && shared < protected;
         core.has_seen_rollback |= is_rollback;
         is_rollback
     }
@@ -99,7 +96,8 @@ impl Learner {
         let doubt = core.eligibility.reason_to_keep(self.shares_end).or(core.digest_vote.is_open().then_some(Doubt::Differs));
         let is_unconfirmed = !self.shares_end && core.own_end() > Zxid::ZERO;
         // A leader that has logged many txns since a recovery can no longer tell which of this server's txns the recovery discarded.
-        let may_be_only_copy = core.has_seen_rollback || (is_unconfirmed && self.has_skipped_epochs(core));
+        let has_missed_recovery = may_be_discarded(Zxid::ZERO, core.current_epoch, self.epoch) && core.unused_restore().is_none();
+        let may_be_only_copy = core.has_seen_rollback || (is_unconfirmed && has_missed_recovery);
         let doubt = doubt.or(may_be_only_copy.then_some(Doubt::OtherHistory));
         if doubt.is_some() || is_unconfirmed {
             outputs.push(Output::Storage(StorageOp::KeepFiles(doubt)));

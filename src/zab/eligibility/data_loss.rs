@@ -19,6 +19,27 @@ use crate::ids::{Epoch, ServerId, Zxid};
 /// After possible data loss, the ensemble skips at least this many epochs, because the lost history may have used them.
 pub(crate) const SKIPPED_EPOCHS: i64 = 100;
 
+/// The epoch that is derived from the wall clock grows by one in this time, which is 500 per day.
+pub(crate) const CLOCK_EPOCH_MS: i64 = 172_800;
+
+/// Keeps the clock epoch current on a server that has run for a long time before it takes part in a recovery.
+#[derive(Debug, Default)]
+pub(in crate::zab) struct EpochClock {
+    at_start: Epoch,
+    started_ms: i64,
+    pub(in crate::zab) now_ms: i64,
+}
+
+impl EpochClock {
+    pub(super) fn new(at_start: Epoch, now_ms: i64) -> Self {
+        Self { at_start, started_ms: now_ms, now_ms }
+    }
+
+    pub(in crate::zab) fn epoch(&self) -> Epoch {
+        Epoch((self.at_start.0 + (self.now_ms - self.started_ms) / CLOCK_EPOCH_MS).min(Epoch::LAST.0 / 2))
+    }
+}
+
 /// The epoch that the next leader must exceed after possible data loss. `known` is the highest epoch in the surviving data, and `of_clock`
 /// is derived from the wall clock. The result is capped at half of the epoch range, to leave room for later elections.
 pub(crate) fn epoch_after_loss(known: Epoch, of_clock: Epoch) -> Epoch {
@@ -59,6 +80,13 @@ impl Core {
 /// Whether these epochs are so far apart that a recovery from data loss may lie between them.
 pub(crate) fn has_gap_between(earlier: Epoch, later: Epoch) -> bool {
     later.0 - earlier.0 > SKIPPED_EPOCHS
+}
+
+/// Whether a learner must keep its txns after `shared`, which the leader of `epoch` lacks, because a recovery may have discarded them. Half
+/// of the usual gap is enough, because the learner may have been some epochs ahead of the surviving data.
+pub(in crate::zab) fn may_be_discarded(shared: Zxid, current_epoch: Epoch, epoch: Epoch) -> bool {
+    let since = if shared > Zxid::ZERO { shared.epoch().min(current_epoch) } else { current_epoch };
+    epoch.0 - since.0 > SKIPPED_EPOCHS / 2
 }
 
 /// Whether a voter that sends this signal before its vote may lack txns that it has acknowledged.

@@ -10,13 +10,17 @@ pub(crate) mod data_loss;
 mod digest_vote;
 #[cfg(test)]
 mod model_tests;
+mod restore;
+#[cfg(test)]
+mod restore_model_tests;
 
 use std::collections::BTreeSet;
 
-pub(super) use best_copy::{Candidacy, DataReport, Winner, judge, outranks};
+pub(super) use best_copy::{Candidacy, DataReport, Winner, has_restored_quorum, judge, outranks};
 pub use best_copy::{Holding, ReadableCopy};
 pub use digest_vote::{Difference, Objection, TreeDigest};
 pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch};
+pub use restore::RestoreRecord;
 
 use super::core::Recovered;
 use super::membership::Membership;
@@ -33,13 +37,16 @@ pub(super) const GIVEN_UP: Zxid = Zxid(-3);
 /// A placeholder zxid in the vote of a server with damaged data, which reports its real last zxid in `SignalKind::Holds`. Peers join the
 /// election round of such a vote, whereas they ignore a vote with [`UNINITIALIZED`].
 pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
+/// An empty server reports this as `Holding::hidden` if it has abandoned a history without client writes. Older releases ignore the value.
+pub(super) const ABANDONED_UNUSED: Zxid = Zxid(-1);
 
 /// Why a server cannot rely on its data, and therefore serves no clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
     /// The server is empty but the ensemble is not. The server may be new, or may have lost its disk.
     Empty,
-    /// The database is missing, and the server either had one before or is not allowed to create one.
+    /// The database is missing, and the server either had one before or is not allowed to create one. A restored member also reports
+    /// this until its restore takes effect.
     Lost,
     /// The server's files are corrupt or truncated.
     Damaged,
@@ -97,6 +104,8 @@ enum Eligibility {
     Recovering(Doubt),
     /// The server's history has diverged from the ensemble's, so it does not vote.
     Diverged,
+    /// The server was restored from a backup, and votes only with members that have the same restore (`restore.rs`).
+    Pending,
     /// The files are damaged, but their readable part is as recent as any voter's data, so the server restarts to load that part.
     Restarting,
 }
@@ -117,17 +126,18 @@ pub(super) struct VoteEligibility {
     backs_best: bool,
     /// The epoch in which this server was the only voter.
     sole_in: Option<Epoch>,
-    /// Whether this server has not served in an ensemble since it ran standalone.
-    pub(super) was_standalone: bool,
+    /// Whether this server has not served in an ensemble since it ran standalone or as the only voter.
+    pub(super) ran_alone: bool,
     /// The voters found to have a different history since this server last synchronized.
-    diverged_peers: BTreeSet<ServerId>,
+    pub(super) diverged_peers: BTreeSet<ServerId>,
     /// Whether the disk records that this server has diverged.
     is_divergence_stored: bool,
-    clock_epoch: Epoch,
+    pub(super) clock: data_loss::EpochClock,
     /// After possible data loss: the last surviving txn, and the epoch that the next leader must exceed. Repeated elections reuse it.
     skipped_to: Option<(Zxid, Epoch)>,
     /// The stored record of possible data loss, which may be obsolete (`data_loss.rs`).
     pub(super) loss_record: Option<Zxid>,
+    restored: Option<restore::RestoreState>,
 }
 
 impl VoteEligibility {
@@ -155,20 +165,21 @@ impl VoteEligibility {
             (_, Eligibility::Recovering(Doubt::Empty)) => self.state == Eligibility::New || self.has_abandoned,
             (from, Eligibility::Recovering(doubt)) => from == Eligibility::Diverged && doubt == Doubt::Damaged && self.copy.is_some(),
             (_, Eligibility::Diverged) => self.has_own_history(),
+            (from, Eligibility::Pending) => from == Eligibility::Eligible && self.restored.is_some(),
             (_, Eligibility::Restarting) => self.copy.is_some_and(|copy| copy.last >= Zxid::ZERO),
         };
         assert!(is_allowed, "no transition leads from {:?} to {next:?}: {self:?}", self.state);
         self.state = next;
     }
 
-    pub(super) fn note_findings(&mut self, findings: &StartFindings) {
+    pub(super) fn note_findings(&mut self, findings: &StartFindings, now_ms: i64) {
         assert!(
             findings.copy.is_none() || self.state == Eligibility::Recovering(Doubt::Damaged),
             "only damaged files have a readable part"
         );
         self.copy = findings.copy.or(self.copy);
         self.sole_in = findings.sole_in;
-        self.clock_epoch = findings.clock_epoch;
+        self.clock = data_loss::EpochClock::new(findings.clock_epoch, now_ms);
         self.is_divergence_stored = findings.has_diverged;
         if findings.has_diverged && self.has_own_history() {
             self.enter(Eligibility::Diverged);
@@ -220,14 +231,17 @@ impl VoteEligibility {
         self.has_given_up = false;
         self.backs_best = false;
         self.skipped_to = None;
-        self.was_standalone = false;
+        self.restored.take_if(|restore| restore.record.started_ms.is_none());
         self.diverged_peers.clear();
         self.enter(Eligibility::Eligible);
     }
 
     /// Resumes with the local data after a comparison showed that no voter has more. Corrupt or lost files require a restart first.
     pub(super) fn accept_copy(&mut self) {
-        assert!(self.doubt().is_some(), "a server with a vote needs no verdict");
+        assert!(self.doubt().is_some() || self.restored.is_some(), "a server with a vote needs no verdict");
+        if let Some(restore) = &mut self.restored {
+            restore.has_won = true;
+        }
         if self.copy.is_some() { self.enter(Eligibility::Restarting) } else { self.restore() }
     }
 
@@ -295,7 +309,7 @@ impl VoteEligibility {
     /// Returns the epoch that the next leader must exceed if txns after `last` may be lost. `known` is the highest epoch seen so far.
     pub(super) fn skip_epochs(&mut self, last: Zxid, known: Epoch) -> Epoch {
         self.skipped_to.take_if(|(after, _)| *after != last);
-        self.skipped_to.get_or_insert((last, data_loss::epoch_after_loss(known.max(last.epoch()), self.clock_epoch))).1
+        self.skipped_to.get_or_insert((last, data_loss::epoch_after_loss(known.max(last.epoch()), self.clock.epoch()))).1
     }
 
     /// Why this server is not eligible to vote, or `None` if it is eligible.
@@ -304,6 +318,7 @@ impl VoteEligibility {
             Eligibility::Eligible | Eligibility::New => None,
             Eligibility::Recovering(doubt) => Some(doubt),
             Eligibility::Diverged => Some(Doubt::OtherHistory),
+            Eligibility::Pending => Some(Doubt::Lost),
             Eligibility::Restarting => Some(Doubt::Damaged),
         }
     }
@@ -329,13 +344,18 @@ impl VoteEligibility {
     /// How much data this server still has, as it reports in elections after data loss or divergence. `None` if it may vote normally.
     /// `last_logged` is the end of the history that the server has loaded.
     pub(super) fn report(&self, last_logged: Zxid) -> Option<DataReport> {
-        let (last, hidden) = match (self.doubt()?, self.copy()) {
-            // Zxids of different histories are not comparable, so a diverged server never outranks a server of the ensemble's history.
-            (Doubt::OtherHistory, _) => (Zxid(1), Zxid(-self.last_readable(last_logged).0.max(0))),
+        self.doubt()?;
+        let (last, hidden) = match (self.state, self.copy()) {
+            // Zxids of different histories are not comparable, so these servers never outrank a server of the ensemble's history.
+            (Eligibility::Diverged | Eligibility::Pending, _) => (Zxid(1), Zxid(-self.last_readable(last_logged).0.max(0))),
             (_, Some(copy)) => (copy.last, copy.hidden),
+            (_, None) if self.has_abandoned && self.has_data() == Some(false) => (EMPTY, ABANDONED_UNUSED),
             (_, None) => (EMPTY, Zxid::ZERO),
         };
-        let current_epoch = self.copy().map_or(Epoch(0), |copy| copy.current_epoch);
+        let current_epoch = match self.restore_record() {
+            Some(record) if self.is_pending() => record.identity(),
+            _ => self.copy().map_or(Epoch(0), |copy| copy.current_epoch),
+        };
         Some(DataReport { holding: Holding { last, hidden, has_given_up: self.has_given_up }, current_epoch })
     }
 
@@ -352,10 +372,12 @@ impl VoteEligibility {
     pub(super) fn signals(&self, accepted_epoch: Epoch, last_logged: Zxid) -> impl Iterator<Item = Signal> {
         let holds = self.report(last_logged).map(|report| Signal::new(SignalKind::Holds(report.holding), report.current_epoch));
         let is_sole = self.state == Eligibility::Eligible && self.sole_in == Some(accepted_epoch);
-        let other_history = self.is_diverged().then_some(SignalKind::OtherHistory { is_established: false });
-        let was_standalone = (self.state == Eligibility::Eligible && self.was_standalone).then_some(SignalKind::WasStandalone);
+        // This signal makes voters without client writes count as empty.
+        let has_other_data = self.is_diverged() || (self.is_pending() && self.has_data == Some(true));
+        let other_history = has_other_data.then_some(SignalKind::OtherHistory { is_established: false });
+        let ran_alone = (self.state == Eligibility::Eligible && self.ran_alone).then_some(SignalKind::WasStandalone);
         let flags =
-            [other_history, was_standalone, is_sole.then_some(SignalKind::SoleVoter), self.pending_loss(last_logged).map(SignalKind::Loss)];
+            [other_history, ran_alone, is_sole.then_some(SignalKind::SoleVoter), self.pending_loss(last_logged).map(SignalKind::Loss)];
         holds.into_iter().chain(flags.into_iter().flatten().map(|kind| Signal::new(kind, Epoch(0))))
     }
 
@@ -364,6 +386,8 @@ impl VoteEligibility {
         let (zxid, peer_epoch) = match self.doubt() {
             None => return intact,
             Some(Doubt::Empty) => (EMPTY, Epoch(0)),
+            // The backup may be from another ensemble, whose later epoch would make a leader reject this server.
+            Some(_) if self.is_pending() => (UNINITIALIZED, Epoch(1)),
             Some(Doubt::Lost) => (UNINITIALIZED, intact.peer_epoch),
             // A nonzero epoch tells new servers that the ensemble has data, even if the epoch files are the corrupt ones.
             Some(_) => (UNINITIALIZED, intact.peer_epoch.max(Epoch(1))),
@@ -386,7 +410,7 @@ impl VoteEligibility {
     /// `is_shared` is true if the leader has this server's last readable txn.
     pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<Doubt> {
         match self.state {
-            _ if self.has_abandoned => Some(Doubt::OtherHistory),
+            _ if self.has_abandoned || self.is_pending() => Some(Doubt::OtherHistory),
             Eligibility::Recovering(Doubt::Damaged) if is_shared && !self.backs_best => Some(Doubt::Damaged),
             Eligibility::Recovering(Doubt::Damaged) => Some(Doubt::Lost),
             _ => None,

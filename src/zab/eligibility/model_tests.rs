@@ -130,12 +130,13 @@ impl State {
             is_damaged,
             may_be_wiped: true,
         });
-        eligibility.note_findings(&StartFindings {
+        let findings = StartFindings {
             copy: is_damaged.then(|| ReadableCopy::new(last_zxid, None, self.last(server.hidden), true).with_current_epoch(current_epoch)),
             has_diverged: server.has_diverged,
             clock_epoch: Epoch(self.past.clock_epoch.into()),
             ..StartFindings::default()
-        });
+        };
+        eligibility.note_findings(&findings, 0);
         eligibility.loss_record = server.has_loss.then_some(last_zxid);
         eligibility.hears_of_history();
         eligibility

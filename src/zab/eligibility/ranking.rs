@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 
 use super::super::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
-use super::super::eligibility::{Candidacy, DataReport, EMPTY, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, judge};
+use super::super::eligibility::{
+    ABANDONED_UNUSED, Candidacy, DataReport, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, has_restored_quorum, judge,
+};
 use super::super::membership::Membership;
 use super::super::output::Output;
 use super::{Ballot, Elected, Election, ElectionContext};
@@ -29,7 +31,7 @@ struct Present {
 impl Election {
     /// Whether this server is a voter that may have lost data, and has not yet chosen a candidate in this round.
     pub(super) fn is_ranking(&self) -> bool {
-        self.initial != Vote::NONE && self.initial.zxid < Zxid::ZERO && !self.has_heard_all
+        self.initial != Vote::NONE && self.initial.zxid < Zxid::ZERO && !self.has_heard_all && self.matched_ms.is_none()
     }
 
     /// Records the message in which a peer describes its data before each vote. `stamp_ms` carries the peer's election round.
@@ -42,7 +44,7 @@ impl Election {
                 self.holdings.insert(from, (signal.stamp_ms, DataReport { holding, current_epoch: signal.epoch }));
             }
             SignalKind::SoleVoter => self.sole = Some((from, signal.stamp_ms)),
-            SignalKind::WasStandalone => self.has_former_standalone = true,
+            SignalKind::WasStandalone => self.ran_alone = Some(from),
             _ => {}
         }
     }
@@ -99,10 +101,17 @@ impl Election {
         })
     }
 
-    /// Whether the voters that cannot vote are all empty, and join a former standalone server. That server may be a member that ran
-    /// standalone by mistake, so unlike a sole voter it does not end the wait for the other voters.
-    fn grows_from_standalone(&self, own: Holding) -> bool {
-        self.has_former_standalone && own.last == EMPTY && self.holdings.values().all(|(_, report)| report.holding.last == EMPTY)
+    /// Whether the voters that cannot vote are all empty, and join a server that has not served since it ran alone. That server may have
+    /// sent its data to an absent voter, or may have run standalone by mistake, so it does not end the wait for the other voters.
+    fn grows_from_one_server(&self, own: Holding, context: &ElectionContext<'_>) -> bool {
+        let reported = self.holdings.iter().map(|(&sid, (_, report))| (sid, report.holding));
+        let mut holdings = reported.chain([(context.own, own)]);
+        // New servers that start first begin a history of their own, from which this server diverges until they have abandoned it.
+        let came_late = context.eligibility.ran_alone
+            && context.eligibility.is_diverged()
+            && holdings.clone().any(|(_, holding)| holding.last < Zxid::ZERO && holding.hidden == ABANDONED_UNUSED);
+        let Some(origin) = self.ran_alone.or(came_late.then_some(context.own)) else { return false };
+        holdings.all(|(sid, holding)| sid == origin || (holding.last < Zxid::ZERO && holding.hidden <= Zxid::ZERO))
     }
 
     /// The other voters whose data is compared to choose a leader, or `None` while a voter that may have more data is still awaited.
@@ -125,11 +134,17 @@ impl Election {
     }
 
     pub(super) fn rank_replicas(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        if let Some(matching) = self.matching_quorum(context) {
+            return self.vote_for_restore(matching, now_ms, context, outputs);
+        }
         let report = context.eligibility.report(context.last_logged)?;
         let holding = report.holding;
         let own_claim = (context.own, Candidacy::of_report(context.own, report));
         let others = self.voters_to_rank(holding.has_given_up, now_ms, context)?;
         let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim]).collect();
+        if has_restored_quorum(&claims, context.membership) {
+            return None;
+        }
         let (verdict, stake) = judge(&claims, context.membership);
         let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_given_up)?;
         let voting: BTreeSet<_> = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
@@ -152,7 +167,7 @@ impl Election {
             return None;
         }
         let intact = &voting - &self.not_intact;
-        let is_growth = self.grows_from_sole_voter(context) || self.grows_from_standalone(holding);
+        let is_growth = self.grows_from_sole_voter(context) || self.grows_from_one_server(holding, context);
         self.may_lose_txns = holding.has_given_up || (may_have_lost_txns(&claims, &intact, context.membership) && !is_growth);
         match verdict {
             Winner::Copy(sid) => {

@@ -116,6 +116,7 @@ impl Leader {
         // A learner that has lost all its data supports this leader after comparing the data of all voters that it knows. Its ACKEPOCH does
         // not count while a reconfiguration is pending, because the comparison may have missed the added voters.
         let counts = core.membership.counts(sid) && !(last_zxid == EMPTY && core.membership.pending().is_some());
+        let counts = counts && self.required_restore.is_none_or(|restore| handler.restore == Some(restore));
         let discovery = self.discovery.as_mut().expect("an elected leader discovers");
         let summary = current_epoch.filter(|_| counts).map(|current_epoch| HistorySummary { current_epoch, last_zxid });
         handler.counts = summary.is_some_and(|summary| discovery.covers(&summary));

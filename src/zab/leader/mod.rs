@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
 use super::election::beats;
-use super::eligibility::{DigestCount, UNINITIALIZED};
+use super::eligibility::{DigestCount, TreeDigest, UNINITIALIZED};
 use super::health::MoveCause;
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
@@ -89,6 +89,8 @@ pub(super) struct Leader {
     pub(super) last_proposed: Zxid,
     /// Whether a restored or truncated voter has taken part in discovery, even if it has disconnected since.
     has_rolled_back_voter: bool,
+    /// Set if restored members have elected this leader. Only learners with this restore then count in discovery.
+    pub(super) required_restore: Option<TreeDigest>,
     confirmations: Confirmations,
     /// The latest time at which a quorum is known to have followed this leader. No other leader was established before that time, which
     /// bounds the staleness of reads.
@@ -212,6 +214,7 @@ impl Leader {
         core.committed = core.history.delivered();
         core.vote.peer_epoch = self.epoch;
         core.eligibility.restore();
+        core.eligibility.ran_alone = false;
         core.digest_vote.close();
         let state = ServerState::Leading;
         let leader = core.own;

@@ -53,6 +53,11 @@ impl Leader {
                 return Err(Reason::Superseded);
             }
         }
+        // A restore stores the same epoch all day, so only the clock tells it from an earlier restore whose disks are gone.
+        if self.epoch <= core.eligibility.clock.epoch() {
+            core.epoch_floor = core.epoch_floor.max(core.eligibility.clock.epoch());
+            return Err(Reason::Superseded);
+        }
         // Learners replace their own record of data loss with this one, so it must stay valid if their synchronization is interrupted.
         core.store_loss(record.unwrap_or(self.epoch.zxid()), outputs);
         Ok(true)

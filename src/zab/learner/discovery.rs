@@ -115,6 +115,13 @@ impl Learner {
     }
 
     pub(in crate::zab) fn promise(&mut self, current_epoch: Option<Epoch>, core: &mut Core, outputs: &mut Vec<Output>) {
+        // A new connection repeats an old vote without its signals, so the election may have ended before they arrived.
+        if core.eligibility.is_pending() {
+            core.settle_restore(core.eligibility.is_continued_by(&core.vote), self.now_ms, outputs);
+        }
+        let restore = core.unused_restore();
+        // Backups of the same data can have different epoch files, which must not make this server seem ahead of the leader.
+        let current_epoch = current_epoch.map(|epoch| if restore.is_some() { Epoch(0) } else { epoch });
         // To get SNAP after refusing a TRUNC, this server reports an empty history. That is safe only in an ACKEPOCH that does not count
         // toward the leader's quorum, which is one without a current epoch (docs/protocol/quorum.md §5.2).
         let is_refused = current_epoch.is_none() && core.untruncatable == Some(self.epoch);
@@ -125,8 +132,11 @@ impl Learner {
         };
         self.needs_snapshot = last_zxid != core.history.last();
         self.tell_end(core, outputs);
-        if let Some(record) = core.pending_loss().filter(|_| self.is_paddock) {
-            self.send(Signal::new(SignalKind::Loss(record), self.epoch).packet(), outputs);
+        // A restore that is about to be replaced costs the ensemble nothing, unless the leader needs this server for its quorum.
+        if self.is_paddock && !(core.eligibility.is_pending() && last_zxid == UNINITIALIZED) {
+            for kind in core.pending_loss().map(SignalKind::Loss).into_iter().chain(restore.map(SignalKind::Tree)) {
+                self.send(Signal::new(kind, self.epoch).packet(), outputs);
+            }
         }
         self.request_digest_vote(core, outputs);
         self.tell_own_ceiling(core, outputs);

@@ -87,6 +87,8 @@ pub(super) struct Learner {
     pub(super) needs_snapshot: bool,
     /// A quorum of the others followed the leader when this server joined it.
     pub(super) leader_has_quorum: bool,
+    /// That quorum has reported no data loss, so this server's loss record ends once it has synchronized.
+    pub(super) withdraws_loss: bool,
     /// Whether the leader can resolve a digest mismatch by finding the most common digest among the voters.
     pub(super) leader_counts: bool,
     /// The tree digest that the leader reported.

@@ -226,6 +226,10 @@ impl Learner {
         self.send(Packet::Ack { zxid: self.epoch.zxid() }, outputs);
         self.phase = LearnerPhase::Serving;
         self.close_digest_vote(core);
+        core.eligibility.ran_alone = false;
+        if self.withdraws_loss {
+            core.withdraw_loss(outputs);
+        }
         core.committed = core.history.delivered();
         core.vote.peer_epoch = self.epoch;
         let took_ms = self.now_ms - self.began_ms;

@@ -19,7 +19,7 @@ use smart_default::SmartDefault;
 
 use super::traffic::PacketCounts;
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::eligibility::Objection;
+use crate::zab::eligibility::{Objection, TreeDigest};
 use crate::zab::history::History;
 use crate::zab::input::LinkId;
 use crate::zab::leader::lease::Heartbeats;
@@ -84,6 +84,8 @@ pub(in crate::zab) struct LearnerHandler {
     pub(in crate::zab) keeps_connections: bool,
     /// The learner is a voter whose history a restore or repair has replaced or truncated.
     pub(in crate::zab) is_rolled_back: bool,
+    /// The learner's restored data, if it has not synchronized since the restore.
+    pub(in crate::zab) restore: Option<TreeDigest>,
     /// The last proposal sent to the learner.
     pub(in crate::zab) sent: Zxid,
     /// The last commit sent to the learner, or queued in `held`.

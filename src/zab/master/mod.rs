@@ -90,11 +90,11 @@ pub(super) trait LearnerMaster {
                 if is_voter && record.counter() == 0 && record > core.history.last() {
                     core.store_loss(record, outputs);
                 } else if is_voter {
-                    // If the leader has recorded the same data loss and has logged txns since, it has already ended the affected sessions.
-                    handler.is_rolled_back = core.eligibility.loss_record != Some(record) || core.history.last() <= record;
+                    handler.is_rolled_back = true;
                 }
             }
             (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
+            (SignalKind::Tree(restore), Some(handler)) => handler.restore = Some(restore),
             (SignalKind::Counts, Some(_)) => core.digest_vote.note_report(),
             (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
             (SignalKind::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),

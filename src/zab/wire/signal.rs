@@ -66,7 +66,8 @@ pub enum SignalKind {
         /// Whether a quorum has the sender's history.
         is_established: bool,
     },
-    /// The leader's digest at the end of the history that it has sent.
+    /// The leader's digest at the end of the history that it has sent. On the election port, and from a learner, it names the restore from
+    /// which the sender's history starts. `stamp_ms` then carries the time of that start.
     Tree(TreeDigest),
     /// The sender's digest differs from its leader's. The `stamp_ms` field carries the leader's digest.
     Differs(Difference),
@@ -108,7 +109,7 @@ pub enum SignalKind {
     Checked(u32),
     /// The sender has this record of possible data loss, and no leader has ended the sessions yet.
     Loss(Zxid),
-    /// The sender last served as a standalone server.
+    /// The sender last served as a standalone server or as the only voter.
     WasStandalone,
     /// A learner asks how many of its PING replies the leader has received. The leader answers with that number.
     Receipt(u64),
@@ -228,7 +229,10 @@ impl Signal {
 
     /// Whether this signal describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
     pub(crate) fn precedes_vote(&self) -> bool {
-        matches!(self.kind, SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::WasStandalone | SignalKind::Loss(_))
+        matches!(
+            self.kind,
+            SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::WasStandalone | SignalKind::Loss(_) | SignalKind::Tree(_)
+        )
     }
 
     /// Wraps the signal in a packet for the quorum port.

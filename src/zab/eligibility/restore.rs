@@ -1,0 +1,146 @@
+//! Decides when a member may use the data that `paddock restore` gave it (docs/internals/recovery.md, "Restored members").
+//!
+//! One restored member may be a mistake, so it is *pending*: it has no ordinary vote, and ranks below every intact member. A majority with
+//! the same restore is the operator's decision, and elects a leader regardless of the other members (`matching.rs`).
+//!
+//! A pending member may also support a history that started from its restore, but only one that started after this member was restored.
+//! Otherwise the restore may have erased txns of that history which this member had acknowledged.
+
+use std::collections::BTreeMap;
+
+use super::super::core::Core;
+use super::super::output::{Output, StorageOp};
+use super::super::wire::notification::Vote;
+use super::super::wire::signal::{Signal, SignalKind};
+use super::{Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
+use crate::ids::{Epoch, ServerId, Zxid};
+
+/// The start time that a pending member sends.
+const NOT_STARTED: i64 = -1;
+
+/// What a restore left in a member's data directory. Times are wall clock times in ms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreRecord {
+    /// The last zxid and the digest of the restored tree.
+    pub data: TreeDigest,
+    /// The member's `currentEpoch` after the restore.
+    pub current_epoch: Epoch,
+    /// When the member was restored.
+    pub restored_ms: i64,
+    /// When the member joined a leader whose history starts from this restore.
+    pub started_ms: Option<i64>,
+}
+
+impl RestoreRecord {
+    /// Describes a restore that no leader has used yet.
+    #[must_use]
+    pub fn new(data: TreeDigest, current_epoch: Epoch, restored_ms: i64) -> Self {
+        Self { data, current_epoch: current_epoch.max(data.zxid.epoch()), restored_ms, started_ms: None }
+    }
+
+    /// Whether a member with this history has not synchronized since the restore. The answer must follow from the data, because ZooKeeper
+    /// and older releases synchronize without updating the record.
+    #[must_use]
+    pub fn is_pending(&self, last: Zxid, current_epoch: Epoch) -> bool {
+        last == self.data.zxid && current_epoch.max(last.epoch()) == self.current_epoch
+    }
+
+    /// The digest in the form that a pending member reports in place of its epoch. It is negative, so that it never ranks as an epoch.
+    pub(super) fn identity(&self) -> Epoch {
+        Epoch(self.data.value as i64 | i64::MIN)
+    }
+}
+
+/// A member's restore, and what the member knows about the restores of the voters.
+#[derive(Debug)]
+pub(super) struct RestoreState {
+    pub(super) record: RestoreRecord,
+    /// The wall clock minus the monotonic clock.
+    wall_offset_ms: i64,
+    /// The latest signal of each voter that has the same restore.
+    peers: BTreeMap<ServerId, Signal>,
+    /// This member has won the ranking of all voters, and has an ordinary vote in the next election.
+    pub(super) has_won: bool,
+}
+
+impl VoteEligibility {
+    pub(in crate::zab) fn note_restore(&mut self, record: RestoreRecord, wall_offset_ms: i64) {
+        self.restored = Some(RestoreState { record, wall_offset_ms, peers: BTreeMap::new(), has_won: false });
+    }
+
+    pub(in crate::zab) fn restore_record(&self) -> Option<RestoreRecord> {
+        self.restored.as_ref().map(|restore| restore.record)
+    }
+
+    /// Whether this member has no vote because its restore has not taken effect.
+    pub(in crate::zab) fn is_pending(&self) -> bool {
+        self.state == Eligibility::Pending
+    }
+
+    /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
+    /// last election may have other data now.
+    pub(in crate::zab) fn review_restore(&mut self, last: Zxid, current_epoch: Epoch) {
+        let Some(restore) = &mut self.restored else { return };
+        let has_won = std::mem::take(&mut restore.has_won);
+        if self.state == Eligibility::Eligible && restore.record.is_pending(last, current_epoch) && !has_won {
+            self.enter(Eligibility::Pending);
+        }
+    }
+
+    /// The signal that tells pending members which restore this member's history starts from, and since when.
+    pub(in crate::zab) fn restore_signal(&self, last: Zxid, current_epoch: Epoch) -> Option<Signal> {
+        let record = self.restore_record().filter(|_| self.doubt().is_none() || self.is_pending())?;
+        let stamp_ms = if record.is_pending(last, current_epoch) { NOT_STARTED } else { record.started_ms? };
+        Some(Signal { kind: SignalKind::Tree(record.data), epoch: current_epoch.max(last.epoch()), stamp_ms })
+    }
+
+    pub(in crate::zab) fn hears_of_restore(&mut self, from: ServerId, signal: Signal) {
+        let Some(restore) = &mut self.restored else { return };
+        if signal.kind == SignalKind::Tree(restore.record.data) {
+            restore.peers.insert(from, signal);
+        } else {
+            restore.peers.remove(&from);
+        }
+    }
+
+    /// Whether the candidate of `vote` has this member's restore, or a history that has started from it since this member was restored.
+    /// That start skips all earlier epochs, so a candidate belongs to the history if it has reached the epoch of one of its members.
+    pub(in crate::zab) fn is_continued_by(&self, vote: &Vote) -> bool {
+        let Some(RestoreState { record, peers, .. }) = &self.restored else { return false };
+        peers.iter().any(|(&sid, signal)| match signal.stamp_ms {
+            NOT_STARTED => sid == vote.leader && [HOLDS_COPY, record.data.zxid].contains(&vote.zxid),
+            started_ms => {
+                let is_first_leader = sid == vote.leader && vote.zxid == HOLDS_COPY;
+                started_ms >= record.restored_ms && (is_first_leader || vote.peer_epoch >= signal.epoch)
+            }
+        })
+    }
+}
+
+impl Core {
+    pub(in crate::zab) fn restore_signal(&self) -> Option<Signal> {
+        self.eligibility.restore_signal(self.history.last(), self.current_epoch)
+    }
+
+    /// The restored data, if this member has not synchronized since its restore.
+    pub(in crate::zab) fn unused_restore(&self) -> Option<TreeDigest> {
+        let record = self.eligibility.restore_record()?;
+        record.is_pending(self.history.last(), self.current_epoch).then_some(record.data)
+    }
+
+    /// Stores whether the next leader's history starts from this member's restore. If it does, the member is an ordinary voter under that
+    /// leader. Otherwise the member stays pending until the leader's snapshot has replaced its data.
+    pub(in crate::zab) fn settle_restore(&mut self, takes_effect: bool, now_ms: i64, outputs: &mut Vec<Output>) {
+        let loss = self.pending_loss().unwrap_or(self.history.last());
+        let Some(restore) = &mut self.eligibility.restored else { return };
+        let started_ms = takes_effect.then_some(now_ms + restore.wall_offset_ms);
+        if std::mem::replace(&mut restore.record.started_ms, started_ms) != started_ms {
+            self.eligibility.loss_record = Some(loss);
+            outputs.push(Output::Storage(StorageOp::StoreLoss(Some(loss))));
+        }
+        if takes_effect {
+            self.eligibility.enter(Eligibility::Eligible);
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! An operator restores, wipes or forgets each server, twice in a row. Servers then crash at any disk write, and election messages get lost.
+//!
+//! The outcome must depend only on the disks: a quorum's identical restore wins, and otherwise the intact voters do.
+
+use paddock::ids::{Epoch, Zxid};
+use paddock::zab::{Doubt, Input};
+
+use super::{Event, World};
+use crate::disk::{Disk, State};
+use crate::faults;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Keep,
+    Wipe,
+    /// Restores the backup with this index.
+    Restore(usize),
+}
+
+/// Runs one seed. Returns the numbers of events, committed txns and reconfigurations (always 0).
+pub fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let mut world = World::with_survivors(seed, trace);
+    world.network.keeps_order = seed.is_multiple_of(2);
+    let all: Vec<usize> = (0..world.nodes.len()).collect();
+    let mut backups = Vec::new();
+    for _ in 0..2 {
+        world.restart_some_of(&all);
+        world.await_service(&all);
+        world.await_writes();
+        backups.push(world.checkers.committed().clone());
+    }
+    // Another ensemble has the same zxids as this one, or a later epoch.
+    let shift = Epoch(world.random.pick(&[0, 9]).expect("there are some")).zxid();
+    backups.push(backups[0].iter().map(|&(zxid, id)| (Zxid(zxid.0 + shift.0), id + (1 << 40))).collect());
+    for _ in 0..2 {
+        world.await_writes();
+        let actions = world.choose_actions(backups.len());
+        world.play_restores(&actions, &backups, &all);
+    }
+    world.stop_workload();
+    world.wait_until("all servers have the same data", World::is_at_rest);
+    all.iter().for_each(|&node| world.checkers.at_rest(node, &world.nodes[node].state));
+    (world.event_count, world.checkers.committed().len(), 0)
+}
+
+fn nodes_with(actions: &[Action], action: Action) -> Vec<usize> {
+    (0..actions.len()).filter(|&node| actions[node] == action).collect()
+}
+
+impl World {
+    fn choose_actions(&mut self, backups: usize) -> Vec<Action> {
+        let choices: Vec<Action> = (0..backups).map(Action::Restore).chain([Action::Keep, Action::Keep, Action::Wipe]).collect();
+        loop {
+            let usual = self.random.pick(&choices);
+            let choose = |_| if self.random.chance(50) { usual } else { self.random.pick(&choices) };
+            let actions: Vec<Action> = (0..self.nodes.len()).filter_map(choose).collect();
+            // A quorum of empty servers would start another history.
+            if !self.is_quorum(&nodes_with(&actions, Action::Wipe)) {
+                return actions;
+            }
+        }
+    }
+
+    fn play_restores(&mut self, actions: &[Action], backups: &[State], all: &[usize]) {
+        self.say(|| format!("the operator acts: {actions:?}"));
+        let old_epoch = self.served_epoch();
+        self.change_disks(actions, backups);
+        let intact = nodes_with(actions, Action::Keep);
+        let old_histories: Vec<State> = intact.iter().map(|&node| self.nodes[node].disk.readable()).collect();
+        let old_writes = self.checkers.committed().clone();
+        let last_old_id = self.next_id;
+        let winner = self.predict(actions, backups);
+        self.start_with_faults(all);
+        let winners = nodes_with(actions, winner);
+        if self.is_quorum(&winners) {
+            self.serve_with_a_quorum_of(&winners);
+        }
+        all.iter().for_each(|&node| self.restart(node));
+        for &node in all {
+            self.wait_until("each server joins or gives advice", |world| world.all_serve(&[node]) || world.has_diverged(node));
+            if self.has_diverged(node) {
+                assert!(actions[node] == Action::Keep && winner != Action::Keep, "server index {node} needs no operator");
+                self.input(node, Input::GiveUp);
+            }
+        }
+        self.await_service(all);
+        self.await_writes();
+
+        let committed = self.checkers.committed();
+        let mut new_ids = committed.iter().map(|(_, id)| id).filter(|id| (last_old_id + 1..=self.next_id).contains(id));
+        if self.is_quorum(&intact) {
+            assert!(new_ids.all(|id| !self.session_ends.contains(id)), "sessions continue if a quorum is intact");
+        } else if !committed.starts_with(&old_writes) {
+            assert!(new_ids.next().is_some_and(|id| self.session_ends.contains(id)), "the first txn after a loss ends the sessions");
+            assert!(self.served_epoch() > old_epoch, "no zxid is reused");
+        }
+        let has_lost = |history: &State| history.iter().any(|txn| old_writes.contains(txn) && !committed.contains(txn));
+        let rolled_back = intact.iter().zip(&old_histories).filter(|(_, history)| has_lost(history)).map(|(node, _)| node);
+        let replaced = all.iter().filter(|&&node| matches!(actions[node], Action::Restore(_)) && actions[node] != winner);
+        for &node in rolled_back.chain(replaced) {
+            assert!(self.nodes[node].disk.kept.contains(&Some(Doubt::OtherHistory)), "server index {node} keeps its files");
+        }
+        if self.network.keeps_order && winner != Action::Keep && self.is_quorum(&winners) {
+            let has_started = |&node: &usize| self.nodes[node].disk.restore.is_some_and(|record| record.started_ms.is_some());
+            assert!(winners.iter().all(has_started), "a restore that takes effect is not reported as replaced");
+        }
+    }
+
+    fn change_disks(&mut self, actions: &[Action], backups: &[State]) {
+        for (node, &action) in actions.iter().enumerate() {
+            if action != Action::Keep || self.random.chance(50) {
+                self.crash(node, true);
+            }
+        }
+        self.run_until(self.now + 300);
+        for (node, &action) in self.nodes.iter_mut().zip(actions) {
+            match action {
+                Action::Keep => node.disk.kept.clear(),
+                Action::Wipe => node.disk.wipe(),
+                Action::Restore(backup) => node.disk = Disk::restored(&backups[backup], &node.disk, self.random.between(0, 1), self.now),
+            }
+        }
+    }
+
+    /// Returns whose data must win, and tells the checkers to expect it.
+    fn predict(&mut self, actions: &[Action], backups: &[State]) -> Action {
+        let of_quorum = actions.iter().copied().find(|&action| self.is_quorum(&nodes_with(actions, action)));
+        let candidates = (0..actions.len()).filter(|&node| self.may_lead(node));
+        let best = candidates.clone().max_by_key(|&node| (actions[node] == Action::Keep, self.nodes[node].disk.last_zxid()));
+        let winner = of_quorum.unwrap_or(actions[best.expect("there is a voter")]);
+        let intact = candidates.filter(|&node| actions[node] == Action::Keep);
+        let histories: Vec<State> = intact.map(|node| self.nodes[node].disk.readable()).collect();
+        match winner {
+            Action::Restore(backup) => self.checkers.restore(&backups[backup]),
+            _ if of_quorum.is_none() => self.checkers.forget_all_but(&histories),
+            _ => {}
+        }
+        winner
+    }
+
+    /// Starts the servers in any order. Whenever a disk is writing, its server or any other may crash or be partitioned.
+    fn start_with_faults(&mut self, all: &[usize]) {
+        if !self.network.keeps_order {
+            self.network.lost_signal_percent = self.random.pick(&[0, 10, 40]).expect("there are some");
+            self.network.late_percent = self.random.pick(&[0, 20]).expect("there are some");
+        }
+        let until = self.now + self.random.between(300, 3000);
+        let start_soon = |world: &mut Self, node| {
+            let at = until.min(world.now + world.random.between(1, 400));
+            world.at(at, Event::Restart { node });
+        };
+        all.iter().for_each(|&node| start_soon(self, node));
+        let percent = self.random.pick(&[0, 5, 25]).expect("there are some");
+        while self.now < until {
+            let is_writing = self.nodes.iter().any(|node| node.serving.is_none() && node.disk.is_busy());
+            if is_writing && self.random.chance(percent) {
+                let node = self.random.pick(all).expect("there is a server");
+                match self.random.between(0, 9) {
+                    0 => self.network.cut_paths(&[node], all),
+                    1 => self.break_stream(),
+                    draw => {
+                        self.crash(node, draw > 2);
+                        start_soon(self, node);
+                    }
+                }
+            }
+            self.run_until(self.now + 1);
+        }
+        self.network.lost_signal_percent = 0;
+        self.network.late_percent = 0;
+        faults::heal(self);
+    }
+
+    /// Stops all servers except a random quorum of `winners`, which must serve without an operator however far each of them has come.
+    fn serve_with_a_quorum_of(&mut self, winners: &[usize]) {
+        let mut running = winners.to_vec();
+        for _ in winners {
+            let stopped = self.random.pick(&running);
+            let rest: Vec<usize> = running.iter().copied().filter(|&node| Some(node) != stopped).collect();
+            if self.is_quorum(&rest) {
+                running = rest;
+            }
+        }
+        for node in 0..self.nodes.len() {
+            if running.contains(&node) { self.restart(node) } else { self.crash(node, true) }
+        }
+        self.await_writes();
+    }
+}
