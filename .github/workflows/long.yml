@@ -101,6 +101,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
+      - uses: ./.github/actions/cache
       # Under cgroup v2, only a group without processes can pass its controllers on. Later steps follow process 1 into the new group.
       # compat-tests/lib/memory_limit.py depends on the group's name.
       - name: Let the tests create cgroups

@@ -33,6 +33,7 @@ jobs:
         run: packaging/release check "$GITHUB_REF_NAME"
       - uses: ./.github/actions/tools
       - run: apt-get install -y --no-install-recommends podman runc
+      # This job restores no cache, so that published files depend on no earlier run.
       - run: make packages
       - uses: actions/upload-artifact@v7
         with:

@@ -1,17 +1,20 @@
 # Runs the whole gate, .ci/run, for each push to main, each pull request and each release.
+# The weekly run uses no cache, which shows that the gate can still install everything that it needs.
 name: test
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 1 * * 0"
   workflow_call:
 
 permissions:
   contents: read
 
 concurrency:
-  group: test-${{ github.workflow }}-${{ github.ref }}
+  group: test-${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -29,6 +32,10 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
+      - uses: ./.github/actions/cache
+        if: github.event_name != 'schedule'
+        with:
+          save: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run
         # This is below the job's limit, so that the logs of a hung run are uploaded too.
         timeout-minutes: 80
