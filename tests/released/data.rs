@@ -8,7 +8,7 @@ use std::path::Path;
 use flate2::read::GzDecoder;
 use paddock::client::frames::Ticket;
 use paddock::client::servers::Host;
-use paddock::client::session::{Options, Session};
+use paddock::client::session::{Options, Session, SessionError};
 use paddock::ids::SessionId;
 use paddock::proto::records::data::Stat;
 use serde_json::{Value, json};
@@ -97,18 +97,23 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// Tries to resume a session of a listing.
+pub fn resume(server: &Server, recorded: &Value) -> Result<Session, SessionError> {
+    let password = recorded["password"].as_str().expect("a password").as_bytes().chunks(2);
+    let password = password.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal digits"));
+    let mut ticket = Ticket::new(recorded["timeout_ms"].as_i64().expect("a timeout") as i32);
+    ticket.session = SessionId(recorded["id"].as_i64().expect("an id"));
+    ticket.password = password.collect::<Vec<_>>().try_into().expect("16 bytes");
+    let host = Host { name: "127.0.0.1".to_owned(), port: server.port };
+    Session::resume(&[host], ticket, Options::default())
+}
+
 /// The owners of the ephemerals can resume their sessions, with their passwords and timeouts.
 pub fn assert_sessions(server: &Server, listing: &Value) {
     for recorded in listing["sessions"].as_array().expect("sessions") {
-        let password = recorded["password"].as_str().expect("a password").as_bytes().chunks(2);
-        let password = password.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal digits"));
-        let timeout_ms = recorded["timeout_ms"].as_i64().expect("a timeout") as i32;
-        let mut ticket = Ticket::new(timeout_ms);
-        ticket.session = SessionId(recorded["id"].as_i64().expect("an id"));
-        ticket.password = password.collect::<Vec<_>>().try_into().expect("16 bytes");
-        let host = Host { name: "127.0.0.1".to_owned(), port: server.port };
-        let session = Session::resume(&[host], ticket, Options::default()).expect("the session lives");
-        assert_eq!((session.id().0, session.timeout().as_millis() as i32), (ticket.session.0, timeout_ms));
+        let session = resume(server, recorded).expect("the session lives");
+        assert_eq!(recorded["id"], session.id().0);
+        assert_eq!(recorded["timeout_ms"], session.timeout().as_millis() as i64);
     }
 }
 

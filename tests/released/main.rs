@@ -5,6 +5,7 @@ mod api;
 mod archive;
 mod data;
 mod inputs;
+mod loss;
 mod program;
 mod repaired;
 mod state_files;

@@ -133,6 +133,15 @@ impl Server {
         format!("{}:\n{}", self.log.display(), fs::read_to_string(&self.log).unwrap_or_default())
     }
 
+    /// Polls `holds` until it is true, and shows the server's log after a timeout.
+    pub fn await_condition(&self, what: &str, holds: impl Fn() -> bool) {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while !holds() {
+            assert!(Instant::now() < deadline, "timed out waiting for {what}; {}", self.log());
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+
     /// The answer to a four-letter word; empty when there is none.
     pub fn ask(&self, word: &str) -> String {
         let mut answer = String::new();

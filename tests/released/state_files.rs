@@ -1,8 +1,6 @@
 //! The findings file, the divergence marker, replaced copies and the checkpoints in `paddock.synced` keep their released meaning.
 
 use std::fs::{self, File};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use super::data::{assert_sessions, assert_znodes, open, unpack};
 use super::program::{free_port, run_in};
@@ -38,12 +36,8 @@ fn a_diverged_server_still_has_no_vote() {
         let folders = [unpack(&member)];
         let waiting = folders[0].path().join("data/paddock.waiting");
         fs::remove_file(&waiting).expect("the released server was waiting");
-        let _servers = launch(&folders);
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("has diverged")) {
-            assert!(Instant::now() < deadline, "{:?}", fs::read_to_string(folders[0].path().join("log")));
-            thread::sleep(Duration::from_millis(50));
-        }
+        let servers = launch(&folders);
+        servers[0].await_condition("the divergence", || fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("has diverged")));
     }
 }
 
