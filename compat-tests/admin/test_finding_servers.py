@@ -94,15 +94,20 @@ def start_old(server, program):
     return server.start()
 
 
-def test_no_command_changes_another_ensemble_if_the_admin_server_is_old(rig, old_program):
+def test_no_command_changes_another_ensemble_if_the_admin_server_is_old(rig, old_release, old_program):
     first = start_old(rig.server(DEFAULT_PORT | {"clientPort": 2181}, start=False), old_program)
     new = rig.server(DEFAULT_PORT)
     old = start_old(rig.server(start=False), old_program)
     client = rig.client(first)
     expire = ["expire-session", client.session[0]]
     assert "another ensemble" in run(*expire, "--config", new.config_path, code=1)
-    assert "could not be matched" in run(*expire, code=1, PADDOCK_SERVER=old.address)
-    assert "warning" in run("sessions", PADDOCK_SERVER=old.address)
+    if old_release == "0.5.0":
+        # Neither server can state its identity.
+        assert "could not be matched" in run(*expire, code=1, PADDOCK_SERVER=old.address)
+        assert "warning" in run("sessions", PADDOCK_SERVER=old.address)
+    else:
+        for command in (expire, ["sessions"]):
+            assert "belongs to another ensemble" in run(*command, code=1, PADDOCK_SERVER=old.address)
     assert "nothing was done" in run("cli", "create", "/x", code=1, PADDOCK_ADMIN_SERVER=f"{HOST}:{old.settings['admin.serverPort']}")
     run("cli", "create", "/x", PADDOCK_ADMIN_SERVER=f"{HOST}:8080")
     client.create("/still-connected")

@@ -7,7 +7,7 @@ import subprocess
 import languages
 import stage
 
-COMMIT = "4c90948f"
+COMMIT = "300af313"
 
 
 def program():

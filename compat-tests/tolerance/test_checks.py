@@ -87,21 +87,23 @@ def test_the_regular_check_finds_an_occupied_quorum_port(tmp_path):
 
 
 @pytest.mark.parametrize("uses_tls", [False, pytest.param(True, marks=pytest.mark.slow)])
-def test_checks_disturb_neither_links_nor_older_servers(tmp_path, uses_tls):
+@pytest.mark.parametrize("release", ["last", pytest.param("0.5.0", marks=[pytest.mark.slow, pytest.mark.timeout(3600)])])
+def test_checks_disturb_neither_links_nor_older_servers(tmp_path, uses_tls, release):
     settings = Site(tmp_path).member_settings(STABLE) if uses_tls else STABLE
     ensemble = with_admin_servers(Ensemble(["java", *["paddock"] * 4], tmp_path, settings=settings))
     java, released, *current = ensemble.servers.values()
-    released.program = released_program()
+    released.program = released_program() if release == "last" else released_debug.program_0_5_0()
+    checked = {2, 3, 4, 5} if release == "last" else {3, 4, 5}
     for server in current:
         server.launch()
     ensemble.wait_all_serving(PATIENCE)
     java.start(PATIENCE)
     released.start(PATIENCE)
     with Writer(current) as writer:
-        eventually(lambda: assert_healthy(current[0], 2, {3, 4, 5}), PATIENCE)
+        eventually(lambda: assert_healthy(current[0], 2, checked), PATIENCE)
         offsets = {server: len(server.log_text()) for server in ensemble.servers.values()}
         for server in current * 4:
-            assert_healthy(server, 2, {3, 4, 5})
+            assert_healthy(server, 2, checked)
         logged = [line for server, offset in offsets.items() for line in server.log_text()[offset:].splitlines()]
     writer.verify()
     disturbance = re.compile(r"WARN|ERROR|LOOKING|election port|learner|connection request")

@@ -8,6 +8,8 @@ from released import COMMIT
 from . import languages, stage
 
 OWN_CRATES = ("paddock", "jute")
+# The last release without `identity`, `whoi`, marker sessions and connection checks. Only slow tests may use it, since the gate lacks it.
+COMMIT_0_5_0 = "4c90948f"
 
 
 def copy_dependencies(target: pathlib.Path) -> None:
@@ -21,20 +23,24 @@ def copy_dependencies(target: pathlib.Path) -> None:
             shutil.copytree(built, target / "debug" / part, ignore=left_out)
 
 
-def build(folder: pathlib.Path) -> None:
+def build(folder: pathlib.Path, commit: str) -> None:
     """In a build folder of its own: in a shared one, cargo would take crates of this repository for those of the release."""
     stage.need("cargo", "git")
-    if subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=stage.ROOT).returncode != 0:
-        raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow, or set RELEASED")
+    if subprocess.run(["git", "cat-file", "-e", commit], cwd=stage.ROOT).returncode != 0:
+        raise stage.Missing(f"this clone has no commit {commit}: git fetch --unshallow")
     target = folder / "target"
     copy_dependencies(target)
-    source = ["--git", stage.ROOT.as_uri(), "--rev", COMMIT, "paddock"]
+    source = ["--git", stage.ROOT.as_uri(), "--rev", commit, "paddock"]
     subprocess.run(["cargo", "install", "--locked", "--debug", "--root", folder, "--target-dir", target, *source], check=True)
     shutil.rmtree(target)
 
 
 def program() -> pathlib.Path:
-    return languages.once("released-debug", COMMIT, build) / "bin" / "paddock"
+    return languages.once("released-debug", COMMIT, lambda folder: build(folder, COMMIT)) / "bin" / "paddock"
+
+
+def program_0_5_0() -> pathlib.Path:
+    return languages.once("debug-0.5.0", COMMIT_0_5_0, lambda folder: build(folder, COMMIT_0_5_0)) / "bin" / "paddock"
 
 
 if __name__ == "__main__":
