@@ -16,6 +16,7 @@ import pytest
 from testkit import servers, stage, sync, wait_for, zk
 from testkit.chaos import HostMesh, Mesh, ProxyMesh, network
 from testkit.products import jvm
+from testkit.stalls import StallMeter
 
 from . import rig
 from .rig import cut_off
@@ -28,6 +29,8 @@ LONG_LIMITS = {"syncLimit": "1000", "maxSessionTimeout": str(LONG_SESSION_MS)}
 LOCAL_SESSIONS = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": "true"}
 LOCK_SESSION_SECONDS = 12
 LOCK_LOST = 76
+# A client with the shortest session has 2 s to move, and an election needs several fsyncs in a row.
+STALL_SECONDS = 0.5
 
 Fault = Callable[[Mesh, int], None]
 
@@ -160,13 +163,19 @@ def ping_until_closed(client: zk.Client) -> float:
     raise AssertionError("the server still answers pings")
 
 
-def move_when_closed(ensemble: Mesh, old: int, client: zk.Client) -> float:
-    """Resumes the session on the new leader when the old leader closes the connection. Returns the time of the close."""
+def loss_error(what: str, stalls: StallMeter) -> AssertionError:
+    """An expired session or a lost lock is the fault that these tests look for, so only a measured stall allows another attempt."""
+    error = rig.TooSlow if stalls.longest_seconds >= STALL_SECONDS else AssertionError
+    return error(f"the machine's longest stall was {stalls.longest_seconds:.2f} s, and {what}")
+
+
+def move_when_closed(ensemble: Mesh, old: int, client: zk.Client) -> float | None:
+    """Resumes the session on the new leader when the connection closes. Returns the time of the close, or None after an expiry."""
     closed = ping_until_closed(client)
     try:
         ensemble.client(next_leader(ensemble, old), client.timeout_ms, client.session).set_data(f"/{client.timeout_ms}", b"moved")
     except zk.Expired:
-        raise rig.TooSlow(f"the session with a timeout of {client.timeout_ms} ms expired") from None
+        return None
     return closed
 
 
@@ -175,13 +184,17 @@ def test_sessions_outlive_a_partition(tmp_path: pathlib.Path, timeouts: tuple[in
     """Each client owns an ephemeral znode, as a lock holder does, and relies on the server to close the connection."""
     with concurrent.futures.ThreadPoolExecutor(len(timeouts)) as pool, started(tmp_path) as (ensemble, old):
         moves = {}
-        for timeout in timeouts:
-            client = ensemble.client(old, timeout * 1000, seconds=SECONDS)
-            client.create(f"/{client.timeout_ms}", flags=zk.EPHEMERAL)
-            moves[timeout] = pool.submit(move_when_closed, ensemble, old, client)
-        # The partition starts between these two times: the lower bound uses the first, and the upper bound the second.
-        before_cut = time.monotonic()
-        began = cut_off(ensemble, old)
+        with StallMeter(tmp_path) as stalls:
+            for timeout in timeouts:
+                client = ensemble.client(old, timeout * 1000, seconds=SECONDS)
+                client.create(f"/{client.timeout_ms}", flags=zk.EPHEMERAL)
+                moves[timeout] = pool.submit(move_when_closed, ensemble, old, client)
+            # The partition starts between these two times: the lower bound uses the first, and the upper bound the second.
+            before_cut = time.monotonic()
+            began = cut_off(ensemble, old)
+            expired = [timeout for timeout, move in moves.items() if move.result() is None]
+        if expired:
+            raise loss_error(f"the sessions with timeouts of {expired} s expired", stalls)
         for timeout, move in moves.items():
             waited = move.result() - began
             limit = min(timeout / 2, SYNC_LIMIT_SECONDS)
@@ -233,9 +246,12 @@ def test_a_lock_moves_to_another_server(tmp_path: pathlib.Path) -> None:
     with started(tmp_path) as (ensemble, _):
         holder = launch_lock(tmp_path, ensemble.address, "holder")
         wait_for((tmp_path / "holder").exists, "the holder")
-        partition_the_server_in_use(ensemble)
+        with StallMeter(tmp_path) as stalls:
+            partition_the_server_in_use(ensemble)
         if holder.poll() is not None:
-            raise rig.TooSlow(f"the lock ended: {(tmp_path / 'holder.log').read_text()}")
+            log = (tmp_path / "holder.log").read_text()
+            assert holder.returncode == LOCK_LOST, log
+            raise loss_error(f"the lock was lost: {log}", stalls)
 
 
 @pytest.mark.long
