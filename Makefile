@@ -1,4 +1,4 @@
-# Commands of the project; `make help` lists them.
+# Commands of the project; `make help` lists the everyday ones, and `make help-all` lists all.
 
 ifneq ($(shell uname -s),Linux)
 $(error Paddock runs on Linux only: on $(shell uname -s), build and run it in a Linux container or virtual machine)
@@ -70,8 +70,14 @@ endif
 book: ## the searchable manual, target/book/index.html; also checks its links
 	tools/book
 
-help: ## this list
-	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-22s %s\n", $$1, $$2 }' Makefile
+LIST_TARGETS = awk -F ':.*\#\# ' '/^\#\#@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z-]+:.*\#\# / { printf "  %-24s %s\n", $$1, $$2 }'
+.PHONY: help-all
+help:
+	@sed '/^##@ Releases/,$$d' Makefile | $(LIST_TARGETS)
+	@printf '\n%s\n' '`make help-all` also lists the targets for releases, measurements and long tests.'
+
+help-all:
+	@$(LIST_TARGETS) Makefile
 
 fmt: ## formats the Rust code
 	$(CARGO) fmt --all
@@ -82,7 +88,7 @@ clean: ## removes what cargo built
 ##@ Releases
 
 .PHONY: release-check
-release-check: ## the long tests that a release must pass on its own commit; as root, about 2.5 hours; resumable
+release-check: ## the long tests that a release must pass, on the packaged binaries; as root, about 3 hours; resumable; LONG=--help
 	packaging/release check
 	tools/long --release $(LONG)
 
@@ -175,7 +181,7 @@ sim-replicas: ## simulates ensembles of complete replicas with clients, with REP
 
 .PHONY: properties
 properties: ## the Rust tests, with a fresh seed for the property tests
-	PROPTEST_RNG_SEED=$(shell date +%s) $(CARGO) test --workspace --locked
+	PROPTEST_RNG_SEED=$$(date +%s) $(CARGO) test --workspace --locked
 
 power-cuts: ## recovery from a million disk images that a power cut could leave
 	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(CARGO) test --release --locked --test recovery power_cuts -- --nocapture
@@ -223,7 +229,7 @@ disk-store-long: build build-disk-store ## the disk store under 300 kills, flipp
 	compat-tests/pytest compat-tests/disk-store --long
 
 compat-disk-store: build-disk-store ## the integration tests of make gate with the disk store and no cache; select with STAGES="java chaos"
-	TEST_STORE=disk PADDOCK=$(CURDIR)/target/disk-store/paddock compat-tests/run $(STAGES)
+	TEST_STORE=disk PADDOCK=$(abspath $(or $(DISK_STORE),target/disk-store/paddock)) compat-tests/run $(STAGES)
 
 ensemble-chaos: build ## ensembles of three and five servers under faults for CHAOS_SECONDS (3600); as root in network namespaces
 	compat-tests/chaos/ensemble
