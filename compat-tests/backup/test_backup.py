@@ -222,3 +222,18 @@ def test_a_full_disk_leaves_no_partial_backup(tmp_path):
         raise stage.Missing(f"no mount namespace: {done.stderr.strip()}")
     if done.returncode != 1 or "too full" not in done.stderr or done.stdout.split() != [".lock"]:
         raise AssertionError(f"ended with {done.returncode}: {done.stdout}{done.stderr}")
+
+
+@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
+def test_restore_refuses_an_idle_server_whose_data_directory_was_moved(tmp_path, kind):
+    with Server(kind, tmp_path / "server") as server:
+        paddock("backup", "--config", server.config_path, tmp_path / "backups")
+        restore = ("restore", tmp_path / "backups", "--config", server.config_path)
+        # Self-repair must not recreate the directory before the restore checks it.
+        server.process.send_signal(signal.SIGSTOP)
+        server.data_dir.rename(tmp_path / "moved")
+        try:
+            assert "in use by a running server" in paddock(*restore, code=1)
+        finally:
+            server.kill()
+        paddock(*restore)

@@ -54,6 +54,19 @@ def test_repair_and_initialize_handle_the_store(tmp_path, options):
     assert stores.figure(server.start(), "znode_count") == 5
 
 
+def test_a_store_from_before_a_restore_is_refused(tmp_path):
+    server = stores.standalone(tmp_path / "server").start()
+    stores.paddock("backup", "--config", server.config_path, tmp_path / "backups")
+    server.stop()
+    (server.data_dir / "version-2").rename(server.data_dir / "version-2.before")
+    server.store_dir.rename(tmp_path / "store")
+    with server.config_path.open("a") as config:
+        config.write(f"\npaddock.storeDir={tmp_path / 'store'}\n")
+    assert "disk store with the old data" in refused("restore", "--config", server.config_path, tmp_path / "backups")
+    stores.paddock("restore", "--data-dir", server.data_dir, tmp_path / "backups")
+    assert "from before the restore" in refused("server", server.config_path)
+
+
 def test_refetch_replaces_the_store(tmp_path, options):
     members = stores.ensemble(tmp_path).start()
     leader = members.servers[members.leader()]

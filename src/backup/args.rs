@@ -72,8 +72,8 @@ pub struct Arguments {
     /// Source: the AdminServer of Paddock or ZooKeeper 3.9, through its `snapshot` command. The first reachable URL is used.
     #[arg(long, value_name = "URL,…", conflicts_with_all = ["data_dir", "quorum"])]
     pub admin_server: Option<String>,
-    /// After a successful backup, permanently deletes all but the N newest backups in FOLDER. An older backup is kept if it has later
-    /// transactions than those N.
+    /// After a successful backup, permanently deletes all but the N newest backups in FOLDER. An older backup is kept if it may have
+    /// writes that were lost since, as after a restore or a recovery.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
     /// From a data directory: the log since the Nth newest snapshot is included, so that the backup can be restored to any transaction since
@@ -98,7 +98,7 @@ EXAMPLES
     paddock restore /var/backups/zookeeper --data-dir data --to-time 2026-12-21T09:30:00Z
 
 For all data the server must be stopped, and its data moved away. For an ensemble, restore the same backup, to the same transaction, on
-every member before the first one starts. Writes made after the restored transaction are lost.
+every member. Writes made after the restored transaction are lost.
 
 Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 
@@ -168,6 +168,9 @@ pub(super) struct DataPaths {
     pub(super) is_log_dir_given: bool,
     /// The configuration file and the audit log, either of which may be inside a data directory.
     pub(super) other_files: Vec<PathBuf>,
+    pub(super) config_file: Option<PathBuf>,
+    /// The directory of the disk store, if the configuration enables it.
+    pub(super) store_dir: Option<PathBuf>,
     /// Number of `server` lines in the configuration.
     pub(super) member_count: usize,
     /// Whether the server is a member of an ensemble; `None` without a configuration.
@@ -201,6 +204,8 @@ impl DataPaths {
         Ok(Self {
             is_log_dir_given: true,
             other_files: [file.to_path_buf()].into_iter().chain(logs.audit_path(&storage.data_dir)).collect(),
+            config_file: Some(file.to_path_buf()),
+            store_dir: storage.store.on_disk.then(|| storage.store_dir()),
             is_member: Some(ensemble.is_member),
             client_ports: LocalPorts::of(&examined.settings),
             leader_serves: ensemble.leader_serves,
@@ -246,7 +251,7 @@ impl DataPaths {
 
 /// The source from which a backup reads its data.
 pub(super) enum BackupSource {
-    Directory(DataPaths),
+    Directory(Box<DataPaths>),
     Ensemble(LeaderSearch, Transport),
     AdminServer(Address),
 }
@@ -285,7 +290,7 @@ impl Arguments {
             return Err(BackupError::Arguments("--server cannot be used with another source".to_owned()));
         }
         if let Some(directories) = DataPaths::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())? {
-            return Ok(BackupSource::Directory(directories));
+            return Ok(BackupSource::Directory(directories.into()));
         }
         let transport = || self.connect.transport().map_err(BackupError::Arguments);
         let variable = std::env::var(ADMIN_VARIABLE).ok().filter(|_| self.connect.server.is_none());

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::statvfs;
 
+use super::lost_writes::{KEEP_NAME, LossEvidence, StoredBackup};
 use super::manifest::{self, Manifest};
 use super::{BackupError, Result};
-use crate::ids::Zxid;
 use crate::storage::{File as Lock, FileSystem, RealFileSystem, RecoveryOptions};
 use crate::times;
 
@@ -60,26 +60,46 @@ impl Folder {
         Ok(partial)
     }
 
-    /// Removes all but the newest `count` backups. Never removes `newest`, or an old backup with a higher zxid than all retained backups.
-    /// Returns the removed backups, and the backups kept because of their zxid.
-    pub(super) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
+    /// Removes all but the newest `count` backups. Never removes `newest`, a renamed or unreadable backup, or a backup that may hold lost
+    /// writes. Returns the removed backups, and notes on the backups that were kept in addition.
+    pub(super) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<String>)> {
         let Some(count) = count else { return Ok(Default::default()) };
-        let mut old: Vec<PathBuf> = list(&self.path)?.into_iter().filter(|path| path != newest).collect();
-        let kept = old.split_off((old.len() + 1).saturating_sub(count as usize));
-        let reached = kept.iter().map(|path| last_of(path)).fold(last_of(newest), Option::max);
-        let (old, better): (Vec<_>, Vec<_>) = old.into_iter().partition(|path| last_of(path) <= reached);
+        let mut notes = Vec::new();
+        let mut backups = Vec::new();
+        for path in list(&self.path)?.iter().filter(|path| *path != newest && time_in_name(path).is_some()) {
+            match StoredBackup::read(path) {
+                Ok(backup) => backups.push(backup),
+                Err(error) => notes.push(format!("{} is not removed, since its content is unknown ({error})", path.display())),
+            }
+        }
+        backups.push(StoredBackup::read(newest)?);
+        let mut old = Vec::new();
+        for (index, backup) in backups.iter().enumerate().take(backups.len().saturating_sub(count.max(1) as usize)) {
+            let path = &backup.path;
+            let Some(evidence) = backup.loss_evidence(&backups[index + 1..]) else {
+                old.push(path.clone());
+                continue;
+            };
+            let marker = path.join(KEEP_NAME);
+            if evidence == LossEvidence::LowerZxids && !marker.exists() {
+                let created = File::create_new(&marker).and_then(|_| RealFileSystem.sync_dir(path));
+                created.map_err(|error| BackupError::io("create", &marker, &error))?;
+            }
+            notes.push(format!("{} is not removed, since it {}. Remove it once you do not need them", path.display(), evidence.describe()));
+        }
         for path in &old {
             let removed = self.path.join(REMOVED);
             fs::rename(path, &removed).map_err(|error| BackupError::io("remove", path, &error))?;
             remove(&removed)?;
         }
-        Ok((old, better))
+        Ok((old, notes))
     }
 }
 
-/// The last txn of a backup; `None` if its manifest cannot be read.
-pub(super) fn last_of(backup: &Path) -> Option<Zxid> {
-    Manifest::read(backup).ok().map(|manifest| manifest.last)
+/// The time in the name that `paddock backup` gave to a backup.
+fn time_in_name(backup: &Path) -> Option<i64> {
+    let (day, rest) = backup.file_name()?.to_str()?.strip_prefix(PREFIX)?.split_once('T')?;
+    times::parse(&format!("{day}T{}Z", rest.split_once('Z')?.0.replace('-', ":")))
 }
 
 /// The parent directory of `backup`, if `paddock backup` manages it.
@@ -87,16 +107,18 @@ pub(super) fn containing(backup: &Path) -> Option<&Path> {
     backup.parent().filter(|folder| folder.join(LOCK).exists())
 }
 
-/// The backups in a folder, oldest first.
+/// The backups in a folder, oldest first. Includes incomplete copies, and backups that this user cannot read.
 pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = entries.map_err(|error| BackupError::io("list", folder, &error))?;
     let is_backup = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name.starts_with(PREFIX) && path.join(manifest::NAME).exists()
+        (name.starts_with(PREFIX) && path.join(manifest::NAME).exists()) || (time_in_name(path).is_some() && !path.is_file())
     };
     let mut found: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(is_backup).collect();
-    found.sort();
+    let started_ms = |path: &Path| time_in_name(path).or_else(|| times::parse(&Manifest::read(path).ok()?.started));
+    // The length orders the numbered backups of one second.
+    found.sort_by_cached_key(|path| (started_ms(path).unwrap_or(i64::MAX), path.as_os_str().len(), path.clone()));
     Ok(found)
 }
 

@@ -72,8 +72,8 @@ pub(super) struct Manifest {
     znodes: u64,
     sessions: u64,
     digest: String,
-    source: String,
-    started: String,
+    pub(super) source: String,
+    pub(super) started: String,
     finished: String,
     files: Vec<Entry>,
 }
@@ -139,6 +139,15 @@ impl Manifest {
     /// Whether everything that was acknowledged up to a time, in ms since 1970, is in the backup.
     pub(super) fn covers(&self, time_ms: i64) -> bool {
         times::parse(&self.started).is_some_and(|started_ms| started_ms > time_ms)
+    }
+
+    /// Whether the backup certainly began after a time. `started` has only whole seconds.
+    pub(super) fn follows(&self, time_ms: i64) -> bool {
+        self.covers(time_ms.saturating_add(999))
+    }
+
+    pub(super) fn has_state_of(&self, other: &Self) -> bool {
+        (self.last, &self.digest) == (other.last, &other.digest)
     }
 
     /// Describes the range of txns to which the backup can be restored.

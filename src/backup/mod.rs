@@ -9,13 +9,16 @@
 
 mod archive;
 mod args;
+mod choice;
 mod folder;
 mod large_snapshot;
+mod lost_writes;
 mod manifest;
 mod members;
 mod new_epoch;
 mod past;
 mod restore;
+mod running_server;
 mod sources;
 mod state;
 #[cfg(test)]
@@ -145,10 +148,14 @@ struct BackupReport {
 
 impl BackupReport {
     fn print(&self, json: bool, status: ExitCode) -> ExitCode {
-        console::status("");
-        self.notes.iter().for_each(|note| console::message(format_args!("paddock: note: {}", printable(note))));
+        print_notes(&self.notes);
         if json { console::finish(format_args!("{:#}\n", self.json), status) } else { console::finish(printable(&self.text), status) }
     }
+}
+
+fn print_notes(notes: &[String]) {
+    console::status("");
+    notes.iter().for_each(|note| console::message(format_args!("paddock: note: {}", printable(note))));
 }
 
 fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
@@ -223,14 +230,8 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     summary = verify(&partial, &summary)?;
     let manifest = Manifest::new(&partial, source.to_string(), (started_ms, now_ms()), first, &summary)?;
     let path = partial.finish(&manifest, started_ms)?;
-    let (removed, better) = folder.keep(arguments.keep, &path)?;
-    origin.notes.extend(better.iter().map(|path| {
-        let path = path.display();
-        format!(
-            "{path} is not removed, since it has later transactions than the newer backups. Remove it if the data was \
-            rolled back on purpose"
-        )
-    }));
+    let (removed, kept) = folder.keep(arguments.keep, &path)?;
+    origin.notes.extend(kept);
     let mut text = format!("{}: {}\n", path.display(), manifest.describe());
     text.extend(removed.iter().map(|path| format!("{}: removed, an older backup\n", path.display())));
     let mut json = manifest.to_json();

@@ -9,56 +9,45 @@
 
 use std::fs;
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
 use super::archive::Archive;
 use super::args::{DataPaths, RestoreArguments};
-use super::folder::{check_room, last_of, list, remove, sync};
+use super::choice::{BackupChoice, choose};
+use super::folder::{check_room, remove, sync};
 use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
 use super::past::go_back;
-use super::sources::log_copy;
+use super::running_server::{self, old_data};
 use super::state::{self, LoadedState, SnapshotSections, StateSummary};
 use super::{BackupError, BackupReport, Result, now_ms};
 use crate::console;
 use crate::history::records::quoted;
 use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
-use crate::storage::directory::{ACCEPT_LOSS_NAME, WAITING_NAME};
-use crate::storage::{FileSystem, IDENTITY_NAME, RealFileSystem, RecoveryOptions, StorageError, loss_record};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, ACCEPTED_COPY_NAME, RESTORE_DIR, VERSION_DIR, WAITING_NAME, noted_log_dir};
+use crate::storage::{
+    FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
+    umask_for_copy,
+};
 use crate::times;
 
-/// The folder in the data directory in which the new database is prepared.
-const TEMPORARY: &str = "paddock-restore.tmp";
 /// The entries that a data directory may contain and still count as empty for a restore.
-const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", TEMPORARY];
+const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", RESTORE_DIR];
 /// Name prefixes that are also allowed, such as those of rotated audit and writer logs, and of data that was moved aside.
 const HARMLESS_PREFIXES: [&str; 5] = [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY];
 /// Status files that describe the old data. A restore deletes them.
-const OUTDATED: [&str; 3] = [WAITING_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
+const OUTDATED: [&str; 4] = [WAITING_NAME, ACCEPTED_COPY_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
 /// The maximum number of file names in the error for a non-empty directory.
 const LISTED_MAX: usize = 5;
 
 /// A zxid: hexadecimal with `0x`, else decimal.
 pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
     crate::history::parse_zxid(text).ok()
-}
-
-/// Returns the last txn to restore for `moment`, or `None` if the backup does not cover `moment`.
-fn last_in_backup(moment: Moment, backup: &Path, manifest: &Manifest) -> Result<Option<Zxid>> {
-    let around = || log_copy::around(&options(backup).log_dir, moment);
-    let zxid = match moment {
-        Moment::End => Some(manifest.last),
-        Moment::Zxid(zxid) => Some(zxid),
-        Moment::Before(zxid) if zxid <= manifest.first || zxid > manifest.last => None,
-        Moment::Before(zxid) => around().map(|(last, next)| last.max(Some(manifest.first)).filter(|_| next == Some(zxid)))?,
-        Moment::Time(time_ms) if !manifest.covers(time_ms) => None,
-        Moment::Time(_) => around()?.0,
-    };
-    Ok(zxid.filter(|zxid| (manifest.first..=manifest.last).contains(zxid)))
 }
 
 fn options(dir: &Path) -> RecoveryOptions {
@@ -74,7 +63,8 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     };
     let target = arguments.target()?;
     check_empty(&target)?;
-    let RestoreOrigin { backup, state, epochs, of_backup, remarks } = match Archive::open(source)? {
+    drop(running_server::exclude(&target)?);
+    let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, umask, remarks } = match Archive::open(source)? {
         Some(archive) => from_archive(source, &archive, limit)?,
         None => from_backups(source, limit)?,
     };
@@ -84,18 +74,21 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
     console::status(format_args!("writing {}", target.data_dir.display()));
     match is_member {
-        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, arguments.keep_sessions, &target)?,
-        false => write(state, epoch.zxid().max(summary.last), &epochs, arguments.keep_sessions, &target)?,
+        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, arguments.keep_sessions, umask, &target)?,
+        false => write(state, epoch.zxid().max(summary.last), &epochs, arguments.keep_sessions, umask, &target)?,
     }
     let mut notes = notes(&target, summary.last, arguments.keep_sessions);
     notes.extend(new.map(|new| epoch_note(new.epoch, new.record())));
     notes.extend(remarks);
-    let moment = match limit {
-        Moment::Time(time_ms) => format!(", as of {}", times::Times::local().own(time_ms)),
-        Moment::End | Moment::Zxid(_) | Moment::Before(_) => String::new(),
-    };
+    if let Moment::Zxid(asked) = limit
+        && asked != summary.last
+    {
+        notes.push(format!("there is no transaction {asked} in the source: the last one before it is {}", summary.last));
+    }
+    let time_ms = if let Moment::Time(asked_ms) = limit { Some(asked_ms) } else { time_ms };
+    let moment = time_ms.map(|time_ms| format!(", as of {}", times::Times::local().own(time_ms))).unwrap_or_default();
     let text = format!(
-        "{}: restored up to transaction {}, {} znodes, from {}{moment}\n",
+        "{}: restored up to transaction {}, {} znodes, from {}{moment}\nsource: {description}\n",
         target.data_dir.display(),
         summary.last,
         summary.znodes,
@@ -103,6 +96,8 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     );
     let json = json!({
         "backup": backup.display().to_string(),
+        "source": description,
+        "time": time_ms.map(times::utc),
         "data_dir": target.data_dir.display().to_string(),
         "last_zxid": summary.last.to_string(),
         "epoch": epoch.0,
@@ -119,52 +114,44 @@ struct RestoreOrigin {
     epochs: SavedEpochs,
     /// The highest epoch in the backup or archive.
     of_backup: Epoch,
+    /// Which servers the data comes from.
+    description: String,
+    /// When the servers had this state.
+    time_ms: Option<i64>,
+    /// The permission bits that the restored data must not have.
+    umask: u32,
     remarks: Vec<String>,
 }
 
 fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
-    let (backup, manifest, zxid) = choose(source, limit)?;
+    let BackupChoice { backup: stored, zxid, notes: remarks } = choose(source, limit)?;
+    let backup = stored.path.clone();
+    let manifest = &stored.manifest;
     console::status(format_args!("checking {}", backup.display()));
     manifest.check_files(&backup)?;
-    let state = read(&backup, &manifest, zxid)?;
+    let state = read(&backup, manifest, zxid)?;
     let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
     let of_backup = manifest.last.epoch().max(Epoch(epochs.accepted.max(epochs.current).unwrap_or(0)));
-    let mut remarks = Vec::new();
-    if limit == Moment::End && backup != source {
-        let farther = list(source)?.into_iter().filter(|other| last_of(other) > Some(manifest.last));
-        remarks.extend(farther.map(|other| format!("{} is an older backup, but has later transactions", other.display())));
-    }
-    Ok(RestoreOrigin { backup, state, epochs, of_backup, remarks })
+    let description = format!("a backup of {}, taken at {}", manifest.source, manifest.started);
+    // Prefer the txn's time, because a recent backup of a stopped server has an old state.
+    let time_ms = stored.time_of(state.summary().last).or(times::parse(&manifest.started).filter(|_| zxid == manifest.last));
+    let umask = umask_for_copy(&backup.join(manifest::NAME)) | umask_for_copy(&stored.log_dir());
+    Ok(RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, umask, remarks })
 }
 
 fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<RestoreOrigin> {
     console::status(format_args!("replaying {}", source.display()));
-    let (state, mut remarks) = archive.state_at(limit)?;
-    remarks.extend(archive.take_over_note());
-    let backup = source.to_path_buf();
-    Ok(RestoreOrigin { backup, state: state.into(), epochs: SavedEpochs::default(), of_backup: archive.highest_epoch(), remarks })
-}
-
-/// The backup to restore, and its last txn to restore.
-pub(super) fn choose(path: &Path, limit: Moment) -> Result<(PathBuf, Manifest, Zxid)> {
-    let candidates = if path.join(manifest::NAME).exists() { vec![path.to_path_buf()] } else { list(path)? };
-    if candidates.is_empty() {
-        let hint = if path.join("version-2").exists() {
-            format!("it is a copy of a data directory. `paddock backup --data-dir {} FOLDER` makes a backup of it", path.display())
-        } else {
-            "give a directory that `paddock backup` or `paddock archive` has written".to_owned()
-        };
-        return Err(BackupError::new(format!("{} is not a backup, and holds none: {hint}", path.display())));
-    }
-    let mut ranges = Vec::new();
-    for backup in candidates.into_iter().rev() {
-        let manifest = Manifest::read(&backup)?;
-        if let Some(zxid) = last_in_backup(limit, &backup, &manifest)? {
-            return Ok((backup, manifest, zxid));
-        }
-        ranges.push(format!("{} has {}", backup.display(), manifest.range()));
-    }
-    Err(BackupError::new(format!("no backup can be restored to that point: {}", ranges.join("; "))))
+    let (state, point) = archive.state_at(limit)?;
+    Ok(RestoreOrigin {
+        backup: source.to_path_buf(),
+        state: state.into(),
+        epochs: SavedEpochs::default(),
+        of_backup: archive.highest_epoch(),
+        description: point.timeline,
+        time_ms: Some(point.time_ms),
+        umask: archive.umask_for_copy(),
+        remarks: point.notes.into_iter().chain(archive.take_over_note()).collect(),
+    })
 }
 
 /// The state to restore, in memory or in a file.
@@ -240,7 +227,13 @@ fn check_empty(target: &DataPaths) -> Result<()> {
             return Err(BackupError::new(format!("{} is not empty: it holds {}. {advice}{store}", dir.display(), names.join(", "))));
         }
     }
-    Ok(())
+    match target.store_dir.as_ref().filter(|dir| dir.join(IDENTITY_NAME).exists()) {
+        Some(dir) => Err(BackupError::new(format!(
+            "{} is not empty: it holds the disk store with the old data. Stop the server, and move the store away: it will be rebuilt",
+            dir.display()
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Returns a shell command that renames `dir`. The new name is unused, because `mv` would put `dir` inside an existing directory.
@@ -279,19 +272,23 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 }
 
 /// Writes the database to a temporary directory, verifies it by reading it back, and renames it into place.
-fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, target: &DataPaths) -> Result<()> {
+fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, umask: u32, target: &DataPaths) -> Result<()> {
     let final_dir = target.options().snap_dir;
-    let temporary = target.data_dir.join(TEMPORARY);
+    let temporary = target.data_dir.join(RESTORE_DIR);
     let prepared = options(&temporary);
     let create = |dir: &Path| fs::create_dir_all(dir).map_err(|error| BackupError::io("create", dir, &error));
     create(&target.data_dir)?;
+    // A server may have started while the source was read.
+    let _locks = running_server::exclude(target)?;
+    check_empty(target)?;
     let log_dir = target.options().log_dir;
     if !log_dir.exists() {
         create(&log_dir)?;
         keep_private(&target.data_log_dir, &log_dir)?;
     }
     remove(&temporary)?;
-    create(&prepared.snap_dir)?;
+    let created = fs::DirBuilder::new().recursive(true).mode(0o777 & !umask).create(&prepared.snap_dir);
+    created.map_err(|error| BackupError::io("create", &prepared.snap_dir, &error))?;
     keep_private(&target.data_dir, &prepared.snap_dir)?;
     let expected = StateSummary { last: at, ..state.summary() };
     let form = target.form;
@@ -303,6 +300,7 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, ta
         if found != expected {
             return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
         }
+        first_start::mark(&RealFileSystem, &prepared.snap_dir, at, now_ms())?;
         copy_ownership(&target.data_dir, &prepared.snap_dir)?;
         copy_ownership(&target.data_log_dir, &target.options().log_dir)?;
         sync(&temporary)?;
@@ -363,13 +361,27 @@ fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     let mut notes = vec![sessions.to_owned()];
     if target.member_count > 0 {
         notes.push(format!(
-            "this server is one of {} members: restore the same backup with {option} on every other member, and start \
-             no member until all are restored. If only one member has lost its data, it needs no backup: see docs/operating/backup.md",
+            "this server is one of {} members: restore the same backup with {option} on every other member, and then start \
+             them. Intact members replace a restore that no majority has: see docs/operating/backup.md",
             target.member_count
         ));
         if !target.data_dir.join("myid").exists() {
             notes.push(format!("write this server's id into {}", target.data_dir.join("myid").display()));
         }
     }
+    notes.extend(unchecked_log(target).map(|dir| {
+        format!("the old data has its log in {}. If that is still the dataLogDir, move it away: {}", dir.display(), move_command(&dir))
+    }));
+    if target.config_file.is_none() && target.data_dir.ends_with(VERSION_DIR) {
+        notes.push("--data-dir ends in version-2, but must be the server's dataDir, which is normally the directory above".to_owned());
+    }
+    notes.push("take a backup once the servers run, so that a later restore does not return to the replaced data".to_owned());
     notes
+}
+
+/// The separate log directory of the data that was moved aside, if it still has logs and the command was not told about it.
+fn unchecked_log(target: &DataPaths) -> Option<PathBuf> {
+    let noted = |old: PathBuf| noted_log_dir(&RealFileSystem, &old.join(LOCK_NAME), &target.data_dir).ok().flatten();
+    let has_logs = |dir: &PathBuf| list_logs(&RealFileSystem, dir).is_ok_and(|logs| !logs.is_empty());
+    old_data(&target.data_dir).filter(|_| !target.is_log_dir_given).filter_map(noted).find(has_logs)
 }

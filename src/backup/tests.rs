@@ -26,7 +26,7 @@ fn create(zxid: i64, data: &[u8]) -> Vec<u8> {
     let anyone = Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
     let path = Some(format!("/n{zxid}").into());
     let body = Body::Create(CreateTxn { path, data: Some(data.into()), acl: Some(vec![anyone]), ephemeral: false, parent_c_version: -1 });
-    let time = times::parse("2026-01-01T00:00:00Z").expect("a time") - 999 + zxid * 1000;
+    let time = times::parse("2026-01-01T00:00:00Z").expect("a time") - 999 + ((zxid >> 32) + (zxid & 0xffff_ffff)) * 1000;
     txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid, time, type_: OpCode::CREATE.0 }, &body, None)
 }
 
@@ -576,4 +576,102 @@ fn a_member_that_does_not_serve_is_backed_up_only_if_it_may_be_the_leader() {
     assert_refused(check("Zookeeper version: 3.9.5\nMode: read-only\n", true), "is in read-only mode");
     assert_refused(check(not_serving, true), "does not serve");
     assert!(matches!(check(not_serving, false), Ok(Currency::Unknown(why)) if why.contains("leaderServes=no")));
+}
+
+#[test]
+fn the_writes_that_a_recovery_has_lost_are_kept_and_can_be_restored() {
+    let place = Place::new(3);
+    place.append(4, 6);
+    place.back_up(Some(1)).expect("an intact source");
+    let (kept, backups) = (place.newest(), place.path("backups"));
+    fs::remove_file(place.path("data/version-2/log.4")).expect("there");
+    // Later elections are no reason to keep a backup.
+    for epoch in [51, 101, 102] {
+        place.append((epoch << 32) + 1, (epoch << 32) + 1);
+        place.back_up(Some(1)).expect("an intact source");
+        assert_eq!(super::folder::list(&backups).expect("a folder"), [kept.clone(), place.newest()]);
+    }
+    let report = place.restore(&backups, "end", None, None).expect("restored");
+    assert!(report.notes.concat().contains(&format!("{} is not used", kept.display())), "{:?}", report.notes);
+    let report = place.restore(&backups, "zxid", Some("5"), None).expect("restored");
+    assert!(report.json["time"] == "2026-01-01T00:00:05Z" && report.text.contains("a backup of data directory"), "{}", report.text);
+    assert!(report.notes.concat().contains("the newest backup"));
+    place.restore(&backups, "time", None, Some("2026-01-01T00:00:04Z")).expect("restored");
+    assert_eq!((place.last("zxid"), place.last("time")), (5, 4));
+    assert_refused(place.restore(&place.newest(), "stale", Some("5"), None), "--history");
+}
+
+#[test]
+fn the_last_backup_before_a_wipe_is_kept_after_the_zxids_have_caught_up() {
+    let place = Place::new(3);
+    let take = || back_up(&place.parse("@backups --data-dir @data --history 0 --keep 1")).expect("an intact source");
+    take();
+    let kept = place.newest();
+    fs::remove_file(place.path("data/version-2/log.1")).expect("there");
+    for zxid in 1..6 {
+        place.append_data(zxid, zxid, b"other");
+        take();
+    }
+    assert_eq!(super::folder::list(&place.path("backups")).expect("a folder"), [kept, place.newest()]);
+}
+
+#[test]
+fn an_unreadable_backup_is_neither_skipped_nor_removed() {
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    place.write("backups/backup-2999-01-01T00-00-00Z.tar", "");
+    place.write("backups/backup-scripts/run", "");
+    place.restore(&place.path("backups"), "first", None, None).expect("the other entries are not backups");
+    place.write("backups/backup-2999-01-01T00-00-00Z/version-2/snapshot.9", "");
+    assert!(place.back_up(Some(1)).expect("an intact source").notes[0].contains("is not removed"));
+    assert_refused(place.restore(&place.path("backups"), "target", None, None), "the newest backup cannot be used");
+    assert!(place.restore(&place.path("backups"), "target", Some("2"), None).expect("restored").notes.concat().contains("was skipped"));
+}
+
+fn open(place: &Place, log: &str) -> std::result::Result<crate::storage::Directories, crate::storage::StorageError> {
+    crate::storage::Directories::open(&(Arc::new(RealFileSystem) as _), &place.path("target"), &place.path(log), true)
+}
+
+#[test]
+fn a_restore_and_a_server_exclude_each_other() {
+    use crate::storage::FileSystem;
+
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    let restore = |target| place.restore(&place.path("backups"), target, None, None);
+    let server = open(&place, "target").expect("free");
+    fs::rename(place.path("target/version-2"), place.path("elsewhere")).expect("movable");
+    assert_refused(restore("target"), "in use by a running server");
+    drop(server);
+    restore("target").expect("the server has stopped");
+
+    let _lock = RealFileSystem.try_lock_dir(&place.path("target"), true).expect("free");
+    open(&place, "target").expect("a script's lock does not stop a server");
+    place.write("target/paddock-restore.tmp/file", "");
+    assert_refused(open(&place, "target"), "`paddock restore` is writing");
+
+    for (target, is_writer) in [("read", false), ("written", true)] {
+        let log = format!("{target}/version-2.before/log.1");
+        fs::create_dir_all(place.path(&log).with_file_name("")).expect("writable");
+        fs::hard_link(place.path("data/version-2/log.1"), place.path(&log)).expect("writable");
+        let _file = fs::File::options().read(true).write(is_writer).open(place.path(&log)).expect("there");
+        assert_eq!(restore(target).is_err(), is_writer);
+    }
+}
+
+#[test]
+fn a_server_refuses_a_log_from_before_the_restore() {
+    use std::time::{Duration, SystemTime};
+
+    let place = Place::new(5);
+    place.join();
+    place.back_up(None).expect("an intact source");
+    place.restore(&place.path("backups"), "target", Some("3"), None).expect("restored");
+    assert_refused(open(&place, "data"), "left over from before the restore");
+    place.write("log/version-2/log.1", fs::read(place.path("data/version-2/log.1")).expect("there"));
+    let log = fs::File::open(place.path("log/version-2/log.1")).expect("there");
+    log.set_modified(SystemTime::now() - Duration::from_secs(3600)).expect("writable");
+    assert_refused(open(&place, "log"), "left over from before the restore");
+    log.set_modified(SystemTime::now() + Duration::from_secs(1)).expect("writable");
+    open(&place, "log").expect("ZooKeeper has run on the restored data");
 }

@@ -38,7 +38,7 @@ EXAMPLES
 Stop the server first. Each file is copied to a repair-N directory before it is changed, and the result is verified by loading it.
 
 A member of an ensemble whose other members are healthy needs no repair: with --refetch its snapshots and logs are moved away, and it gets
-everything from the leader when it is started. No acknowledged transaction can be lost that way.
+everything from the leader when it is started. Writes that only this member has are lost.
 
 A recovering member cannot vote, and waits for other members. If they are permanently lost, this command ends the wait, even while the
 member runs. Acknowledged writes that only the absent members have are lost:
@@ -264,7 +264,7 @@ pub struct RepairArguments {
     #[arg(long, requires = "yes")]
     pub accept_loss: bool,
     /// Move snapshots and logs away, so that this ensemble member copies all data from the leader. Use it only if the other members are
-    /// healthy: writes that only this member has are lost.
+    /// healthy: writes that only this member has are lost. Without other voters, all data is lost, so --yes needs --accept-loss.
     #[arg(long)]
     pub refetch: bool,
     /// Accept data loss, so that this ensemble member (running or stopped) stops waiting for absent members. The most up-to-date running

@@ -5,6 +5,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::sync::Arc;
 
+use rustix::fs::Mode;
+use rustix::process::umask;
 use serde_json::{Map, Value, json};
 
 use super::args::{Form, SnapshotConvert};
@@ -18,7 +20,7 @@ use crate::proto::path::is_within;
 use crate::proto::records::data::StatPersisted;
 use crate::storage::{
     Compression, FileSystem, IoContext, RealFileSystem, Sections, SnapshotAclEntry, SnapshotVisitor, SnapshotWriter, compression_of,
-    copy_snapshot, read_snapshot, snapshot_name,
+    copy_snapshot, read_snapshot, snapshot_name, umask_for_copy,
 };
 use crate::tree::stat::OwnerKind;
 
@@ -40,6 +42,9 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
         return Err(ToolError::Arguments(format!("{} exists: choose another directory with --output", target.display())));
     }
     let original = compression_of(fs, file)?;
+    let denied = Mode::from_raw_mode(umask_for_copy(file));
+    let inherited = umask(denied);
+    umask(inherited | denied);
     match compression {
         Some(compression) => {
             let writer = SnapshotWriter::new(Arc::new(RealFileSystem), output, zxid, compression)?;

@@ -13,11 +13,14 @@ use super::fs::{File, FileSystem};
 use super::log::reader::{LogReader, last_txn};
 use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots, remove_if_there};
 use super::store_link::StoreLink;
-use super::whole_file;
+use super::{first_start, whole_file};
 use crate::ids::Zxid;
 
 /// The subdirectory of `dataDir` and `dataLogDir` that holds the data files, as in ZooKeeper.
 pub const VERSION_DIR: &str = "version-2";
+
+/// The directory in `dataDir` in which `paddock restore` prepares the new database.
+pub(crate) const RESTORE_DIR: &str = "paddock-restore.tmp";
 
 /// The maximum size of a lock file's content, which consists of two paths.
 const NOTE_BYTES_MAX: usize = 2 * 4096;
@@ -28,6 +31,8 @@ pub struct Directories {
     log_dir: PathBuf,
     files: Arc<FilesLock>,
     locks: Mutex<Vec<(PathBuf, Box<dyn File>)>>,
+    /// The locks on `dataDir` and `dataLogDir` themselves.
+    parent_locks: Mutex<Vec<Box<dyn File>>>,
     /// The content of the snapshot directory's lock file: the paths `dataDir` and `dataLogDir`, or nothing if they are the same.
     note: String,
 }
@@ -35,6 +40,21 @@ pub struct Directories {
 /// The content of the snapshot directory's lock file: `dataDir` and `dataLogDir`, or nothing if they are the same.
 fn note(data_dir: &Path, data_log_dir: &Path) -> String {
     if data_dir == data_log_dir { String::new() } else { format!("{}\n{}", data_dir.display(), data_log_dir.display()) }
+}
+
+/// Takes shared locks on the parents of the `version-2` directories. They exclude a restore even after `version-2` was moved aside.
+fn lock_parents(fs: &dyn FileSystem, dirs: [&Path; 2]) -> Result<Vec<Box<dyn File>>, StorageError> {
+    let mut locks = Vec::new();
+    for parent in dirs.into_iter().filter_map(Path::parent) {
+        match fs.try_lock_dir(parent, false) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock && parent.join(RESTORE_DIR).exists() => {
+                return Err(StorageError::RestoreRunning { path: parent.to_path_buf() });
+            }
+            // A server must also start in a directory that it cannot list, or that an operator's script has locked.
+            locked => locks.extend(locked.ok().flatten()),
+        }
+    }
+    Ok(locks)
 }
 
 impl Directories {
@@ -45,6 +65,7 @@ impl Directories {
     pub fn open(fs: &Arc<dyn FileSystem>, data_dir: &Path, data_log_dir: &Path, create: bool) -> Result<Self, StorageError> {
         let snap_dir = data_dir.join(VERSION_DIR);
         let log_dir = data_log_dir.join(VERSION_DIR);
+        let _existing_parents = lock_parents(fs.as_ref(), [&snap_dir, &log_dir])?;
         check_log_dir(fs.as_ref(), data_dir, &snap_dir, &log_dir)?;
         // Lock the log directory first. If only the snapshot directory had a lock file, the next startup would assume that the log was
         // lost.
@@ -57,7 +78,8 @@ impl Directories {
         note_log_dir(fs.as_ref(), &snap_dir.join(LOCK_NAME), &mut lock, &note)?;
         locks.push((snap_dir.clone(), lock));
         let files = Arc::new(FilesLock::new(Arc::clone(fs), snap_dir.clone()));
-        Ok(Self { snap_dir, log_dir, files, locks: Mutex::new(locks), note })
+        let parent_locks = Mutex::new(lock_parents(fs.as_ref(), [&snap_dir, &log_dir])?);
+        Ok(Self { snap_dir, log_dir, files, locks: Mutex::new(locks), parent_locks, note })
     }
 
     /// Locks only the snapshot directory, for a server that has lost its log. A lock file in the empty log directory would hide the loss
@@ -67,7 +89,8 @@ impl Directories {
         let log_dir = data_log_dir.join(VERSION_DIR);
         let locks = Mutex::new(vec![(snap_dir.clone(), open_one(fs.as_ref(), &snap_dir, false)?)]);
         let note = note(data_dir, data_log_dir);
-        Ok(Self { files: Arc::new(FilesLock::new(Arc::clone(fs), snap_dir.clone())), snap_dir, log_dir, locks, note })
+        let parent_locks = Mutex::new(lock_parents(fs.as_ref(), [&snap_dir, &log_dir])?);
+        Ok(Self { files: Arc::new(FilesLock::new(Arc::clone(fs), snap_dir.clone())), snap_dir, log_dir, locks, parent_locks, note })
     }
 
     /// Returns a directory whose lock file has disappeared, which means that the directory was removed, emptied or replaced.
@@ -97,6 +120,7 @@ impl Directories {
         };
         // Acquire existing lock files before writing anything, because another server may be using the directory.
         lock_all(&mut locks, false)?;
+        *self.parent_locks.lock() = lock_parents(fs, [&self.snap_dir, &self.log_dir])?;
         mark()?;
         lock_all(&mut locks, true)
     }
@@ -139,6 +163,7 @@ impl Directories {
 /// otherwise start from its last snapshot and lose all later txns. Every run leaves a lock file in both directories, and the snapshot
 /// directory's lock file names the log directory.
 pub(crate) fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Path, log_dir: &Path) -> Result<(), StorageError> {
+    first_start::check_log(fs, snap_dir, log_dir)?;
     let exists = |path: &Path| fs.exists(path).context("look for", path);
     let lock = snap_dir.join(LOCK_NAME);
     if !exists(&lock)? || (list_snapshots(fs, snap_dir)?.is_empty() && StoreLink::in_use(fs, snap_dir)?.is_none()) {
@@ -198,7 +223,7 @@ fn note_log_dir(fs: &dyn FileSystem, path: &Path, lock: &mut Box<dyn File>, note
 
 /// Reads the previous run's separate log directory from the lock file. Returns `None` if there was none, or if this data directory is a
 /// copy whose original still exists, since that log belongs to the original.
-fn noted_log_dir(fs: &dyn FileSystem, lock: &Path, data_dir: &Path) -> Result<Option<PathBuf>, StorageError> {
+pub(crate) fn noted_log_dir(fs: &dyn FileSystem, lock: &Path, data_dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     let note = whole_file::read(fs, lock, NOTE_BYTES_MAX)?;
     let note = String::from_utf8_lossy(&note);
     let Some((owner, log_dir)) = note.split_once('\n') else { return Ok(None) };
@@ -271,7 +296,7 @@ pub(crate) const KEEPS_HISTORY: &str = "keep the history";
 
 /// A file in `dataDir` that holds a zxid. It tells the next startup that this server's data, up to that zxid, was compared with the other
 /// servers' data and chosen as the most recent copy.
-const ACCEPTED_COPY_NAME: &str = "paddock.best-copy";
+pub(crate) const ACCEPTED_COPY_NAME: &str = "paddock.best-copy";
 
 pub(crate) fn note_accepted_copy(fs: &dyn FileSystem, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
     whole_file::write(fs, &data_dir.join(ACCEPTED_COPY_NAME), format!("{:x}\n", last.0).as_bytes())

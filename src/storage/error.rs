@@ -373,6 +373,23 @@ pub enum StorageError {
         /// Which znode is inconsistent.
         reason: String,
     },
+    /// The log directory still has transactions that a restore has discarded.
+    #[error(
+        "the transaction log in {path} is left over from before the restore, and would change the restored data. Move its log.* and \
+         paddock.* files away, and start the server again. Only if you want to apply that log to the restored data, remove {marker}"
+    )]
+    LogBeforeRestore {
+        /// The log directory.
+        path: PathBuf,
+        /// The file that records the restore.
+        marker: PathBuf,
+    },
+    /// `paddock restore` is writing to the data directory.
+    #[error("`paddock restore` is writing to {path}: start the server when the restore has finished")]
+    RestoreRunning {
+        /// The data directory.
+        path: PathBuf,
+    },
 }
 
 impl StorageError {
@@ -427,6 +444,8 @@ impl StorageError {
             | Self::LogElsewhere { .. }
             | Self::NoDatabase { .. }
             | Self::Locked { .. }
+            | Self::LogBeforeRestore { .. }
+            | Self::RestoreRunning { .. }
             | Self::Misplaced { .. }
             | Self::PayloadSize { .. }
             | Self::AppendOrder { .. }

@@ -122,6 +122,14 @@ pub trait FileSystem: Send + Sync {
         Ok(None)
     }
 
+    /// Takes an exclusive or shared advisory lock on a directory, without waiting. Returns `None` if the file system has no such locks.
+    ///
+    /// # Errors
+    /// `WouldBlock` when another process holds a conflicting lock; else when the directory cannot be opened.
+    fn try_lock_dir(&self, _: &Path, _is_exclusive: bool) -> io::Result<Option<Box<dyn File>>> {
+        Ok(None)
+    }
+
     /// Returns the target of a symbolic link, or `None` if the path is not a symbolic link.
     ///
     /// # Errors
@@ -421,6 +429,17 @@ impl FileSystem for RealFileSystem {
         }
     }
 
+    fn try_lock_dir(&self, dir: &Path, is_exclusive: bool) -> io::Result<Option<Box<dyn File>>> {
+        assert_may_block();
+        let opened = fs::File::open(dir)?;
+        let operation = if is_exclusive { FlockOperation::NonBlockingLockExclusive } else { FlockOperation::NonBlockingLockShared };
+        match flock(&opened, operation) {
+            Ok(()) => Ok(Some(Box::new(RealFile(opened)))),
+            Err(Errno::WOULDBLOCK) => Err(io::ErrorKind::WouldBlock.into()),
+            Err(_) => Ok(None),
+        }
+    }
+
     fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         match fs::read_link(path) {
             Ok(target) => Ok(Some(target)),
@@ -446,6 +465,13 @@ fn is_lock_held(path: &Path, locked: Result<(), Errno>) -> io::Result<bool> {
         }
         Err(errno) => Err(errno.into()),
     }
+}
+
+/// The permission bits that a copy of the file `source` must not have. The copy is private unless every user can read the source.
+pub(crate) fn umask_for_copy(source: &Path) -> u32 {
+    let grants = |path: &Path, bits: u32| path.metadata().is_ok_and(|found| found.mode() & bits == bits);
+    let is_public = source.canonicalize().is_ok_and(|file| grants(&file, 0o044) && file.ancestors().skip(1).all(|dir| grants(dir, 0o011)));
+    if is_public { 0 } else { 0o077 }
 }
 
 impl File for RealFile {

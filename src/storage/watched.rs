@@ -100,6 +100,10 @@ impl FileSystem for WatchedFileSystem {
         self.writable()?.lock(path)
     }
 
+    fn try_lock_dir(&self, dir: &Path, is_exclusive: bool) -> io::Result<Option<Box<dyn File>>> {
+        self.writable()?.try_lock_dir(dir, is_exclusive)
+    }
+
     fn lock_dir(&self, dir: &Path) -> io::Result<Option<DirectoryLock>> {
         self.writable()?.lock_dir(dir)
     }

@@ -434,3 +434,29 @@ fn a_closed_pipe_does_not_hide_corruption() {
     }
     assert_eq!(status("verify", &[&intact]), Some(0));
 }
+
+#[test]
+fn refetch_needs_consent_to_the_loss_if_no_other_server_has_the_data() {
+    let dir = server("standalone");
+    configure(&dir, false);
+    for target in [".", "--config zoo.cfg"] {
+        assert_ends(&dir, &format!("repair {target} --refetch --yes"), 1, "LOST: all data");
+        assert!(!files(&dir, "log.").is_empty());
+    }
+    assert_ends(&dir, "repair . --refetch --yes --accept-loss", 0, "has no data now");
+    assert!(!run(&server("member"), "repair . --refetch --yes").1.contains("is lost"));
+}
+
+#[test]
+fn copies_of_a_private_backup_are_private() {
+    let dir = server("standalone");
+    let mode = |path: &str| std::os::unix::fs::MetadataExt::mode(&dir.path().join(path).metadata().expect("there")) & 0o077;
+    assert_ends(&dir, "backup --data-dir . backups", 0, "up to transaction");
+    assert_ends(&dir, "restore backups --data-dir restored --keep-sessions", 0, "as of");
+    assert_eq!(mode("restored/version-2"), 0);
+    let snapshot = paddock::storage::list_snapshots(&RealFileSystem, &dir.path().join("restored/version-2")).expect("readable").remove(0);
+    for form in ["json", "gz"] {
+        let (_, copy) = run(&dir, &format!("snapshot convert restored/version-2/{} --to {form}", snapshot.name));
+        assert_eq!(mode(copy.trim()), 0);
+    }
+}

@@ -118,6 +118,9 @@ impl Failure {
                 ("NoSuchBucket" | "ContainerNotFound", _) => "Create the bucket, or correct its name",
                 ("InvalidAccessKeyId" | "SignatureDoesNotMatch" | "AuthenticationFailed", _) => "Check the access key and its secret",
                 ("ExpiredToken" | "InvalidToken", _) => "Renew the session token",
+                ("InvalidObjectState" | "BlobArchived", _) => "Retrieve the object from its archival storage class, such as Glacier",
+                ("RetentionPolicyNotMet" | "BlobImmutableDueToPolicy", _) => "Use a bucket that allows replacing and deleting objects",
+                ("MaxVersionsExceeded", _) => "Add a lifecycle rule that expires noncurrent versions",
                 ("RequestTimeTooSkewed", _) => "Synchronize the clock of this machine",
                 ("AuthorizationHeaderMalformed" | "InvalidRegion" | "IllegalLocationConstraintException", _) | (_, 301 | 307) => {
                     "Check that AWS_REGION and AWS_ENDPOINT_URL are those of the bucket"

@@ -318,7 +318,7 @@ impl Archiver<'_> {
                 log::warn(why);
                 return Ok(false);
             }
-            is_busy &= self.note(ArchiveTask::Write, written).is_some();
+            is_busy &= self.note(ArchiveTask::Write, written).is_some() || tail.progress_error.is_some();
         }
         // After a gap, store the buffered txns before ending the timeline, because the members no longer have them.
         let Some(why) = gap.filter(|_| !tail.has_unsaved_progress()) else {
@@ -342,7 +342,8 @@ impl Archiver<'_> {
     }
 
     fn write(&mut self, tail: &mut LineTail) -> Result<()> {
-        self.metrics.written_bytes.fetch_add(tail.write(&self.store)?, Relaxed);
+        let bytes = tail.write(&self.store)?;
+        self.metrics.written_bytes.fetch_add(bytes, Relaxed);
         if let Some(stored) = tail.finish_base(&self.store)? {
             log::info(format_args!("stored a base snapshot at transaction {}: {} bytes", stored.id.zxid, stored.bytes));
             self.metrics.written_bytes.fetch_add(stored.bytes, Relaxed);
@@ -351,9 +352,9 @@ impl Archiver<'_> {
         }
         if let Some(time_ms) = tail.restorable_ms() {
             self.metrics.complete_ms.store(time_ms, Release);
-            self.metrics.has_stored.store(true, Release);
+            self.metrics.has_stored.fetch_or(bytes > 0 || tail.progress_error.is_none(), Release);
         }
-        Ok(())
+        tail.progress_error.as_ref().map_or(Ok(()), |why| Err(BackupError::new(why)))
     }
 
     fn attend_to_base(&mut self, tail: &mut LineTail) {
@@ -366,7 +367,8 @@ impl Archiver<'_> {
             let is_old = now_ms().saturating_sub(base.from_ms) >= self.arguments.base_interval.as_millis() as i64;
             tail.cursor.zxid > base.snapshot.zxid && (is_old || tail.log_bytes >= LOG_BYTES_PER_BASE_MIN.max(LOG_PER_BASE * bytes))
         };
-        let works = tail.is_confirmed && [ArchiveTask::Read, ArchiveTask::Write].iter().all(|task| self.failing[*task as usize].is_none());
+        let stores_log = self.failing[ArchiveTask::Write as usize].is_none() || tail.progress_error.is_some();
+        let works = tail.is_confirmed && stores_log && self.failing[ArchiveTask::Read as usize].is_none();
         if works && self.upload.is_none() && !tail.has_offered_base() && Instant::now() >= self.next_base && tail.base.is_none_or(is_due) {
             let member = self.members.current();
             let store = Arc::clone(&self.store);

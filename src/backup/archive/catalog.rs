@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::segment::{self, TxnHead};
 use super::store::ObjectStore;
+use crate::backup::lost_writes::skips_epochs;
 use crate::backup::{BackupError, Result};
 use crate::ids::Zxid;
 
@@ -107,6 +108,8 @@ pub(super) struct ArchiveLine {
 /// The extent of a timeline.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct LineEnd {
+    /// The zxid at which the timeline began, even if retention has removed that state.
+    pub(super) first: Option<Zxid>,
     pub(super) last: Zxid,
     /// The timeline has all txns up to this time.
     pub(super) complete_ms: i64,
@@ -135,6 +138,44 @@ pub(super) fn lines(store: &ObjectStore) -> Result<Vec<ArchiveLine>> {
         line.parts.sort_unstable();
     }
     Ok(lines.into_values().collect())
+}
+
+/// The timelines of an archive with their extents, the oldest first.
+pub(super) type Timelines = Vec<(ArchiveLine, LineEnd)>;
+
+/// Reads the extent of each timeline. An unreadable older timeline must not block the newest, so its extent is estimated from the object
+/// names, and its error is returned separately.
+pub(super) fn timelines(store: &ObjectStore) -> Result<(Timelines, BTreeMap<LineId, String>)> {
+    let lines = lines(store)?;
+    let newest = lines.last().map(|line| line.id);
+    let mut unreadable = BTreeMap::new();
+    let mut found = Vec::new();
+    for line in lines {
+        let end = match line.end(store) {
+            Err(BackupError::Other(why)) if Some(line.id) != newest => {
+                unreadable.insert(line.id, why);
+                LineEnd { last: line.segments.last().map_or(Zxid::ZERO, |(after, _)| *after), ..LineEnd::default() }
+            }
+            end => end?,
+        };
+        found.push((line, end));
+    }
+    Ok((found, unreadable))
+}
+
+/// Whether the timeline at `index` may have writes that the next restorable timeline lacks.
+///
+/// Retention removes the other timelines oldest first. A missing successor therefore means that this timeline was kept on purpose.
+pub(super) fn may_have_lost_writes(lines: &[(ArchiveLine, LineEnd)], index: usize) -> bool {
+    let (line, end) = &lines[index];
+    let later = &lines[index + 1..];
+    let Some(skipped) = later.iter().position(|(other, _)| !other.bases.is_empty()) else { return false };
+    let (next, next_end) = &later[skipped];
+    let first = next_end.first.unwrap_or(next.bases[0].snapshot.zxid);
+    let last = line.highest(*end);
+    let has_data = !line.bases.is_empty() || !line.segments.is_empty();
+    let lacks_successor = (next.id.0 - line.id.0) as usize > skipped + 1;
+    has_data && (first < last || skips_epochs(last, first) || lacks_successor)
 }
 
 pub(super) fn zxid_of(value: &serde_json::Value) -> Option<Zxid> {
@@ -172,6 +213,8 @@ impl ArchiveLine {
         let last_segment = self.segments.last().map(|(after, _)| *after);
         let head = match last_segment.map(|after| last_txn(store, self.id, after)) {
             None | Some(Err(BackupError::Damaged(_))) => None,
+            // The segment may be in an archival storage class. It is not needed if the progress was recorded after it.
+            Some(Err(BackupError::Other(_))) if zxid_of(&progress["last_zxid"]) > last_segment => None,
             Some(read) => read?,
         };
         let last = [zxid_of(&progress["last_zxid"]), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
@@ -179,7 +222,12 @@ impl ArchiveLine {
         let complete_ms = progress["complete_ms"].as_i64().max(head.map(|head| head.time_ms().saturating_sub(1)));
         let start = store.get_json(&self.id.start())?;
         let began_ms = start["began_ms"].as_i64().max(start["previous_ms"].as_i64());
-        Ok(LineEnd { last: last.unwrap_or_default(), complete_ms: complete_ms.unwrap_or_default(), began_ms })
+        Ok(LineEnd {
+            first: zxid_of(&start["zxid"]),
+            last: last.unwrap_or_default(),
+            complete_ms: complete_ms.unwrap_or_default(),
+            began_ms,
+        })
     }
 
     /// The highest zxid in the timeline, including its bases. A base's zxid may be the start of an epoch, which has no txn.

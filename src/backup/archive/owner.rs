@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::catalog::LineId;
+use super::catalog::{self, LineId};
 use super::feed::MemberCopy;
 use super::log;
 use super::store::ObjectStore;
@@ -60,6 +60,8 @@ pub(super) struct Succession {
     /// disks, which have the same copy ids but a different history.
     purged: Option<Zxid>,
     progress: Value,
+    /// The name of the segment that would continue the timeline. It reveals an archiver that cannot replace `progress.json`.
+    next_segment: Option<String>,
     quiet_until: Instant,
 }
 
@@ -68,7 +70,13 @@ impl Succession {
         let start = store.get_json(&line.start())?;
         let progress = store.get_json(&line.progress())?;
         let interval = Duration::from_millis(progress["interval_ms"].as_u64().unwrap_or(INTERVAL_DEFAULT_MS));
-        let age_ms = progress["complete_ms"].as_i64().map_or(0, |complete_ms| now_ms().saturating_sub(complete_ms));
+        let listed = catalog::lines(store)?.into_iter().find(|other| other.id == line).unwrap_or_default();
+        let end = listed.end(store)?;
+        let next_segment = listed.segments.iter().all(|(after, _)| *after < end.last).then(|| line.segment(end.last));
+        let age_ms = progress["complete_ms"]
+            .as_i64()
+            .map(|noted_ms| noted_ms.max(end.complete_ms))
+            .map_or(0, |complete_ms| now_ms().saturating_sub(complete_ms));
         let is_old = age_ms > CLOCK_DIFFERENCE_MAX_MS && Duration::from_millis(age_ms as u64) / 2 > interval;
         let quiet_time = if is_old { Duration::ZERO } else { (2 * interval.min(QUIET_TIME_MAX) + DELAY_MAX).min(QUIET_TIME_MAX) };
         if !quiet_time.is_zero() {
@@ -77,7 +85,15 @@ impl Succession {
                 quiet_time.as_secs()
             ));
         }
-        Ok(Self { line, why, copies: KnownCopies::of([&start, &progress]), purged, progress, quiet_until: Instant::now() + quiet_time })
+        Ok(Self {
+            line,
+            why,
+            copies: KnownCopies::of([&start, &progress]),
+            purged,
+            progress,
+            next_segment,
+            quiet_until: Instant::now() + quiet_time,
+        })
     }
 
     /// Whether `member` proves that the next timeline would belong to the same ensemble.
@@ -91,7 +107,8 @@ impl Succession {
     }
 
     pub(super) fn has_grown(&self, store: &ObjectStore) -> Result<bool> {
-        Ok(store.get_json(&self.line.progress())? != self.progress)
+        let segment = self.next_segment.as_ref().map(|name| store.get(name)).transpose()?.flatten();
+        Ok(segment.is_some() || store.get_json(&self.line.progress())? != self.progress)
     }
 }
 

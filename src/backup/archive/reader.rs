@@ -8,10 +8,10 @@ use super::catalog::{self, ArchiveLine, Base, LineEnd};
 use super::segment::{self, LoggedTxn};
 use super::store::ObjectStore;
 use crate::backup::state::LoadedState;
-use crate::backup::{BackupError, Result};
+use crate::backup::{BackupError, Result, print_notes};
 use crate::history::{HistorySource, Moment, Subtree};
 use crate::ids::{Epoch, Zxid};
-use crate::storage::Restore;
+use crate::storage::{Restore, umask_for_copy};
 use crate::times::Times;
 
 /// Segments that are fetched at once. A day has thousands, and each costs a round trip to an object store.
@@ -25,7 +25,19 @@ const REPLAY_BYTES: u64 = 256 << 20;
 pub(in crate::backup) struct Archive {
     pub(super) store: ObjectStore,
     /// The timelines and their end positions, oldest first.
-    pub(super) lines: Vec<(ArchiveLine, LineEnd)>,
+    pub(super) lines: catalog::Timelines,
+    /// The errors of older timelines whose extent is unknown.
+    pub(super) unreadable: Vec<String>,
+}
+
+/// Describes a state that was rebuilt from an archive.
+pub(in crate::backup) struct ArchivePoint {
+    last: Zxid,
+    /// The time of the last txn, or of the base snapshot if no txn follows it.
+    pub(in crate::backup) time_ms: i64,
+    pub(in crate::backup) timeline: String,
+    /// Other timelines that the operator may have meant, and corruption that did not affect the result.
+    pub(in crate::backup) notes: Vec<String>,
 }
 
 impl Archive {
@@ -37,8 +49,16 @@ impl Archive {
             (false, ObjectStore::Folder(_)) => return Ok(None),
             (false, ObjectStore::Bucket(..)) => return Err(Self::not_an_archive(&store)),
         }
-        let lines = catalog::lines(&store)?.into_iter().map(|line| line.end(&store).map(|end| (line, end))).collect::<Result<_>>()?;
-        Ok(Some(Self { store, lines }))
+        let (lines, unreadable) = catalog::timelines(&store)?;
+        Ok(Some(Self { store, lines, unreadable: unreadable.into_values().collect() }))
+    }
+
+    /// The permission bits that a copy of the archived data must not have.
+    pub(in crate::backup) fn umask_for_copy(&self) -> u32 {
+        match &self.store {
+            ObjectStore::Folder(root) => umask_for_copy(&root.join(catalog::MARKER)),
+            ObjectStore::Bucket(..) => 0o077,
+        }
     }
 
     pub(super) fn not_an_archive(place: &dyn std::fmt::Display) -> BackupError {
@@ -59,13 +79,12 @@ impl Archive {
         self.lines.iter().map(|(line, end)| line.highest(*end).epoch()).max().unwrap_or_default()
     }
 
-    /// Rebuilds the tree at `moment`, and verifies it against the last txn's digest. Also returns notes on any corruption that did not
-    /// affect the result.
-    pub(in crate::backup) fn state_at(&self, moment: Moment) -> Result<(LoadedState, Vec<String>)> {
+    /// Rebuilds the tree at `moment`, and verifies it against the last txn's digest.
+    pub(in crate::backup) fn state_at(&self, moment: Moment) -> Result<(LoadedState, ArchivePoint)> {
         let mut target = LoadedState::begin();
-        let (last, notes) = self.rebuild_into(moment, &mut target)?;
+        let point = self.rebuild_into(moment, &mut target)?;
         match LoadedState::finish(target) {
-            Ok(state) => Ok((state.at(last), notes)),
+            Ok(state) => Ok((state.at(point.last), point)),
             Err(zxid) => Err(BackupError::new(format!(
                 "the tree from {} has a digest mismatch at transaction {zxid}. `paddock archive verify` shows which periods are intact",
                 self.store
@@ -73,26 +92,67 @@ impl Archive {
         }
     }
 
-    fn rebuild_into(&self, moment: Moment, target: &mut impl Restore) -> Result<(Zxid, Vec<String>)> {
+    fn rebuild_into(&self, moment: Moment, target: &mut impl Restore) -> Result<ArchivePoint> {
         let (line, end) = self.line_of(moment)?;
         self.check_single(line, *end)?;
         let mut notes = Vec::new();
         for base in line.bases.iter().rev().filter(|base| !moment.excludes(base.snapshot.zxid, base.from_ms)) {
             match base::load(&self.store, line.id, base, target) {
                 Err(BackupError::Damaged(why)) => notes.push(why),
-                loaded => return loaded.and_then(|()| self.advance((line, *end), base, moment, target)).map(|last| (last, notes)),
+                loaded => {
+                    loaded?;
+                    let (last, time_ms) = self.advance((line, *end), base, moment, target)?;
+                    notes.extend(self.alternatives(line));
+                    return Ok(ArchivePoint { last, time_ms, timeline: format!("timeline {}", Self::describe(line, *end)), notes });
+                }
             }
         }
         Err(BackupError::new(format!("{}. There is no intact base snapshot before that point. {}", notes.join(". "), self.contents())))
     }
 
-    /// Applies the txns from a base up to a moment. Returns the zxid of the state.
-    pub(super) fn advance(&self, line: (&ArchiveLine, LineEnd), base: &Base, moment: Moment, target: &mut impl Restore) -> Result<Zxid> {
+    /// Returns notes on the timelines that are newer than `chosen`, may have lost writes, or cannot be read.
+    fn alternatives(&self, chosen: &ArchiveLine) -> Vec<String> {
+        let newer = self.lines.last().filter(|(line, _)| line.id > chosen.id);
+        let newer = newer.map(|(line, end)| format!("the newest timeline is not used: {}", Self::describe(line, *end)));
+        self.loss_notes(Some(chosen)).chain(newer).chain(self.unreadable.iter().cloned()).collect()
+    }
+
+    /// Names the states that retention keeps because they may have lost writes.
+    pub(super) fn loss_notes(&self, except: Option<&ArchiveLine>) -> impl Iterator<Item = String> {
+        let kept = (0..self.lines.len()).filter(|index| catalog::may_have_lost_writes(&self.lines, *index)).map(|index| &self.lines[index]);
+        kept.filter(move |(line, _)| except.is_none_or(|except| except.id != line.id)).map(|(line, end)| {
+            format!(
+                "{}. It may have writes that a restore or recovery has discarded, so its last state is kept until you delete it",
+                Self::describe(line, *end)
+            )
+        })
+    }
+
+    /// Fails if only older timelines can be restored, because they may have been abandoned in a rollback.
+    pub(super) fn check_newest(&self) -> Result<()> {
+        match &self.lines[..] {
+            [_, .., (newest, _)] if newest.bases.is_empty() => Err(BackupError::new(format!(
+                "the latest state cannot be restored, because the newest timeline has no base snapshot. Wait until the archiver has \
+                 stored one, or choose an older state with --to-time or --to-zxid. {}",
+                self.contents()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies the txns from a base up to a moment. Returns the zxid and the time of the state.
+    pub(super) fn advance(
+        &self,
+        line: (&ArchiveLine, LineEnd),
+        base: &Base,
+        moment: Moment,
+        target: &mut impl Restore,
+    ) -> Result<(Zxid, i64)> {
         let mut last = base.snapshot.zxid;
         let mut last_ms = base.from_ms;
         let mut next = None;
         if moment == Moment::Zxid(last) {
-            return Ok(last);
+            return Ok((last, last_ms));
         }
         let walked = self.walk(line, last, &mut |txn| {
             let zxid = txn.head.zxid();
@@ -120,7 +180,7 @@ impl Archive {
             // The start of an epoch has no txn, but is a valid target if a base has that zxid.
             Moment::Zxid(zxid) if zxid != last && !(zxid.counter() == 0 && line.0.bases.iter().any(|base| base.snapshot.zxid == zxid)) => {}
             Moment::Before(zxid) if next != Some(zxid) => {}
-            _ => return Ok(last),
+            _ => return Ok((last, last_ms)),
         }
         Err(self.out_of_reach(moment))
     }
@@ -160,6 +220,9 @@ impl Archive {
 
     /// Finds the timeline from which `moment` can be restored.
     fn line_of(&self, moment: Moment) -> Result<&(ArchiveLine, LineEnd)> {
+        if moment == Moment::End {
+            self.check_newest()?;
+        }
         let has_base = |line: &ArchiveLine| line.bases.iter().any(|base| !moment.excludes(base.snapshot.zxid, base.from_ms));
         let reaches = |line: &ArchiveLine, end: LineEnd| match moment {
             Moment::End => true,
@@ -223,7 +286,8 @@ impl Archive {
     }
 
     fn contents(&self) -> String {
-        let lines: Vec<_> = self.lines.iter().map(|(line, end)| Self::describe(line, *end)).collect();
+        let lines: Vec<_> =
+            self.lines.iter().map(|(line, end)| Self::describe(line, *end)).chain(self.unreadable.iter().cloned()).collect();
         if lines.is_empty() {
             "The archive is empty: see the log of `paddock archive`".to_owned()
         } else {
@@ -281,7 +345,13 @@ impl SegmentChain<'_> {
 
 impl HistorySource for Archive {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
-        self.rebuild_into(moment, target).map(|(last, _)| last).map_err(|error| error.to_string())
+        let mut point = self.rebuild_into(moment, target).map_err(|error| error.to_string())?;
+        // `history` and `undo` rebuild the states before txns that they have already shown.
+        if !matches!(moment, Moment::Before(_)) {
+            point.notes.push(format!("reading the state of {}: {}", Times::local().own(point.time_ms), point.timeline));
+            print_notes(&point.notes);
+        }
+        Ok(point.last)
     }
 
     fn follow(&mut self, first: Zxid, txn: &mut crate::history::TxnVisitor<'_>) -> std::result::Result<(), String> {
@@ -325,7 +395,12 @@ impl HistorySource for Archive {
                 txn(logged.payload);
                 Ok(true)
             };
-            self.walk((line, end), after, &mut visit).map_err(|error| error.to_string())?;
+            match self.walk((line, end), after, &mut visit) {
+                Err(BackupError::Other(why)) if self.lines.iter().any(|(later, _)| later.id > line.id) => {
+                    notes.push(format!("the rest of {} was skipped: {why}", line.id));
+                }
+                walked => walked.map_err(|error| error.to_string())?,
+            }
         }
         Ok(notes)
     }

@@ -45,20 +45,26 @@ fn contents(archive: &Archive) -> Result<BackupReport> {
     Ok(BackupReport {
         text: archive.lines.iter().map(text).chain(keep.iter().map(|keep| format!("retention: {keep}\n"))).collect(),
         json: json!({"lines": archive.lines.iter().map(json).collect::<Vec<_>>(), "keep": keep}),
-        notes: empty.into_iter().chain(overlap.map(|error| error.to_string())).collect(),
+        notes: empty
+            .into_iter()
+            .chain(overlap.map(|error| error.to_string()))
+            .chain(archive.loss_notes(None))
+            .chain(archive.unreadable.clone())
+            .collect(),
     })
 }
 
 /// Restores each base, replays the log up to the next base, and checks that the result matches that base.
 pub(super) fn verify(location: &Path) -> Result<BackupReport> {
     let archive = open(location)?;
-    let mut findings = Vec::new();
+    let mut findings = archive.unreadable.clone();
+    findings.extend(archive.check_newest().err().map(|error| error.to_string()));
     archive.lines.iter().try_for_each(|(line, end)| archive.check_single(line, *end))?;
     for (line, end) in &archive.lines {
         for (index, base) in line.bases.iter().enumerate() {
             console::status(format_args!("verifying {} from transaction {}", line.id, base.snapshot.zxid));
             match verify_period(&archive, (line, *end), base, line.bases.get(index + 1)) {
-                Err(BackupError::Damaged(finding)) => findings.push(finding),
+                Err(BackupError::Damaged(finding) | BackupError::Other(finding)) => findings.push(finding),
                 other => other?,
             }
         }

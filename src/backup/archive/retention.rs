@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::catalog::{self, ArchiveLine, SnapshotId};
 use super::store::ObjectStore;
-use crate::backup::Result;
+use crate::backup::{BackupError, Result};
 
 /// Stands for "forever".
 pub(super) const KEEP_MAX: Duration = Duration::from_secs(100 * 366 * 86_400);
@@ -43,25 +43,28 @@ pub(super) fn words(keep: Duration) -> String {
     }
 }
 
-/// Keeps what a restore to `from_ms` or later needs, and always the newest base. Returns the number of removed objects.
+/// Keeps what a restore to `from_ms` or later needs, the newest base, and the last state before each possible loss of writes. Returns the
+/// number of removed objects. A failure in one timeline is reported after the other timelines were pruned.
 pub(super) fn prune(store: &ObjectStore, from_ms: i64, now_ms: i64) -> Result<usize> {
-    let lines = catalog::lines(store)?;
-    let newest = lines.iter().rfind(|line| !line.bases.is_empty());
-    let newest = newest.map(|line| line.end(store).map(|end| (line.id, line.highest(end), end))).transpose()?;
+    let (lines, unreadable) = catalog::timelines(store)?;
+    let newest = lines.iter().rfind(|(line, _)| !line.bases.is_empty());
+    let mut failure = unreadable.values().next().map(BackupError::new);
+    let mut has_older = false;
     let mut removed = 0;
-    for line in &lines {
-        let end = line.end(store)?;
-        // Keep a timeline's last state if the newest timeline has lower zxids (the ensemble lost its data), or if both were written at the
-        // same time (they belong to different ensembles).
-        let is_replaced = newest.is_some_and(|(id, highest, its_end)| {
-            id > line.id && (highest >= line.highest(end) || line.bases.is_empty()) && !end.overlaps(its_end)
-        });
-        let names = if is_replaced && end.complete_ms < from_ms { all_objects(line) } else { expired_objects(line, from_ms, now_ms) };
-        names.iter().try_for_each(|name| store.remove(name))?;
+    for (index, (line, end)) in lines.iter().enumerate() {
+        // Timelines that were written at the same time belong to different ensembles.
+        let is_replaced = newest.is_some_and(|(newest, its_end)| newest.id > line.id && !end.overlaps(*its_end))
+            && unreadable.range(line.id..).next().is_none()
+            && !catalog::may_have_lost_writes(&lines, index);
+        let is_obsolete = is_replaced && end.complete_ms < from_ms && !has_older;
+        let names = if is_obsolete { all_objects(line) } else { expired_objects(line, from_ms, now_ms) };
+        let result = names.iter().try_for_each(|name| store.remove(name));
+        has_older |= is_replaced && (!is_obsolete || result.is_err());
+        failure = failure.or(result.err());
         removed += names.len();
     }
     store.tidy()?;
-    Ok(removed)
+    failure.map_or(Ok(removed), Err)
 }
 
 fn all_objects(line: &ArchiveLine) -> Vec<String> {

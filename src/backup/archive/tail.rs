@@ -12,6 +12,7 @@ use super::feed::{FeedCursor, LogPage};
 use super::owner::KnownCopies;
 use super::segment::{TxnHead, compress};
 use super::store::ObjectStore;
+use crate::backup::lost_writes::skips_epochs;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::ids::Zxid;
 use crate::storage::log_header;
@@ -39,6 +40,10 @@ pub(super) struct LineTail {
     pub(super) base: Option<(Base, u64)>,
     /// The size of the log stored since the newest base.
     pub(super) log_bytes: u64,
+    /// Why the last write could not replace `progress.json`. The log and the base snapshots can be restored without that object.
+    pub(super) progress_error: Option<String>,
+    /// The position at which this process began to read.
+    first: Zxid,
     /// The last txn that is stored.
     stored: Zxid,
     /// The log records after `stored`, up to `cursor`.
@@ -58,7 +63,7 @@ pub(super) struct LineTail {
 impl LineTail {
     fn new(line: LineId, cursor: FeedCursor, began_ms: i64) -> Self {
         let gap_ms = if line > LineId(1) { began_ms } else { 0 };
-        Self { line, gap_ms, cursor, stored: cursor.zxid, ..Self::default() }
+        Self { line, gap_ms, cursor, first: cursor.zxid, stored: cursor.zxid, ..Self::default() }
     }
 
     /// Starts a timeline in the archive. Returns `None` if another archiver has already started it.
@@ -107,8 +112,12 @@ impl LineTail {
         if page.exhausts.is_some() {
             self.read_ms = self.read_ms.max(asked_ms - IN_FLIGHT_MS);
         }
+        let reached = self.cursor.zxid.max(page.exhausts.unwrap_or_default());
+        // After a recovery, the feed passes the zxid of a snapshot even if the snapshot's last txns were lost.
+        let is_doubtful = |zxid| skips_epochs(zxid, reached) && zxid != self.first && zxid != self.cursor.zxid;
+        self.offered.take_if(|(snapshot, is_confirmed)| !*is_confirmed && is_doubtful(snapshot.id.zxid));
         if let Some((snapshot, is_confirmed)) = &mut self.offered {
-            *is_confirmed |= self.cursor.zxid.max(page.exhausts.unwrap_or_default()) >= snapshot.id.zxid;
+            *is_confirmed |= reached >= snapshot.id.zxid;
         }
         self.answered = Some(Instant::now());
     }
@@ -128,6 +137,7 @@ impl LineTail {
 
     /// Writes the buffered txns as a segment, and updates `progress.json`. Returns the segment's size in bytes.
     pub(super) fn write(&mut self, store: &ObjectStore) -> Result<u64> {
+        self.progress_error = None;
         let mut bytes = 0;
         if !self.records.is_empty() {
             let object = compress(&[&log_header(), &self.records]);
@@ -140,8 +150,13 @@ impl LineTail {
             self.records.clear();
         }
         let progress = json!({"last_zxid": self.stored.to_string(), "complete_ms": self.read_ms, "members": self.members, "copies": self.copies.0, "interval_ms": self.interval.as_millis() as u64});
-        store.replace(&self.line.progress(), format!("{progress}\n").as_bytes())?;
-        self.stored_ms = self.read_ms;
+        match store.replace(&self.line.progress(), format!("{progress}\n").as_bytes()) {
+            Ok(()) => self.stored_ms = self.read_ms,
+            Err(error) => {
+                self.stored_ms = self.stored_ms.max(self.cursor.head.map_or(0, |head| head.time_ms().saturating_sub(1)));
+                self.progress_error = Some(error.to_string());
+            }
+        }
         self.written = self.answered.take();
         Ok(bytes)
     }

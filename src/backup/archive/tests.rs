@@ -222,7 +222,7 @@ fn timelines_stay_separate_and_the_last_state_before_a_loss_is_kept() {
     assert_eq!([Moment::End, Moment::Zxid(Zxid(4)), time_of(5)].map(|moment| restored.count(moment)), [Ok(3), Ok(4), Ok(5)]);
     assert!(restored.refusal(time_of(8)).contains("line-000002 covers"), "it lies in the gap");
     retention::prune(&restored.store, i64::MAX, 0).expect("removable");
-    assert!(!restored.dir.path().join("line-000001").exists() && restored.count(Moment::End) == Ok(3));
+    assert_eq!([Moment::End, Moment::Zxid(Zxid(5))].map(|moment| restored.count(moment)), [Ok(3), Ok(5)]);
 
     let wiped = Written::new().segment(1, 5).new_line(0, Zxid::ZERO).segment(1, 2);
     retention::prune(&wiped.store, i64::MAX, 0).expect("removable");
@@ -422,4 +422,70 @@ fn only_an_unavailable_store_is_retried() {
         assert_refused(with_retries(3, Duration::ZERO, request), "failed");
         assert_eq!(attempts.get(), expected);
     }
+}
+
+#[test]
+fn pruning_removes_a_continued_timeline_but_never_the_end_before_a_loss() {
+    for (first, is_kept) in [(Zxid(2), true), (Zxid(5), false), (Epoch(50).zxid(), false), (Epoch(51).zxid(), true)] {
+        let written = Written::new().segment(1, 5).new_line(2, first).segment(first.0 + 1, first.0 + 9).new_line(11, Zxid(first.0 + 20));
+        // The second pass no longer finds the timeline that followed the loss.
+        for _ in 0..2 {
+            retention::prune(&written.store, i64::MAX, 0).expect("removable");
+            assert_eq!(written.count(Moment::Zxid(Zxid(5))).ok(), is_kept.then_some(5), "{first}");
+            assert!(!written.dir.path().join("line-000002").exists());
+        }
+        let (_, point) = written.open().state_at(Moment::End).expect("restorable");
+        assert_eq!((point.notes.concat().contains("line-000001"), point.timeline.contains("line-000003")), (is_kept, true));
+    }
+}
+
+#[test]
+fn an_older_timeline_does_not_replace_a_newest_one_without_a_base() {
+    let written = Written::new().segment(1, 5);
+    Written::line(&written.store, 2, Epoch(600).zxid());
+    assert_refused(written.count(Moment::End), "line-000002 has no base snapshot");
+    assert_refused(written.verify(), "line-000002 has no base snapshot");
+    let (_, point) = written.open().state_at(Moment::Zxid(Zxid(5))).expect("restorable");
+    assert!(point.notes.concat().contains("line-000002") && point.time_ms == 1_005_000);
+}
+
+/// Replaces an object with a directory, which even root can neither read nor overwrite.
+fn block(written: &Written, name: &str) {
+    written.store.remove(name).expect("removable");
+    fs::create_dir(written.dir.path().join(name)).expect("writable");
+}
+
+#[test]
+fn an_unreadable_old_timeline_blocks_neither_restoring_nor_pruning_the_newest() {
+    for name in [LineId(1).segment(Zxid::ZERO), LineId(1).progress(), LineId(1).start()] {
+        let written = Written::new().segment(1, 5).new_line(5, Zxid(7)).segment(8, 9).base(Zxid(9));
+        block(&written, &name);
+        assert_refused(written.count(Moment::Zxid(Zxid(5))), "cannot read");
+        assert_refused(written.verify(), "cannot read");
+        assert_refused(retention::prune(&written.store, i64::MAX, 0), &name);
+        assert_eq!((written.count(Moment::End), written.open().lines[1].0.bases.len()), (Ok(7), 1));
+    }
+}
+
+#[test]
+fn the_log_and_bases_are_stored_although_the_progress_cannot_be_replaced() {
+    let written = Written::new().segment(1, 2);
+    let name = LineId(1).progress();
+    let frozen = written.store.get(&name).expect("readable").expect("there");
+    let watching = Succession::new(&written.store, LineId(1), String::new(), None).expect("readable");
+    block(&written, &name);
+    let written = written.segment(3, 4).base(Zxid(4));
+    assert!(written.tail.progress_error.is_some() && !written.tail.has_unsaved_progress());
+    fs::remove_dir(written.dir.path().join(&name)).expect("removable");
+    written.store.replace(&name, &frozen).expect("writable");
+    assert_eq!((written.count(Moment::End), written.verify(), watching.has_grown(&written.store).ok()), (Ok(4), Ok(()), Some(true)));
+}
+
+#[test]
+fn a_snapshot_with_lost_txns_does_not_become_a_base() {
+    let mut written = Written::new().segment(1, 2);
+    let lost = LocalSnapshot::fetch(&admin_server(&[(200, "last_zxid: 0x3\r\n", &snapshot(3, false))])).expect("exact");
+    written.tail.offer_base(lost.upload(&written.store, LineId(1)).expect("writable"));
+    let next = Epoch(600).zxid().0 + 1;
+    assert!(!written.segment(next, next).tail.has_offered_base());
 }

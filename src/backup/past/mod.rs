@@ -17,9 +17,10 @@ use serde_json::{Value, json};
 
 use super::archive::Archive;
 use super::args::DataPaths;
+use super::choice::{BackupChoice, choose};
 use super::folder::list;
 use super::members::{FeedFailure, FeedFault};
-use super::{BackupError, Result, manifest, restore};
+use super::{BackupError, Result, manifest, print_notes, restore};
 use crate::client::admin_server::{AUTHORIZATION, Address};
 use crate::client::tls_args::TlsArguments;
 use crate::history::records::{ReportRecord, Writers};
@@ -57,19 +58,24 @@ fn files_of(backup: &Path) -> Files {
 
 impl HistorySource for Backups {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
-        let (backup, _, zxid) = restore::choose(&self.0, moment).map_err(|error| error.to_string())?;
-        files_of(&backup).rebuild(Moment::Zxid(zxid), target)
+        let BackupChoice { backup, zxid, mut notes } = choose(&self.0, moment).map_err(|error| error.to_string())?;
+        // `history` and `undo` rebuild the states before txns that they have already shown.
+        if !matches!(moment, Moment::Before(_)) {
+            notes.push(format!("reading {}, taken at {}", backup.path.display(), backup.manifest.started));
+            print_notes(&notes);
+        }
+        files_of(&backup.path).rebuild(Moment::Zxid(zxid), target)
     }
 
     fn follow(&mut self, first: Zxid, txn: &mut TxnVisitor<'_>) -> std::result::Result<(), String> {
-        let (backup, ..) = restore::choose(&self.0, Moment::Before(first)).map_err(|error| error.to_string())?;
-        files_of(&backup).follow(first, txn)
+        let BackupChoice { backup, .. } = choose(&self.0, Moment::Before(first)).map_err(|error| error.to_string())?;
+        files_of(&backup.path).follow(first, txn)
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
-        let (backup, ..) = restore::choose(&self.0, Moment::End).map_err(|error| error.to_string())?;
-        let mut notes = files_of(&backup).replay(since_ms, txn)?;
-        notes.extend((backup != self.0).then(|| format!("this is the log of the newest backup, {}", backup.display())));
+        let BackupChoice { backup, mut notes, .. } = choose(&self.0, Moment::End).map_err(|error| error.to_string())?;
+        notes.extend(files_of(&backup.path).replay(since_ms, txn)?);
+        notes.extend((backup.path != self.0).then(|| format!("this is the log of the newest backup, {}", backup.path.display())));
         Ok(notes)
     }
 }

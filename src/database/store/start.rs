@@ -17,8 +17,8 @@ use crate::ids::Zxid;
 use crate::storage::behind_store::{LogTail, complete_replacement, end_of_files, is_installing};
 use crate::storage::epoch_file::Epochs;
 use crate::storage::{
-    Anchor, File, IDENTITY_NAME, RecoveryReport, Restore, StorageError, StoreIdentity, StoreLink, directory, is_of_other_files, kept_files,
-    list_logs, list_snapshots, log_name, read_txn, recover,
+    Anchor, File, IDENTITY_NAME, RecoveryReport, Restore, StorageError, StoreIdentity, StoreLink, directory, first_start,
+    is_of_other_files, kept_files, list_logs, list_snapshots, log_name, read_txn, recover,
 };
 
 /// The state of the disk store relative to the snapshots and the log.
@@ -166,6 +166,10 @@ impl StoreDir {
         let is_own = is_inside || (server.is_some() && server == self.settings.server);
         let refuse = |problem: String| Err(if is_own { StorageError::store_damaged } else { StorageError::store }(dir, &problem, &advice));
         match link {
+            // This is not corruption: self-repair would offer the old store to the ensemble as this server's data.
+            None if first_start::is_marked(self.fs.as_ref(), &self.options.snap_dir)? => {
+                Err(StorageError::store(dir, &format!("found the store of another database, from before the restore of {files}"), &advice))
+            }
             None => refuse(format!("found the store of another database ({database:x}), expected none: {files} has never had one")),
             Some(link) if link.database != database => {
                 refuse(format!("found the store of another database ({database:x}), expected that of {files} ({:x})", link.database))

@@ -79,7 +79,7 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagn
     };
     let last = found.report.last_zxid;
     if let Some(Err(reason)) = found.tree.freeze().map(|store| store.verify()) {
-        let remedy = if options.is_member { "If the other members are healthy, use --refetch" } else { "Restore a backup" };
+        let remedy = if place.has_other_voters { "If the other members are healthy, use --refetch" } else { "Restore a backup" };
         return Ok(damaged_store(fs, place, last, format!("the disk store is corrupt: {reason}. {remedy}")));
     }
     let wrong =
@@ -117,7 +117,7 @@ fn left_to_repair(fs: &dyn FileSystem, place: &DataFolders, found: &RestoredData
             0 => format!("left over from a crash: {}", unfinished.join(", ")),
             bytes => format!("the log ends with {bytes} bytes of an incomplete write"),
         };
-        let remedy = format!("unacknowledged data is removed, as at each start of the server; the last transaction is {last}");
+        let remedy = format!("incomplete data is removed, as at each start of the server; the last transaction is {last}");
         return Ok(Some(RepairStep { problem, remedy, loss: None, is_optional: true, action: FileAction::Recover }));
     }
     if let Err(error) = Epochs::read(fs, &place.options.snap_dir, last) {

@@ -41,7 +41,7 @@ pub(super) fn run(
         is_optional: false,
         action: FileAction::Create(path.clone()),
     };
-    report.step(&step, "If an absent member with intact data can be started, start it instead: that loses nothing.")?;
+    report.step(&step, "If an absent member with intact data can be started, start it instead.")?;
     if let Some(refusal) = refusal(arguments, true, report)? {
         report.finish(false, refusal, None)?;
         return Ok(DAMAGED);

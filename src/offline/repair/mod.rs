@@ -27,11 +27,11 @@ use crate::storage::directory::{check_log_dir, is_of_member};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{
     Directories, FileSystem, IDENTITY_NAME, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, STORE_LINK_NAME,
-    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, kept_files, list_logs, list_snapshots, loss_record, lost_members,
-    replacement_marker, snapshot_name,
+    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, is_of_other_files, kept_files, last_marked, list_logs,
+    list_snapshots, loss_record, lost_members, replacement_marker, snapshot_name,
 };
 
-const REFETCH_ADVICE: &str = "For a member of an ensemble whose other members are healthy, --refetch loses nothing.";
+const NO_LOSS: &str = "No acknowledged write is lost.";
 
 /// The directories of a server.
 pub(super) struct DataFolders {
@@ -41,6 +41,8 @@ pub(super) struct DataFolders {
     settings: DatabaseSettings,
     /// `paddock.storeDir`, if there is a configuration.
     store_dir: Option<PathBuf>,
+    /// Whether another server can supply the data.
+    has_other_voters: bool,
 }
 
 impl DataFolders {
@@ -66,7 +68,22 @@ impl DataFolders {
                 return Err(ToolError::Arguments(format!("there is no directory {}: give dataDir, which holds version-2", dir.display())));
             }
         }
-        Ok(Self { data_dir, data_log_dir, options, settings, store_dir })
+        let has_other_voters = configured.map_or_else(|| ran_with_other_voters(&options.snap_dir), lists_other_voters);
+        Ok(Self { data_dir, data_log_dir, options, settings, store_dir, has_other_voters })
+    }
+
+    /// Returns the alternative to a step that loses data, or what is known about a step that is not expected to lose any.
+    fn remark(&self, fs: &dyn FileSystem, step: &RepairStep) -> &'static str {
+        let log_dir = &self.options.log_dir;
+        let knows_end = || matches!((last_marked(fs, log_dir), is_of_other_files(fs, log_dir)), (Ok(Some(_)), Ok(false)));
+        match (&step.loss, &step.action) {
+            (Some(_), _) if self.has_other_voters => "If the other members are healthy, use --refetch instead, which copies their data.",
+            (Some(_), _) => "If a backup or an archive has this data, restore it instead.",
+            (None, FileAction::Recover | FileAction::SetStoreAside(_)) if !knows_end() => {
+                "Whether the log is complete cannot be checked, because it is a copy or was not written by Paddock."
+            }
+            (None, _) => NO_LOSS,
+        }
     }
 
     fn inspect(&self, fs: &dyn FileSystem) -> Result<RestoredDatabase, StorageError> {
@@ -104,6 +121,17 @@ impl DataFolders {
     }
 }
 
+fn lists_other_voters(Settings { ensemble, .. }: &Settings) -> bool {
+    let mut servers = ensemble.members.servers.iter();
+    ensemble.is_member && servers.any(|(id, member)| id.0 != ensemble.server_id && member.role == config::Role::Participant)
+}
+
+/// Infers the membership from the epoch files, for a repair without the configuration.
+fn ran_with_other_voters(snap_dir: &Path) -> bool {
+    let has = |name| snap_dir.join(name).exists();
+    (has(ACCEPTED_EPOCH) || has(CURRENT_EPOCH)) && !has(epoch_file::SOLE_EPOCH) && !has(epoch_file::STANDALONE_EPOCH)
+}
+
 /// Prints the repair's progress line by line, or as one JSON object at the end.
 struct RepairReport<'a, 'b> {
     printer: &'a mut Printer<'b>,
@@ -116,17 +144,14 @@ impl RepairReport<'_, '_> {
         if self.is_json { Ok(()) } else { self.printer.print(&format!("{}\n", one_line(text))) }
     }
 
-    fn step(&mut self, step: &RepairStep, instead_of_loss: &str) -> io::Result<()> {
+    fn step(&mut self, step: &RepairStep, remark: &str) -> io::Result<()> {
         self.steps.push(json!({ "problem": step.problem, "remedy": step.remedy, "loss": step.loss, "isDone": false }));
         self.say(&format!("Problem: {}", step.problem))?;
         self.say(&format!("Remedy: {}.", step.remedy))?;
-        match &step.loss {
-            Some(loss) => {
-                self.say(&format!("LOST: {loss}."))?;
-                self.say(instead_of_loss)
-            }
-            None => self.say("No acknowledged write is lost."),
+        if let Some(loss) = &step.loss {
+            self.say(&format!("LOST: {loss}."))?;
         }
+        self.say(remark)
     }
 
     /// Marks the last step as completed.
@@ -199,7 +224,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
             report.finish(false, &format!("The repair did not help: {}. Restore a backup.", step.problem), change.copies.as_deref())?;
             return Ok(DAMAGED);
         }
-        report.step(&step, REFETCH_ADVICE)?;
+        report.step(&step, place.remark(fs, &step))?;
         if let Some(refusal) = refusal(arguments, step.loss.is_some(), &mut report)? {
             let can_start = if step.is_optional { " A Paddock server can start on these files without this repair." } else { "" };
             report.finish(step.is_optional, &format!("{refusal}{can_start}"), change.copies.as_deref())?;
@@ -267,12 +292,19 @@ fn refetch(
             "{} files are moved away; the epoch files are kept, so that the member does not vote before it has the data",
             paths.len()
         ),
-        loss: None,
+        loss: (!place.has_other_voters).then(|| "all data, because this server is standalone or the only voter".to_owned()),
         is_optional: false,
         action: FileAction::SetAside(paths),
     };
-    report.step(&step, REFETCH_ADVICE)?;
-    if let Some(refusal) = refusal(arguments, false, report)? {
+    let (remark, next) = match place.has_other_voters {
+        true => (
+            "The other members were not checked: keep the original files until this member has synchronized.",
+            "Start this member while the other members are serving",
+        ),
+        false => ("Run the command without --refetch, or give --config if this server has other voters.", "This server has no data now"),
+    };
+    report.step(&step, remark)?;
+    if let Some(refusal) = refusal(arguments, step.loss.is_some(), report)? {
         report.finish(false, refusal, None)?;
         return Ok(DAMAGED);
     }
@@ -289,10 +321,13 @@ fn refetch(
             change.apply(fs, &FileAction::WriteEpoch { name, epoch })?;
         }
     }
+    if step.loss.is_some() {
+        loss_record::store(fs, &options.snap_dir, Some(loss_record::UNKNOWN_END))?;
+    }
     change.apply(fs, &step.action)?;
     report.done();
     let copies = change.copies()?;
-    let text = format!("Start this member while the other members are serving. The original files are in {}.", copies.display());
+    let text = format!("{next}. The original files are in {}.", copies.display());
     report.finish(true, &text, Some(&copies))?;
     Ok(OK)
 }

@@ -173,6 +173,7 @@ impl FileSystem for Timed<Arc<dyn FileSystem>> {
         fn len(&self, path: &Path) -> io::Result<u64>;
         fn copy_access(&self, from: &Path, to: &Path) -> io::Result<()>;
         fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn File>>>;
+        fn try_lock_dir(&self, dir: &Path, is_exclusive: bool) -> io::Result<Option<Box<dyn File>>>;
         fn lock_dir(&self, dir: &Path) -> io::Result<Option<DirectoryLock>>;
         fn link_target(&self, path: &Path) -> io::Result<Option<PathBuf>>;
     }

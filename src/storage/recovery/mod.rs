@@ -250,7 +250,7 @@ fn remove_left_overs(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError
     let begins = [TEMPORARY_PREFIX, TEMPORARY_LOG_PREFIX, "snapshot."];
     let is_ours = |name: &str| begins.iter().any(|begin| name.starts_with(begin)) || name == "acceptedEpoch.tmp";
     let names = fs.list(dir).context("list", dir)?;
-    let left_over = names.iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX) && is_ours(name));
+    let left_over = names.iter().filter(|name| (name.ends_with(TEMPORARY_SUFFIX) && is_ours(name)) || *name == super::first_start::NAME);
     remove_files(fs, dir, left_over.map(|name| dir.join(name)))
 }
 

@@ -1,0 +1,120 @@
+//! Chooses the backup that a restore reads. Every newer backup that is passed over causes an error or a note.
+//!
+//! After a recovery, a backup's log spans the zxids and times of the lost writes without containing them. A backup's range therefore does
+//! not prove that it has the requested state.
+
+use std::path::Path;
+
+use super::folder::{containing, list};
+use super::lost_writes::{StoredBackup, skips_epochs};
+use super::sources::log_copy::around;
+use super::{BackupError, Result, manifest};
+use crate::history::Moment;
+use crate::ids::Zxid;
+
+pub(super) struct BackupChoice {
+    pub(super) backup: StoredBackup,
+    /// The last txn to restore.
+    pub(super) zxid: Zxid,
+    pub(super) notes: Vec<String>,
+}
+
+/// Chooses among the backups in the directory `path`, which may also be one backup.
+pub(super) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
+    let (mut backups, mut notes) = candidates(path, moment)?;
+    let Some((index, zxid)) = best(&backups, moment)? else {
+        let ranges = backups.iter().rev().map(|backup| format!("{} has {}", backup.path.display(), backup.manifest.range()));
+        return Err(BackupError::new(format!(
+            "no backup can be restored to that point: {}. If `paddock history` still shows that point on a server, take a backup there \
+             with --history 1000, which includes the older logs",
+            ranges.chain(notes).collect::<Vec<_>>().join("; ")
+        )));
+    };
+    for (position, other) in backups.iter().enumerate().filter(|(position, _)| *position != index) {
+        let evidence = other.loss_evidence(&backups[position + 1..]);
+        notes.extend(evidence.map(|evidence| format!("{} is not used, but {}", other.path.display(), evidence.describe())));
+    }
+    let backup = backups.swap_remove(index);
+    let folder = if backup.path == path { containing(path) } else { Some(path) };
+    let newest = folder.and_then(|folder| list(folder).ok()?.pop()).filter(|newest| *newest != backup.path);
+    notes.extend(newest.map(|newest| format!("the newest backup, {}, is not used", newest.display())));
+    Ok(BackupChoice { backup, zxid, notes })
+}
+
+/// Returns the readable backups, oldest first, and a note for each unreadable backup.
+fn candidates(path: &Path, moment: Moment) -> Result<(Vec<StoredBackup>, Vec<String>)> {
+    if path.join(manifest::NAME).exists() {
+        return Ok((vec![StoredBackup::read(path)?], Vec::new()));
+    }
+    let paths = list(path)?;
+    if paths.is_empty() {
+        let hint = if path.join("version-2").exists() {
+            format!("it is a copy of a data directory. `paddock backup --data-dir {} FOLDER` makes a backup of it", path.display())
+        } else {
+            "give a directory that `paddock backup` or `paddock archive` has written".to_owned()
+        };
+        return Err(BackupError::new(format!("{} is not a backup, and holds none: {hint}", path.display())));
+    }
+    let mut backups = Vec::new();
+    let mut notes = Vec::new();
+    for path in &paths {
+        match StoredBackup::read(path) {
+            Ok(backup) => backups.push(backup),
+            Err(error) if moment == Moment::End && paths.last() == Some(path) => {
+                return Err(BackupError::new(format!(
+                    "the newest backup cannot be used: {error}. Check that it is complete and that this user may read it, or give the \
+                     path of an older backup"
+                )));
+            }
+            Err(error) => notes.push(format!("{} was skipped ({error})", path.display())),
+        }
+    }
+    Ok((backups, notes))
+}
+
+/// Returns the index of the backup that comes closest to `moment`, and its last txn to restore. Among equals, the newest backup wins.
+fn best(backups: &[StoredBackup], moment: Moment) -> Result<Option<(usize, Zxid)>> {
+    let mut closest = None;
+    for (index, backup) in backups.iter().enumerate().rev() {
+        match reach(backup, moment) {
+            Ok(Some(Reach::Exact(zxid))) => return Ok(Some((index, zxid))),
+            Ok(Some(Reach::Earlier { written_ms, zxid })) => closest = closest.max(Some((written_ms, zxid, index))),
+            Err(error) if closest.is_none() => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    Ok(closest.map(|(_, zxid, index)| (index, zxid)))
+}
+
+/// The zxid up to which a backup is restored for a moment.
+enum Reach {
+    Exact(Zxid),
+    /// Another backup may have a later txn before the moment. `written_ms` is the time of this backup's last such txn.
+    Earlier {
+        written_ms: Option<i64>,
+        zxid: Zxid,
+    },
+}
+
+/// Returns `None` if the backup does not cover `moment`.
+fn reach(backup: &StoredBackup, moment: Moment) -> Result<Option<Reach>> {
+    let manifest = &backup.manifest;
+    let range = manifest.first..=manifest.last;
+    match moment {
+        Moment::End => return Ok(Some(Reach::Exact(manifest.last))),
+        Moment::Zxid(zxid) if zxid == manifest.first || zxid == manifest.last => return Ok(Some(Reach::Exact(zxid))),
+        Moment::Zxid(zxid) | Moment::Before(zxid) if zxid == manifest.first || !range.contains(&zxid) => return Ok(None),
+        Moment::Time(time_ms) if !manifest.covers(time_ms) => return Ok(None),
+        _ => {}
+    }
+    let (logged, next) = around(&backup.log_dir(), moment)?;
+    let last = logged.unwrap_or_default().max(manifest.first);
+    let earlier = |zxid| Reach::Earlier { written_ms: backup.time_of(last), zxid };
+    Ok(match moment {
+        Moment::Before(zxid) => (next == Some(zxid)).then_some(Reach::Exact(last)),
+        Moment::Zxid(zxid) if zxid == last => Some(Reach::Exact(zxid)),
+        Moment::Zxid(zxid) if next.is_some_and(|next| skips_epochs(last, next) && zxid < next.previous()) => None,
+        Moment::Zxid(zxid) => Some(earlier(zxid)),
+        Moment::Time(_) | Moment::End => logged.filter(|zxid| range.contains(zxid)).map(earlier),
+    })
+}

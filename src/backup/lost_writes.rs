@@ -1,0 +1,80 @@
+//! Finds the backups that may hold the only copy of writes that the ensemble has lost. Retention keeps them, and a restore names them.
+//!
+//! A higher zxid does not prove that a state includes an earlier state. Wiping the data lowers zxids only for a while, and a restore or a
+//! recovery raises them, because it skips epochs.
+
+use std::path::{Path, PathBuf};
+
+use super::manifest::Manifest;
+use crate::ids::Zxid;
+use crate::storage::directory::VERSION_DIR;
+use crate::storage::{RealFileSystem, read_txn, txn_time_ms};
+use crate::zab::data_loss::SKIPPED_EPOCHS;
+
+/// An empty file in a backup. It records that a later backup had lower zxids, because retention eventually removes that evidence.
+pub(super) const KEEP_NAME: &str = "keep";
+
+/// Whether a restore or a recovery may lie between two zxids. Half of the usual gap is enough, because the lost history may have been some
+/// epochs ahead of the surviving data.
+pub(super) fn skips_epochs(earlier: Zxid, later: Zxid) -> bool {
+    later.epoch().0 - earlier.epoch().0 > SKIPPED_EPOCHS / 2
+}
+
+/// A backup with a readable manifest.
+pub(super) struct StoredBackup {
+    pub(super) path: PathBuf,
+    pub(super) manifest: Manifest,
+}
+
+/// Why the later backups may lack some writes of a backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum LossEvidence {
+    /// The later backups have only older txns, as on a member that lags.
+    Lag,
+    /// The servers have continued with lower zxids.
+    LowerZxids,
+    SkippedEpochs,
+}
+
+impl LossEvidence {
+    /// A phrase whose subject is the backup.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Self::Lag | Self::LowerZxids => "has later transactions than the backup that followed it",
+            Self::SkippedEpochs => "is the last backup before a restore or recovery, and may have writes that newer backups lack",
+        }
+    }
+}
+
+impl StoredBackup {
+    pub(super) fn read(path: &Path) -> super::Result<Self> {
+        Ok(Self { path: path.to_path_buf(), manifest: Manifest::read(path)? })
+    }
+
+    pub(super) fn log_dir(&self) -> PathBuf {
+        self.path.join(VERSION_DIR)
+    }
+
+    /// When a txn was written, if the backup's log has it.
+    pub(super) fn time_of(&self, zxid: Zxid) -> Option<i64> {
+        read_txn(&RealFileSystem, &self.log_dir(), zxid).map(|payload| txn_time_ms(&payload))
+    }
+
+    /// Compares this backup with the `later` backups, oldest first. Returns `None` if they continue its history, or if there are none.
+    pub(super) fn loss_evidence(&self, later: &[Self]) -> Option<LossEvidence> {
+        let own = &self.manifest;
+        let is_marked = self.path.join(KEEP_NAME).exists();
+        if is_marked {
+            return Some(LossEvidence::LowerZxids);
+        }
+        if later.is_empty() || later.iter().any(|other| other.manifest.has_state_of(own)) {
+            return None;
+        }
+        let lags = |other: &Self| other.manifest.last < own.last && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms));
+        match later.iter().find(|other| !lags(other)).map(|next| next.manifest.last) {
+            None => Some(LossEvidence::Lag),
+            Some(next) if next <= own.last => Some(LossEvidence::LowerZxids),
+            Some(next) => skips_epochs(own.last, next).then_some(LossEvidence::SkippedEpochs),
+        }
+    }
+}
