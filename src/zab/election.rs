@@ -272,6 +272,9 @@ impl Election {
         if ballot.election_epoch.saturating_sub(*context.round) > ROUNDS_AHEAD_MAX {
             return None;
         }
+        // A new connection repeats an old vote without the signals that tell whether its leader has this server's restore.
+        let awaits_signals =
+            context.eligibility.is_pending() && !self.heard.contains_key(&from) && !context.eligibility.is_continued_by(&ballot.vote);
         self.heard.entry(from).or_insert((ballot.election_epoch, ballot)).1 = ballot;
         match notification.state {
             ServerState::Looking => {
@@ -280,6 +283,7 @@ impl Election {
                 self.looking(from, ballot, now_ms, context, outputs)
             }
             ServerState::Observing => None,
+            ServerState::Following | ServerState::Leading if awaits_signals => None,
             // This ballot replaces the sender's previous one, and may complete a quorum in the current round.
             ServerState::Following | ServerState::Leading => {
                 self.out_of_election(from, ballot, now_ms, context).or_else(|| self.conclude(now_ms, context))

@@ -115,7 +115,6 @@ impl Learner {
     }
 
     pub(in crate::zab) fn promise(&mut self, current_epoch: Option<Epoch>, core: &mut Core, outputs: &mut Vec<Output>) {
-        // A new connection repeats an old vote without its signals, so the election may have ended before they arrived.
         if core.eligibility.is_pending() {
             core.settle_restore(core.eligibility.is_continued_by(&core.vote), self.now_ms, outputs);
         }
