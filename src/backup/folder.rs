@@ -81,7 +81,7 @@ impl Folder {
                 continue;
             };
             let marker = path.join(KEEP_NAME);
-            if evidence == LossEvidence::LowerZxids && !marker.exists() {
+            if matches!(evidence, LossEvidence::LowerZxids | LossEvidence::OtherTxns) && !marker.exists() {
                 let created = File::create_new(&marker).and_then(|_| RealFileSystem.sync_dir(path));
                 created.map_err(|error| BackupError::io("create", &marker, &error))?;
             }

@@ -33,6 +33,8 @@ pub(super) enum LossEvidence {
     Lag,
     /// The servers have continued with lower zxids.
     LowerZxids,
+    /// The servers have passed the backup's zxids with other txns.
+    OtherTxns,
     SkippedEpochs,
 }
 
@@ -41,6 +43,7 @@ impl LossEvidence {
     pub(super) fn describe(self) -> &'static str {
         match self {
             Self::Lag | Self::LowerZxids => "has later transactions than the backup that followed it",
+            Self::OtherTxns => "has transactions that the backup that followed it lacks",
             Self::SkippedEpochs => "is the last backup before a restore or recovery, and may have writes that newer backups lack",
         }
     }
@@ -71,10 +74,18 @@ impl StoredBackup {
             return None;
         }
         let lags = |other: &Self| other.manifest.last < own.last && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms));
-        match later.iter().find(|other| !lags(other)).map(|next| next.manifest.last) {
+        match later.iter().find(|other| !lags(other)) {
             None => Some(LossEvidence::Lag),
-            Some(next) if next <= own.last => Some(LossEvidence::LowerZxids),
-            Some(next) => skips_epochs(own.last, next).then_some(LossEvidence::SkippedEpochs),
+            Some(next) if next.manifest.last <= own.last => Some(LossEvidence::LowerZxids),
+            Some(next) if skips_epochs(own.last, next.manifest.last) => Some(LossEvidence::SkippedEpochs),
+            Some(next) => next.contradicts(self).then_some(LossEvidence::OtherTxns),
         }
+    }
+
+    /// Whether this backup has another history than an `earlier` backup with a lower zxid.
+    fn contradicts(&self, earlier: &Self) -> bool {
+        let last = earlier.manifest.last;
+        let spans_last = self.manifest.first < last && last.counter() > 0;
+        spans_last && self.time_of(last).is_none_or(|ours| earlier.time_of(last).is_some_and(|theirs| theirs != ours))
     }
 }

@@ -616,6 +616,18 @@ fn the_last_backup_before_a_wipe_is_kept_after_the_zxids_have_caught_up() {
 }
 
 #[test]
+fn a_backup_is_kept_if_another_history_has_overtaken_it_before_the_next_backup() {
+    let place = Place::new(3);
+    place.append(4, 6);
+    place.back_up(Some(1)).expect("an intact source");
+    let kept = place.newest();
+    fs::remove_file(place.path("data/version-2/log.4")).expect("there");
+    place.append((1 << 32) + 1, (1 << 32) + 1);
+    place.back_up(Some(1)).expect("an intact source");
+    assert_eq!(super::folder::list(&place.path("backups")).expect("a folder"), [kept, place.newest()]);
+}
+
+#[test]
 fn an_unreadable_backup_is_neither_skipped_nor_removed() {
     let place = Place::new(3);
     place.back_up(None).expect("an intact source");

@@ -286,7 +286,9 @@ impl Archiver<'_> {
         let mut silence_max = feed::SILENCE_MAX;
         let page = feed::read(&mut self.members, FeedCursor { zxid, head: None }, &mut silence_max);
         let page = page.map_err(|failure| BackupError::Unavailable(failure.to_string()))?;
-        let Some(mut tail) = LineTail::create(&self.store, line, FeedCursor { zxid, head: page.anchor }, page.copy.as_deref())? else {
+        let takes_over = self.arguments.take_over.is_some_and(|previous| previous.next() == line);
+        let cursor = FeedCursor { zxid, head: page.anchor };
+        let Some(mut tail) = LineTail::create(&self.store, line, cursor, page.copy.as_deref(), takes_over)? else {
             self.phase = ArchiverPhase::Joining;
             return Ok(());
         };

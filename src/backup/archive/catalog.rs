@@ -110,6 +110,8 @@ pub(super) struct ArchiveLine {
 pub(super) struct LineEnd {
     /// The zxid at which the timeline began, even if retention has removed that state.
     pub(super) first: Option<Zxid>,
+    /// An operator began the timeline with `--take-over`, so nothing shows that it continues the previous history.
+    pub(super) takes_over: bool,
     pub(super) last: Zxid,
     /// The timeline has all txns up to this time.
     pub(super) complete_ms: i64,
@@ -175,7 +177,8 @@ pub(super) fn may_have_lost_writes(lines: &[(ArchiveLine, LineEnd)], index: usiz
     let last = line.highest(*end);
     let has_data = !line.bases.is_empty() || !line.segments.is_empty();
     let lacks_successor = (next.id.0 - line.id.0) as usize > skipped + 1;
-    has_data && (first < last || skips_epochs(last, first) || lacks_successor)
+    let is_taken_over = later[..=skipped].iter().any(|(_, end)| end.takes_over);
+    has_data && (is_taken_over || first < last || skips_epochs(last, first) || lacks_successor)
 }
 
 pub(super) fn zxid_of(value: &serde_json::Value) -> Option<Zxid> {
@@ -224,6 +227,7 @@ impl ArchiveLine {
         let began_ms = start["began_ms"].as_i64().max(start["previous_ms"].as_i64());
         Ok(LineEnd {
             first: zxid_of(&start["zxid"]),
+            takes_over: start["takes_over"] == true,
             last: last.unwrap_or_default(),
             complete_ms: complete_ms.unwrap_or_default(),
             began_ms,

@@ -67,14 +67,20 @@ impl LineTail {
     }
 
     /// Starts a timeline in the archive. Returns `None` if another archiver has already started it.
-    pub(super) fn create(store: &ObjectStore, line: LineId, cursor: FeedCursor, copy: Option<&str>) -> Result<Option<Self>> {
+    pub(super) fn create(
+        store: &ObjectStore,
+        line: LineId,
+        cursor: FeedCursor,
+        copy: Option<&str>,
+        takes_over: bool,
+    ) -> Result<Option<Self>> {
         let began_ms = now_ms();
         let head = cursor.head.map(|head| STANDARD.encode(head.0));
         let mut tail = Self::new(line, cursor, began_ms);
         tail.copies.add(copy);
         // Record the previous timeline's end, because its clock may have been ahead of this one.
         let previous_ms = store.get_json(&LineId(line.0 - 1).progress())?["complete_ms"].take();
-        let start = json!({"began_ms": began_ms, "previous_ms": previous_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0});
+        let start = json!({"began_ms": began_ms, "previous_ms": previous_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0, "takes_over": takes_over});
         Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then_some(tail))
     }
 

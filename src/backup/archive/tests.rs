@@ -68,7 +68,7 @@ impl Written {
     }
 
     fn line(store: &ObjectStore, number: u32, zxid: Zxid) -> LineTail {
-        LineTail::create(store, LineId(number), FeedCursor { zxid, head: None }, None).expect("writable").expect("it is new")
+        LineTail::create(store, LineId(number), FeedCursor { zxid, head: None }, None, false).expect("writable").expect("it is new")
     }
 
     /// Starts a new timeline after rolling back to the first `count` txns, which end at `zxid`.
@@ -437,6 +437,15 @@ fn pruning_removes_a_continued_timeline_but_never_the_end_before_a_loss() {
         let (_, point) = written.open().state_at(Moment::End).expect("restorable");
         assert_eq!((point.notes.concat().contains("line-000001"), point.timeline.contains("line-000003")), (is_kept, true));
     }
+}
+
+#[test]
+fn a_timeline_that_was_taken_over_is_kept_although_the_zxids_continue() {
+    let written = Written::new().segment(1, 5).new_line(2, Zxid(7));
+    written.store.remove(&LineId(2).start()).expect("removable");
+    LineTail::create(&written.store, LineId(2), FeedCursor { zxid: Zxid(7), head: None }, None, true).expect("writable");
+    retention::prune(&written.store, i64::MAX, 0).expect("removable");
+    assert_eq!(written.count(Moment::Zxid(Zxid(5))), Ok(5));
 }
 
 #[test]
