@@ -166,7 +166,7 @@ impl StoreDir {
         let is_own = is_inside || (server.is_some() && server == self.settings.server);
         let refuse = |problem: String| Err(if is_own { StorageError::store_damaged } else { StorageError::store }(dir, &problem, &advice));
         match link {
-            // This is not corruption: self-repair would offer the old store to the ensemble as this server's data.
+            // This is not corruption: self-repair would replace the restored data with another server's.
             None if first_start::is_marked(self.fs.as_ref(), &self.options.snap_dir)? => {
                 Err(StorageError::store(dir, &format!("found the store of another database, from before the restore of {files}"), &advice))
             }
