@@ -77,8 +77,8 @@ fn best(backups: &[StoredBackup], moment: Moment) -> Result<Option<(usize, Zxid)
     let mut closest = None;
     for (index, backup) in backups.iter().enumerate().rev() {
         match reach(backup, moment) {
-            Ok(Some(Reach::Exact(zxid))) => return Ok(Some((index, zxid))),
-            Ok(Some(Reach::Earlier { written_ms, zxid })) => closest = closest.max(Some((written_ms, zxid, index))),
+            Ok(Some(BackupReach::Exact(zxid))) => return Ok(Some((index, zxid))),
+            Ok(Some(BackupReach::Earlier { written_ms, zxid })) => closest = closest.max(Some((written_ms, zxid, index))),
             Err(error) if closest.is_none() => return Err(error),
             Ok(None) | Err(_) => {}
         }
@@ -87,7 +87,7 @@ fn best(backups: &[StoredBackup], moment: Moment) -> Result<Option<(usize, Zxid)
 }
 
 /// The zxid up to which a backup is restored for a moment.
-enum Reach {
+enum BackupReach {
     Exact(Zxid),
     /// Another backup may have a later txn before the moment. `written_ms` is the time of this backup's last such txn.
     Earlier {
@@ -97,22 +97,22 @@ enum Reach {
 }
 
 /// Returns `None` if the backup does not cover `moment`.
-fn reach(backup: &StoredBackup, moment: Moment) -> Result<Option<Reach>> {
+fn reach(backup: &StoredBackup, moment: Moment) -> Result<Option<BackupReach>> {
     let manifest = &backup.manifest;
     let range = manifest.first..=manifest.last;
     match moment {
-        Moment::End => return Ok(Some(Reach::Exact(manifest.last))),
-        Moment::Zxid(zxid) if zxid == manifest.first || zxid == manifest.last => return Ok(Some(Reach::Exact(zxid))),
+        Moment::End => return Ok(Some(BackupReach::Exact(manifest.last))),
+        Moment::Zxid(zxid) if zxid == manifest.first || zxid == manifest.last => return Ok(Some(BackupReach::Exact(zxid))),
         Moment::Zxid(zxid) | Moment::Before(zxid) if zxid == manifest.first || !range.contains(&zxid) => return Ok(None),
         Moment::Time(time_ms) if !manifest.covers(time_ms) => return Ok(None),
         _ => {}
     }
     let (logged, next) = around(&backup.log_dir(), moment)?;
     let last = logged.unwrap_or_default().max(manifest.first);
-    let earlier = |zxid| Reach::Earlier { written_ms: backup.time_of(last), zxid };
+    let earlier = |zxid| BackupReach::Earlier { written_ms: backup.time_of(last), zxid };
     Ok(match moment {
-        Moment::Before(zxid) => (next == Some(zxid)).then_some(Reach::Exact(last)),
-        Moment::Zxid(zxid) if zxid == last => Some(Reach::Exact(zxid)),
+        Moment::Before(zxid) => (next == Some(zxid)).then_some(BackupReach::Exact(last)),
+        Moment::Zxid(zxid) if zxid == last => Some(BackupReach::Exact(zxid)),
         Moment::Zxid(zxid) if next.is_some_and(|next| skips_epochs(last, next) && zxid < next.previous()) => None,
         Moment::Zxid(zxid) => Some(earlier(zxid)),
         Moment::Time(_) | Moment::End => logged.filter(|zxid| range.contains(zxid)).map(earlier),
