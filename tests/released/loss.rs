@@ -7,8 +7,8 @@ use paddock::client::session::SessionError;
 use serde_json::Value;
 
 use super::data::{assert_sessions, assert_znodes, open, resume, unpack};
-use super::program::{Server, free_port};
-use super::repaired::{empty_member, start};
+use super::program::{Server, await_serving, free_port};
+use super::repaired::{empty_member, launch_lazily, start};
 use super::{read_json, recorded};
 
 /// The lines of `zoo.cfg` for an ensemble whose only member is server 1.
@@ -82,7 +82,12 @@ fn a_removed_member_is_reported_when_it_connects() {
 fn a_standalone_server_grows_into_an_ensemble_and_keeps_its_sessions() {
     for standalone in recorded("loss/standalone") {
         let folders = [unpack(&standalone), empty_member(), empty_member()];
-        let servers = start(&folders);
+        let mut members = launch_lazily(&folders);
+        let mut servers = vec![members.next().expect("the former standalone server")];
+        // If this server were still loading its data, the two empty servers would form a new ensemble.
+        servers[0].await_condition("the client port", || !servers[0].ask("srvr").is_empty());
+        servers.extend(members);
+        await_serving(&mut servers);
         let listing = listing_of(&standalone);
         assert_znodes(&mut open(&servers[2]), &listing);
         assert_sessions(&servers[2], &listing);

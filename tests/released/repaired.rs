@@ -25,12 +25,17 @@ fn unpack_member(member: &Path) -> TempDir {
 
 /// Launches a member of an ensemble of three in each folder.
 pub fn launch(folders: &[TempDir]) -> Vec<Server> {
+    launch_lazily(folders).collect()
+}
+
+/// Like `launch`, but each member starts only when the iterator reaches it.
+pub fn launch_lazily(folders: &[TempDir]) -> impl Iterator<Item = Server> {
     let lines = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
-    let launch = |(id, folder): (u8, &TempDir)| {
+    let launch = move |(id, folder): (u8, &TempDir)| {
         fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
         Server::launch(folder.path(), &format!("initLimit=10\nsyncLimit=5\n{lines}"))
     };
-    (1..).zip(folders).map(launch).collect()
+    (1..).zip(folders).map(launch)
 }
 
 /// Launches the members, and waits until they serve.
