@@ -98,9 +98,9 @@ class Machine(servers.Server):
 class Fleet:
     """The machines by their names. `programs` has the file of "this" and "released"; without it all run ZooKeeper."""
 
-    def __init__(self, folder, layout, programs, has_java):
+    def __init__(self, folder, layout, programs, settings):
         self.folder, self.layout, self.programs = folder, layout, programs
-        self.settings = SETTINGS | (JAVA_LIMITS if has_java else {}) | {
+        self.settings = SETTINGS | settings | {
             "forceSync": None if layout["force_sync"] else "no",
             "reconfigEnabled": "true" if layout["reconfig"] else None,
             "db.autocreate": None if layout["autocreate"] else "false",

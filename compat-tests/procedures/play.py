@@ -14,7 +14,7 @@ from .loss_rule import LossRule
 class Player:
     def __init__(self, sequence, folder, programs, log):
         has_java = not programs or "zookeeper" in sequences.programs(sequence)
-        self.fleet = machines.Fleet(folder, sequence["layout"], programs, has_java)
+        self.fleet = machines.Fleet(folder, sequence["layout"], programs, machines.JAVA_LIMITS if has_java else {})
         self.watcher = Watcher(self.fleet, log)
         self.folder, self.log = folder, log
         self.step, self.procedure_name = 0, None

@@ -3,9 +3,7 @@
 After a procedure that may lose writes, the client must lose its session and reconnect by itself, fencing tokens must keep increasing, and
 the discarded writes must stay on disk. After any other procedure, the client must keep its session and its lock.
 """
-import base64
 import contextlib
-import hashlib
 import json
 import os
 import pathlib
@@ -17,13 +15,12 @@ import urllib.request
 import pytest
 from testkit import Server, disks, free_port, run_paddock, servers, stage, sync, wait_for, zk
 
+from .backup_jobs import LOGIN, READER
 from .holder import LockHolder
 
 SECONDS = 60
 COMMIT_LOG_COUNT = 500
 CONSENT = ("--yes", "--accept-loss")
-LOGIN = "archiver:a-password-for-the-archiver"
-READER = "archiver:" + base64.b64encode(hashlib.sha1(LOGIN.encode()).digest()).decode()
 SETTINGS = {
     "tickTime": "500", "initLimit": "40", "syncLimit": "20", "maxSessionTimeout": "600000", "preAllocSize": "64", "skipACL": "yes",
     "paddock.drainTimeMs": "0", "snapshotSizeFactor": "-1", "admin.enableServer": "true", "admin.rateLimiterIntervalInMS": "0",

@@ -1,0 +1,217 @@
+"""Which data an ensemble serves after a complete or partial restore, also with ZooKeeper and the last release."""
+import time
+
+import pytest
+from testkit import cluster, released, wait_for
+
+from .deployment import SECONDS, Deployment, findings
+
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture(params=["memory", "disk"])
+def site(request, tmp_path):
+    with Deployment(tmp_path, store=request.param) as site:
+        site.begin()
+        yield site
+
+
+def outdated_backup(site):
+    backup = site.back_up()
+    site.write()
+    return backup
+
+
+@pytest.mark.parametrize("late", range(3))
+def test_any_majority_of_restored_members_serves_even_after_a_leader_crash(site, late):
+    backup = outdated_backup(site)
+    site.restore(site.members, backup)
+    site.start(machine for machine in site.members if machine is not site.members[late])
+    site.await_service()
+    site.kill([wait_for(site.leader, "a leader", SECONDS)])
+    site.start([site.members[late]])
+    site.expect(backup.state, keeps_sessions=False)
+    site.start(site.members)
+    site.expect(site.state, keeps_sessions=True)
+    assert not any("[restore-replaced]" in machine.log_text() or findings(machine, "restore-replaced") for machine in site.members)
+
+
+@pytest.mark.parametrize("third", ["running", "first", "late"])
+def test_a_restored_majority_wins_and_the_third_member_keeps_its_files(site, third):
+    backup = outdated_backup(site)
+    before = site.state
+    *majority, forgotten = site.members
+    site.restore(majority, backup)
+    if third != "running":
+        site.kill([forgotten])
+    if third == "late":
+        site.start(majority)
+        site.await_service()
+    site.start([forgotten, *majority])
+    site.expect(backup.state, keeps_sessions=False, may_diverge=[forgotten])
+    site.expect_finding("data-loss", [forgotten], before)
+
+
+@pytest.mark.parametrize("is_foreign", [False, True], ids=["own", "foreign"])
+@pytest.mark.parametrize("is_restarted", [False, True], ids=["serving", "restarted"])
+def test_an_intact_majority_keeps_its_data_and_sessions_while_each_member_is_restored_in_turn(site, is_foreign, is_restarted):
+    backup = site.foreign_backup() if is_foreign else outdated_backup(site)
+    for machine in site.members:
+        site.kill(site.members if is_restarted else [])
+        site.restore([machine], backup)
+        site.start([machine, *site.members])
+        site.expect(site.state, keeps_sessions=True)
+        site.expect_finding("restore-replaced", [machine], backup.state)
+
+
+@pytest.mark.parametrize("gives_up", [False, True], ids=["third", "give_up"])
+def test_a_restored_and_an_intact_member_wait(site, gives_up):
+    backup = site.foreign_backup()
+    intact, absent, restored = site.members
+    site.kill(site.members)
+    site.restore([restored], backup)
+    site.start([restored, intact])
+    wait_for(lambda: f"waits for member {absent.sid}" in cluster.waiting_line(restored), "the reason for the wait", SECONDS)
+    cluster.expect_no_service(restored, intact, seconds=6)
+    if gives_up:
+        cluster.give_up(restored)
+    else:
+        site.start([absent])
+    site.expect(site.state, keeps_sessions=not gives_up)
+    site.expect_finding("restore-replaced", [restored], backup.state)
+
+
+def test_an_intact_member_wins_against_an_empty_member_and_a_newer_backup(site):
+    intact, empty, restored = site.members
+    stale = site.state
+    site.kill([intact])
+    site.await_service()
+    site.write()
+    backup = site.back_up()
+    site.lose_disks([empty, restored])
+    site.restore([restored], backup)
+    site.start([restored, empty])
+    cluster.expect_no_service(restored, empty)
+    site.start([intact])
+    site.expect(stale, keeps_sessions=False)
+    site.expect_finding("restore-replaced", [restored], backup.state)
+    site.expect_finding("data-loss", site.members)
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["first", "late"])
+def test_one_restored_member_wins_against_empty_members_once_all_run(site, is_late):
+    backup = outdated_backup(site)
+    restored, *empty = site.members
+    site.lose_disks(site.members)
+    site.restore([restored], backup)
+    if is_late:
+        site.start(empty)
+        site.await_service()
+    else:
+        site.start([restored, empty[0]])
+        cluster.expect_no_service(restored, empty[0])
+    site.start(site.members)
+    site.expect(backup.state, keeps_sessions=False)
+
+
+def test_members_restored_with_their_sessions_vote_like_intact_members(site):
+    backup = site.back_up()
+    site.kill(site.members)
+    site.restore(site.members[:1], backup._replace(options=("--keep-sessions",)))
+    site.start(site.members[:2])
+    site.expect(site.state, keeps_sessions=True)
+
+
+def restore_with_release(site, members, backup):
+    site.kill(members)
+    site.program = released.program()
+    for machine in members:
+        site.move_aside(machine)
+        site.succeed("restore", backup.path, "--config", machine.config_path)
+    site.program = site.fleet.programs["this"]
+
+
+@pytest.mark.parametrize("count", [1, 2, 3])
+def test_a_restore_works_if_the_last_release_has_restored_some_members(site, count):
+    backup = outdated_backup(site)
+    restore_with_release(site, site.members[:count], backup)
+    site.restore(site.members[count:], backup)
+    site.start(site.members[:2] if count == 3 else site.members)
+    site.expect(backup.state, keeps_sessions=False)
+
+
+def test_an_intact_majority_keeps_its_sessions_if_the_last_release_has_restored_one_member(site):
+    restore_with_release(site, site.members[:1], outdated_backup(site))
+    site.start(site.members)
+    site.expect(site.state, keeps_sessions=True)
+
+
+def begin_mixed(site, program, older):
+    if program == "released":
+        site.fleet.programs[program] = released.program()
+    for name in older:
+        site.fleet.use_program(site.fleet[name], program)
+    site.begin()
+
+
+@pytest.mark.parametrize("program", ["released", "zookeeper"])
+@pytest.mark.parametrize("older", ["A", "C", "AB", "BC", "ABC"])
+def test_a_restored_mixed_ensemble_serves_and_keeps_later_writes_through_an_upgrade(tmp_path, program, older):
+    with Deployment(tmp_path) as site:
+        begin_mixed(site, program, older)
+        backup = outdated_backup(site)
+        site.restore(site.members, backup)
+        site.start(site.members)
+        # A ZooKeeper leader does not end sessions.
+        site.expect(backup.state, keeps_sessions=False if program == "released" else None)
+        # The older program leaves the record of the restore in place. That record must not cost the upgraded member its vote.
+        upgraded = site.fleet[older[0]]
+        lagging = next(machine for machine in site.members if machine is not upgraded)
+        site.kill([lagging])
+        site.await_service()
+        site.write()
+        site.kill(site.members)
+        for machine in site.members:
+            site.fleet.use_program(machine, "this")
+        site.start([lagging, upgraded])
+        site.expect(site.state, keeps_sessions=True)
+
+
+def test_a_restored_member_follows_an_intact_majority_of_the_last_release(tmp_path):
+    with Deployment(tmp_path) as site:
+        begin_mixed(site, "released", "AB")
+        backup = site.foreign_backup()
+        restored = site.fleet["C"]
+        site.restore([restored], backup)
+        site.start([restored])
+        site.expect(site.state, keeps_sessions=True)
+        site.expect_finding("restore-replaced", [restored], backup.state)
+
+
+def test_two_forced_survivors_and_a_new_server_serve_one_history_and_keep_the_other(tmp_path):
+    with Deployment(tmp_path, voters=5) as site:
+        site.begin()
+        site.kill(site.members)
+        fleet = site.fleet
+        shared = site.state
+        states = {}
+        for name in "AB":
+            site.repair(fleet[name], "--force-new-ensemble")
+            fleet.aside = set(fleet.machines)
+            fleet.declare([name], [], is_standalone=False)
+            site.start([fleet[name]])
+            # The survivors cannot know each other's zxids.
+            site.zxid = 0
+            site.expect(shared, keeps_sessions=False)
+            site.write(fleet[name].sid)
+            states[fleet[name]] = site.state
+            site.kill(site.members)
+        fleet.aside = set()
+        fleet.declare(list("ABF"), [], is_standalone=False)
+        site.start(states)
+        time.sleep(cluster.QUIET_SECONDS)
+        site.start(site.members)
+        served = site.served(wait_for(site.leader, "a leader", SECONDS))
+        (loser,) = (machine for machine, state in states.items() if state != served)
+        site.expect(served, keeps_sessions=None, may_diverge=[loser])
+        site.expect_finding("data-loss", [loser], states[loser])
