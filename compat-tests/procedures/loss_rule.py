@@ -1,7 +1,8 @@
 """Checks the rule for lost writes after each runbook procedure: sessions end, no zxid is reused, and discarded writes stay on disk.
 
 A procedure that leaves a quorum's files alone must keep the sessions. Copying old files back, declaring a wiped server new, and starting
-an empty quorum first all hide a loss from the servers. The client is then restarted, as the manual requires.
+an empty quorum first all hide a loss from the servers. The client is then restarted, as the manual requires. Growth from one
+server keeps the sessions even if the empty servers start first, unless they accept writes.
 """
 from . import directories
 from .checks import Watcher
@@ -26,6 +27,7 @@ class LossRule:
         self.lost: set[str] = set()
         self.discarded: set[str] = set()
         self.stored_at_start: dict[Machine, set[str]] = {}
+        self.was_alone = len(self.fleet.voters) == 1
         # These describe the steps since the last check.
         self.harmed: set[Machine] = set()
         self.started_empty: set[Machine] = set()
@@ -38,6 +40,9 @@ class LossRule:
     def is_quorum(self, machines: set[Machine]) -> bool:
         return 2 * len(machines.intersection(self.fleet.voting)) > len(self.fleet.voters)
 
+    def is_growing(self) -> bool:
+        return self.was_alone and len(self.fleet.voters) > 1
+
     def note_harm(self, machine: Machine) -> None:
         self.harmed.add(machine)
         self.stored_at_start.pop(machine, None)
@@ -48,7 +53,9 @@ class LossRule:
             self.started_empty |= {machine for machine in machines if not directories.history_files(machine.data_dir)}
             running = {*self.fleet.up, *machines}.intersection(self.fleet.voting)
             self.is_new_ensemble |= running <= self.started_empty and self.is_quorum(running)
-            self.holder.set_hosts(self.hosts())
+            # An empty ensemble would tell the client that its session has expired, so the client learns of new servers after the growth.
+            if not self.is_growing():
+                self.holder.set_hosts(self.hosts())
 
     def note_write(self, zxid: int) -> None:
         if self.holder:
@@ -77,7 +84,8 @@ class LossRule:
         self.lost |= lost
         may_lose = bool(lost or record["waits"]) or (self.is_quorum(self.harmed) and record["procedure"] not in HARMLESS)
         hiding = MAY_HIDE_LOSS if self.fleet.layout["force_sync"] else MAY_HIDE_LOSS | MAY_HIDE_UNSYNCED_LOSS
-        is_hidden = self.is_new_ensemble or (may_lose and (self.is_loss_hidden or record["procedure"] in hiding))
+        is_new_history = self.is_new_ensemble and (may_lose or not self.is_growing())
+        is_hidden = is_new_history or (may_lose and (self.is_loss_hidden or record["procedure"] in hiding))
         if record.get("was_emptied") or (is_hidden and record["procedure"] not in HARMLESS):
             self.stored_at_start.clear()
             self.stop_client()
@@ -85,6 +93,7 @@ class LossRule:
             self.check_client(bool(lost), may_lose)
             self.discarded |= lost
             self.check_files()
+        self.was_alone = len(self.fleet.voters) == 1
         self.harmed.clear()
         self.started_empty.clear()
         self.is_new_ensemble = False

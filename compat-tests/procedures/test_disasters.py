@@ -132,6 +132,9 @@ class Site:
         self.write()
         assert self.holder.has_kept_session(), "a session has ended although no write was lost"
 
+    def expect_finding(self, code):
+        wait_for(lambda: any(f"[{code}]" in findings(member) for member in self.members), f"the finding {code}", SECONDS)
+
     def expect_discarded(self, path, keeper):
         assert not self.holder.retry(self.holder.exists, path)
         self.discarded.append((path, keeper))
@@ -195,6 +198,7 @@ def restore_one_member(site):
     site.write()
     site.restore(backup, members=site.members[:1])
     site.expect_lock_kept()
+    site.expect_finding("restore-replaced")
 
 
 def restore_online(site):
@@ -399,6 +403,7 @@ def test_a_single_server_with_a_shortened_log_ends_its_sessions_once(tmp_path, i
             os.truncate(log, offset)
         server.start()
         site.expect_lock_lost()
+        site.expect_finding("data-loss")
         assert has_on_disk(server, last) == is_repaired
         server.restart(kill=True)
         site.expect_lock_kept()

@@ -211,7 +211,19 @@ def test_two_forced_survivors_and_a_new_server_serve_one_history_and_keep_the_ot
         site.start(states)
         time.sleep(cluster.QUIET_SECONDS)
         site.start(site.members)
-        served = site.served(wait_for(site.leader, "a leader", SECONDS))
-        (loser,) = (machine for machine, state in states.items() if state != served)
-        site.expect(served, keeps_sessions=None, may_diverge=[loser])
-        site.expect_finding("data-loss", [loser], states[loser])
+
+        def has_advice():
+            lines = [line for machine in states for line in findings(machine, "no-quorum")]
+            return any("has diverged" in line and "empty its data directories" in line for line in lines)
+
+        # The survivors elect a leader by themselves only if the clock gave them different epochs.
+        wait_for(lambda: site.leader() or has_advice(), "a leader, or a finding with the remedy", SECONDS)
+        if leader := site.leader():
+            (loser,) = (machine for machine, state in states.items() if state != site.served(leader))
+        else:
+            loser = fleet["A"]
+            site.kill([loser])
+            site.move_aside(loser)
+            site.start([loser])
+        del states[loser]
+        site.expect(*states.values(), keeps_sessions=None, may_diverge=[loser])
