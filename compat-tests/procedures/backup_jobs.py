@@ -82,6 +82,9 @@ class BackupJobs:
             output = site.succeed("archive", "list", "--json", site.archive)
             for line in json.JSONDecoder().raw_decode(output, output.index("{"))[0]["lines"]:
                 missing -= self.drill(site.archive, "--to-zxid", line["last_zxid"])[1]
+                # Several timelines can have that zxid.
+                if missing and line["to"]:
+                    missing -= self.drill(site.archive, "--to-time", line["to"])[1]
         assert not missing, f"no command restores the last copy of {describe(missing)}"
 
     def drill(self, source, *options):

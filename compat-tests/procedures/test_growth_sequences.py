@@ -22,11 +22,11 @@ def list_three_members(site):
     site.fleet.declare(list("ABC"), [], is_standalone=False)
 
 
-def expect_growth(site, order):
+def expect_growth(site, order, needs_all=False):
     for name in order:
         site.start([site.fleet[name]])
         # A majority serves before the last server starts, even if it is a majority of empty servers.
-        if len(site.fleet.up) > 1:
+        if len(site.fleet.up) > 1 and not needs_all:
             site.await_service()
     site.expect(site.state, keeps_sessions=True)
     assert not any(findings(machine, "data-loss") for machine in site.members)
@@ -57,9 +57,11 @@ def test_growth_keeps_sessions_in_any_order_of_starts(site, order, past):
         site.restore([old], site.back_up())
         site.start([old])
         site.expect(site.state, keeps_sessions=False)
+    # A standalone server with an epoch above 0 may be a former member, so its new peers wait for all voters.
+    needs_all = site.fleet.is_standalone and past == "restored" and order[-1] != "A"
     list_three_members(site)
     old.program = site.program
-    expect_growth(site, order)
+    expect_growth(site, order, needs_all)
 
 
 @pytest.mark.parametrize("order", ["ABC", "CAB", "BCA"])
