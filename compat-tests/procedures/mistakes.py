@@ -3,6 +3,7 @@
 The clock does not advance between incidents. A server or the restored backup therefore always knows the latest epoch, because
 otherwise Paddock promises increasing zxids only after some hours.
 """
+import json
 import shutil
 import time
 
@@ -54,7 +55,14 @@ class Operator:
                 options = ("--to-time", time.strftime("%FT%TZ", time.gmtime(time.time())))
                 time.sleep(1.05 - time.time() % 1)
             backup = site.back_up(*KEEP)
-            sources.append(backup if kind == "backup" else Source(site.archive if kind == "archive" else site.backups, options, site.state))
+            # A disk store may have no older snapshot, and its backup then has only the last state.
+            has_point = int(json.loads((backup.path / "backup.json").read_text())["first_zxid"], 16) <= site.zxid
+            if kind == "archive":
+                sources.append(Source(site.archive, options, site.state))
+            elif kind == "backup" or (site.fleet.layout["store"] == "disk" and not has_point):
+                sources.append(backup)
+            else:
+                sources.append(Source(site.backups, options, site.state))
         self.jobs.await_archived()
         if self.maybe(0.3):
             self.jobs.stop_archiver()
