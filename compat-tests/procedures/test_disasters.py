@@ -3,9 +3,7 @@
 After a procedure that may lose writes, the client must lose its session and reconnect by itself, fencing tokens must keep increasing, and
 the discarded writes must stay on disk. After any other procedure, the client must keep its session and its lock.
 """
-import base64
 import contextlib
-import hashlib
 import json
 import os
 import pathlib
@@ -17,13 +15,12 @@ import urllib.request
 import pytest
 from testkit import Server, disks, free_port, run_paddock, servers, stage, sync, wait_for, zk
 
+from .backup_jobs import LOGIN, READER
 from .holder import LockHolder
 
 SECONDS = 60
 COMMIT_LOG_COUNT = 500
 CONSENT = ("--yes", "--accept-loss")
-LOGIN = "archiver:a-password-for-the-archiver"
-READER = "archiver:" + base64.b64encode(hashlib.sha1(LOGIN.encode()).digest()).decode()
 SETTINGS = {
     "tickTime": "500", "initLimit": "40", "syncLimit": "20", "maxSessionTimeout": "600000", "preAllocSize": "64", "skipACL": "yes",
     "paddock.drainTimeMs": "0", "snapshotSizeFactor": "-1", "admin.enableServer": "true", "admin.rateLimiterIntervalInMS": "0",
@@ -135,6 +132,9 @@ class Site:
         self.write()
         assert self.holder.has_kept_session(), "a session has ended although no write was lost"
 
+    def expect_finding(self, code):
+        wait_for(lambda: any(f"[{code}]" in findings(member) for member in self.members), f"the finding {code}", SECONDS)
+
     def expect_discarded(self, path, keeper):
         assert not self.holder.retry(self.holder.exists, path)
         self.discarded.append((path, keeper))
@@ -198,6 +198,7 @@ def restore_one_member(site):
     site.write()
     site.restore(backup, members=site.members[:1])
     site.expect_lock_kept()
+    site.expect_finding("restore-replaced")
 
 
 def restore_online(site):
@@ -402,6 +403,7 @@ def test_a_single_server_with_a_shortened_log_ends_its_sessions_once(tmp_path, i
             os.truncate(log, offset)
         server.start()
         site.expect_lock_lost()
+        site.expect_finding("data-loss")
         assert has_on_disk(server, last) == is_repaired
         server.restart(kill=True)
         site.expect_lock_kept()
