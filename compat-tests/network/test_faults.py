@@ -76,6 +76,22 @@ def test_commands_reach_the_server(dns, tmp_path, fault):
     assert "cannot resolve unknown.test: DNS has no address" in unknown.result().stderr
 
 
+@pytest.mark.parametrize("fault", ["no-quorum", "frozen"])
+def test_every_address_of_a_name_is_tried(dns, tmp_path, fault):
+    dns.records.append((mock_dns.A, socket.inet_aton("127.0.0.3")))
+    first, second = (entry[4][0] for entry in socket.getaddrinfo("zk.test", 1, type=socket.SOCK_STREAM))
+    server = Server("paddock", tmp_path / "server", {"clientPortAddress": second}).start()
+    options = ("--server", f"zk.test:{server.port}", "--session-timeout", "12s")
+    with socket.create_server((first, server.port)) as listener, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        listener.settimeout(60)
+        for command, *words in (("cli", "ls", "/"), ("lock", "/lock", "--wait=0", "--", "true")):
+            done = pool.submit(run_paddock, command, *options, *words, seconds=60)
+            with listener.accept()[0] as connection:
+                if fault == "no-quorum":
+                    connection.close()
+                done.result()
+
+
 @pytest.mark.parametrize("fault", [pytest.param("address", marks=pytest.mark.slow), "name-server"])
 def test_an_agent_keeps_its_role_through_a_rolling_restart(dns, tmp_path, fault):
     ensemble = CustomEnsemble("paddock", tmp_path / "ensemble", settings={"tickTime": "2000"}).start()

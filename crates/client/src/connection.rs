@@ -30,6 +30,7 @@ pub struct Connection {
     /// `None` until the handshake is complete. No pings are sent before then.
     session_timeout: Option<Duration>,
     sent_at: Instant,
+    heard_at: Instant,
     /// The time of the first send since the server last sent any data.
     silent_since: Option<Instant>,
 }
@@ -47,6 +48,7 @@ impl Connection {
             replied: 0,
             session_timeout: None,
             sent_at: Instant::now(),
+            heard_at: Instant::now(),
             silent_since: None,
         }
     }
@@ -57,7 +59,7 @@ impl Connection {
         self.socket.peer()
     }
 
-    /// Sets the negotiated session timeout after the handshake. The ping interval and the read timeout are each a third of it.
+    /// Sets the negotiated session timeout after the handshake, from which the ping interval and the read timeout follow.
     pub fn set_session_timeout(&mut self, timeout: Duration) {
         self.session_timeout = Some(timeout);
     }
@@ -79,12 +81,30 @@ impl Connection {
         Ok(())
     }
 
-    /// Sends the connect request, and returns the response frame.
+    /// Waits until a reply or the handshake response can be read without blocking. Returns `false` at the deadline, after which the
+    /// connection remains usable.
+    pub fn has_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<bool, SessionError> {
+        while let Some(frame) = self.frame(deadline)? {
+            if self.session_timeout.is_none() || self.consume_ping_or_event(frame.clone(), events)?.is_some() {
+                self.used = frame.start - 4;
+                return Ok(true);
+            } else if Instant::now() >= deadline {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a part of a frame has arrived within this time.
+    pub fn is_receiving(&self, within: Duration) -> bool {
+        self.used < self.input.len() && self.heard_at.elapsed() < within
+    }
+
+    /// Returns the response to the connect request.
     ///
     /// # Errors
     /// When there is no answer in time.
-    pub fn shake_hands(&mut self, request: &[u8], deadline: Instant) -> Result<Vec<u8>, SessionError> {
-        self.send(request, deadline)?;
+    pub fn handshake_response(&mut self, deadline: Instant) -> Result<Vec<u8>, SessionError> {
         let frame = self.frame(deadline)?.ok_or_else(|| self.late())?;
         Ok(self.input[frame].to_vec())
     }
@@ -197,15 +217,17 @@ impl Connection {
             }
             until = until.min(self.sent_at + timeout / 3);
         }
-        // A ping is sent after at most a third of the session timeout, and the server has another third to respond. The last third remains
-        // for resuming the session on another server.
-        let silent_at = self.silent_since.zip(self.session_timeout).map(|(since, timeout)| since + timeout / 3);
+        // As in the Java client, a server may be silent for two thirds of the session timeout, and the last third remains for resuming the
+        // session elsewhere. If the caller has not let the session ping in time, the server still gets a third to respond.
+        let silent_at =
+            self.silent_since.zip(self.session_timeout).map(|(since, timeout)| since.max(self.heard_at + timeout / 3) + timeout / 3);
         let until = silent_at.map_or(until, |at| until.min(at)).max(Instant::now() + READ_TIMEOUT_MIN);
         // An incomplete frame, including its length prefix, is always shorter than this.
         let bytes_max = self.frame_bytes_max.saturating_add(4);
         match self.socket.receive(&mut self.input, bytes_max, until) {
             Ok(true) => {
                 self.silent_since = None;
+                self.heard_at = Instant::now();
                 Ok(true)
             }
             Ok(false) => Err(self.lost(io::Error::new(io::ErrorKind::UnexpectedEof, "it closed the connection"))),
@@ -221,7 +243,8 @@ impl Connection {
         SessionError::ConnectionLost { server: self.peer().to_string(), source }
     }
 
-    fn late(&self) -> SessionError {
+    /// The error for a reply that has not arrived in time.
+    pub fn late(&self) -> SessionError {
         self.lost(io::Error::new(io::ErrorKind::TimedOut, "it did not answer in time"))
     }
 

@@ -9,7 +9,7 @@ use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::{CreateRequest, DeleteRequest, MultiHeader, SetDataRequest};
 use paddock_proto::records::data::Acl;
 
-use super::frames::Reply;
+use super::frames::{Reply, encode_request};
 use super::session::{Session, SessionError, create_op, with_chroot};
 
 /// A builder for a multi request.
@@ -73,6 +73,23 @@ impl Session {
             ErrorCode::OK => Ok(()),
             code => Err(SessionError::Refused { what: what.to_owned(), code }),
         }
+    }
+
+    /// Sends one multi for each of `items` without waiting in between, so that they take about as long as one. They are executed in order,
+    /// and fail independently. Returns their error codes.
+    ///
+    /// # Errors
+    /// As for `pipeline`.
+    pub fn multis<T>(&mut self, items: &[T], add: impl Fn(&T, &mut Multi<'_>)) -> Result<Vec<ErrorCode>, SessionError> {
+        let chroot = self.chroot().to_owned();
+        let mut codes = Vec::new();
+        let encode = |number: u64, out: &mut Vec<u8>, xid| {
+            encode_request(out, xid, OpCode::MULTI, |out| Multi::encode_below(&chroot, out, |multi| add(&items[number as usize], multi)));
+        };
+        self.pipeline(items.len() as u64, encode, |_, reply| {
+            codes.push(if reply.err == ErrorCode::OK { reply.multi_error() } else { reply.err })
+        })?;
+        Ok(codes)
     }
 
     /// Like `multi`, but returns the error code of a failed operation in `Ok`.

@@ -36,6 +36,12 @@ pub trait Source: Send + Sync + 'static {
     /// When the lookup fails, and the last answer should stay in use.
     fn look_up(&self, name: &str) -> io::Result<Self::Answer>;
 
+    /// Whether `answer` says that the name does not exist. Such an answer never replaces an earlier one, because resolvers also give it
+    /// during a DNS outage, for example with `hosts: files dns myhostname`.
+    fn is_negative(_answer: &Self::Answer) -> bool {
+        false
+    }
+
     /// Called after the result of a lookup is stored.
     fn stored(&self, _name: &str, _before: &Entry<Self::Answer>, _after: &Entry<Self::Answer>, _is_pinned: bool) {}
 
@@ -205,7 +211,7 @@ impl<S: Source> NameCache<S> {
         let is_pinned = table.pinned.contains(name);
         let Some(entry) = table.entries.get_mut(name) else { return };
         let failure = result.as_ref().err().cloned();
-        let answer = result.ok().or_else(|| entry.answer.clone());
+        let answer = result.ok().filter(|answer| entry.answer.is_none() || !S::is_negative(answer)).or_else(|| entry.answer.clone());
         let after = Entry { answer, failure, pending_since: None, ended: Some(Instant::now()) };
         let before = std::mem::replace(entry, after.clone());
         drop(table);

@@ -1,7 +1,7 @@
 //! Blocking DNS lookups and TCP connections that one dead address or one slow name server cannot block, following RFC 8305.
 //!
 //! The functions share one cache per process. Each call looks its names up again, so a changed record takes effect, and uses the last known
-//! addresses only if the name servers are slow or fail. Connections between servers are asynchronous, and share only [`cache`].
+//! addresses only if the lookup is slow or finds none. Connections between servers are asynchronous, and share only [`cache`].
 
 pub mod cache;
 pub mod http;
@@ -67,7 +67,20 @@ pub fn connect(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> 
 /// # Errors
 /// The first target's error, when no target accepts a connection. If its lookup failed, the message starts with "cannot resolve".
 pub fn connect_to_any(targets: &[(&str, u16)], limit: Duration) -> io::Result<(usize, TcpStream)> {
-    race::connect_by_name(&ADDRESSES, targets, limit)
+    connect_to_selected(targets, limit, &|_, _| ()).map(|(index, _, stream)| (index, stream))
+}
+
+/// Like [`connect_to_any`], for a caller that knows which addresses accept connections but do not work. `select` receives the index and the
+/// addresses of a target, and may reorder or remove them. Also returns the address that accepted.
+///
+/// # Errors
+/// As for [`connect_to_any`].
+pub fn connect_to_selected(
+    targets: &[(&str, u16)],
+    limit: Duration,
+    select: &dyn Fn(usize, &mut Vec<SocketAddr>),
+) -> io::Result<(usize, SocketAddr, TcpStream)> {
+    race::connect_by_name(&ADDRESSES, targets, limit, select)
 }
 
 /// Connects to one of `addresses`, preferring earlier ones.

@@ -12,7 +12,7 @@ use crate::cache::{Entry, NameCache, Source};
 
 pub(crate) type Addresses = Vec<SocketAddr>;
 
-/// The system's resolver. "No such name" replaces the last answer, because the old addresses may now belong to another service.
+/// The system's resolver.
 pub(crate) struct SystemAddresses;
 
 impl Source for SystemAddresses {
@@ -20,6 +20,10 @@ impl Source for SystemAddresses {
 
     fn look_up(&self, name: &str) -> io::Result<Addresses> {
         look_up_uncached(name)
+    }
+
+    fn is_negative(addresses: &Addresses) -> bool {
+        addresses.is_empty()
     }
 }
 
@@ -33,7 +37,7 @@ pub fn look_up_uncached(host: &str) -> io::Result<Vec<SocketAddr>> {
     Ok(found.into_iter().flatten().filter_map(Result::ok).map(|info| info.sockaddr).collect())
 }
 
-/// Converts the resolver's answer that a record does not exist to `None`.
+/// Converts the resolver's answer that a record does not exist to `None`. Some resolvers also give that answer during an outage.
 ///
 /// # Errors
 /// Any other error of the resolver.

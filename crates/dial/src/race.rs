@@ -30,7 +30,8 @@ pub(crate) fn connect_by_name<S: Source<Answer = Addresses>>(
     cache: &Arc<NameCache<S>>,
     targets: &[(&str, u16)],
     limit: Duration,
-) -> io::Result<(usize, TcpStream)> {
+    select: &dyn Fn(usize, &mut Addresses),
+) -> io::Result<(usize, SocketAddr, TcpStream)> {
     let Some(&(first_host, first_port)) = targets.first() else { return Err(io::Error::other("the list of servers is empty")) };
     let mut race = Race::new(limit);
     let head_start = HEAD_START.min(limit / 4);
@@ -46,13 +47,14 @@ pub(crate) fn connect_by_name<S: Source<Answer = Addresses>>(
                 awaits_lookup = true;
                 break;
             }
-            let addresses = lookup::addresses(&entry, host, port).unwrap_or_default();
+            let mut addresses = in_order(&lookup::addresses(&entry, host, port).unwrap_or_default());
             awaits_lookup |= entry.pending_since.is_some() && addresses.is_empty();
-            candidates.extend(in_order(&addresses).into_iter().map(|address| (index, address)));
             // /etc/hosts often maps localhost only to 127.0.0.1, even on a host without IPv4.
             if host == "localhost" {
-                candidates.push((index, SocketAddr::from((Ipv6Addr::LOCALHOST, port))));
+                addresses.push(SocketAddr::from((Ipv6Addr::LOCALHOST, port)));
             }
+            select(index, &mut addresses);
+            candidates.extend(addresses.into_iter().map(|address| (index, address)));
         }
         if let Some(connected) = race.step(&candidates)? {
             return Ok(connected);
@@ -71,7 +73,7 @@ pub(crate) fn connect_by_address(addresses: &[SocketAddr], limit: Duration) -> i
     let candidates: Vec<Candidate> = in_order(addresses).into_iter().map(|address| (0, address)).collect();
     let mut race = Race::new(limit);
     while !race.is_late() && !race.has_failed(&candidates) {
-        if let Some((_, stream)) = race.step(&candidates)? {
+        if let Some((.., stream)) = race.step(&candidates)? {
             return Ok(stream);
         }
     }
@@ -132,7 +134,7 @@ impl Race {
     }
 
     /// Starts the attempts that are due, and waits briefly for a connection.
-    fn step(&mut self, candidates: &[Candidate]) -> io::Result<Option<(usize, TcpStream)>> {
+    fn step(&mut self, candidates: &[Candidate]) -> io::Result<Option<(usize, SocketAddr, TcpStream)>> {
         let delay = ATTEMPT_DELAY.min(self.limit / DELAYS_PER_LIMIT.max(2 * candidates.len()) as u32);
         // A server that refused may be restarting. Without a retry, a dead address would hide its return until the time limit.
         let is_due = |attempt: &&mut Attempt| attempt.was_refused() && attempt.socket.is_none() && attempt.began.elapsed() >= ATTEMPT_DELAY;
@@ -155,7 +157,7 @@ impl Race {
         let ready: Vec<bool> = files.into_iter().map(|file| !file.revents().is_empty()).collect();
         for (attempt, is_ready) in self.attempts.iter_mut().filter(|attempt| attempt.socket.is_some()).zip(ready) {
             match attempt.socket.take_if(|_| is_ready).map(finish_connecting) {
-                Some(Ok(stream)) => return Ok(Some((attempt.candidate.0, stream))),
+                Some(Ok(stream)) => return Ok(Some((attempt.candidate.0, attempt.candidate.1, stream))),
                 Some(Err(error)) => attempt.error = Some(error),
                 None => {}
             }

@@ -36,6 +36,10 @@ impl Source for MockDns {
         let record = self.records.lock().get(name).cloned().ok_or_else(|| io::Error::other("SERVFAIL"))?;
         Ok(record.into_iter().map(|last| at(last, 0)).collect())
     }
+
+    fn is_negative(addresses: &Addresses) -> bool {
+        lookup::SystemAddresses::is_negative(addresses)
+    }
 }
 
 fn at(last: u8, port: u16) -> SocketAddr {
@@ -64,7 +68,7 @@ impl Network {
 
     fn connect(&self, hosts: &[&str], limit: Duration) -> io::Result<SocketAddr> {
         let targets: Vec<(&str, u16)> = hosts.iter().map(|host| (*host, self.port)).collect();
-        connect_by_name(&self.cache, &targets, limit)?.1.peer_addr()
+        connect_by_name(&self.cache, &targets, limit, &|_, _| ())?.2.peer_addr()
     }
 
     #[track_caller]
@@ -127,6 +131,18 @@ fn known_addresses_are_used_while_dns_hangs_or_fails() {
     drop(hang);
     network.settle();
     network.assert_reaches(&["b"], 2);
+}
+
+#[test]
+fn known_addresses_are_used_while_the_name_seems_not_to_exist() {
+    let network = Network::new(&[1]);
+    let _listener = network.listen(1);
+    network.assert_reaches(&["a"], 1);
+    network.settle();
+    network.set("a", &[]);
+    network.cache.start("a");
+    network.settle();
+    network.assert_reaches(&["a"], 1);
 }
 
 #[test]

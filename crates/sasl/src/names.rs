@@ -44,4 +44,8 @@ impl Source for CanonicalNames {
         let is_confirmed = name == host || look_up_uncached(&name)?.contains(&address);
         Ok(is_confirmed.then_some(name))
     }
+
+    fn is_negative(name: &Option<String>) -> bool {
+        name.is_none()
+    }
 }

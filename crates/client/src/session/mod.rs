@@ -10,6 +10,13 @@
 //! * A request is not retried after a connection loss, because the server may have executed it. The caller gets `ConnectionLost`.
 //! * Watches are lost with their connection. `Event::Missed` tells the caller to read the znodes and set the watches again. With
 //!   `Options::restore_watches`, the session restores them automatically.
+//!
+//! All commands share the retry policy of `connect` and `probe`: a slow reply is abandoned early only for a server that is known to work.
+
+mod connect;
+mod probe;
+#[cfg(test)]
+mod retry_tests;
 
 use std::borrow::Cow;
 use std::fmt;
@@ -35,20 +42,15 @@ use smart_default::SmartDefault;
 use super::connection::Connection;
 use super::event::{Event, Events, below};
 use super::frames::{self, Reply, Request, Ticket};
-use super::sasl::Login;
 use super::servers::Host;
-use super::socket::Socket;
 use super::transport::Transport;
 use super::watches::Kind;
-use crate::watches::SET_WATCHES_XID;
+use connect::{Handshake, Server};
 
-/// The TCP connect timeout per server. It is needed because a host that is down does not refuse connections.
-const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Replaces `ACCEPT_TIMEOUT` once a server has declined to resume the session. A dead host may have caused an election, and waiting for
-/// that host would delay the next attempt on the others.
-const ELECTION_ACCEPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Pause after all servers have refused a reconnect, e.g. during an election.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Until a server grants a session timeout, the requested one is assumed. Servers raise a very short one.
+const ASSUMED_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Matches every version of a znode.
 pub const ANY_VERSION: i32 = -1;
 /// Requests that `pipeline` writes at a time; up to twice as many are in flight.
@@ -176,12 +178,29 @@ pub enum SessionError {
     Expired(SessionId),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Ordinary,
+    /// The caller renews a lease, which ends before the read timeout would reveal a failed server.
+    Lease,
+    /// The session tests a server for another session.
+    Probe,
+}
+
 /// A session and its current connection, if any.
 pub struct Session {
     hosts: Vec<Host>,
     options: Options,
     /// The server to try next, an index into `hosts`.
     next_host: usize,
+    /// The addresses that accepted a connection, the latest last.
+    used: Vec<SocketAddr>,
+    /// The server to try out of turn.
+    preferred: Option<Server>,
+    /// A handshake that outlasted the last call. The next call continues it.
+    handshake: Option<Box<Handshake>>,
+    purpose: Purpose,
+    slow_reply_at: Option<Instant>,
     ticket: Ticket,
     timeout: Duration,
     connection: Option<Connection>,
@@ -200,7 +219,7 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    /// Opens a session. Each server is tried once, in the order given, but a host that does not respond delays the next only briefly.
+    /// Opens a session. Every address of the servers is tried, in the order given. An unresponsive one delays the next only briefly.
     ///
     /// # Errors
     /// When no server establishes a session. The most informative of their errors is returned.
@@ -213,25 +232,45 @@ impl Session {
     /// # Errors
     /// `Expired` when the session is gone, else as for `open`.
     pub fn resume(hosts: &[Host], ticket: Ticket, options: Options) -> Result<Self, SessionError> {
-        let mut session = Self {
+        Self::unconnected(hosts, ticket, options, Purpose::Ordinary).start()
+    }
+
+    /// Like `resume`, for a caller whose lease lasts half the session timeout. A request that has waited for a sixth of the timeout fails
+    /// as soon as a new connection is found to commit writes. The caller can then still renew its lease in time.
+    ///
+    /// # Errors
+    /// As for `resume`.
+    pub fn resume_for_lease(hosts: &[Host], ticket: Ticket, options: Options) -> Result<Self, SessionError> {
+        Self::unconnected(hosts, ticket, options, Purpose::Lease).start()
+    }
+
+    fn unconnected(hosts: &[Host], ticket: Ticket, options: Options, purpose: Purpose) -> Self {
+        Self {
             hosts: hosts.to_vec(),
             next_host: 0,
+            used: Vec::new(),
+            preferred: None,
+            handshake: None,
+            purpose,
+            slow_reply_at: None,
             ticket,
-            timeout: Duration::ZERO,
+            timeout: Duration::from_millis(ticket.timeout_ms.unsigned_abs().into()).max(ASSUMED_TIMEOUT_MIN),
             connection: None,
             is_read_only: false,
             expired: None,
             events: Events::default(),
             options,
-        };
-        let names: Vec<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
-        if let Some(sasl) = session.options.transport.sasl() {
+        }
+    }
+
+    fn start(mut self) -> Result<Self, SessionError> {
+        let names: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
+        if let Some(sasl) = self.options.transport.sasl() {
             names.iter().for_each(|name| sasl.prefetch(name));
         }
-        paddock_dial::wait_for_any(&names, session.options.deadline(paddock_dial::LOOKUP_LIMIT));
-        let deadline = session.options.deadline(session.options.connect_timeout);
-        session.connection = Some(session.connect(deadline)?);
-        Ok(session)
+        paddock_dial::wait_for_any(&names, self.options.deadline(paddock_dial::LOOKUP_LIMIT));
+        self.connection = Some(self.connect(self.options.deadline(self.options.connect_timeout))?);
+        Ok(self)
     }
 
     /// The id that the server gave.
@@ -295,7 +334,8 @@ impl Session {
         self.events.watches.on(&self.full_path(path))
     }
 
-    /// Makes a new connection if there is none. Each server is tried once, all within this time.
+    /// Makes a new connection if there is none. Each server is tried once, all within this time. The next call continues an
+    /// unfinished handshake.
     ///
     /// # Errors
     /// As for `open`; `Expired` when the session is gone.
@@ -486,6 +526,9 @@ impl Session {
                 out.clear();
             }
             let deadline = self.options.deadline(self.options.request_timeout);
+            if self.purpose == Purpose::Lease {
+                self.await_reply_for_lease(&mut connection, deadline)?;
+            }
             let reply = connection.reply(deadline, &mut self.events)?;
             self.ticket.last_zxid = self.ticket.last_zxid.max(reply.zxid);
             answered(done, &reply);
@@ -552,106 +595,10 @@ impl Session {
         self.options.interrupted.as_ref().is_some_and(|interrupted| interrupted.load(Ordering::Relaxed))
     }
 
-    /// Tries each server once.
-    fn connect(&mut self, deadline: Instant) -> Result<Connection, SessionError> {
-        if let Some(session) = self.expired {
-            return Err(SessionError::Expired(session));
-        }
-        let mut failure = None;
-        let count = self.hosts.len();
-        let mut untried: Vec<usize> = (0..count).map(|offset| (self.next_host + offset) % count).collect();
-        while !untried.is_empty() {
-            // Divide the remaining time among the servers, so that an unresponsive one cannot use it all.
-            let share = |servers: usize| deadline.saturating_duration_since(Instant::now()) / servers as u32;
-            let is_electing = self.ticket.session != SessionId::NONE && matches!(failure, Some(SessionError::NoSession { .. }));
-            let limit = share(1).min(if is_electing { ELECTION_ACCEPT_TIMEOUT } else { ACCEPT_TIMEOUT * untried.len() as u32 });
-            let targets: Vec<_> = untried.iter().map(|&index| (self.hosts[index].name.as_str(), self.hosts[index].port)).collect();
-            let (position, stream) = match paddock_dial::connect_to_any(&targets, limit) {
-                Ok(connected) => connected,
-                Err(source) => return Err(failure.unwrap_or_else(|| self.unreachable(&self.hosts[untried[0]].to_string(), source))),
-            };
-            let handshake_deadline = Instant::now() + share(untried.len() - position);
-            // Move the servers before `position` to the end. They did not accept the connection first, so they are probably down.
-            untried.rotate_left(position);
-            let index = untried.remove(0);
-            self.next_host = (index + 1) % count;
-            let host = self.hosts[index].clone();
-            match self.attempt(&host, stream, handshake_deadline, deadline) {
-                Err(error @ (SessionError::Expired(_) | SessionError::AuthFailed { .. })) => return Err(error),
-                // Keep the earlier error: a failure after connecting is more informative than an unreachable server.
-                Err(SessionError::CannotConnect { source, .. }) if failure.is_some() && !is_of_tls(&source) => {}
-                Err(error) => failure = Some(error),
-                connected => return connected,
-            }
-        }
-        Err(failure.unwrap_or_else(|| self.unreachable("none", io::Error::other("the list of servers is empty"))))
-    }
-
-    /// Opens or resumes the session on a new connection, and authenticates. Time spent waiting for a KDC counts only against the
-    /// overall `last_deadline`, not against this server's `deadline`.
-    fn attempt(&mut self, host: &Host, stream: TcpStream, deadline: Instant, last_deadline: Instant) -> Result<Connection, SessionError> {
-        let socket = Socket::over(stream, &host.name, &self.options.transport);
-        let mut socket = socket.map_err(|source| self.unreachable(&host.to_string(), source))?;
-        if let Some(interrupted) = &self.options.interrupted {
-            socket.end_when(Arc::clone(interrupted));
-        }
-        let no_login = |source| SessionError::Sasl { server: host.to_string(), source };
-        let login_began = Instant::now();
-        let mut login = Login::start_before(&self.options.transport, &host.name, Some(last_deadline)).map_err(no_login)?;
-        let deadline = last_deadline.min(deadline + login_began.elapsed());
-        let mut connection = Connection::new(socket, self.options.frame_bytes_max);
-        let mut out = Vec::new();
-        self.ticket.encode_for(self.options.read_only, &mut out);
-        let frame = match connection.shake_hands(&out, deadline) {
-            Err(SessionError::ConnectionLost { source, .. }) if is_of_tls(&source) => {
-                return Err(self.unreachable(&host.to_string(), source));
-            }
-            Err(SessionError::ConnectionLost { server, source }) => {
-                return Err(SessionError::NoSession { server, why: source.to_string() });
-            }
-            frame => frame?,
-        };
-        let resumed = Some(self.ticket.session).filter(|session| *session != SessionId::NONE);
-        let accepted = self.ticket.accept(&frame).map_err(|error| unreadable(&connection.peer().to_string(), &error))?;
-        let Some(timeout_ms) = accepted else {
-            self.expired = resumed;
-            return Err(match resumed {
-                Some(session) => SessionError::Expired(session),
-                None => SessionError::NoSession { server: connection.peer().to_string(), why: "it refused the session".to_owned() },
-            });
-        };
-        self.timeout = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
-        connection.set_session_timeout(self.timeout);
-        // The read-only flag is the last byte, at offset 36. Old servers omit it.
-        self.is_read_only = frame.get(36) == Some(&1);
-        while let Some(step) = login {
-            out.clear();
-            step.encode(connection.next_xid(), &mut out);
-            connection.send(&out, deadline)?;
-            login = step.advance(&connection.reply(deadline, &mut self.events)?).map_err(no_login)?;
-        }
-        for (scheme, credentials) in &self.options.auth {
-            connection.authenticate(scheme, credentials, deadline, &mut self.events)?;
-        }
-        for request in self.events.watches.requests(self.ticket.last_zxid) {
-            connection.call_aside(&request, SET_WATCHES_XID, deadline, &mut self.events)?;
-        }
-        Ok(connection)
-    }
-
     pub(super) fn decode<'a, T: Decode<'a>>(&self, body: &'a [u8]) -> Result<T, SessionError> {
         let server = || self.server().map_or_else(|| "the server".to_owned(), |address| address.to_string());
         T::decode(&mut Reader::new(body)).map_err(|error| unreadable(&server(), &error))
     }
-
-    fn unreachable(&self, last: &str, source: io::Error) -> SessionError {
-        let servers = self.hosts.iter().map(Host::to_string).collect::<Vec<_>>().join(",");
-        SessionError::CannotConnect { servers, last: last.to_owned(), source }
-    }
-}
-
-fn is_of_tls(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::InvalidData
 }
 
 fn unreadable(server: &str, error: &DecodeError) -> SessionError {
@@ -755,7 +702,7 @@ mod tests {
         with_server(&[accepted(10_000), Vec::new(), accepted(10_000)], |live| {
             let mut session = Session::open(&[host(dead), live[0].clone()], options()).expect("a session");
             session.connection = None;
-            session.options.connect_timeout = ACCEPT_TIMEOUT;
+            session.options.connect_timeout = connect::ACCEPT_TIMEOUT;
             let resumed = session.wait(Duration::ZERO);
             // Reconnect before asserting, because the mock server exits only after it has sent its last response.
             session.reconnect(PATIENCE).expect("the election is over");
