@@ -161,7 +161,8 @@ def test_slots_limit_the_number_of_holders(scene):
 def test_streams_and_exit_statuses_pass_through_as_the_manual_says(scene):
     lock = (PADDOCK, "lock", "/a/b", *PATIENT, "--")
     assert scene.run(*lock, "echo", "$HOME; *", "--", "--help") == "$HOME; * -- --help\n"
-    assert scene.run(*lock, "sh", "-c", "cat; exec 9>left; flock 9; setsid sleep 300 & exit 7", text="input", code=7) == "input"
+    program = ("sh", "-c", "cat; exec 9>left; flock 9; setsid sleep 300 & exit 7")
+    assert scene.run(*lock[:-1], "--child-timeout=200ms", "--", *program, text="input", code=7, says="killed child processes") == "input"
     assert not is_alive(scene.folder / "left")
     assert int(scene.run(*lock, "printenv", "PADDOCK_TOKEN")) < int(scene.run(*lock, "printenv", "PADDOCK_TOKEN"))
     scene.run(*lock, "echo a", code=127, says="sh -c")
@@ -179,6 +180,48 @@ def test_streams_and_exit_statuses_pass_through_as_the_manual_says(scene):
     scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/missing", "--", "true", code=125, says="/missing")
     said = scene.run("sh", "-ec", blocks("docs/agent/locks.md", "sh")[0])
     assert all(word in said for word in ("backup with token", "deploying", "elected", "leading", "resigned")), said
+
+
+def orphan(scene, *options):
+    """Returns when the program has exited with 7, and has left a child that copies the command's input."""
+    program = "exec 8<&0 9>left; flock 9; (while [ -e /proc/$$ ]; do sleep 0.05; done; echo alone; cat <&8) & exit 7"
+    holder = scene.start(PADDOCK, "lock", "/lock", "--child-timeout=5m", *options, "--", "sh", "-c", program, stdin=subprocess.PIPE)
+    scene.wait_text(holder.out, "alone")
+    return holder
+
+
+def test_children_finish_under_the_lock(scene):
+    assert scene.run(PADDOCK, "lock", "/lock", *PATIENT, "--", "sh", "-c", "(sleep 0.2; echo late) &") == "late\n"
+    holder = orphan(scene, *PATIENT)
+    rival = (PADDOCK, "lock", "/lock", "--wait=0", "--conflict-exit-code=3", *PATIENT)
+    scene.run(*rival, "--", "true", code=3, says="held by")
+    scene.run(*rival, f"--server=127.0.0.1:{servers.free_port()}", "--", "true", code=75, says="cannot connect")
+    holder.communicate(b"last", SECONDS)
+    assert (holder.returncode, read(holder.out), read(holder.log)) == (7, "alone\nlast", "")
+
+
+def test_children_end_with_a_signal_and_with_the_lease(scene):
+    holder = orphan(scene, *PATIENT)
+    # A shell's background jobs ignore this signal.
+    holder.send_signal(signal.SIGINT)
+    assert holder.wait(SECONDS) == 7 and "killed child processes" in read(holder.log)
+    holder = orphan(scene)
+    holder.send_signal(signal.SIGSTOP)
+    with scene.zk.Lock("/lock"):
+        assert not is_alive(scene.folder / "left")
+    holder.send_signal(signal.SIGCONT)
+    assert holder.wait(SECONDS) == 76
+
+
+def test_an_interrupt_kills_the_command_so_that_a_shell_loop_ends(scene):
+    holder = scene.start(PADDOCK, "lock", "/lock", *PATIENT, "--", "cat", stdin=subprocess.PIPE, bufsize=0)
+    holder.stdin.write(b"held")
+    scene.wait_text(holder.out, "held")
+    scene.wait_text((waiter := hold(scene, "/lock")).log, "waiting for")
+    for process in (waiter, holder):
+        process.send_signal(signal.SIGINT)
+        assert process.wait(SECONDS) == -signal.SIGINT
+    scene.run(PADDOCK, "lock", "/lock", "--wait=0", *PATIENT, "--", "sh", "-c", "exit 130", code=130)
 
 
 def changes(file):

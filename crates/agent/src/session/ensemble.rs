@@ -1,4 +1,4 @@
-//! Opens sessions whose request timeouts fit within a lease, and provides helpers for ACLs and common znode operations.
+//! Opens the sessions of the agent and its commands, and provides helpers for ACLs and common znode operations.
 
 use std::time::Duration;
 
@@ -36,16 +36,12 @@ pub struct Ensemble {
 }
 
 impl Ensemble {
-    /// Returns options with short timeouts, so that the session can leave an unresponsive server and renew its lease on another in time.
+    /// Returns options that limit each call to the session timeout, for callers that retry.
     pub fn options(&self) -> Options {
-        Options {
-            request_timeout: self.timeout / 6,
-            connect_timeout: self.timeout / 10 * self.hosts.len() as u32,
-            ..self.patient_options()
-        }
+        Options { request_timeout: self.timeout, connect_timeout: self.timeout, ..self.patient_options() }
     }
 
-    /// Returns options with longer timeouts, for sessions that do not renew a lease.
+    /// Returns options for commands that do not retry.
     pub fn patient_options(&self) -> Options {
         Options {
             session_timeout_ms: self.timeout.as_millis() as i32,
@@ -59,9 +55,19 @@ impl Ensemble {
 
     /// Opens a session or resumes one, trying each server once in random order.
     pub fn open(&self, ticket: Option<Ticket>, options: Options) -> Result<Session, SessionError> {
+        Session::resume(&self.shuffled_hosts(), ticket.unwrap_or(Ticket::new(options.session_timeout_ms)), options)
+    }
+
+    /// Opens or resumes a session that leaves a failed server in time to renew its lease on another.
+    pub(crate) fn open_for_lease(&self, ticket: Option<Ticket>) -> Result<Session, SessionError> {
+        let options = self.options();
+        Session::resume_for_lease(&self.shuffled_hosts(), ticket.unwrap_or(Ticket::new(options.session_timeout_ms)), options)
+    }
+
+    fn shuffled_hosts(&self) -> Vec<Host> {
         let mut hosts = self.hosts.clone();
         fastrand::shuffle(&mut hosts);
-        Session::resume(&hosts, ticket.unwrap_or(Ticket::new(options.session_timeout_ms)), options)
+        hosts
     }
 
     /// Returns the ACL for new znodes. If credentials are configured, other clients get only read access.

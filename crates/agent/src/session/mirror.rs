@@ -10,7 +10,7 @@ use std::thread::{self, Thread};
 use std::time::Duration;
 
 use paddock_client::event::Event;
-use paddock_client::session::{Options, Session, SessionError};
+use paddock_client::session::{Session, SessionError};
 use parking_lot::Mutex;
 
 use crate::records::view::View;
@@ -97,18 +97,17 @@ impl Mirror {
             wait_readable(&[wake_receiver], Duration::from_secs(3600));
             drain(wake_receiver);
         }
-        let mut ticket = None;
+        let mut kept: Option<Session> = None;
         loop {
-            let options = Options { request_timeout: ensemble.timeout / 4, ..ensemble.options() };
-            let result = ensemble.open(ticket, options).and_then(|mut session| {
-                let result = self.follow(&mut session, wake_receiver);
-                ticket = Some(session.ticket());
-                result
-            });
-            let Err(error) = result;
+            let began = Moment::now();
+            let session = match &mut kept {
+                Some(session) => session.reconnect(ensemble.timeout).map(|()| session),
+                none => ensemble.open_for_lease(None).map(|session| none.insert(session)),
+            };
+            let Err(error) = session.and_then(|session| self.follow(session, wake_receiver));
             // Also start a new session after a long outage, because a restored ensemble rejects a client with a higher zxid indefinitely.
             if matches!(error, SessionError::Expired(_)) || Moment::now() > self.state().fresh_until + ensemble.timeout {
-                ticket = None;
+                kept = None;
             }
             if is_auth_failure(&error) && !self.state().is_denied {
                 let mut state = self.state.lock();
@@ -116,7 +115,7 @@ impl Mirror {
                 state.is_denied = true;
             }
             self.fail(error.to_string());
-            thread::sleep(RECONNECT_PAUSE);
+            thread::sleep((began + RECONNECT_PAUSE).remaining());
         }
     }
 

@@ -26,6 +26,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// An update from the session thread to the command's main thread.
 pub enum LockEvent {
+    /// A server has opened a session.
+    Connected,
     /// Another contender holds the lock. `data` and `session` are those of its znode, and are empty if an ACL hides them.
     Waiting { znode: String, data: String, session: Option<i64> },
     /// This process has acquired or renewed the lock, with this fencing token and lease.
@@ -90,8 +92,12 @@ impl Contender {
         let mut held = None;
         let mut pause = Duration::ZERO;
         while !wait_readable(&[&self.release], std::mem::take(&mut pause)) {
+            let began = Moment::now();
             let result = match (&mut session, &mut held) {
-                (None, _) => self.ensemble.open(None, self.ensemble.options()).map(|opened| session = Some(opened)),
+                (None, _) => self.ensemble.open_for_lease(None).map(|opened| {
+                    session = Some(opened);
+                    (self.notify)(LockEvent::Connected);
+                }),
                 (Some(session), None) => self.contend(session).map(|won| held = won),
                 (Some(session), Some(held)) => self.renew_lease(session, held),
             };
@@ -101,7 +107,7 @@ impl Contender {
             let is_transient = [ErrorCode::SESSION_MOVED, ErrorCode::THROTTLED_OP].map(Some).contains(&code);
             let was_never_renewed = held.as_ref().is_none_or(|held| held.renewed_at.is_none());
             let is_denied = session.is_none() && is_auth_failure(&error);
-            pause = RETRY_PAUSE;
+            pause = (began + RETRY_PAUSE).remaining();
             if is_expired && was_never_renewed {
                 session = None;
                 held = None;
@@ -127,7 +133,7 @@ impl Contender {
     /// Reconnects without sending the last seen zxid, because a wiped ensemble rejects a client with a higher zxid. Returns `None` if the
     /// session has expired.
     fn resume(&self, old: Session) -> Option<Session> {
-        match self.ensemble.open(Some(without_zxid(&old)), self.ensemble.options()) {
+        match self.ensemble.open_for_lease(Some(without_zxid(&old))) {
             Err(SessionError::Expired(_)) => None,
             result => Some(result.unwrap_or(old)),
         }
@@ -170,22 +176,21 @@ impl Contender {
     fn contend_in_queue(&self, session: &mut Session, path: &str, slots: u16) -> Result<Option<Held>, SessionError> {
         let owner = format!("paddock-{:x}-{slots}-", session.id().0);
         let markers = &MARKERS[..if self.is_election { 3 } else { 2 }];
-        let children = unless(ErrorCode::NO_NODE, session.children(path, true))?.unwrap_or_default();
+        let acl = self.ensemble.acl();
+        let Some(children) = unless(ErrorCode::NO_NODE, session.children(path, true))? else {
+            return ensure_path(session, path, &acl).map(|()| None);
+        };
         let places = queue(&children);
         let Some(at) = places.iter().position(|place| place.owner == owner) else {
             if children.iter().any(|name| name.starts_with(&owner)) {
                 return Err(exhausted(path));
             }
-            let acl = self.ensemble.acl();
             let created = session.multi(&format!("create a znode below {path}"), |multi| {
                 for marker in markers {
                     multi.create(&format!("{path}/{owner}{marker}"), self.value.as_bytes(), &acl, EPHEMERAL_SEQUENTIAL);
                 }
             });
-            if unless(ErrorCode::NO_NODE, created)?.is_none() {
-                ensure_path(session, path, &acl)?;
-            }
-            return Ok(None);
+            return unless(ErrorCode::NO_NODE, created).map(|_| None);
         };
         let znodes: Vec<String> = places[at].names.iter().map(|name| format!("{path}/{name}")).collect();
         if places[at].sequence >= i32::MAX as u64 - MARKERS.len() as u64 {

@@ -23,6 +23,8 @@ use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::wait_readable;
 
 const NOT_ACQUIRED: u8 = 75;
+/// Shorter than for a lock, because the processes that a crashed leader leaves behind delay the failover.
+const ELECTION_CHILD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a program while a lock is held.
 ///
@@ -68,6 +70,12 @@ struct Queue {
     /// Stops waiting after this time, such as 30s; 0 tries once. By default there is no limit.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
+    /// The exit status if another client still holds the lock after --wait. An unreachable ensemble always gives 75.
+    #[arg(long, value_name = "N", default_value_t = NOT_ACQUIRED)]
+    conflict_exit_code: u8,
+    /// Kills child processes that outlive the program by this time. The default is 10s for lock, and 1s for elect.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    child_timeout: Option<Duration>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -129,7 +137,9 @@ impl Queue {
         };
         let result = self.acquire(&inputs, timeout, is_election, &mut announce).and_then(|(token, lease)| {
             announce(json!({ "event": "elected", "leader": value, "token": token }));
-            let supervisor = (!program.is_empty()).then(|| Supervisor::start(program, token, lease)).transpose().map_err(broken)?;
+            let child_timeout = self.child_timeout.or(is_election.then_some(ELECTION_CHILD_TIMEOUT));
+            let supervisor =
+                (!program.is_empty()).then(|| Supervisor::start(program, token, lease, child_timeout)).transpose().map_err(broken)?;
             let result = self.hold(&inputs, lease, supervisor);
             announce(json!({ "event": if result.is_ok() { "resigned" } else { "lost" }, "leader": null }));
             result
@@ -151,25 +161,26 @@ impl Queue {
         let began = Moment::now();
         let mut obstacle = None::<String>;
         let mut has_warned = false;
+        let mut status = NOT_ACQUIRED;
+        let mut first_attempt = timeout;
         loop {
-            // Give the first attempt up to a session timeout, even with `--wait 0`.
-            let deadline = self.wait.map(|wait| began + if obstacle.is_some() { wait } else { wait.max(timeout) });
+            // Give the first attempt a session timeout to connect and another to queue, even with `--wait 0`.
+            let deadline = self.wait.map(|wait| began + if obstacle.is_some() { wait } else { wait.max(first_attempt) });
             if deadline.is_some_and(|deadline| Moment::now() >= deadline) {
-                return Err((
-                    NOT_ACQUIRED,
-                    format!("{} was not acquired: {}", self.path, obstacle.as_deref().unwrap_or("no server answers")),
-                ));
+                return Err((status, format!("{} was not acquired: {}", self.path, obstacle.as_deref().unwrap_or("no server answers"))));
             }
             match inputs.recv_timeout(deadline.map_or(timeout, Moment::remaining)) {
                 Ok(LockInput::LockEvent(LockEvent::Held(token, lease))) if Moment::now() < lease.sent + lease.timeout / 3 => {
                     return Ok((token, lease));
                 }
+                Ok(LockInput::LockEvent(LockEvent::Connected)) => first_attempt = timeout * 2,
                 Ok(LockInput::LockEvent(LockEvent::Waiting { znode, data: leader, session })) => {
                     let held = format!("it is held by {}", describe_holder(&znode, &leader, session));
                     if !is_election && self.wait != Some(Duration::ZERO) && obstacle.as_ref() != Some(&held) {
                         warn(&format!("waiting for {}: {held}", self.path));
                     }
                     obstacle = Some(held);
+                    status = self.conflict_exit_code;
                     has_warned = false;
                     announce(json!({ "event": "following", "leader": leader }));
                 }
@@ -178,6 +189,7 @@ impl Queue {
                         warn(&format!("{why}; trying again"));
                     }
                     obstacle = Some(why);
+                    status = NOT_ACQUIRED;
                     announce(json!({ "event": "unknown", "leader": null }));
                 }
                 Ok(LockInput::LockEvent(LockEvent::Failed(why))) => return Err((BROKEN, why)),

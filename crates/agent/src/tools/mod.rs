@@ -41,9 +41,13 @@ impl Tool {
                 crate::output::template_engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string()))
             }
         };
-        ExitCode::from(result.unwrap_or_else(|(code, why)| {
+        let code = result.unwrap_or_else(|(code, why)| {
             connection::warn(&why);
             code
-        }))
+        });
+        if matches!(self, Self::Lock(_) | Self::Elect(_)) {
+            signals::reraise_interrupt(code);
+        }
+        ExitCode::from(code)
     }
 }

@@ -6,7 +6,10 @@
 //!
 //! Both `paddock` processes enforce the deadline, so either one can be killed or suspended. On Linux, both are child subreapers, which lets
 //! them find descendants that left the process group. The kernel also kills the program if its parent dies.
+//!
+//! Descendants may outlive the program for a limited time, as the `gzip` in `tee >(gzip)` does. The lock is held until they have exited.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, PipeWriter, Read, Write};
@@ -22,7 +25,7 @@ use paddock_console::processes::{adopt_orphans, children, kill_descendants};
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 use rustix::process::{self, Pid, Signal, WaitOptions};
 
-use super::connection::Exit;
+use super::connection::{Exit, warn};
 use super::signals;
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
@@ -35,6 +38,10 @@ const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
 pub const TICK: Duration = Duration::from_millis(200);
+/// The time that remains for descendants if TERM or INT arrives after the program has exited.
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The maximum number of killed processes that a message names.
+const NAMES_MAX: usize = 10;
 
 /// Returns when the user's command that runs under the lock must be killed. Curator and kazoo take the lock as soon as the session expires,
 /// which can happen as early as 3/4 of the timeout after the last renewal. The reason is that the leader may have missed the session's last
@@ -53,13 +60,15 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn start(program: &[OsString], token: i64, lease: Lease) -> io::Result<Self> {
+    pub fn start(program: &[OsString], token: i64, lease: Lease, child_timeout: Option<Duration>) -> io::Result<Self> {
         adopt_orphans()?;
         let inherited = children();
         let (reader, pipe) = io::pipe()?;
         fcntl_setfd(&reader, FdFlags::empty())?;
         ioctl_fionbio(&pipe, true)?;
-        let child = command(&format!("--pipe={}", reader.as_raw_fd()), lease, program).env("PADDOCK_TOKEN", token.to_string()).spawn()?;
+        let mut options = vec![format!("--pipe={}", reader.as_raw_fd())];
+        options.extend(child_timeout.map(|time| format!("--child-timeout={}", time.as_millis())));
+        let child = command(&options, lease, program).env("PADDOCK_TOKEN", token.to_string()).spawn()?;
         Ok(Self { child, pipe, inherited })
     }
 
@@ -97,9 +106,9 @@ impl Drop for Supervisor {
     }
 }
 
-fn command(role: &str, lease: Lease, program: &[OsString]) -> Command {
+fn command(options: &[String], lease: Lease, program: &[OsString]) -> Command {
     let mut command = own_program();
-    command.args(["supervise", role, &lease.sent.0.to_string(), &lease.timeout.as_millis().to_string(), "--"]).args(program);
+    command.arg("supervise").args(options).args([&lease.sent.0.to_string(), &lease.timeout.as_millis().to_string(), "--"]).args(program);
     command
 }
 
@@ -112,6 +121,9 @@ pub struct Arguments {
     /// Executes the program in place of this process. The value is the pid of the expected parent.
     #[arg(long, required_unless_present = "pipe")]
     parent: Option<i32>,
+    /// How long descendants may outlive the program, in ms.
+    #[arg(long, default_value_t = 10_000)]
+    child_timeout: u64,
     /// When the last successful lock renewal was sent, in ms since boot.
     sent: u64,
     /// The session timeout in ms.
@@ -147,7 +159,7 @@ impl Arguments {
 
     /// Runs the user's command, and kills it if the lock's lease is not renewed in time. This function must not print while the command
     /// runs, because a full pipe would block the deadline checks.
-    fn supervise(&self, pipe: u32, mut lease: Lease) -> io::Result<u8> {
+    fn supervise(&self, pipe: u32, lease: Lease) -> io::Result<u8> {
         // Start a new process session, so that Ctrl-Z and signals to the process group of `paddock lock` do not reach the supervisor.
         process::setsid()?;
         adopt_orphans()?;
@@ -163,27 +175,86 @@ impl Arguments {
             let _ = renewals.send(SupervisorInput::Signal(Signal::TERM));
         })?;
         let program =
-            Pid::from_child(&command(&format!("--parent={}", std::process::id()), lease, &self.program).process_group(0).spawn()?);
+            Pid::from_child(&command(&[format!("--parent={}", std::process::id())], lease, &self.program).process_group(0).spawn()?);
+        Ok(self.watch(Job { program, exit: None }, lease, &inputs))
+    }
+
+    /// Returns the exit status once no process of `job` is left.
+    fn watch(&self, mut job: Job, mut lease: Lease, inputs: &mpsc::Receiver<SupervisorInput>) -> u8 {
         let mut is_lost = false;
-        let mut code = None;
-        while code.is_none() && Moment::now() < kill_at(lease) {
+        let mut child_timeout = Duration::from_millis(self.child_timeout);
+        while job.reap() && Moment::now() < kill_at(lease) && job.outlived().is_none_or(|time| !is_lost && time < child_timeout) {
             if !is_lost && !lease.covers(Moment::now()) {
                 is_lost = true;
-                let _ = process::kill_process_group(program, Signal::TERM);
+                job.signal(Signal::TERM);
             }
             match inputs.recv_timeout(TICK.min(if is_lost { kill_at(lease) } else { lease.off_at() }.remaining())) {
                 Ok(SupervisorInput::Renewal(sent)) if !is_lost || sent < lease.sent => lease.sent = sent,
-                Ok(SupervisorInput::Signal(signal)) if signal != Signal::CHILD => _ = process::kill_process_group(program, signal),
+                Ok(SupervisorInput::Signal(signal)) if signal != Signal::CHILD => {
+                    job.signal(signal);
+                    if let Some(time) = job.outlived().filter(|_| [Signal::TERM, Signal::INT].contains(&signal)) {
+                        child_timeout = child_timeout.min(time + STOP_TIMEOUT);
+                    }
+                }
                 _ => {}
             }
-            while code.is_none()
-                && let Ok(Some((id, status))) = process::wait(WaitOptions::NOHANG)
-            {
-                code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal)).filter(|_| id == program);
+        }
+        is_lost |= Moment::now() >= kill_at(lease) && job.reap();
+        let exit = job.exit.filter(|_| !is_lost);
+        let left: Vec<String> = exit.iter().flat_map(|_| children()).take(NAMES_MAX).map(describe).collect();
+        job.signal(Signal::KILL);
+        kill_descendants(&[]);
+        if !left.is_empty() {
+            warn(&format!(
+                "killed child processes that outlived the program by {child_timeout:?}: {}; their output may be incomplete. Make the \
+                 program wait for them, or raise --child-timeout",
+                left.join(", ")
+            ));
+        }
+        exit.map_or(LOST, |(code, _)| code)
+    }
+}
+
+/// The user's program and its descendants.
+struct Job {
+    program: Pid,
+    /// The program's exit status, and when it exited.
+    exit: Option<(u8, Moment)>,
+}
+
+impl Job {
+    /// Collects the processes that have exited, and returns whether any are left.
+    fn reap(&mut self) -> bool {
+        loop {
+            match process::wait(WaitOptions::NOHANG) {
+                Ok(Some((id, status))) if id == self.program && self.exit.is_none() => {
+                    let code = status.exit_status().or(status.terminating_signal().map(|signal| 128 + signal));
+                    self.exit = code.map(|code| (code as u8, Moment::now()));
+                }
+                Ok(Some(_)) => {}
+                result => return result.is_ok(),
             }
         }
-        let _ = process::kill_process_group(program, Signal::KILL);
-        kill_descendants(&[]);
-        Ok(code.filter(|_| !is_lost).map_or(LOST, |code| code as u8))
     }
+
+    /// Returns the time since the program's exit.
+    fn outlived(&self) -> Option<Duration> {
+        self.exit.map(|(_, at)| Moment::now().since(at))
+    }
+
+    /// Signals the program's process group. After the program's exit, its id may be reused, so this signals the groups of its orphans.
+    fn signal(&self, signal: Signal) {
+        let groups: HashSet<Pid> = match self.exit {
+            None => [self.program].into(),
+            Some(_) => children().into_iter().filter_map(|id| process::getpgid(Some(id)).ok()).collect(),
+        };
+        for group in groups {
+            let _ = process::kill_process_group(group, signal);
+        }
+    }
+}
+
+fn describe(id: Pid) -> String {
+    let id = id.as_raw_nonzero();
+    format!("{} (pid {id})", std::fs::read_to_string(format!("/proc/{id}/comm")).unwrap_or_default().trim_end())
 }
