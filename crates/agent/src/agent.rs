@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixDatagram;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -48,6 +49,8 @@ pub struct Agent {
     pub(crate) candidacies: BTreeMap<String, Candidacy>,
     pub(crate) reads_hosts: AtomicBool,
     pub(crate) may_serve: Mutex<SharedFile>,
+    /// For each rendered file that cannot be updated, the roles whose former holder it names.
+    pub(crate) outdated_files: Mutex<BTreeMap<PathBuf, Vec<String>>>,
     is_leaving: AtomicBool,
     is_stopping: AtomicBool,
     view: Mutex<Arc<View>>,
@@ -64,6 +67,7 @@ impl Agent {
             candidacies,
             reads_hosts: AtomicBool::new(false),
             may_serve: Mutex::new(may_serve),
+            outdated_files: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             view: Mutex::default(),

@@ -222,15 +222,27 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
         TcpListener::bind((new.listen.ip(), port)).map_err(|error| cannot_listen(&new, &error))?;
     }
     output::check_reload(old, &new)?;
-    if let Some(why) = check::ask_servers(&new)?.filter(|_| agent.view().is_fresh(Moment::now())) {
-        return Err(new.error("servers", &why));
-    }
+    try_servers(agent, &new)?;
     try_databases(agent, &new)?;
     log("reloading");
     if new.identity() != old.identity() || new.run_dir != old.run_dir {
         leave(agent);
     }
     Ok(())
+}
+
+/// Fails if the new configuration loses access to the ensemble. A fault that the current one shares does not block a reload.
+fn try_servers(agent: &Agent, new: &Config) -> Result<(), String> {
+    match check::ask_servers(new)? {
+        Err(why) if agent.view().is_fresh(Moment::now()) => Err(new.error("servers", &why)),
+        Ok(denials) if denials.role.is_some() || denials.host.is_some() => {
+            let _ = systemd::notify("WATCHDOG=1");
+            let old = check::ask_servers(&agent.config).flatten().unwrap_or_default();
+            let lost = denials.role.filter(|_| old.role.is_none()).or(denials.host.filter(|_| old.host.is_none()));
+            lost.map_or(Ok(()), |why| Err(new.error("auth_file", &why)))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Fails if the new configuration cannot manage a database that the current one can. A role that has already failed is not tried, so that

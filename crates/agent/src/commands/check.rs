@@ -5,6 +5,7 @@ use std::path::Path;
 use crate::config::{Config, addresses};
 use crate::service;
 use crate::service::database::Database;
+use crate::session::access::{self, Denials};
 use crate::system::environment;
 
 const SHELL_ONLY: &str =
@@ -19,15 +20,16 @@ pub(crate) fn load(file: &Path) -> Result<Config, String> {
     Ok(config)
 }
 
-/// Fails if the servers do not grant the configured session timeout. Returns `Ok(Some(reason))` if no session can be opened.
-pub(crate) fn ask_servers(config: &Config) -> Result<Option<String>, String> {
+/// Tries the agent's writes. Fails if the servers do not grant the session timeout, and returns `Ok(Err(reason))` if they do not answer.
+pub(crate) fn ask_servers(config: &Config) -> Result<Result<Denials, String>, String> {
     match config.ensemble.open(None, config.ensemble.patient_options()) {
-        Ok(session) => {
+        Ok(mut session) => {
+            let denials = access::denials(&mut session, config).map_err(|error| error.to_string());
             let granted = session.timeout();
             let _ = session.close();
-            config.check_timeout(granted).map(|()| None)
+            config.check_timeout(granted).map(|()| denials)
         }
-        Err(error) => Ok(Some(error.to_string())),
+        Err(error) => Ok(Err(error.to_string())),
     }
 }
 
@@ -53,8 +55,12 @@ pub(super) fn refused_login(config: &Config, database: &Database) -> Option<Refu
 pub(super) fn run(file: &Path) -> Result<String, String> {
     let config = load(file)?;
     addresses::unusable(&config).map_or(Ok(()), Err)?;
-    let remark = ask_servers(&config)?.map(|why| format!("; session_timeout was not checked against the servers: {why}"));
-    let mut text = format!("{} is valid{}", file.display(), remark.unwrap_or_default());
+    let mut text = format!("{} is valid", file.display());
+    text += &match ask_servers(&config)? {
+        Ok(Denials { role: Some(why), .. }) => return Err(config.error("auth_file", &why)),
+        Ok(Denials { host, .. }) => host.map(|why| format!("\nwarning: {why}")).unwrap_or_default(),
+        Err(why) => format!("; session_timeout was not checked against the servers, nor were the credentials: {why}"),
+    };
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config)];
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
     for (name, role) in &config.roles {

@@ -38,6 +38,11 @@ pub(crate) fn serve(agent: &Agent, serve: &Serve) -> Answer {
         let holder = view.holder(role)?;
         if serve.same_site && holder.site != agent.config.site {
             return Err(format!("role {role} is active in another site, on {}", holder.host));
+        } else if let Some((file, _)) = agent.outdated_files.lock().iter().find(|(_, roles)| roles.contains(role)) {
+            return Err(format!(
+                "{} names a former holder of role {role}; `paddock agent status` shows why it is not updated",
+                file.display()
+            ));
         }
     }
     Ok(until)

@@ -3,6 +3,7 @@
 pub(crate) mod answers;
 mod copy;
 pub(crate) mod dns;
+mod file_holders;
 pub(crate) mod http;
 pub(crate) mod render;
 pub(crate) mod target;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::agent::Agent;
 use crate::config::output::{Render, WhenStale};
+use crate::output::file_holders::{FileHolders, Holders};
 use crate::output::target::RenderError;
 use crate::output::template::{HostFacts, Reads, Template};
 use crate::session::mirror::Mirror;
@@ -30,6 +31,8 @@ pub struct Renderer<'a> {
     grace: Duration,
     /// Until this time, data that has not arrived yet is not treated as stale. Otherwise a restart could remove the output file.
     grace_until: Moment,
+    /// The role holders that the last rendering names.
+    holders: Holders,
 }
 
 /// Parks the thread until `moment`. Returns early if `is_stopping` returns true, which is checked whenever the thread is unparked.
@@ -50,6 +53,7 @@ impl<'a> Renderer<'a> {
             fallback_wants: BTreeSet::new(),
             grace: timeout / 2,
             grace_until: Moment::now() + timeout / 2,
+            holders: Holders::new(),
         };
         renderer.want(BTreeSet::new());
         renderer
@@ -103,6 +107,7 @@ impl<'a> Renderer<'a> {
             reads.wants.extend(self.wants.iter().cloned());
         }
         self.want(reads.wants);
+        self.holders = reads.holders;
         (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(RenderError::Data))
     }
 
@@ -119,7 +124,9 @@ impl<'a> Renderer<'a> {
         let mut failed = None;
         let mut retry_at = Moment(0);
         let mut backoff = RETRY_FIRST;
+        let mut file = self.agent.map(|agent| FileHolders::load(agent, &render.target.path));
         while !is_stopping() {
+            let view = self.agent.map(Agent::view).unwrap_or_default();
             let is_stale = Moment::now() >= self.fresh_until();
             let content = match (&render.when_stale, is_stale) {
                 (WhenStale::Fallback(fallback), false) => self.prepare(&render.template, fallback).map(|result| result.map(Some)),
@@ -134,10 +141,24 @@ impl<'a> Renderer<'a> {
             };
             match content {
                 None => {}
-                Some(Err(failure)) => report(Err(failure.to_string()), is_stale),
+                Some(Err(failure)) => {
+                    if let Some(file) = &file {
+                        file.failed(&view);
+                    }
+                    report(Err(failure.to_string()), is_stale);
+                }
                 Some(Ok(content)) if failed.as_ref() == Some(&content) && Moment::now() < retry_at => {}
                 Some(Ok(content)) => {
-                    let result = render.target.install(content.as_deref(), is_stopping).map_err(|failure| failure.to_string());
+                    if let (Some(file), None) = (&file, &failed) {
+                        file.publish(&[]);
+                    }
+                    let result = render.target.install(content.as_deref(), is_stopping);
+                    match (&mut file, &result) {
+                        (Some(file), Ok(_) | Err(RenderError::Reload(_))) => file.installed(&self.holders),
+                        (Some(file), Err(_)) => file.failed(&view),
+                        (None, _) => {}
+                    }
+                    let result = result.map_err(|failure| failure.to_string());
                     backoff = if failed.as_ref() == Some(&content) { RETRY_MAX.min(backoff * 2) } else { RETRY_FIRST };
                     failed = result.is_err().then_some(content);
                     retry_at = if failed.is_some() { Moment::now() + backoff } else { Moment(0) };

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::{Value as Json, json};
 
+use crate::output::file_holders::{Holders, identify};
 use crate::records::view::View;
 use crate::session::snapshot::{Content, Part, Snapshot, Want};
 use crate::system::process::{Group, own_program};
@@ -63,6 +64,7 @@ pub struct Reads {
     pub wants: BTreeSet<Want>,
     /// Whether the template accessed a znode that was not cached yet.
     pub is_incomplete: bool,
+    pub holders: Holders,
 }
 
 /// A callback that subscribes to a set of znodes, and waits for a snapshot that contains the requested data or child list of the given
@@ -234,6 +236,7 @@ impl Scope<'_> {
     fn role(&self, name: &str) -> Result<Json, String> {
         let view = self.view()?;
         let term = view.holder(name)?;
+        self.reads.lock().holders.insert(name.to_owned(), identify(term));
         let mut fields = vec![("name", json!(term.host)), ("term", term.number.into()), ("token", view.roles[name].token.into())];
         fields.extend(term.site.as_ref().map(|site| ("site", json!(site))));
         if let Some(address) = &term.address {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::records::{Action, Candidate, HostReport, Request, Term, advice};
+use crate::records::{Action, Candidate, Condition, HostReport, Request, Term, advice};
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
 
@@ -35,6 +35,17 @@ impl RoleView {
     /// Returns the latest term number, which increases each time a host becomes master, or 0 if there has been no master yet.
     pub fn number(&self) -> u64 {
         self.term.as_ref().map_or(0, |term| term.number)
+    }
+
+    /// Stops describing the holder as active. A holder that cannot renew its lease cannot publish its demotion either.
+    pub(crate) fn expire_holder(&mut self) {
+        let Some(term) = self.term.as_mut().filter(|term| term.is_active && self.token.is_some()) else { return };
+        term.is_active = false;
+        if let Some(report) = self.candidates.get_mut(&term.host).filter(|report| report.state == Condition::Active) {
+            report.state = Condition::Failed;
+            report.is_synchronous = None;
+            report.reason = Some("its lease has expired; check its agent's log, and its connection to the ensemble".to_owned());
+        }
     }
 
     pub(crate) fn asked(&self, action: Action) -> Option<&Request> {

@@ -35,6 +35,7 @@ use guard::GuardState;
 use rule::{Machine, Phase};
 pub(crate) use state::State;
 use term_file::TermFile;
+pub(crate) use writes::RenewalWrite;
 
 pub(crate) struct Candidacy {
     pub role: Role,

@@ -19,6 +19,22 @@ use crate::session::ensemble::{ensure_path, unless};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
+/// The multi that renews a master's lease.
+pub(crate) struct RenewalWrite {
+    renewal: Renewal,
+    lease: Lease,
+    paths: [String; 2],
+}
+
+impl RenewalWrite {
+    pub fn add_to(&self, multi: &mut Multi<'_>) {
+        let data = json::bytes(&self.renewal.term);
+        let [record, holder] = &self.paths;
+        multi.set(record, &data, self.renewal.version);
+        multi.set(holder, &data, ANY_VERSION);
+    }
+}
+
 impl Candidacy {
     /// Records a read of the master election's znodes, and marks `view` as unknown if their record of the master is lost or outdated.
     /// Returns whether this host has just won the election, and so needs an immediate lease renewal.
@@ -36,21 +52,18 @@ impl Candidacy {
         self.wake();
     }
 
-    /// If this host is the elected master, renews its lease by rewriting the `term` and `holder` znodes. Writes only if a renewal is due or
-    /// there is a change to publish. Returns whether the write committed.
-    pub fn renew_lease(&self, session: &mut Session, is_due: bool) -> Result<bool, SessionError> {
-        let Some(renewal) = self.state.lock().begin_renewal(Moment::now(), is_due) else { return Ok(false) };
-        let data = json::bytes(&renewal.term);
-        let [record, holder] = self.paths();
-        let writes = |multi: &mut Multi<'_>| {
-            multi.set(&record, &data, renewal.version);
-            multi.set(&holder, &data, ANY_VERSION);
-        };
-        let lease = Lease { sent: Moment::now(), timeout: self.role.timeout };
+    /// If this host is the elected master, returns the write that renews its lease, provided that a renewal is due or there is a change to
+    /// publish. The new lease counts from this call.
+    pub fn begin_renewal(&self, is_due: bool) -> Option<RenewalWrite> {
+        let renewal = self.state.lock().begin_renewal(Moment::now(), is_due)?;
+        Some(RenewalWrite { renewal, lease: Lease { sent: Moment::now(), timeout: self.role.timeout }, paths: self.paths() })
+    }
+
+    /// Handles the reply to `write`, and returns whether it has renewed the lease.
+    pub fn finish_renewal(&self, session: &mut Session, write: RenewalWrite, code: ErrorCode) -> Result<bool, SessionError> {
+        let RenewalWrite { renewal, lease, paths: [_, holder] } = write;
         // A recreated znode starts again at version 0, so a matching version is not enough. Verify the fencing token too.
-        if !self.commit(session, writes)?
-            || session.exists(&holder, false)?.is_none_or(|stat| renewal.term.token(stat.czxid) != renewal.token)
-        {
+        if !self.is_committed(code)? || session.exists(&holder, false)?.is_none_or(|stat| renewal.term.token(stat.czxid) != renewal.token) {
             return Ok(false);
         }
         self.proven(&Moment::now, &renewal, lease);
@@ -137,9 +150,17 @@ impl Candidacy {
 
     /// Runs a multi. Returns `false` if it failed because the role's znodes changed after they were read.
     fn commit(&self, session: &mut Session, writes: impl FnOnce(&mut Multi<'_>)) -> Result<bool, SessionError> {
-        match session.multi(&format!("write term and holder below {}", self.role.path), writes) {
-            Err(SessionError::Refused { code: ErrorCode::BAD_VERSION | ErrorCode::NO_NODE | ErrorCode::NODE_EXISTS, .. }) => Ok(false),
+        match session.multi("write", writes) {
+            Err(SessionError::Refused { code, .. }) => self.is_committed(code),
             result => result.map(|()| true),
+        }
+    }
+
+    fn is_committed(&self, code: ErrorCode) -> Result<bool, SessionError> {
+        match code {
+            ErrorCode::OK => Ok(true),
+            ErrorCode::BAD_VERSION | ErrorCode::NO_NODE | ErrorCode::NODE_EXISTS => Ok(false),
+            code => Err(SessionError::Refused { what: format!("write term and holder below {}", self.role.path), code }),
         }
     }
 }

@@ -3,9 +3,10 @@
 //! result with the other threads.
 //!
 //! The read must follow the renewal, so that the data is at least as recent as the lease under which it is served. The thread never calls a
-//! managed service, so a slow database or hook command cannot delay a renewal.
+//! managed service, so a slow database or hook command cannot delay a renewal. Reports are sent together with the renewal, because a lease
+//! lasts for only two slow commits in a row.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::Ordering;
@@ -20,13 +21,13 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::SessionId;
 use serde::{Deserialize, Serialize};
 
-use crate::agent::{Agent, log};
+use crate::agent::{Agent, log, warn};
 use crate::config::Config;
 use crate::output::answers;
-use crate::records::view::View;
+use crate::records::view::{RoleView, View};
 use crate::records::{HostReport, json};
-use crate::role::Candidacy;
 use crate::role::rule::Lease;
+use crate::role::{Candidacy, RenewalWrite};
 use crate::session::ensemble::{ensure_path, unless, without_zxid};
 use crate::session::reader::{Fault, Reader, split};
 use crate::system::clock::Moment;
@@ -74,7 +75,7 @@ pub(crate) fn run(agent: &Agent, wake_sender: &UnixDatagram, saved: &SharedFile)
         }
     };
     while !agent.is_stopping() {
-        let error = match config.ensemble.open(ticket, config.ensemble.options()) {
+        let error = match config.ensemble.open_for_lease(ticket) {
             Ok(session) => {
                 if agent.view().lease.is_none() {
                     config.check_timeout(session.timeout())?;
@@ -91,6 +92,10 @@ pub(crate) fn run(agent: &Agent, wake_sender: &UnixDatagram, saved: &SharedFile)
                     renewed_since: None,
                     sync_is_proof: Arc::default(),
                     ip: None,
+                    host_report: None,
+                    writable: HashSet::new(),
+                    denied_since: None,
+                    renewals: BTreeMap::new(),
                 };
                 let Err(error) = link.keep(wake_sender, &mut report) else {
                     if agent.is_leaving() && !agent.candidacies.values().any(Candidacy::is_guarded) && link.session.close().is_ok() {
@@ -99,6 +104,11 @@ pub(crate) fn run(agent: &Agent, wake_sender: &UnixDatagram, saved: &SharedFile)
                     break;
                 };
                 ticket = Some(without_zxid(&link.session));
+                if link.must_close() {
+                    warn("closing the session, so that the znodes which this host may no longer update do not show an outdated state");
+                    // The next attempt finds the session expired, or repeats a close that has failed.
+                    let _ = link.session.close();
+                }
                 error
             }
             Err(error) => error,
@@ -127,17 +137,45 @@ struct Link<'a> {
     sync_is_proof: Arc<OnceLock<bool>>,
     /// The address from which this host reaches the servers.
     ip: Option<IpAddr>,
+    /// The data for this host's znode under `hosts`, as of the last read on this connection.
+    host_report: Option<Vec<u8>>,
+    /// This host's znodes whose last write succeeded. A resumed session may own znodes that its new credentials cannot write.
+    writable: HashSet<String>,
+    /// Since when an ACL has denied updates of a znode that this session owns.
+    denied_since: Option<Moment>,
+    /// For each role, the zxid of its holder's last renewal, and when this host first saw it.
+    renewals: BTreeMap<String, (i64, Moment)>,
+}
+
+enum Write<'a> {
+    Renewal(&'a Candidacy, Box<RenewalWrite>),
+    /// Creates or updates one of this host's ephemeral znodes.
+    Report {
+        path: String,
+        data: Vec<u8>,
+        exists: bool,
+    },
+}
+
+/// The first error of each component in one round, by the name under which the agent lists the problem.
+type Problems = BTreeMap<String, String>;
+
+const HOST_PART: &str = "host";
+
+fn role_part(candidacy: &Candidacy) -> String {
+    format!("role {}", candidacy.role.name)
 }
 
 impl Link<'_> {
-    /// Runs the session across reconnects, until the agent stops, the session expires, or reconnecting fails for half the session timeout.
+    /// Runs the session across reconnects, until the agent stops, the session ends, or reconnecting fails for half the session timeout.
     fn keep(&mut self, wake_sender: &UnixDatagram, report: &mut dyn FnMut(Option<&SessionError>)) -> Result<(), SessionError> {
         let mut connected_at = Moment::now();
         while !self.agent.is_stopping() {
-            let was_connected = self.session.reconnect(self.agent.config.ensemble.options().connect_timeout);
+            let was_connected = self.session.reconnect(self.agent.config.ensemble.timeout);
             let began = Moment::now();
             match was_connected.and_then(|()| self.serve(wake_sender, report).inspect_err(|_| connected_at = Moment::now())) {
                 Err(error @ SessionError::Expired(_)) => return Err(error),
+                Err(error) if self.must_close() => return Err(error),
                 Err(error) if began.since(connected_at) > self.agent.config.ensemble.timeout / 2 => return Err(error),
                 Err(error) => {
                     report(Some(&error));
@@ -155,6 +193,8 @@ impl Link<'_> {
         self.ip = socket.as_ref().and_then(|socket| socket.local_addr().ok()).map(|address| address.ip());
         self.due = Moment(0);
         self.renewed_since = None;
+        self.host_report = None;
+        self.denied_since = None;
         self.sync_is_proof = Arc::default();
         // Sync first: an unanswered write may have committed, and a restarted agent may have connected to a lagging server.
         self.session.sync("/")?;
@@ -177,6 +217,9 @@ impl Link<'_> {
             }
             while wake_sender.recv(&mut [0]).is_ok() {}
             self.round()?;
+            if self.must_close() {
+                return Err(SessionError::Refused { what: "update this host's znodes".to_owned(), code: ErrorCode::NO_AUTH });
+            }
             report(None);
             if !self.take_events() {
                 let socket = socket.as_ref().map_or(wake_sender as &dyn std::os::fd::AsFd, |socket| socket);
@@ -193,47 +236,127 @@ impl Link<'_> {
         std::iter::from_fn(|| self.session.next_event()).inspect(|event| self.reader.forget(event)).count() > 0
     }
 
+    /// Whether the session keeps znodes alive that it cannot update. It stays open while a service may be active, which protects the roles
+    /// that it can still renew.
+    fn must_close(&self) -> bool {
+        let is_lasting = self.denied_since.is_some_and(|since| Moment::now().since(since) >= self.agent.config.ensemble.timeout / 2);
+        is_lasting && !self.agent.candidacies.values().any(Candidacy::is_guarded)
+    }
+
     fn round(&mut self) -> Result<(), SessionError> {
         let agent = self.agent;
         let lease = Lease { sent: Moment::now(), timeout: agent.config.ensemble.timeout };
-        let is_due = lease.sent >= self.due;
-        let mut is_renewed = false;
         self.take_events();
         self.renewed_since.take_if(|_| !agent.view().is_fresh(lease.sent));
-        for (name, candidacy) in &agent.candidacies {
-            let result = split(self.write_role(candidacy, is_due))?;
-            is_renewed |= result == Ok(true);
-            if is_due || result.is_err() {
-                agent.set_problem(&format!("role {name}"), result.err());
+        let mut problems = Problems::new();
+        let reports = self.reports(&mut problems)?;
+        // Renew early if the renewal might otherwise have to wait for these writes.
+        let is_due = lease.sent + if reports.is_empty() { Duration::ZERO } else { lease.timeout / 12 } >= self.due;
+        let mut is_renewed = self.write(reports, is_due, &mut problems)?;
+        for candidacy in agent.candidacies.values() {
+            let part = role_part(candidacy);
+            let problem = match problems.remove(&part) {
+                None => split(self.change_holder(candidacy))?.err(),
+                problem => problem,
+            };
+            if is_due || problem.is_some() {
+                agent.set_problem(&part, problem);
             }
         }
-        if is_due && !is_renewed {
-            let result = split(self.renew_lease())?;
+        if is_due {
+            let result = if is_renewed { Ok(()) } else { split(self.renew_lease())? };
             is_renewed = result.is_ok();
             agent.set_problem("proof", result.err());
-        }
-        if is_due {
             self.due = lease.renew_at();
         }
         self.renewed_since = self.renewed_since.or(is_renewed.then_some(lease.sent));
         self.read(is_renewed.then_some(lease))?;
-        agent.set_problem("host", split(self.write_host())?.err());
+        if self.host_report.is_some() {
+            agent.set_problem(HOST_PART, problems.remove(HOST_PART));
+        }
+        self.update_host_report();
         Ok(())
     }
 
-    /// Performs the pending writes of one master election, and returns whether they renewed the lease. The renewal rewrites the `term`
-    /// znode, which other hosts do not watch, but reread when a znode under `candidates` changes. This host's candidate znode is therefore
-    /// written after the renewal.
-    fn write_role(&mut self, candidacy: &Candidacy, is_due: bool) -> Result<bool, Fault> {
+    /// Returns the writes that bring this host's ephemeral znodes up to date, each with its component.
+    fn reports(&mut self, problems: &mut Problems) -> Result<Vec<(String, Write<'static>)>, SessionError> {
+        let agent = self.agent;
+        let candidates = agent.candidacies.values().map(|candidacy| {
+            (role_part(candidacy), format!("{}/candidates", candidacy.role.path), json::bytes(&candidacy.state.lock().public_report()))
+        });
+        let host = self.host_report.clone().map(|data| (HOST_PART.to_owned(), format!("{}/hosts", agent.config.root), data));
+        let mut writes = Vec::new();
+        for (part, parent, data) in candidates.chain(host) {
+            match split(self.report(&parent, data))? {
+                Ok(write) => writes.extend(write.map(|write| (part, write))),
+                Err(why) => drop(problems.insert(part, why)),
+            }
+        }
+        Ok(writes)
+    }
+
+    fn report(&mut self, parent: &str, data: Vec<u8>) -> Result<Option<Write<'static>>, Fault> {
         let config = &self.agent.config;
-        let report = candidacy.state.lock().public_report();
-        let is_renewed = candidacy.renew_lease(&mut self.session, is_due)?;
-        self.write_own(&format!("{}/candidates", candidacy.role.path), &report)?;
-        candidacy.hand_over(&mut self.session, &config.acl)?;
+        let session = &mut self.session;
+        let path = format!("{parent}/{}", config.name);
+        let old = self.reader.get(session, &path)?;
+        match &old {
+            Some((_, stat)) if stat.ephemeral_owner != session.id().0 => {
+                return Err(Fault::Znode(format!("{path} belongs to another session; if this persists, give each host a name of its own")));
+            }
+            Some((old, _)) if *old == data && self.writable.contains(&path) => return Ok(None),
+            Some(_) => {}
+            None => ensure_path(session, parent, &config.acl)?,
+        }
+        Ok(Some(Write::Report { path, data, exists: old.is_some() }))
+    }
+
+    /// Sends the renewals of this host's roles together with `reports`, and returns whether that has renewed the agent's lease. Other hosts
+    /// do not watch the `term` znode, but reread it when a candidate's report changes. The renewals must therefore come first.
+    fn write(&mut self, reports: Vec<(String, Write<'_>)>, is_due: bool, problems: &mut Problems) -> Result<bool, SessionError> {
+        let agent = self.agent;
+        let renewal = |candidacy| Some((role_part(candidacy), Write::Renewal(candidacy, Box::new(candidacy.begin_renewal(is_due)?))));
+        let writes: Vec<_> = agent.candidacies.values().filter_map(renewal).chain(reports).collect();
+        let codes = self.session.multis(&writes, |(_, write), multi| match write {
+            Write::Renewal(_, renewal) => renewal.add_to(multi),
+            Write::Report { path, data, exists: true } => multi.set(path, data, ANY_VERSION),
+            Write::Report { path, data, exists: false } => multi.create(path, data, &agent.config.acl, EPHEMERAL),
+        })?;
+        let mut is_renewed = false;
+        let mut is_denied = false;
+        for ((part, write), code) in writes.into_iter().zip(codes) {
+            is_denied |= code == ErrorCode::NO_AUTH && !matches!(write, Write::Report { exists: false, .. });
+            let result = match write {
+                Write::Renewal(candidacy, renewal) => candidacy.finish_renewal(&mut self.session, *renewal, code),
+                Write::Report { path, .. } if code == ErrorCode::OK => {
+                    self.writable.insert(path);
+                    // Any commit confirms the quorum, but each new lease triggers a health check, and so possibly another report.
+                    Ok(is_due)
+                }
+                Write::Report { path, exists, .. } => {
+                    self.writable.remove(&path);
+                    let what = format!("{} {}", if exists { "write" } else { "create" }, self.session.full_path(&path));
+                    Err(SessionError::Refused { what, code })
+                }
+            };
+            match split(result.map_err(Fault::from))? {
+                Ok(renews) => is_renewed |= renews,
+                Err(why) => _ = problems.entry(part).or_insert(why),
+            }
+        }
+        if is_due {
+            self.denied_since = is_denied.then(|| self.denied_since.unwrap_or_else(Moment::now));
+        }
+        Ok(is_renewed)
+    }
+
+    /// Performs the pending write, if any, that takes or frees a role.
+    fn change_holder(&mut self, candidacy: &Candidacy) -> Result<(), Fault> {
+        candidacy.hand_over(&mut self.session, &self.agent.config.acl)?;
         if let Some(since) = self.renewed_since {
             candidacy.evict_silent_holder(&mut self.session, since)?;
         }
-        Ok(is_renewed)
+        Ok(())
     }
 
     /// Renews the lease of a host that is not a master, by confirming that the ensemble has a quorum. Uses `sync` if the servers answer it
@@ -251,7 +374,7 @@ impl Link<'_> {
         Ok(())
     }
 
-    fn write_host(&mut self) -> Result<(), Fault> {
+    fn update_host_report(&mut self) {
         let agent = self.agent;
         let config = &self.agent.config;
         let report = HostReport {
@@ -260,27 +383,9 @@ impl Link<'_> {
             serves: config.serves.iter().map(|(name, serve)| (name.clone(), answers::serve(agent, serve).is_ok())).collect(),
             problems: agent.problems().into_iter().take(PROBLEMS_MAX).collect(),
         };
-        self.write_own(&format!("{}/hosts", config.root), &report)
-    }
-
-    /// Brings this host's ephemeral znode below `parent` up to date.
-    fn write_own(&mut self, parent: &str, record: &impl Serialize) -> Result<(), Fault> {
-        let config = &self.agent.config;
-        let session = &mut self.session;
-        let path = format!("{parent}/{}", config.name);
-        let data = json::bytes(record);
-        match self.reader.get(session, &path)? {
-            Some((_, stat)) if stat.ephemeral_owner != session.id().0 => {
-                return Err(Fault::Znode(format!("{path} belongs to another session; if this persists, give each host a name of its own")));
-            }
-            Some((old, _)) if old == data => {}
-            Some(_) => drop(session.set(&path, Some(&data), ANY_VERSION)?),
-            None => {
-                ensure_path(session, parent, &config.acl)?;
-                session.create(&path, Some(&data), &config.acl, EPHEMERAL)?;
-            }
+        if self.host_report.replace(json::bytes(&report)) != self.host_report {
+            agent.wake();
         }
-        Ok(())
     }
 
     /// Reads the state of each master election, and shares the result with the other threads. Watch events for earlier changes arrive
@@ -295,8 +400,12 @@ impl Link<'_> {
             if agent.candidacies.get(&name).is_some_and(|candidacy| candidacy.observe(self.session.id().0, &mut role, versions)) {
                 self.due = Moment(0);
             }
+            if versions.has_record && self.has_expired(&name, &role, versions.stamp, view.lease) {
+                role.expire_holder();
+            }
             view.roles.insert(name, role);
         }
+        self.renewals.retain(|name, _| view.roles.contains_key(name));
         if agent.reads_hosts.load(Ordering::Relaxed) {
             // After a reconnect, reuse the old host reports, because reading them all again would delay the first lease renewal.
             let is_urgent = self.due == Moment(0) && lease.is_none();
@@ -305,5 +414,13 @@ impl Link<'_> {
         agent.publish(view);
         answers::save(agent);
         Ok(())
+    }
+
+    /// Whether the lease of a role's holder has certainly ended. The holder sent the renewal with the zxid `stamp` before this host first
+    /// saw it, and had committed no other when this host's `own` lease began.
+    fn has_expired(&mut self, name: &str, role: &RoleView, stamp: i64, own: Option<Lease>) -> bool {
+        let seen = self.renewals.get(name).filter(|(old, _)| *old == stamp).map_or_else(Moment::now, |(_, seen)| *seen);
+        self.renewals.insert(name.to_owned(), (stamp, seen));
+        role.active().zip(own).is_some_and(|(term, own)| !Lease { sent: seen, timeout: term.timeout }.covers(own.sent))
     }
 }

@@ -1,0 +1,61 @@
+//! Remembers which role holders a rendered file names, so that a host stops serving while the file is stuck with a former holder.
+//!
+//! A failed update alone must not stop the host, because one bad value reaches all hosts at once. A pending update or a failed `reload`
+//! command must not either, because that command may itself depend on `paddock agent may-serve`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::agent::{Agent, warn};
+use crate::output::answers;
+use crate::records::view::View;
+use crate::records::{Term, json};
+
+/// The result of [`identify`] for each role that a template has read.
+pub(super) type Holders = BTreeMap<String, String>;
+
+pub(super) fn identify(holder: &Term) -> String {
+    format!("{} {}", holder.host, holder.address.as_ref().map(ToString::to_string).unwrap_or_default())
+}
+
+pub(super) struct FileHolders<'a> {
+    agent: &'a Agent,
+    file: &'a Path,
+    /// Where `holders` is saved, because the file outlasts a restart of the agent.
+    record: PathBuf,
+    holders: Holders,
+}
+
+impl<'a> FileHolders<'a> {
+    pub fn load(agent: &'a Agent, file: &'a Path) -> Self {
+        let record = agent.config.dir.join(format!("render-{:08x}.json", crc32fast::hash(file.as_os_str().as_encoded_bytes())));
+        let holders = fs::read(&record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
+        Self { agent, file, record, holders }
+    }
+
+    pub fn installed(&mut self, holders: &Holders) {
+        self.publish(&[]);
+        if self.holders != *holders {
+            self.holders.clone_from(holders);
+            if let Err(error) = fs::create_dir_all(&self.agent.config.dir).and_then(|()| fs::write(&self.record, json::bytes(holders))) {
+                warn(format_args!("cannot write {}: {error}; make the agent's dir writable", self.record.display()));
+            }
+        }
+    }
+
+    /// Records that the file could not be updated. `view` must have been read before the attempt.
+    pub fn failed(&self, view: &View) {
+        let moved = self.holders.iter().filter(|(role, old)| view.holder(role).is_ok_and(|holder| identify(holder) != **old));
+        self.publish(&moved.map(|(role, _)| role.clone()).collect::<Vec<_>>());
+    }
+
+    /// Sets the roles for which the file counts as outdated.
+    pub fn publish(&self, roles: &[String]) {
+        let old = self.agent.outdated_files.lock().insert(self.file.to_owned(), roles.to_vec());
+        if old.unwrap_or_default() != roles {
+            answers::save(self.agent);
+            self.agent.wake();
+        }
+    }
+}
