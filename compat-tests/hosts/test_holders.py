@@ -148,8 +148,7 @@ def test_roles_and_locks_survive_slow_commits(scene):
     stage.need("cc")
     library = scene.folder / "slow.so"
     subprocess.run(["cc", "-shared", "-fPIC", "-DDELAY_MS=600", "-o", library, stage.TESTS / "products/slow_fsync.c"], check=True)
-    # A scrub can split a batch, so that a commit waits for a third fsync. No lease covers that.
-    settings = {"tickTime": "2000", "forceSync": "yes", "paddock.scrub.intervalHours": "0"}
+    settings = {"tickTime": "2000", "forceSync": "yes"}
     scene.server = servers.Server(scene.kind, scene.folder / "server", settings)
     scene.server.prefix = ["env", f"LD_PRELOAD={library}"]
     scene.enter_context(scene.server)

@@ -71,7 +71,9 @@ pub(in crate::server) fn start(state: LogThread) -> io::Result<JoinHandle<()>> {
 fn run(node: &Node, state: &Mutex<LogThread>) -> Result<(), StorageError> {
     state.lock().begin();
     let mut check_due = Instant::now() + CHECK_INTERVAL;
-    while let Some((mut this, batch)) = node.log.next_batch(state, check_due) {
+    while let Some((mut this, mut batch)) = node.log.next_batch(state, check_due) {
+        // A wake-up has served its purpose now. Between two appends, it would cost a second fsync.
+        batch.commands.retain(|command| !matches!(command, Command::Wake));
         this.carry_out_all(&batch)?;
         let restore = node.pending_restore.lock().take();
         if let Some(prepared) = restore {
