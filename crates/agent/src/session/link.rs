@@ -147,7 +147,7 @@ struct Link<'a> {
     renewals: BTreeMap<String, (i64, Moment)>,
 }
 
-enum Write<'a> {
+enum Update<'a> {
     Renewal(&'a Candidacy, Box<RenewalWrite>),
     /// Creates or updates one of this host's ephemeral znodes.
     Report {
@@ -279,7 +279,7 @@ impl Link<'_> {
     }
 
     /// Returns the writes that bring this host's ephemeral znodes up to date, each with its component.
-    fn reports(&mut self, problems: &mut Problems) -> Result<Vec<(String, Write<'static>)>, SessionError> {
+    fn reports(&mut self, problems: &mut Problems) -> Result<Vec<(String, Update<'static>)>, SessionError> {
         let agent = self.agent;
         let candidates = agent.candidacies.values().map(|candidacy| {
             (role_part(candidacy), format!("{}/candidates", candidacy.role.path), json::bytes(&candidacy.state.lock().public_report()))
@@ -295,7 +295,7 @@ impl Link<'_> {
         Ok(writes)
     }
 
-    fn report(&mut self, parent: &str, data: Vec<u8>) -> Result<Option<Write<'static>>, Fault> {
+    fn report(&mut self, parent: &str, data: Vec<u8>) -> Result<Option<Update<'static>>, Fault> {
         let config = &self.agent.config;
         let session = &mut self.session;
         let path = format!("{parent}/{}", config.name);
@@ -308,32 +308,32 @@ impl Link<'_> {
             Some(_) => {}
             None => ensure_path(session, parent, &config.acl)?,
         }
-        Ok(Some(Write::Report { path, data, exists: old.is_some() }))
+        Ok(Some(Update::Report { path, data, exists: old.is_some() }))
     }
 
     /// Sends the renewals of this host's roles together with `reports`, and returns whether that has renewed the agent's lease. Other hosts
     /// do not watch the `term` znode, but reread it when a candidate's report changes. The renewals must therefore come first.
-    fn write(&mut self, reports: Vec<(String, Write<'_>)>, is_due: bool, problems: &mut Problems) -> Result<bool, SessionError> {
+    fn write(&mut self, reports: Vec<(String, Update<'_>)>, is_due: bool, problems: &mut Problems) -> Result<bool, SessionError> {
         let agent = self.agent;
-        let renewal = |candidacy| Some((role_part(candidacy), Write::Renewal(candidacy, Box::new(candidacy.begin_renewal(is_due)?))));
+        let renewal = |candidacy| Some((role_part(candidacy), Update::Renewal(candidacy, Box::new(candidacy.begin_renewal(is_due)?))));
         let writes: Vec<_> = agent.candidacies.values().filter_map(renewal).chain(reports).collect();
         let codes = self.session.multis(&writes, |(_, write), multi| match write {
-            Write::Renewal(_, renewal) => renewal.add_to(multi),
-            Write::Report { path, data, exists: true } => multi.set(path, data, ANY_VERSION),
-            Write::Report { path, data, exists: false } => multi.create(path, data, &agent.config.acl, EPHEMERAL),
+            Update::Renewal(_, renewal) => renewal.add_to(multi),
+            Update::Report { path, data, exists: true } => multi.set(path, data, ANY_VERSION),
+            Update::Report { path, data, exists: false } => multi.create(path, data, &agent.config.acl, EPHEMERAL),
         })?;
         let mut is_renewed = false;
         let mut is_denied = false;
         for ((part, write), code) in writes.into_iter().zip(codes) {
-            is_denied |= code == ErrorCode::NO_AUTH && !matches!(write, Write::Report { exists: false, .. });
+            is_denied |= code == ErrorCode::NO_AUTH && !matches!(write, Update::Report { exists: false, .. });
             let result = match write {
-                Write::Renewal(candidacy, renewal) => candidacy.finish_renewal(&mut self.session, *renewal, code),
-                Write::Report { path, .. } if code == ErrorCode::OK => {
+                Update::Renewal(candidacy, renewal) => candidacy.finish_renewal(&mut self.session, *renewal, code),
+                Update::Report { path, .. } if code == ErrorCode::OK => {
                     self.writable.insert(path);
                     // Any commit confirms the quorum, but each new lease triggers a health check, and so possibly another report.
                     Ok(is_due)
                 }
-                Write::Report { path, exists, .. } => {
+                Update::Report { path, exists, .. } => {
                     self.writable.remove(&path);
                     let what = format!("{} {}", if exists { "write" } else { "create" }, self.session.full_path(&path));
                     Err(SessionError::Refused { what, code })
