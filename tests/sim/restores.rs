@@ -70,6 +70,7 @@ impl World {
         let old_writes = self.checkers.committed().clone();
         let last_old_id = self.next_id;
         let winner = self.predict(actions, backups);
+        intact.iter().for_each(|&node| self.nodes[node].disk.was_lost |= winner != Action::Keep);
         self.start_with_faults(all);
         let winners = nodes_with(actions, winner);
         if self.is_quorum(&winners) {

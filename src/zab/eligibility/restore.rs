@@ -58,7 +58,7 @@ pub(super) struct RestoreState {
     pub(super) record: RestoreRecord,
     /// The wall clock minus the monotonic clock.
     wall_offset_ms: i64,
-    /// The latest signal of each voter that has the same restore.
+    /// The signal of each voter that has the same restore.
     peers: BTreeMap<ServerId, Signal>,
     /// This member has won the ranking of all voters, and has an ordinary vote in the next election.
     pub(super) has_won: bool,
@@ -98,7 +98,9 @@ impl VoteEligibility {
     pub(in crate::zab) fn hears_of_restore(&mut self, from: ServerId, signal: Signal) {
         let Some(restore) = &mut self.restored else { return };
         if signal.kind == SignalKind::Tree(restore.record.data) {
-            restore.peers.insert(from, signal);
+            // Keep the earliest epoch of a start, so that an older vote of the same history still matches.
+            let earlier = restore.peers.get(&from).filter(|earlier| earlier.stamp_ms == signal.stamp_ms);
+            restore.peers.insert(from, earlier.copied().unwrap_or(signal));
         } else {
             restore.peers.remove(&from);
         }
