@@ -64,15 +64,16 @@ fn path(snap_dir: &Path, code: Code) -> PathBuf {
 /// Updates the findings from the files.
 pub(in crate::server) fn report(storage: &StorageSettings) {
     for code in [Code::RestoreReplaced, Code::DataLoss] {
-        findings::set(code, "", describe(&storage.data_dir, &storage.data_log_dir, code));
+        findings::set(code, "", describe(storage, code));
     }
 }
 
-fn describe(data_dir: &Path, log_dir: &Path, code: Code) -> Option<String> {
+fn describe(storage: &StorageSettings, code: Code) -> Option<String> {
+    let StorageSettings { data_dir, data_log_dir: log_dir, .. } = storage;
     let file = path(&data_dir.join(VERSION_DIR), code);
     file.metadata().ok()?.modified().ok().filter(|stored| stored.elapsed().unwrap_or_default() < LIFETIME)?;
     let bytes = whole_file::read(&RealFileSystem, &file, BYTES_MAX).ok()?;
-    let kept = match kept_directories(data_dir).join(", ") {
+    let kept = match kept_directories([data_dir, &storage.store_dir()]).join(", ") {
         none if none.is_empty() => "This server has kept no old files".to_owned(),
         names if log_dir == data_dir => format!("Old files are kept in {names}"),
         names => format!("Old files are kept in {names}, and their logs in {}", log_dir.display()),
@@ -81,9 +82,9 @@ fn describe(data_dir: &Path, log_dir: &Path, code: Code) -> Option<String> {
 }
 
 /// The list is not stored with the event, because the next repair renames `version-2.damaged`.
-fn kept_directories(data_dir: &Path) -> Vec<String> {
-    let is_kept = |name: &str| name.starts_with("version-2.") || name.starts_with("repair-");
-    let entries = std::fs::read_dir(data_dir).into_iter().flatten().flatten();
+fn kept_directories(parents: [&Path; 2]) -> Vec<String> {
+    let is_kept = |name: &str| ["version-2.", "repair-", "damaged-store"].iter().any(|prefix| name.starts_with(prefix));
+    let entries = parents.into_iter().flat_map(std::fs::read_dir).flatten().flatten();
     let mut kept: Vec<_> = entries.filter(|entry| is_kept(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect();
     kept.sort_by_cached_key(|dir| dir.metadata().and_then(|found| found.modified()).ok());
     kept.iter().rev().take(DIRECTORIES_MAX).map(|dir| dir.display().to_string()).collect()
@@ -100,7 +101,8 @@ mod tests {
     fn a_notice_names_the_kept_files_for_a_week() {
         let dir = tempfile::tempdir().expect("a directory");
         let snap_dir = dir.path().join(VERSION_DIR);
-        let finding = |code| describe(dir.path(), dir.path(), code);
+        let storage = crate::config::Settings::embedded_default(dir.path()).storage;
+        let finding = |code| describe(&storage, code);
         fs::create_dir(&snap_dir).and_then(|()| fs::create_dir(dir.path().join("version-2.kept.1"))).expect("writable");
         Notice::RestoreReplaced(Zxid(0x2a)).store(&snap_dir);
         let text = finding(Code::RestoreReplaced).expect("it was stored");
