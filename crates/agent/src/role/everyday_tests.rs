@@ -67,6 +67,18 @@ fn a_switch_waits_for_a_long_write_a_backup_and_lag() {
 }
 
 #[test]
+fn a_backup_of_the_standby_is_ended_only_when_the_master_has_left() {
+    let mut pair = settled(LOSSLESS);
+    pair.world().databases[B].busy = Some("the applier is stopped".to_owned());
+    pair.world().databases[B].applies_up_to = Some(1);
+    assert!(pair.world().commit(A));
+    pair.run(S * 3);
+    assert!(calls(&pair, B, "catch_up").is_empty());
+    *pair.agent(A).is_leaving.lock() = true;
+    pair.until(is_master(B));
+}
+
+#[test]
 fn the_old_master_resumes_if_its_successor_dies_before_promotion() {
     let mut pair = settled(LOSSLESS);
     pair.world().ask(Action::Switch, B);

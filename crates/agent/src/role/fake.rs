@@ -398,6 +398,12 @@ impl Service for FakeService {
         Ok(self.probe_of(&world))
     }
 
+    fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {
+        let database = &mut self.enter("catch_up", call)?.databases[self.host];
+        database.applies_up_to.take_if(|_| database.busy.take().is_some());
+        Ok(())
+    }
+
     fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
         let guard_state = self.network.agents[self.host].guard_state().expect("the guard has orders before a promotion");
         assert!(guard_state.lease == lease && Some(guard_state.token) == call.token);

@@ -563,7 +563,7 @@ impl Planner<'_> {
         } else if self.divergence.is_some() {
             None
         } else if self.must_follow(now, probe) {
-            Some(Repair::Follow)
+            probe.follow_obstacle.is_none().then_some(Repair::Follow)
         } else {
             self.memory.followed_at.get_or_insert(now);
             None
@@ -616,7 +616,10 @@ impl Planner<'_> {
             _ => None,
         };
         self.backoff.take_if(|(until, _)| at.now >= *until);
-        let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| format!("{why}{}", probe.remark));
+        let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| {
+            let cause = probe.follow_obstacle.as_ref().filter(|_| matches!(why, Obstacle::NotReplicating(_)));
+            format!("{why}{}{}", probe.remark, cause.map(|cause| format!("; {cause}")).unwrap_or_default())
+        });
         match (self.divergence.clone(), self.backoff.clone()) {
             // Add no hint without an active master, because the hints recommend a rebuild from the master.
             (Some(what), _) if self.view.active().is_none() => self.set(Condition::Diverged, Some(&what)),
@@ -634,6 +637,14 @@ impl Planner<'_> {
         let turn_at = turn_at.filter(|_| !self.yields_first_term(at.now, probe));
         let is_wanted = accepts_loss || (self.report.is_ready() && turn_at.is_some_and(|turn| at.now >= turn));
         (step == Step::Claim && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
+    }
+
+    /// Whether the free role waits only for this standby to reach the last master's final position.
+    pub fn must_catch_up(&self, at: Situation, step: Step) -> bool {
+        let is_behind = matches!(succession::obstacle(self.role, &self.view, self.name, &self.report), Some(Obstacle::BeforeEnd(_)));
+        let is_successor = self.view.term.as_ref().is_some_and(|term| term.successor.as_deref() == Some(self.name));
+        let has_rival = self.view.candidates.iter().any(|(host, other)| host != self.name && other.is_ready());
+        step == Step::Claim && at.has_quorum() && is_behind && self.report.state == Condition::Standby && (is_successor || !has_rival)
     }
 
     /// Whether this replica should wait so that its replication source, whose address the application may use, becomes the first master.

@@ -156,7 +156,7 @@ impl<'a> Worker<'a> {
         let note_group = |group| candidacy.change(|state| state.hook = group);
         let progress = |text: &str| {
             let report = &mut candidacy.state.lock().report;
-            if report.state == Condition::Rebuilding {
+            if matches!(report.state, Condition::Rebuilding | Condition::Standby) {
                 report.reason = Some(one_line(text));
                 agent.wake_session();
             }
@@ -259,7 +259,12 @@ impl<'a> Worker<'a> {
         if has_holder && let Some(repair) = self.decide(|planner, state, at| planner.begin_repair(state, at.now, probe)) {
             return self.repair(repair);
         }
-        let Some(intent) = self.decide(|planner, state, at| planner.assess(state, at, step, probe)) else { return Ok(()) };
+        let Some(intent) = self.decide(|planner, state, at| planner.assess(state, at, step, probe)) else {
+            let must_catch_up = self.planner.must_catch_up(self.agent.situation(), step);
+            return if must_catch_up { self.call(|service, call| service.catch_up(call)) } else { Ok(()) };
+        };
+        // Replace the failure of an earlier attempt, so that `prepare` can report its progress.
+        self.decide(|planner, state, _| planner.publish(state));
         let prepared = self.call(|service, call| service.prepare(call, intent.accepts_loss))?;
         let since_ms = self.agent.unix_ms();
         self.decide(|planner, state, _| planner.claim(state, &intent, prepared, since_ms));

@@ -25,7 +25,7 @@ pub(crate) struct Call<'a> {
     pub cancelled: &'a dyn Fn() -> bool,
     /// Called with the process group of an operator-defined command (hook) before the command runs, and with `None` afterwards.
     pub note_group: &'a dyn Fn(Option<u32>),
-    /// Receives progress messages while the service's data is being replaced with a peer's.
+    /// Receives progress messages during a rebuild, and while a standby prepares for its promotion.
     pub progress: &'a dyn Fn(&str),
 }
 
@@ -50,6 +50,8 @@ pub(crate) enum Replication {
 pub(crate) struct Probe {
     pub position: Position,
     pub replication: Replication,
+    /// Why `follow` must not run now, for example because it would disturb a backup.
+    pub follow_obstacle: Option<String>,
     /// The last replication error and its remedy, formatted for appending to another message. Empty if there is no error.
     pub remark: String,
     /// A misconfiguration that an operator should fix, although the service works.
@@ -93,6 +95,10 @@ pub(crate) trait Service: Send {
     /// Prepares a standby for promotion. Returns the service's status, including the replication log position from which this host would
     /// start as master.
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String>;
+    /// Removes whatever keeps this standby from applying the transactions that it has received, because a promotion waits for them.
+    fn catch_up(&mut self, _call: &Call<'_>) -> Result<(), String> {
+        Ok(())
+    }
     fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String>;
     /// Whether the last `promote` failed so early that the service cannot have become master.
     fn has_stayed_off(&self) -> bool {

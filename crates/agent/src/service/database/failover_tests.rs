@@ -10,7 +10,7 @@ use crate::records::Term;
 use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::names::Address;
 use crate::role::rule::Lease;
-use crate::service::{Call, Service};
+use crate::service::{Call, Replication, Service};
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
 
@@ -36,7 +36,73 @@ fn a_standby_is_prepared_only_with_all_the_data_that_it_received() {
     ] {
         let mut host = Scripted::new("mariadb", &format!("position) row Gtid_IO_Pos=0-2-9 {status}"));
         check(host.database.prepare(&Call::PLAIN, accepts_loss), expected);
-        assert_eq!(host.ran(&["detach", "position", "end_sessions"]), ["detach", "position"]);
+        assert_eq!(host.ran(&["detach", "position", "end_sessions"])[..2], ["detach", "position"]);
+    }
+}
+
+/// A standby that has received one transaction more than it has applied.
+const BACKLOG: &str = "position=0-2-8 Gtid_IO_Pos=0-2-9 Master_Host=127.0.0.1 Master_Port=2 Using_Gtid=Slave_Pos";
+
+#[test]
+fn a_stopped_applier_is_started_before_a_promotion() {
+    for (receiver, statements) in [("Connecting", "start_applier"), ("No", "keep_relay_log start_applier")] {
+        for accepts_loss in [false, true] {
+            let applied = "position=0-2-9 Slave_SQL_Running=Yes";
+            let responses = format!("start_applier) now='{applied}';; position) row {BACKLOG} Slave_IO_Running={receiver} $now");
+            let mut host = Scripted::new("mariadb", &responses);
+            host.database.probe(&Call::PLAIN).unwrap();
+            check(host.database.prepare(&Call::PLAIN, accepts_loss), Ok("0-2-9"));
+            let ran = host.ran(&["end_sessions", "keep_relay_log", "start_applier", "detach"]);
+            assert_eq!(ran.join(" "), format!("end_sessions {statements} detach"));
+        }
+    }
+}
+
+#[test]
+fn a_paused_applier_is_reported_and_counts_as_replicating() {
+    let mut host = Scripted::new("mariadb", &format!("position) row {BACKLOG} Slave_IO_Running=Yes"));
+    let probe = host.database.probe(&Call::PLAIN).unwrap();
+    assert!(matches!(probe.replication, Replication::From(_)) && probe.follow_obstacle.is_some());
+    assert!(probe.busy.unwrap().contains("applier is stopped"));
+}
+
+#[test]
+fn a_backlog_is_discarded_only_if_the_master_can_send_it_again() {
+    for (responses, on_master, is_listed, expected, statements) in [
+        ("", "0-2-9", false, Ok(""), "follow"),
+        ("", "0-2-8", false, Err("master may lack"), ""),
+        ("", "0-2-9", true, Err("failover would still need"), ""),
+        (";; 2:login) fail 2003", "0-2-9", false, Err("keeping the relay log"), ""),
+        ("position=0-2-9", "0-2-8", true, Ok(""), "follow"),
+        ("Slave_IO_Running=Yes Last_SQL_Errno=1205", "0-2-9", false, Ok(""), "start_applier"),
+        ("Slave_IO_Running=Yes Last_SQL_Errno=1594", "0-2-9", false, Ok(""), "follow"),
+    ] {
+        let mut host = Scripted::new("mariadb", &format!("position) row {BACKLOG} {responses}"));
+        let mut term = host.term(on_master);
+        let probe = host.database.probe(&during(&term)).unwrap();
+        term.in_step.extend(is_listed.then(|| ("a".to_owned(), probe.instance)));
+        check(host.database.follow(&during(&term)), expected);
+        assert_eq!(host.ran(&["follow", "start_applier"]).join(" "), statements);
+    }
+}
+
+#[test]
+fn a_standby_keeps_its_instance_only_with_its_relay_log() {
+    let running = format!("position) row {BACKLOG} Slave_IO_Running=Yes Slave_SQL_Running=Yes receiver_thread=5 applier_thread=6");
+    for (change, is_kept) in [
+        ("applier_thread=7 instance=2", true),
+        ("receiver_thread=7", true),
+        ("Slave_IO_Running=No Slave_SQL_Running=No", true),
+        ("Slave_IO_Running=No applier_thread=7 Gtid_IO_Pos=0-2-8", false),
+        ("receiver_thread=7 applier_thread=8", false),
+        ("server_started=9", false),
+    ] {
+        let mut host = Scripted::new("mariadb", &running);
+        let before = host.database.probe(&Call::PLAIN).unwrap().instance;
+        host.respond(&format!("{running} {change}"));
+        // A restarted agent has only the file.
+        host.database.relay_log = None;
+        assert_eq!(host.database.probe(&Call::PLAIN).unwrap().instance == before, is_kept, "{change}");
     }
 }
 

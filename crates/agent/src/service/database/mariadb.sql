@@ -158,6 +158,13 @@ SELECT SUM(variable_name LIKE '%STATUS' AND variable_value = 'ON') AS synchronou
   MAX(IF(variable_name LIKE '%CLIENTS', variable_value, '')) AS acknowledgers
 FROM information_schema.global_status WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_CLIENTS');;
 
+-- [threads]
+-- With each probe. The relay log is intact as long as one of the two replication threads keeps running.
+SELECT MAX(IF(command = 'Slave_IO', id, 0)) AS receiver_thread, MAX(IF(command = 'Slave_SQL', id, 0)) AS applier_thread
+FROM information_schema.processlist;;
+SELECT UNIX_TIMESTAMP() - CAST(CAST(variable_value AS UNSIGNED) AS SIGNED) AS server_started
+FROM information_schema.global_status WHERE variable_name = 'UPTIME';;
+
 -- [copy_request]
 -- With each probe: whether a peer waits for a physical copy.
 SELECT @@event_scheduler AS scheduler_state, MAX(info) AS copy_request FROM information_schema.processlist
@@ -196,6 +203,10 @@ state IN ('Commit', 'Commit_implicit', 'Writing to binlog')
 -- [stop_applier]
 -- The receiver keeps running. If both threads were stopped, the next start would drop the relay log with its acknowledged transactions.
 STOP SLAVE SQL_THREAD;;
+
+-- [keep_relay_log]
+-- Before start_applier if both threads are stopped. With GTID positioning, which `follow` restores, the start would drop the relay log.
+CHANGE MASTER TO MASTER_USE_GTID = no, RELAY_LOG_FILE = '{file}', RELAY_LOG_POS = {offset};;
 
 -- [start_applier]
 START SLAVE SQL_THREAD;;

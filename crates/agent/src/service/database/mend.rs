@@ -234,11 +234,12 @@ impl Database {
             if !has_holder {
                 // Kill the client sessions, so that a backup's locks cannot delay the failover.
                 self.end_sessions(call);
-            } else if !self.status.text("locker").is_empty() {
-                return Err(format!("{}; the repair must wait for it", self.status.text("locker")));
+            } else if let Some(locker) = self.locker() {
+                return Err(format!("{locker}; the repair must wait for it"));
             }
+            let stays_paused = has_holder && self.is_applier_paused();
             let result = self.discard_binary_log(call);
-            result.and(self.start_applier())?;
+            result.and(if stays_paused { Ok(()) } else { self.resume_applier(&Call::PLAIN) })?;
         } else {
             self.inject(&errant, call)?;
         }
@@ -280,16 +281,6 @@ impl Database {
             self.query(&self.sql("proven", &[]), self.role.hook_timeout, &Call::PLAIN)?;
         }
         result.map(drop)
-    }
-
-    /// Starts the replication applier if the receiver thread is running. With both threads stopped, starting one would discard the relay
-    /// log. Only `follow` may do that, because it also reports the loss.
-    fn start_applier(&mut self) -> Result<(), String> {
-        self.status = self.read_status(&Call::PLAIN)?;
-        if !self.is_unfinished() && ["Yes", "Connecting", "Preparing"].contains(&self.status.text(self.dialect.receiver)) {
-            self.query(&self.sql("start_applier", &[]), self.role.timeout, &Call::PLAIN)?;
-        }
-        Ok(())
     }
 }
 

@@ -17,6 +17,7 @@ mod mend;
 mod peers;
 mod probe;
 mod process;
+mod relay;
 mod replication;
 mod seal;
 mod setup;
@@ -36,12 +37,10 @@ use super::{Call, Errant, Probe, Service};
 use crate::agent::{log, log_at};
 use crate::config::read_text;
 use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
-use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::names::Address;
 use crate::role::guard::GuardState;
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
-use crate::system::process::POLL;
 use adoption::Adoption;
 use client::{Client, QueryError, Row};
 use dialect::{Dialect, Sections};
@@ -85,6 +84,7 @@ pub(crate) struct Database {
     ticked_at: Moment,
     /// The server status that the last health check returned.
     status: Row,
+    relay_log: Option<relay::RelayLog>,
     audit: audit::Audit,
     /// The trial logins to the local database and to a peer.
     logins: [login::LoginTrial; 2],
@@ -122,6 +122,7 @@ impl Database {
             reading: ClockSample::default(),
             ticked_at: Moment(0),
             status: Row::default(),
+            relay_log: None,
             audit: audit::Audit::default(),
             logins: Default::default(),
             is_misconfigured: false,
@@ -380,28 +381,11 @@ impl Service for Database {
 
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
         self.require_no_unmanaged_master(call)?;
-        let deadline = Moment::now() + self.role.hook_timeout;
-        let mut evict_clients_at = Moment::now() + self.role.timeout / 6;
-        if self.busy().is_some() {
-            self.end_sessions(call);
-        }
-        self.query(&self.sql("detach", &[]), self.role.hook_timeout, call)?;
-        self.events.ask_again();
-        loop {
-            let probe = self.probe(call)?;
-            if self.is_unfinished() {
-                return Err(UNFINISHED_REBUILD.to_owned());
-            } else if probe.position.covers(&self.status.position(self.dialect.received)?) || (accepts_loss && !self.is_applying()) {
-                return Ok(probe);
-            } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {
-                return Err(format!("its relay log has not been fully applied{}", probe.remark));
-            } else if Moment::now() >= evict_clients_at {
-                // Kill the client sessions, because a reader's open transaction can keep replicated transactions from being applied.
-                self.end_sessions(call);
-                evict_clients_at = Moment::now() + self.role.timeout / 6;
-            }
-            std::thread::sleep(POLL);
-        }
+        self.drain_relay_log(call, accepts_loss)
+    }
+
+    fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {
+        self.unblock_applier(call)
     }
 
     fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
@@ -472,7 +456,7 @@ impl Service for Database {
     }
 
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String> {
-        self.follow_address(&self.holder(call)?, call)
+        self.redirect(call)
     }
 
     fn mend(&mut self, call: &Call<'_>, has_holder: bool) -> Result<String, String> {

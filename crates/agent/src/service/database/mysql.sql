@@ -140,6 +140,13 @@ SELECT SUM(variable_name LIKE '%status' AND variable_value = 'ON') AS synchronou
   MAX(IF(variable_name LIKE '%clients', variable_value, '')) AS acknowledgers
 FROM performance_schema.global_status WHERE variable_name IN ('Rpl_semi_sync_source_status', 'Rpl_semi_sync_source_clients');;
 
+-- [threads]
+-- With each probe. The relay log is intact as long as one of the two replication threads keeps running.
+SELECT UNIX_TIMESTAMP() - CAST(CAST(variable_value AS UNSIGNED) AS SIGNED) AS server_started,
+  (SELECT thread_id FROM performance_schema.replication_connection_status WHERE channel_name = '') AS receiver_thread,
+  (SELECT MIN(thread_id) FROM performance_schema.replication_applier_status_by_worker WHERE channel_name = '') AS applier_thread
+FROM performance_schema.global_status WHERE variable_name = 'Uptime';;
+
 -- [check]
 -- The recipe cannot work without the lines in `missing`. Without those in `weak`, a power cut can take rows that were acknowledged.
 SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_replica_updates, NULL, 'log-replica-updates=1'),
@@ -247,6 +254,9 @@ SELECT @@version AS version, @@server_id AS server_id, @@bind_address AS bind_ad
   COUNT(*) AS user_tables, IFNULL(SUM(data_length + index_length), 0) AS bytes,
   IFNULL(GROUP_CONCAT(IF(engine <> 'InnoDB', CONCAT(table_schema, '.', table_name), NULL) SEPARATOR ', '), '') AS uncopied
 FROM information_schema.tables WHERE table_schema NOT IN {own_schemas};;
+
+-- [start_applier]
+START REPLICA SQL_THREAD FOR CHANNEL '';;
 
 -- [detach]
 -- The agent then waits until the relay log is applied.

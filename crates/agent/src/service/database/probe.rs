@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::adoption::Adoption;
 use super::client::{QueryError, Row};
 use super::process::ServerProcess;
+use super::relay::APPLIER_PAUSED;
 use super::{Call, ClockSample, Database, copy};
 use crate::records::names::one_line;
 use crate::service::Probe;
@@ -59,6 +60,7 @@ impl Database {
         self.poll_audit(is_new, call);
         self.ensure_read_only_start();
         self.keep_tls(call);
+        let instance = self.relay_instance()?;
         let row = &self.status;
         Ok(Probe {
             position,
@@ -66,7 +68,8 @@ impl Database {
             remark: if call.token.is_some() { self.remark() } else { self.remark_advising("rebuild this host once there is a master") },
             warning: Some(self.warnings().join("; ")).filter(|text| !text.is_empty()),
             is_writable: Some(is_writable),
-            instance: reading.instance,
+            instance,
+            follow_obstacle: self.follow_obstacle(call)?,
             origin: row.number("server_id")?,
             is_synchronous: row.number("synchronous")? == 1,
             acknowledgers: if is_standby_stalled { 0 } else { row.number("acknowledgers")? },
@@ -78,7 +81,13 @@ impl Database {
 
     /// Describes a database session that delays a switchover, such as a backup or a long write.
     pub(super) fn busy(&self) -> Option<String> {
-        ["locker", "long_write"].into_iter().map(|column| self.status.text(column)).find(|text| !text.is_empty()).map(one_line)
+        let long_write = Some(self.status.text("long_write")).filter(|text| !text.is_empty());
+        self.is_applier_paused().then_some(APPLIER_PAUSED).or(self.locker()).or(long_write).map(one_line)
+    }
+
+    /// Describes a session that holds a backup's lock.
+    pub(super) fn locker(&self) -> Option<&str> {
+        Some(self.status.text("locker")).filter(|text| !text.is_empty())
     }
 
     fn check(&self) -> Result<(), String> {
@@ -97,8 +106,8 @@ impl Database {
 
     pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
         let was_connected = self.client.is_some();
-        let statements =
-            self.sql("position check events copy_request uptime persisted busy commits adopted", &[("instance", &fastrand::u32(1..))]);
+        let statements = self
+            .sql("position threads check events copy_request uptime persisted busy commits adopted", &[("instance", &fastrand::u32(1..))]);
         let began = Moment::now();
         self.query_typed(&statements, limit, call).or_else(|why| {
             // Retry once after a quick failure, because an operator may just have killed the agent's connection.

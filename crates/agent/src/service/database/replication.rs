@@ -27,11 +27,8 @@ impl Database {
         format!("(receiver {receiver}, applier {applier}{error}){remedy}")
     }
 
-    pub(super) fn is_applying(&self) -> bool {
-        self.status.text(self.dialect.applier) == "Yes"
-    }
-
-    pub(super) fn replication(&self) -> Replication {
+    /// Whether the receiver runs with the settings that the agent would give it.
+    pub(super) fn is_receiver_set_up(&self) -> bool {
         let row = &self.status;
         let (column, wanted) = self.dialect.uses_gtids;
         let has_tls = match &self.settings.tls {
@@ -39,11 +36,19 @@ impl Database {
             None => self.tls().is_none() || self.tls_of(row).is_some(),
         };
         let is_set_up = row.text(column) == wanted && (row.text("acknowledges") == "1") == self.role.lossless && has_tls;
-        match (row.text(self.dialect.receiver), is_set_up && self.is_applying()) {
-            ("Yes", true) => Replication::From(self.source()),
-            // Error 1045 (access denied) counts as stopped, so that the agent reconfigures replication and rereads `password_file`.
-            ("Connecting" | "Preparing", true) if row.text("Last_IO_Errno") != "1045" => Replication::Connecting(self.source()),
-            _ => Replication::Stopped,
+        // After error 1045 (access denied), the agent must reconfigure replication, which rereads `password_file`.
+        let is_refused = row.text(self.dialect.receiver) != "Yes" && row.text("Last_IO_Errno") == "1045";
+        is_set_up && self.is_receiving() && !is_refused
+    }
+
+    /// A standby whose applier is paused still receives every commit, and therefore counts as replicating.
+    pub(super) fn replication(&self) -> Replication {
+        if !self.is_receiver_set_up() || !(self.is_applying() || self.is_applier_paused()) {
+            Replication::Stopped
+        } else if self.status.text(self.dialect.receiver) == "Yes" {
+            Replication::From(self.source())
+        } else {
+            Replication::Connecting(self.source())
         }
     }
 
