@@ -65,9 +65,19 @@ impl OutgoingCopy {
         state.backup.iter().for_each(|backup| backup.signal(Signal::KILL));
     }
 
-    /// Briefly enlarges the send buffer, so that the backup can finish and release its locks without waiting for the network.
-    pub fn enlarge_buffer(&self) {
-        self.state.lock().urgent_until = Moment::now() + POLL * 5;
+    /// Briefly enlarges the send buffer, so that the backup can finish and release its locks without waiting for the network. From
+    /// `abort_at` on, ends the backup instead.
+    pub fn hurry(&self, abort_at: Moment) {
+        if Moment::now() >= abort_at {
+            self.abort("it blocked writes for too long");
+        } else {
+            self.state.lock().urgent_until = Moment::now() + POLL * 5;
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        let state = self.state.lock();
+        state.abort_reason.is_none() && state.backup.as_ref().is_some_and(|backup| !backup.has_ended())
     }
 
     fn has_room(&self) -> bool {
@@ -225,6 +235,17 @@ impl Database {
                 Err(why) => warn(format_args!("role {role}: cannot send a physical copy to port {port} of {host}: {why}")),
             }
         });
+    }
+
+    /// Keeps a copy for a peer from blocking the master's writes for long. Unlike an operator's backup, a copy can start at any time.
+    pub(super) fn limit_copy_lock(&mut self, call: &Call<'_>) -> Result<(), String> {
+        let Some(outgoing_copy) = self.outgoing_copy.clone() else { return Ok(()) };
+        let abort_at = Moment::now() + self.role.timeout / 5;
+        while outgoing_copy.is_running() && !(call.cancelled)() && self.is_write_locked(call)? {
+            outgoing_copy.hurry(abort_at);
+            std::thread::sleep(POLL);
+        }
+        Ok(())
     }
 
     /// Asks the agent on the source database's host for a backup, and waits until that agent connects to this host.

@@ -19,6 +19,7 @@ const RESULT_BYTES_MAX: usize = 16 << 20;
 const UNKNOWN_SCHEMA: u32 = 1049;
 const TABLE_ACCESS_DENIED: u32 = 1142;
 const UNKNOWN_TABLE: u32 = 1146;
+const LOCK_WAIT_TIMEOUT: u32 = 1205;
 /// Errors about the account, its password or its privileges, and syntax errors in custom statements.
 const MISCONFIGURATION_CODES: [u32; 16] = [1044, 1045, 1064, 1130, 1142, 1227, 1370, 1524, 1698, 1820, 1862, 2059, 2061, 3118, 3955, 4151];
 
@@ -95,6 +96,10 @@ impl QueryError {
     /// Whether the schema or the table does not exist.
     pub fn is_missing_object(&self) -> bool {
         matches!(self, Self::Sql { code: Some(UNKNOWN_SCHEMA | UNKNOWN_TABLE), .. })
+    }
+
+    pub fn is_lock_timeout(&self) -> bool {
+        matches!(self, Self::Sql { code: Some(LOCK_WAIT_TIMEOUT), .. })
     }
 
     /// Whether the account lacks a privilege on a table.

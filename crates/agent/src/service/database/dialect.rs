@@ -176,13 +176,23 @@ impl Sections {
         Ok(Self(all))
     }
 
-    /// Returns a warning for each custom section that the agent does not run.
+    /// Whether a custom event, written for version 0.6.0 or earlier, looks for renewals only in the table `lease`.
+    pub fn need_lease_table(&self) -> bool {
+        ["event", "watchdog"].into_iter().filter_map(|name| self.0.get(name)).any(|body| !body.contains("{renewed}"))
+    }
+
+    /// Returns warnings about custom sections that were written for an earlier version.
     pub fn warnings(&self) -> Vec<String> {
         let is_defined = |name: &str| self.0.get(name).is_some_and(|body| !body.is_empty());
         let is_included = |name: &str| self.0.values().any(|body| body.contains(&format!("{{{name}}}")));
         let remedy = "compare the file with `paddock agent hooks`, and move any SQL that you still need to another section";
         let unused = RETIRED.into_iter().filter(|name| is_defined(name) && !is_included(name));
-        unused.map(|name| format!("the agent no longer runs the section [{name}] of the statements file; {remedy}")).collect()
+        let unused = unused.map(|name| format!("the agent no longer runs the section [{name}] of the statements file; {remedy}"));
+        let renewal = self.sql("arm renew", &[]);
+        let writes_table = self.need_lease_table() || ["UPDATE lease", "INTO lease"].iter().any(|write| renewal.contains(write));
+        let outdated = "the statements file renews the lease in a table, so a backup's lock demotes the master; update its sections \
+                        [arm], [renew], [event] and [watchdog] from `paddock agent hooks`";
+        unused.chain(writes_table.then(|| outdated.to_owned())).collect()
     }
 
     /// Joins the blocks of SQL statements named in the space-separated list `names`, and fills in their placeholders. Names that are not
@@ -232,6 +242,7 @@ mod tests {
         for dialect in [&MARIADB, &MYSQL] {
             assert!(warnings(dialect, "-- [pause]\nDO 1;;")[0].contains("[pause]"));
             assert!(warnings(dialect, "-- [pause]\nDO 1;;\n-- [detach]\n{pause}").is_empty());
+            assert!(warnings(dialect, "-- [watchdog]\nDO {leased};;")[0].contains("a backup's lock"));
             assert!(warnings(dialect, &dialect.statements()).is_empty());
         }
     }

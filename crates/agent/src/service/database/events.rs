@@ -108,7 +108,11 @@ impl Database {
     pub(super) fn reconcile_events(&mut self, is_writable: bool, call: &Call<'_>) -> Result<(), QueryError> {
         let must_park = self.is_mariadb() && !is_writable && self.status.count("enabled_events") > 0;
         let limit = self.role.timeout / 6;
-        let result = if must_park {
+        let must_alter = must_park || (is_writable && self.status.count("parked_events") > 0);
+        let result = if must_alter && (self.locker().is_some() || self.is_write_locked(call)?) {
+            // Changing an event would wait for the backup that holds the lock.
+            Ok(())
+        } else if must_park {
             self.park_events(limit, call).map(drop)
         } else if self.status.count("parked_events") == 0 {
             Ok(())

@@ -67,6 +67,16 @@ fn a_paused_applier_is_reported_and_counts_as_replicating() {
 }
 
 #[test]
+fn a_locked_replication_status_is_reused_except_for_a_promotion() {
+    let mut host = Scripted::new("mysql", "position) row Replica_IO_Running=Yes Replica_SQL_Running=Yes");
+    host.database.probe(&Call::PLAIN).unwrap();
+    host.respond("status_locked) row status_locked=1;; position) fail 1205");
+    check(host.database.probe(&Call::PLAIN), Ok("locked the replication tables"));
+    check(host.database.prepare(&Call::PLAIN, false), Err("1205"));
+    assert_eq!(host.ran(&["end_sessions"]).len(), 1);
+}
+
+#[test]
 fn a_backlog_is_discarded_only_if_the_master_can_send_it_again() {
     for (responses, on_master, is_listed, expected, statements) in [
         ("", "0-2-9", false, Ok(""), "follow"),
@@ -159,8 +169,26 @@ fn a_server_becomes_writable_only_under_an_enforced_lease() {
 }
 
 #[test]
+fn a_renewal_writes_a_table_only_for_an_old_watchdog() {
+    for (is_old, status, statements) in
+        [(0, "", "extend"), (1, "", "extend store_lease watchdog"), (1, "locker=backup", "extend store_lease")]
+    {
+        let mut host = Scripted::new("mysql", &format!("extend) row has_old_watchdog={is_old}"));
+        host.database.status = row(status);
+        check(host.database.renew(&Call::PLAIN, lease(), true), Ok(""));
+        assert_eq!(host.ran(&["extend", "store_lease", "watchdog"]).join(" "), statements);
+    }
+}
+
+#[test]
 fn a_master_is_unhealthy_if_its_lease_event_stops() {
-    for (status, expected) in [("writable=1", Err("end_lease does not run")), ("writable=1 ticks=1", Ok("")), ("writable=0", Ok(""))] {
+    for (status, expected) in [
+        ("writable=1", Err("end_lease does not run")),
+        ("writable=1 ticks=1", Ok("")),
+        ("writable=0", Ok("")),
+        ("writable=1 locker=backup", Ok("")),
+        ("writable=1;; write_locked) row write_locked=1", Ok("")),
+    ] {
         let mut host = Scripted::new("mariadb", &format!("position) row scheduler_state=ON {status}"));
         host.database.reading.instance = 1;
         host.database.reading.at = host.database.ticked_at + PATIENCE * 2;

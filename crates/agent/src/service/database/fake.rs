@@ -71,6 +71,7 @@ impl Scripted {
         assert!(Command::new("sh").args(install).current_dir(path).status().unwrap().success());
         let section = |name: &str| match name {
             "inject" => "-- [inject]\ninject {gtid}\n".to_owned(),
+            "event" | "watchdog" => format!("-- [{name}]\n{name}\nDO {{renewed}}\n"),
             "pause" | "forget" => String::new(),
             _ => format!("-- [{name}]\n{name}\n"),
         };

@@ -26,7 +26,19 @@ SET sql_log_bin = 0;;
 -- From MariaDB 12 on, read_only is a word, and each word is 0 as a number.
 (CONCAT(@@read_only) IN ('0', 'OFF'))
 
+-- [lease_variable]
+@@global.init_slave
+
+-- [lease_thread]
+FROM information_schema.processlist WHERE id = CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 5), ' ', -1) AS SIGNED)
+
+-- [renewed]
+-- Whether the lease from `extend` is valid. The age of the scheduler's thread ends it when the clock runs slow.
+({has_lease} AND UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 4), ' ', -1) AS SIGNED)
+  AND NOT EXISTS (SELECT 1 {lease_thread} AND time_ms >= CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 6), ' ', -1) AS SIGNED)))
+
 -- [leased]
+-- Whether the lease from `store_lease` is valid.
 -- The count ends a lease when the clock runs slow, the clock when the machine was frozen.
 -- Both limits are absolute, so a renewal that arrives late gains nothing.
 EXISTS (SELECT 1 FROM lease WHERE ticks < until_tick AND UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < until_ms)
@@ -34,10 +46,11 @@ EXISTS (SELECT 1 FROM lease WHERE ticks < until_tick AND UNIX_TIMESTAMP(SYSDATE(
 -- [kill_clients]
 -- A commit that waits for a lost standby or a full disk holds up read_only, and must never be acknowledged.
 -- One thread waits for a whole group of commits. It is killed last, since its end lets the others through.
+-- For the same reason, sessions that wait for a lock are killed before the backup that holds it.
 FOR client IN (
   SELECT id FROM information_schema.processlist
   WHERE NOT db <=> 'paddock_agent' AND command NOT IN ('Binlog Dump', 'Daemon') AND user NOT IN ('system user', 'unauthenticated user')
-  ORDER BY IFNULL(state, '') LIKE 'Waiting for semi-sync ACK%'
+  ORDER BY IFNULL(state, '') LIKE 'Waiting for semi-sync ACK%', IFNULL(state, '') NOT LIKE 'Waiting for % lock'
 ) DO
   BEGIN
     DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
@@ -60,7 +73,32 @@ IF {writable} THEN {refuse_clients}; {kill_clients}; END IF;;
 
 -- [stop_events]
 -- read_only does not stop the events of an administrator. The agent parks them, and then starts the scheduler again.
-IF EXISTS (SELECT 1 FROM mysql.event WHERE db <> 'paddock_agent' AND status = 'ENABLED') THEN SET GLOBAL event_scheduler = OFF; END IF
+BEGIN NOT ATOMIC
+  SELECT HIGH_PRIORITY COUNT(*) INTO @enabled FROM mysql.event WHERE db <> 'paddock_agent' AND status = 'ENABLED';
+  IF @enabled THEN SET GLOBAL event_scheduler = OFF; END IF;
+END
+
+-- [events]
+-- With each probe. An event is parked if it is disabled only because this is no master.
+-- Without HIGH_PRIORITY, this would queue behind the scheduler while a dump has locked the table.
+SELECT HIGH_PRIORITY IFNULL(SUM(status = 'ENABLED'), 0) AS enabled_events, IFNULL(SUM(status LIKE '%SIDE_DISABLED'), 0) AS parked_events,
+  SUM(CRC32(CONCAT(HEX(db), '.', HEX(name), modified, status))) AS events_checksum
+FROM mysql.event WHERE db <> 'paddock_agent';;
+
+-- [server_identity]
+CRC32(CONCAT_WS(' ', HEX(@@hostname), @@port, HEX(@@datadir), @@global.server_id))
+
+-- [identify]
+-- With each probe.
+SELECT {server_identity} AS identity;;
+
+-- [write_locked]
+BEGIN NOT ATOMIC
+  DECLARE EXIT HANDLER FOR 1205 SELECT 1 AS write_locked;
+  DECLARE CONTINUE HANDLER FOR 1146 BEGIN END;
+  SET STATEMENT lock_wait_timeout = 0 FOR UPDATE lease SET id = id WHERE FALSE;
+  SET STATEMENT lock_wait_timeout = 0 FOR UPDATE mysql.event SET db = db WHERE FALSE;
+END;;
 
 -- [scheduler]
 SET GLOBAL event_scheduler = ON;;
@@ -69,14 +107,16 @@ SET GLOBAL event_scheduler = ON;;
 -- A restarted agent recreates the event. Without STARTS it would run at once, and the extra tick would shorten the lease by a second.
 CREATE OR REPLACE EVENT end_lease ON SCHEDULE EVERY 1 SECOND STARTS CURRENT_TIMESTAMP + INTERVAL 1 SECOND DO run: BEGIN
   DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
+-- Backups contain this event, which must do nothing on the server that restores them.
+  IF {server_identity} <> {identity} THEN LEAVE run; END IF;
   SET sql_log_bin = 0, lock_wait_timeout = 0;
   IF NOT {writable} THEN
 -- MariaDB 10.11.19 can crash if an event opens a MEMORY table while the server starts. A client shows that the start is over.
     IF (SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'MAX_USED_CONNECTIONS') = 0 THEN LEAVE run; END IF;
   END IF;
   UPDATE lease SET ticks = ticks + 1;
-  IF {writable} AND NOT {leased} AND GET_LOCK('paddock_agent_event', 0) THEN
-    WHILE {writable} AND NOT {leased} DO
+  IF {writable} AND NOT {renewed} AND NOT {leased} AND GET_LOCK('paddock_agent_event', 0) THEN
+    WHILE {writable} AND NOT {renewed} AND NOT {leased} DO
       {refuse_clients};
       {kill_clients};
       SET GLOBAL read_only = ON;
@@ -90,22 +130,31 @@ END;;
 -- [watchdog]
 -- Schedules, SLEEP and lock timeouts follow the wall clock, and stall when it is set back. This thread needs none of them: it waits for
 -- the lock of the agent's connection, which ends with the agent or by wait_timeout. It then spins until an agent is back or the lease is over.
+-- It opens no table until the server is read-only, so a backup cannot block it.
 SET GLOBAL event_scheduler = ON;;
+-- For custom sections that were written for version 0.6.0.
 ALTER TABLE lease ADD IF NOT EXISTS scheduler BIGINT INVISIBLE, ADD IF NOT EXISTS until_uptime_ms BIGINT INVISIBLE;;
 CREATE OR REPLACE EVENT watchdog ON SCHEDULE AT CURRENT_TIMESTAMP ON COMPLETION PRESERVE DO run: BEGIN
   DECLARE is_over BOOL DEFAULT FALSE;
   SET sql_log_bin = 0, lock_wait_timeout = 0, max_statement_time = 0;
-  IF (NOT {writable} AND IS_FREE_LOCK('paddock_agent_alive')) OR NOT GET_LOCK('paddock_agent_watchdog', 0) THEN LEAVE run; END IF;
-  WHILE NOT is_over DO
-    DO RELEASE_LOCK('paddock_agent_alive'), BENCHMARK(10000, MD5(RAND()));
-    IF GET_LOCK('paddock_agent_alive', 2) THEN BEGIN
-      DECLARE CONTINUE HANDLER FOR SQLEXCEPTION SET is_over = TRUE;
-      DECLARE CONTINUE HANDLER FOR 1205 BEGIN END;
-      SET is_over = NOT {writable} OR NOT EXISTS (
-        SELECT 1 FROM lease, information_schema.processlist AS thread WHERE thread.id = scheduler AND time_ms < until_uptime_ms
-      );
-    END; END IF;
-  END WHILE;
+  IF NOT {has_lease} OR (NOT {writable} AND IS_FREE_LOCK('paddock_agent_alive')) THEN LEAVE run; END IF;
+  IF NOT GET_LOCK('paddock_agent_watchdog_2', 0) THEN LEAVE run; END IF;
+-- The watchdog of version 0.6.0 holds only the following lock, and does not see renewals.
+  WHILE NOT GET_LOCK('paddock_agent_watchdog', 0) DO BEGIN
+    DECLARE predecessor BIGINT UNSIGNED DEFAULT IFNULL(IS_USED_LOCK('paddock_agent_watchdog'), 0);
+    DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+    KILL CONNECTION predecessor;
+    {admit_clients};
+  END; END WHILE;
+  WHILE NOT is_over DO BEGIN
+    DECLARE CONTINUE HANDLER FOR SQLEXCEPTION SET is_over = TRUE;
+    IF RELEASE_LOCK('paddock_agent_alive') THEN DO BENCHMARK(10000, MD5(RAND())); END IF;
+    IF GET_LOCK('paddock_agent_alive', 0.5) THEN
+      SET is_over = NOT {writable} OR NOT {renewed} OR NOT EXISTS (SELECT 1 {lease_thread});
+    ELSE
+      SET is_over = NOT {renewed};
+    END IF;
+  END; END WHILE;
   WHILE {writable} DO BEGIN
     DECLARE CONTINUE HANDLER FOR 1205 DO BENCHMARK(10000, MD5(RAND()));
     {refuse_clients};
@@ -115,7 +164,7 @@ CREATE OR REPLACE EVENT watchdog ON SCHEDULE AT CURRENT_TIMESTAMP ON COMPLETION 
   {admit_clients};
   {stop_events};
 -- Before the other lock, so that no agent relies on a watchdog that is ending.
-  DO RELEASE_LOCK('paddock_agent_watchdog');
+  DO RELEASE_LOCK('paddock_agent_watchdog'), RELEASE_LOCK('paddock_agent_watchdog_2');
 END;;
 FOR attempt IN 1..500 DO
   IF IS_FREE_LOCK('paddock_agent_watchdog') THEN DO SLEEP(0.004); END IF;
@@ -130,10 +179,7 @@ WHERE user = 'event_scheduler' AND command = 'Daemon' LIMIT 1;;
 -- Before each renew. Unless it gives `watched`, the agent starts the watchdog and repeats it.
 SET SESSION wait_timeout = {idle_seconds};;
 IF IF(IS_USED_LOCK('paddock_agent_alive') <=> CONNECTION_ID(), 1, GET_LOCK('paddock_agent_alive', 1)) THEN
-  IF IS_USED_LOCK('paddock_agent_watchdog') THEN
-    UPDATE lease SET scheduler = {scheduler}, until_uptime_ms = {until_uptime_ms} WHERE instance = {instance};
-    SELECT 1 AS watched;
-  END IF;
+  SELECT IS_USED_LOCK('paddock_agent_watchdog') OR IS_USED_LOCK('paddock_agent_watchdog_2') AS watched;
 END IF;;
 
 -- [disarm]
@@ -146,14 +192,19 @@ DO RELEASE_LOCK('paddock_agent_alive');;
 SHOW SLAVE STATUS;;
 
 -- [position]
-IF NOT EXISTS (SELECT 1 FROM lease) THEN INSERT INTO lease VALUES (1, {instance}, 0, 0, 0); END IF;;
+-- The key is random, because a dump that is being loaded may be about to insert its own row.
+IF NOT EXISTS (SELECT 1 FROM lease) THEN BEGIN
+  DECLARE EXIT HANDLER FOR 1205 BEGIN END;
+  SET STATEMENT lock_wait_timeout = 0 FOR INSERT INTO lease VALUES ({instance} DIV 2, {instance}, 0, 0, 0);
+END; END IF;;
 SHOW SLAVE STATUS;;
 SELECT CONCAT(@@gtid_binlog_state, ',', @@gtid_slave_pos) AS position, {writable} AS writable, @@server_id AS server_id,
-  instance, ticks, FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS clock_ms, @@datadir AS data_dir, @@log_bin_basename AS binlog,
+  IFNULL(instance, 0) AS instance, ticks,
+  FLOOR(UNIX_TIMESTAMP(SYSDATE(3)) * 1000) AS clock_ms, @@datadir AS data_dir, @@log_bin_basename AS binlog,
   EXISTS (SELECT 1 FROM unfinished_rebuild) AS unfinished_rebuild,
-  EXISTS (SELECT 1 FROM mysql.event WHERE db = 'paddock_agent' AND status = 'ENABLED') AS has_event,
   @@rpl_semi_sync_slave_enabled + 0 AS acknowledges, @@pid_file AS pid_file, @@log_bin_index AS binlog_index, @@gtid_slave_pos AS applied
-FROM lease;;
+FROM (SELECT 1) AS server LEFT JOIN lease ON TRUE LIMIT 1;;
+SELECT HIGH_PRIORITY COUNT(*) > 0 AS has_event FROM mysql.event WHERE db = 'paddock_agent' AND status = 'ENABLED';;
 SELECT SUM(variable_name LIKE '%STATUS' AND variable_value = 'ON') AS synchronous,
   MAX(IF(variable_name LIKE '%CLIENTS', variable_value, '')) AS acknowledgers
 FROM information_schema.global_status WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_CLIENTS');;
@@ -206,6 +257,11 @@ STOP SLAVE SQL_THREAD;;
 
 -- [keep_relay_log]
 -- Before start_applier if both threads are stopped. With GTID positioning, which `follow` restores, the start would drop the relay log.
+-- Parallel workers apply several domains out of order, so that no single offset is right.
+IF @@slave_parallel_threads > 0 AND LOCATE(',', '{received}') THEN
+  SIGNAL SQLSTATE '45000'
+    SET MESSAGE_TEXT = 'starting replication would discard the relay log; bring the master back, or run promote --accept-loss';
+END IF;;
 CHANGE MASTER TO MASTER_USE_GTID = no, RELAY_LOG_FILE = '{file}', RELAY_LOG_POS = {offset};;
 
 -- [start_applier]
@@ -295,11 +351,17 @@ SELECT @@version AS version, @@server_id AS server_id, @@gtid_domain_id AS domai
 FROM information_schema.tables WHERE table_schema NOT IN {own_schemas};;
 
 -- [detach]
--- The agent then waits until the relay log is applied.
+-- Before promote and follow. The agent then waits until the relay log is applied.
 STOP SLAVE IO_THREAD;;
 
--- [renew]
+-- [store_lease]
+-- Before promote. With each renewal only while an event that was written for version 0.6.0 runs.
 UPDATE lease SET until_tick = {until_tick}, until_ms = {until_ms} WHERE instance = {instance};;
+IF IS_USED_LOCK('paddock_agent_watchdog') THEN
+  UPDATE lease SET scheduler = {scheduler}, until_uptime_ms = {until_uptime_ms} WHERE instance = {instance};
+END IF;;
+
+-- [renew]
 -- With AFTER_SYNC no client sees a row before the standby has it.
 IF {synchronous} THEN
   SET GLOBAL rpl_semi_sync_master_timeout = 1000000000000, GLOBAL rpl_semi_sync_master_wait_no_slave = 1,
@@ -322,8 +384,8 @@ DO GET_LOCK('paddock_agent', 60);;
 SET @was_on = {writable} OR @@rpl_semi_sync_master_enabled;;
 SET GLOBAL read_only = ON;;
 {stop_events};;
-IF {leased} THEN UPDATE lease SET until_tick = 0; END IF;;
 IF @was_on THEN {kill_clients}; END IF;;
+IF {leased} THEN UPDATE lease SET until_tick = 0; END IF;;
 DO RELEASE_LOCK('paddock_agent');;
 
 -- [follow]

@@ -12,6 +12,7 @@ mod copy;
 mod dialect;
 mod dump;
 mod events;
+mod lease;
 mod login;
 mod mend;
 mod peers;
@@ -46,9 +47,6 @@ use client::{Client, QueryError, Row};
 use dialect::{Dialect, Sections};
 use process::ServerProcess;
 
-/// When the master's lease expires, a scheduled SQL event makes the server read-only. The event must run at least this long before the
-/// deadline at which the server is stopped by force.
-const EVENT_MARGIN: Duration = Duration::from_millis(100);
 /// How long `demote` waits for running commits before it kills their connections.
 const COMMIT_GRACE: Duration = Duration::from_millis(100);
 const REPLICATION_USER: &str = "paddock_replication";
@@ -82,6 +80,8 @@ pub(crate) struct Database {
     reading: ClockSample,
     /// When the agent last saw that MariaDB had run the scheduled event that enforces the lease. Each run increments a counter.
     ticked_at: Moment,
+    /// Whether that event must be recreated as soon as no lock prevents it.
+    is_event_due: bool,
     /// The server status that the last health check returned.
     status: Row,
     relay_log: Option<relay::RelayLog>,
@@ -121,6 +121,7 @@ impl Database {
             client: None,
             reading: ClockSample::default(),
             ticked_at: Moment(0),
+            is_event_due: false,
             status: Row::default(),
             relay_log: None,
             audit: audit::Audit::default(),
@@ -198,13 +199,8 @@ impl Database {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let abort_at = Moment::now() + self.role.timeout / 5;
         let cancelled = || {
-            // A backup that is being sent to a peer holds locks that can block this query. Abort the backup if the query waits too long,
-            // because the master's lease would otherwise expire.
-            match &self.outgoing_copy {
-                Some(outgoing_copy) if Moment::now() >= abort_at => outgoing_copy.abort("it blocked writes for too long"),
-                Some(outgoing_copy) => outgoing_copy.enlarge_buffer(),
-                None => {}
-            }
+            // Custom statements can wait for the locks of a backup that is being sent to a peer.
+            self.outgoing_copy.iter().for_each(|outgoing_copy| outgoing_copy.hurry(abort_at));
             (call.cancelled)()
         };
         let row = client.query(statements, limit, &cancelled)?;
@@ -289,7 +285,7 @@ impl Database {
     }
 }
 
-/// These methods make the database read-only, and store the deadline until which it may accept writes (the lease).
+/// These methods make the database read-only.
 impl Database {
     /// Makes the server read-only, killing clients that block the change. Calls `has_answered` whenever the server shows that it is alive.
     fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), QueryError> {
@@ -313,7 +309,7 @@ impl Database {
             }
         }
         // The `disarm` statements let clients connect again, so they must run only after the server is read-only.
-        client.query(&self.sql("disarm", &[]), self.role.timeout, is_over)?;
+        client.query(&self.sql("revoke disarm", &[]), self.role.timeout, is_over)?;
         self.client = Some(client);
         Ok(())
     }
@@ -337,42 +333,12 @@ impl Database {
     fn is_unfinished(&self) -> bool {
         self.status.text("unfinished_rebuild") == "1"
     }
-
-    fn write_lease(
-        &mut self,
-        lease: Lease,
-        is_synchronous: bool,
-        run: &dyn Fn(&mut Self, &str) -> Result<Row, String>,
-    ) -> Result<(), String> {
-        self.stuck_since = None;
-        let ClockSample { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
-        let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
-        let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
-        let until_tick = ticks + lease.fence_at().since(at + EVENT_MARGIN).as_secs();
-        let values: [(&str, &dyn ToString); 8] = [
-            ("idle_seconds", &idle_seconds),
-            ("scheduler", &scheduler),
-            ("until_uptime_ms", &until_uptime_ms),
-            ("until_tick", &until_tick),
-            ("from_ms", &clock_ms),
-            ("until_ms", &until_ms),
-            ("instance", &instance),
-            ("synchronous", &is_synchronous),
-        ];
-        for sections in ["arm renew", "watchdog arm"] {
-            let statements = self.sql(sections, &values);
-            if run(self, &statements)?.text("watched") == "1" {
-                return Ok(());
-            }
-        }
-        Err(format!("the event paddock_agent.watchdog does not run; see {}'s error log", self.dialect.product))
-    }
 }
 
 impl Service for Database {
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         let was_healthy = std::mem::take(&mut self.is_healthy);
-        let probe = self.examine(call);
+        let probe = self.examine(call, was_healthy);
         self.is_misconfigured = probe.as_ref().is_err_and(QueryError::is_misconfiguration);
         // A cancelled health check does not indicate that the server is unhealthy.
         self.is_healthy = probe.is_ok() || (was_healthy && (call.cancelled)());
@@ -392,7 +358,7 @@ impl Service for Database {
         self.may_be_writable = false;
         self.end_adoption()?;
         self.query_evicting_clients(&self.sql("unlock", &[]), call)?;
-        self.write_lease(lease, is_synchronous, &|this, statements| this.query_evicting_clients(statements, call))?;
+        self.write_lease(lease, is_synchronous, true, call)?;
         self.may_be_writable = true;
         self.ticked_at = Moment::now();
         let row = self.query(&self.sql("promote", &[]), self.role.hook_timeout, call)?;
@@ -404,7 +370,7 @@ impl Service for Database {
     }
 
     fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
-        let written = self.write_lease(lease, is_synchronous, &|this, statements| this.query(statements, this.role.timeout / 2, call));
+        let written = self.write_lease(lease, is_synchronous, false, call).and_then(|()| self.limit_copy_lock(call));
         self.is_healthy &= written.is_ok() || (call.cancelled)();
         written
     }

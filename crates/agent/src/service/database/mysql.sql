@@ -41,7 +41,9 @@ CREATE PROCEDURE stop_clients() IF NOT @@read_only THEN
   IF (SELECT variable_value FROM performance_schema.global_status WHERE variable_name = 'Rpl_semi_sync_source_wait_sessions') > 0 THEN
     SET GLOBAL offline_mode = ON;
     CALL kill_clients();
-    SET GLOBAL rpl_semi_sync_source_enabled = OFF;
+-- A server without the plugin could not restore a procedure that names the variable directly.
+    PREPARE release_commits FROM 'SET GLOBAL rpl_semi_sync_source_enabled = OFF';
+    EXECUTE release_commits;
   ELSE
     CALL kill_clients();
   END IF;
@@ -53,7 +55,8 @@ CREATE PROCEDURE promote() BEGIN
 END;;
 DROP PROCEDURE IF EXISTS demote;;
 CREATE PROCEDURE demote() BEGIN
-  DECLARE was_on BOOL DEFAULT NOT @@read_only OR @@rpl_semi_sync_source_enabled;
+  DECLARE was_on BOOL DEFAULT NOT @@read_only OR EXISTS (
+    SELECT 1 FROM performance_schema.global_variables WHERE variable_name = 'rpl_semi_sync_source_enabled' AND variable_value = 'ON');
   SET GLOBAL super_read_only = ON;
   IF was_on THEN CALL kill_clients(); END IF;
 END;;
@@ -77,30 +80,47 @@ SET sql_log_bin = 1;;
 GRANT REPLICATION SLAVE, REPLICATION CLIENT, BACKUP_ADMIN, SESSION_VARIABLES_ADMIN, SELECT, EVENT ON *.* TO paddock_replication@'{host}';;
 SET sql_log_bin = 0;;
 
+-- [lease_variable]
+@@global.init_replica
+
+-- [renewed]
+-- Whether the lease from `extend` is valid.
+({has_lease} AND UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 4), ' ', -1) AS SIGNED))
+
 -- [leased]
+-- Whether the lease from `store_lease` is valid.
 -- Both limits are absolute, so a renewal that arrives late gains nothing. A clock that is set back before the renewal ends the lease.
 EXISTS (SELECT 1 FROM lease WHERE UNIX_TIMESTAMP(SYSDATE(3)) * 1000 BETWEEN from_ms AND until_ms)
 
 -- [watchdog]
 -- Schedules, SLEEP and lock timeouts follow the wall clock, and stall when it is set back. So this thread also waits for the lock of the
 -- agent's connection, which ends with the agent or by wait_timeout. It then spins until an agent is back or the lease is over.
+-- It opens no table that a backup can lock.
 SET GLOBAL event_scheduler = ON;;
 DROP EVENT IF EXISTS watchdog;;
 CREATE EVENT watchdog ON SCHEDULE AT CURRENT_TIMESTAMP ON COMPLETION PRESERVE DO run: BEGIN
   DECLARE is_over BOOL DEFAULT FALSE;
   SET sql_log_bin = 0, lock_wait_timeout = 1, transaction_isolation = 'READ-COMMITTED';
-  IF NOT GET_LOCK('paddock_agent_watchdog', 0) THEN LEAVE run; END IF;
+  IF NOT {has_lease} OR NOT GET_LOCK('paddock_agent_watchdog_2', 0) THEN LEAVE run; END IF;
+-- The watchdog of version 0.6.0 holds only the following lock, and does not see renewals.
+  WHILE NOT GET_LOCK('paddock_agent_watchdog', 0) DO BEGIN
+    DECLARE predecessor BIGINT UNSIGNED DEFAULT IFNULL(IS_USED_LOCK('paddock_agent_watchdog'), 0);
+    DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+    KILL CONNECTION predecessor;
+    SET GLOBAL offline_mode = OFF;
+  END; END WHILE;
   WHILE NOT is_over DO BEGIN
     DECLARE CONTINUE HANDLER FOR SQLEXCEPTION SET is_over = TRUE;
     IF GET_LOCK('paddock_agent_alive', 1) THEN
-      SET is_over = @@super_read_only OR NOT {leased};
+      SET is_over = @@super_read_only OR NOT {renewed}
+        OR UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 3), ' ', -1) AS SIGNED);
       DO RELEASE_LOCK('paddock_agent_alive'), BENCHMARK(1000000, RAND());
     ELSE
-      SET is_over = NOT EXISTS (SELECT 1 FROM lease WHERE UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < until_ms);
+      SET is_over = NOT {renewed};
     END IF;
   END; END WHILE;
 -- Before the test of super_read_only, so that neither a promote nor an agent relies on a watchdog that is ending.
-  DO RELEASE_LOCK('paddock_agent_watchdog');
+  DO RELEASE_LOCK('paddock_agent_watchdog'), RELEASE_LOCK('paddock_agent_watchdog_2');
 -- super_read_only reads as on while another thread still waits to set it.
   WHILE NOT (@@super_read_only AND @@read_only) DO BEGIN
     DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
@@ -115,7 +135,7 @@ CALL await_watchdog();;
 -- Before each renew. Unless it gives `watched`, the agent starts the watchdog and repeats it.
 SET SESSION wait_timeout = {idle_seconds};;
 SELECT IF(IS_USED_LOCK('paddock_agent_alive') <=> CONNECTION_ID(), 1, GET_LOCK('paddock_agent_alive', 1))
-  AND IS_USED_LOCK('paddock_agent_watchdog') AS watched;;
+  AND (IS_USED_LOCK('paddock_agent_watchdog') OR IS_USED_LOCK('paddock_agent_watchdog_2')) AS watched;;
 
 -- [disarm]
 -- After demote.
@@ -125,6 +145,13 @@ DO RELEASE_LOCK('paddock_agent_alive');;
 
 -- [source]
 SHOW REPLICA STATUS FOR CHANNEL '';;
+
+-- [status_locked]
+-- Before each probe of a standby. While a dump has locked these tables, SHOW REPLICA STATUS would hang, and block the receiver too.
+SELECT @@read_only AND EXISTS (
+  SELECT 1 FROM performance_schema.metadata_locks
+  WHERE object_schema = 'mysql' AND object_name LIKE 'slave%info' AND lock_type = 'SHARED_READ_ONLY'
+) AS status_locked;;
 
 -- [position]
 SHOW REPLICA STATUS FOR CHANNEL '';;
@@ -181,6 +208,12 @@ WHERE lock_status = 'GRANTED' AND NOT processlist_db <=> 'paddock_agent' AND pro
   AND name = 'thread/sql/one_connection' AND (object_type IN ('BACKUP LOCK', 'GLOBAL') AND lock_type = 'SHARED'
     OR object_type = 'TABLE' AND lock_type IN ('SHARED_READ_ONLY', 'SHARED_NO_READ_WRITE'));;
 {long_write};;
+
+-- [events]
+-- With each probe. An event is parked if it is disabled only because this is no master.
+SELECT IFNULL(SUM(status = 'ENABLED'), 0) AS enabled_events, IFNULL(SUM(status LIKE '%SIDE_DISABLED'), 0) AS parked_events,
+  SUM(CRC32(CONCAT({event_key}, last_altered, status))) AS events_checksum
+FROM information_schema.events WHERE event_schema <> 'paddock_agent';;
 
 -- [committing]
 state = 'waiting for handler commit'
@@ -259,11 +292,14 @@ FROM information_schema.tables WHERE table_schema NOT IN {own_schemas};;
 START REPLICA SQL_THREAD FOR CHANNEL '';;
 
 -- [detach]
--- The agent then waits until the relay log is applied.
+-- Before promote and follow. The agent then waits until the relay log is applied.
 STOP REPLICA IO_THREAD FOR CHANNEL '';;
 
--- [renew]
+-- [store_lease]
+-- Before promote. With each renewal only while a watchdog that was written for version 0.6.0 runs.
 REPLACE INTO lease VALUES (1, {from_ms}, {until_ms});;
+
+-- [renew]
 -- With AFTER_SYNC no client sees a row before the standby has it.
 SET GLOBAL rpl_semi_sync_source_timeout = 4294967295, GLOBAL rpl_semi_sync_source_wait_no_replica = ON,
   GLOBAL rpl_semi_sync_source_wait_point = AFTER_SYNC, GLOBAL rpl_semi_sync_source_wait_for_replica_count = 1;;

@@ -12,16 +12,22 @@ use super::{Call, ClockSample, Database, copy};
 use crate::records::names::one_line;
 use crate::service::Probe;
 use crate::system::clock::Moment;
+use crate::system::process::POLL;
 
 /// With less free disk space than this, the database counts as failed, because commits are about to block.
 const FREE_BYTES_MIN: u64 = 1 << 20;
-const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
 
 impl Database {
-    pub(super) fn examine(&mut self, call: &Call<'_>) -> Result<Probe, QueryError> {
+    /// With `may_reuse_status`, the previous status stands in for one that a backup's lock makes unreadable.
+    pub(super) fn examine(&mut self, call: &Call<'_>, may_reuse_status: bool) -> Result<Probe, QueryError> {
         self.resume_swap(call)?;
         self.require_filled()?;
-        self.status = self.read_status(call)?;
+        let is_locked = may_reuse_status && self.is_status_locked(call)?;
+        if is_locked {
+            self.status.0.insert("locker".to_owned(), "a session has locked the replication tables".to_owned());
+        } else {
+            self.status = self.read_status(call)?;
+        }
         let row = &self.status;
         let reading = ClockSample {
             at: Moment::now(),
@@ -41,11 +47,8 @@ impl Database {
         }
         let is_adopted_writer = self.adoption == Adoption::LeftOn;
         let is_new = reading.instance != self.reading.instance;
-        if is_new && let Some(process) = self.server_process(&self.status) {
-            process.save(&self.process_file())?;
-        } else if is_new && ServerProcess::has_ended(&self.process_file()) {
-            // `fence` must not take the exit of an earlier process as proof that this server has stopped.
-            ServerProcess::forget(&self.process_file())?;
+        if is_new {
+            self.record_process()?;
         }
         let old = std::mem::replace(&mut self.reading, reading);
         if is_adopted_writer {
@@ -57,7 +60,9 @@ impl Database {
         }
         self.serve_copy_request();
         self.reconcile_events(is_writable, call)?;
-        self.poll_audit(is_new, call);
+        if !is_locked {
+            self.poll_audit(is_new, call);
+        }
         self.ensure_read_only_start();
         self.keep_tls(call);
         let instance = self.relay_instance()?;
@@ -77,6 +82,28 @@ impl Database {
             needs_copy: self.needs_copy(),
             is_adopted_writer,
         })
+    }
+
+    fn record_process(&self) -> Result<(), String> {
+        if let Some(process) = self.server_process(&self.status) {
+            process.save(&self.process_file())?;
+        } else if ServerProcess::has_ended(&self.process_file()) {
+            // `fence` must not take the exit of an earlier process as proof that this server has stopped.
+            ServerProcess::forget(&self.process_file())?;
+        }
+        Ok(())
+    }
+
+    fn is_status_locked(&mut self, call: &Call<'_>) -> Result<bool, QueryError> {
+        // The open connection proves that the server has not restarted since the previous status.
+        if self.is_mariadb() || self.client.is_none() || self.status.text("writable") != "0" || !self.is_receiving() {
+            return Ok(false);
+        }
+        match self.query_typed(&self.sql("status_locked", &[]), self.role.timeout / 2, call) {
+            Err(QueryError::TimedOut) => Err(QueryError::TimedOut),
+            // After any other error, `read_status` tries a new connection.
+            result => Ok(result.is_ok_and(|row| row.text("status_locked") == "1")),
+        }
     }
 
     /// Describes a database session that delays a switchover, such as a backup or a long write.
@@ -106,40 +133,21 @@ impl Database {
 
     pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
         let was_connected = self.client.is_some();
-        let statements = self
-            .sql("position threads check events copy_request uptime persisted busy commits adopted", &[("instance", &fastrand::u32(1..))]);
+        let statements = self.sql(
+            "position identify threads check events copy_request uptime persisted busy commits adopted",
+            &[("instance", &fastrand::u32(1..))],
+        );
         let began = Moment::now();
-        self.query_typed(&statements, limit, call).or_else(|why| {
-            // Retry once after a quick failure, because an operator may just have killed the agent's connection.
-            if was_connected && Moment::now() < began + limit / 3 && !(call.cancelled)() {
-                self.query_typed(&statements, limit, call)
-            } else {
-                Err(why)
+        let mut is_first = true;
+        loop {
+            let result = self.query_typed(&statements, limit, call);
+            // An operator may just have killed the agent's connection, and a dump that is being loaded briefly drops each table.
+            let may_pass = result.as_ref().is_err_and(|why| std::mem::take(&mut is_first) || why.is_missing_object());
+            if !may_pass || !was_connected || Moment::now() >= began + limit / 3 || (call.cancelled)() {
+                return result;
+            } else if result.is_err_and(|why| why.is_missing_object()) {
+                std::thread::sleep(POLL);
             }
-        })
-    }
-
-    /// Recreates the scheduled event that makes MariaDB read-only on lease expiry, whenever its next run may be too late: after the clock
-    /// was set back, after a restart, and after a rebuild copied the event from a host with a different clock. Fails on a master if the
-    /// event stops running.
-    fn ensure_lease_event(&mut self, old: ClockSample, is_writable: bool, call: &Call<'_>) -> Result<(), QueryError> {
-        let reading = self.reading;
-        let is_new = reading.instance != old.instance;
-        if is_new || reading.ticks != old.ticks || self.status.text("scheduler_state") != "ON" {
-            self.ticked_at = reading.at;
-        }
-        let silence = reading.at.since(self.ticked_at);
-        // `silence` is the time since the event was last seen to run. Ignore missed runs on a standby, because a standby has no lease to
-        // enforce, and a backup's locks may block the event there.
-        let is_late = is_writable && silence > EVENT_SILENCE_MAX;
-        if is_new || reading.clock_ms < old.clock_ms || is_late || self.status.text("has_event") != "1" {
-            self.query_typed(&self.sql("event", &[]), self.role.timeout / 2, call).inspect_err(|_| self.reading = old)?;
-        }
-        let was_silent = is_writable && old.at.since(self.ticked_at) > self.role.timeout;
-        if was_silent {
-            Err(QueryError::Failed("the event paddock_agent.end_lease does not run; see MariaDB's error log".to_owned()))
-        } else {
-            Ok(())
         }
     }
 }

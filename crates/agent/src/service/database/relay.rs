@@ -10,7 +10,7 @@ use super::dialect::escaped;
 use super::{Call, Database};
 use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::position::Position;
-use crate::service::{Probe, Service};
+use crate::service::Probe;
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
 use crate::system::slot::SharedFile;
@@ -140,7 +140,9 @@ impl Database {
         }
         let sections = if self.is_receiving() { "start_applier" } else { "keep_relay_log start_applier" };
         let file = escaped(self.status.text("Relay_Log_File"));
-        let statements = self.sql(sections, &[("file", &file), ("offset", &self.status.count("Relay_Log_Pos"))]);
+        let offset = self.status.count("Relay_Log_Pos");
+        let received = self.status.position(self.dialect.received)?;
+        let statements = self.sql(sections, &[("file", &file), ("offset", &offset), ("received", &received)]);
         self.query(&statements, self.role.hook_timeout, call).map(drop)
     }
 
@@ -163,7 +165,7 @@ impl Database {
         self.unblock_applier(call)?;
         self.query(&self.sql("detach", &[]), self.role.hook_timeout, call)?;
         self.events.ask_again();
-        let probe = self.probe(call)?;
+        let probe = self.examine(call, false)?;
         if self.has_backlog()? || self.is_unfinished() { self.apply_received(call, accepts_loss) } else { Ok(probe) }
     }
 
@@ -181,7 +183,7 @@ impl Database {
             self.log(format_args!("cannot apply the relay log: {why}"));
         }
         loop {
-            let probe = self.probe(call)?;
+            let probe = self.examine(call, false)?;
             if probe.position != applied {
                 applied = probe.position.clone();
                 advanced_at = Moment::now();

@@ -4,6 +4,22 @@
 -- [own_schemas]
 ('mysql', 'sys', 'information_schema', 'performance_schema', 'paddock_agent')
 
+-- [extend]
+-- With each renewal. A backup's lock blocks all tables, so the lease is a comment at the start of a variable that only replicas use.
+SET {lease_variable} = CONCAT('/* paddock_lease {from_ms} {until_ms} {scheduler} {until_uptime_ms} paddock_agent */', {without_lease});;
+SELECT IS_FREE_LOCK('paddock_agent_watchdog_2') AS has_old_watchdog;;
+
+-- [revoke]
+-- After demote.
+SET {lease_variable} = {without_lease};;
+
+-- [without_lease]
+SUBSTRING_INDEX(IFNULL({lease_variable}, ''), ' paddock_agent */', -1)
+
+-- [has_lease]
+-- Events must not contain the delimiters of a comment, because a dump encloses each event in one.
+(LOCATE('paddock_lease ', {lease_variable}) <=> 4)
+
 -- [replicas]
 SELECT GROUP_CONCAT(host) AS replicas FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%';;
 
@@ -37,12 +53,6 @@ WHERE state LIKE '%semi-sync ACK%'
 
 -- [event_key]
 LEFT(SHA2(CONCAT(HEX(event_schema), '.', HEX(event_name)), 256), 16)
-
--- [events]
--- With each probe. An event is parked if it is disabled only because this is no master.
-SELECT IFNULL(SUM(status = 'ENABLED'), 0) AS enabled_events, IFNULL(SUM(status LIKE '%SIDE_DISABLED'), 0) AS parked_events,
-  SUM(CRC32(CONCAT({event_key}, last_altered, status))) AS events_checksum
-FROM information_schema.events WHERE event_schema <> 'paddock_agent';;
 
 -- [disabled_events]
 -- The master is asked for them, since replication parks enabled and disabled events alike.

@@ -1,6 +1,6 @@
 //! Detects stalled commits by watching the server's process list and the size of its binary log.
 //!
-//! The agent's own periodic writes, which renew the lease, bypass the binary log and so do not reveal that the log's disk hangs. A logged
+//! The agent's own periodic statements, which renew the lease, bypass the binary log and do not reveal that the log's disk hangs. A logged
 //! heartbeat write would reveal it, but a master that failed before replicating its last heartbeat would have diverged from its successor.
 
 use std::fs;

@@ -120,7 +120,8 @@ impl Database {
             self.tls_exchange.published = Some(published_settings(answer)?);
             self.tls_exchange.problem = None;
         }
-        if self.tls_exchange.published != Some(self.encoded_tls()) && Moment::now() >= self.tls_exchange.retry_at {
+        if self.tls_exchange.published != Some(self.encoded_tls()) && self.locker().is_none() && Moment::now() >= self.tls_exchange.retry_at
+        {
             let update = self.tls_exchange.published.as_ref().map(|_| self.publish_tls_statement()).unwrap_or_default();
             // The update may wait for a backup. A demotion kills sessions outside the agent's schema, so this session cannot block it.
             let mut client = self.connect_without_schema(&[])?;
