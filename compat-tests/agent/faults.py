@@ -29,7 +29,7 @@ to = "db.txt"
 class Pair:
     """`mode` is "async", "lossless", or "auto", which is lossless and lets the hosts rebuild themselves."""
 
-    def __init__(self, network, kind, mode, database, fakes_time=False):
+    def __init__(self, network, kind, mode, database, fakes_time=False, tables=None):
         self.network, self.mode, self.named, self.excused, self.figures = network, mode, set(), [], {}
         self.lossless, self.acknowledged = mode != "async", 0
         network.start_ensemble(kind=kind)
@@ -43,7 +43,7 @@ class Pair:
                                         FAKETIME_DONT_FAKE_MONOTONIC="1", FAKETIME_FORCE_MONOTONIC_FIX="0", FAKETIME_DISABLE_SHM="1",
                                         NO_FAKE_STAT="1")
             host.start_server()
-        self.master.load(SHOP)
+        self.master.load(f"{SHOP}; {tables}" if tables else SHOP)
         for host in self.both:
             host.command("setup", "db")
             host.start_agent()

@@ -204,7 +204,7 @@ def interrupted(network: Network, kind: str) -> None:
 
 
 def locks_of_a_copy(network: Network) -> None:
-    """mariadb-backup blocks the master's lease. A slow link does not prolong that, and a backup that keeps its lock is ended."""
+    """mariadb-backup blocks the master's writes. A slow link does not prolong that, and a backup that keeps its lock is ended."""
     db1, db2 = servers(network, "mariadb")
     db1.environment["PATH"] = f"{db1.folder}:{db1.environment['PATH']}"
     db1.load(BALLAST.replace("LONGBLOB)", "LONGBLOB) ENGINE = MyISAM"))

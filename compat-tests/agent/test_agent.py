@@ -5,7 +5,23 @@ import os
 import pytest
 from testkit.deployment.programs import KINDS
 
-from . import bad_input, errant, everyday, faults, hooks, locks, logins, postgresql, procedures, recipes, setbacks, tutorial, upkeep
+from . import (
+    backups,
+    bad_input,
+    errant,
+    everyday,
+    faults,
+    hooks,
+    locks,
+    logins,
+    postgresql,
+    procedures,
+    recipes,
+    runbooks,
+    setbacks,
+    tutorial,
+    upkeep,
+)
 
 FAULTS = ("switch", "master_killed", "host_cut_off", "agent_killed", "leader_killed", "site_cut_off", "quorum_lost", "disk_full",
           "host_dies", "agent_stopped", "clock_set_back", "standby_killed", "host_frozen", "agent_and_guard_killed",
@@ -16,6 +32,7 @@ SETBACKS = ("ensemble_restored", "wiped_without_better_copy", "znodes_deleted", 
 # Every fourth fault befalls the ensemble's data.
 FAULTS = tuple(fault for at in range(8) for fault in (*FAULTS[3 * at:3 * at + 3], *SETBACKS[at:at + 1]))
 COUNT = int(os.environ.get("AGENT_FAULTS", "200"))
+SEED = int(os.environ.get("AGENT_SEED", "0"))
 MAIN = ("mariadb", "mysql-8.4")
 
 
@@ -106,6 +123,50 @@ def test_a_lock_on_java_servers_has_one_holder(network):
 ])
 def test_a_pair_survives_faults(network, database, kind, mode, names):
     faults.run(network, database, kind, mode, *names)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("database", MAIN)
+@pytest.mark.parametrize("role", ["master", "standby"])
+def test_backups_disturb_nothing(network, database, role):
+    steps = [(kind, host, "nothing") for kind, host in backups.kinds(database) if host == role]
+    backups.run(network, database, "lossless", *steps, ("snapshot_under_backup_lock", role, "agents_reloaded"))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("database", MAIN)
+def test_backups_of_the_standby_lose_no_row(network, database):
+    names = ("receiver_stopped_and_master_killed", "agent_shut_down", "slow_statement_and_master_killed", "host_dies")
+    steps = [("dump_with_stopped_applier", "standby", fault) for fault in names]
+    backups.run(network, database, "lossless", ("dump_stalled_in_system_tables", "standby", "master_killed"), *steps)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("database", MAIN)
+def test_backups_of_the_master_do_not_prevent_fencing(network, database):
+    names = ("host_cut_off", "agent_and_guard_killed", "stopped_and_clock_set_back")
+    backups.run(network, database, "lossless", *itertools.product(backups.SNAPSHOTS, ["master"], names))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("database", "part"), [*itertools.product(["mariadb"], range(10)), *itertools.product(["mysql-8.4"], range(4))])
+def test_backups_overlap_with_faults(network, database, part):
+    steps = backups.draw(database, SEED, FAULTS, 100)[10 * part:10 * part + 10]
+    backups.run(network, database, ("lossless", "auto")[part % 2], *steps)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("scenario", [runbooks.restore, runbooks.ensemble_outage])
+@pytest.mark.parametrize("database", MAIN)
+def test_the_runbook_works(network, database, scenario):
+    scenario(network, database)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("database", MAIN)
+@pytest.mark.parametrize("scenario", [runbooks.upgrade, runbooks.released_statements])
+def test_the_sql_of_a_released_agent_is_handled(network, database, scenario, previous):
+    scenario(network, database, previous)
 
 
 @pytest.mark.long
