@@ -180,6 +180,7 @@ class BackedUpPair(Pair):
                 assert "applier is stopped" in self.web.command("status") and self.standby.is_ready()
             backup.may_finish.set()
         assert result.result() or not is_harmless, "THE BACKUP HAS FAILED"
+        assert not result.result() or fault != "agent_shut_down", "THE FAILOVER HAS WAITED FOR THE BACKUP"
         if not result.result() and "applier" in kind and "applier is stopped" in backup.host.get("/state")[1]:
             backup.host.sql("START REPLICA SQL_THREAD", code=None)
         self.settle()

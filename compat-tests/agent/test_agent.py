@@ -138,7 +138,8 @@ def test_backups_disturb_nothing(network, database, role):
 def test_backups_of_the_standby_lose_no_row(network, database):
     names = ("receiver_stopped_and_master_killed", "agent_shut_down", "slow_statement_and_master_killed", "host_dies")
     steps = [("dump_with_stopped_applier", "standby", fault) for fault in names]
-    backups.run(network, database, "lossless", ("dump_stalled_in_system_tables", "standby", "master_killed"), *steps)
+    locking = [("dump_stalled_in_system_tables", "standby", "master_killed"), ("dump", "standby", "agent_shut_down")]
+    backups.run(network, database, "lossless", *locking, *steps)
 
 
 @pytest.mark.long

@@ -640,11 +640,13 @@ impl Planner<'_> {
     }
 
     /// Whether the free role waits only for this standby to reach the last master's final position.
-    pub fn must_catch_up(&self, at: Situation, step: Step) -> bool {
+    pub fn must_catch_up(&self, state: &State, at: Situation) -> bool {
         let is_behind = matches!(succession::obstacle(self.role, &self.view, self.name, &self.report), Some(Obstacle::BeforeEnd(_)));
         let is_successor = self.view.term.as_ref().is_some_and(|term| term.successor.as_deref() == Some(self.name));
         let has_rival = self.view.candidates.iter().any(|(host, other)| host != self.name && other.is_ready());
-        step == Step::Claim && at.has_quorum() && is_behind && self.report.state == Condition::Standby && (is_successor || !has_rival)
+        // In a switchover, the successor normally catches up at once, and its clients stay connected.
+        let is_late = state.machine.claim_at().is_some_and(|free| at.now >= free + self.role.timeout / 6);
+        is_late && at.has_quorum() && is_behind && self.report.state == Condition::Standby && (is_successor || !has_rival)
     }
 
     /// Whether this replica should wait so that its replication source, whose address the application may use, becomes the first master.

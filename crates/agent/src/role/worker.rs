@@ -260,7 +260,7 @@ impl<'a> Worker<'a> {
             return self.repair(repair);
         }
         let Some(intent) = self.decide(|planner, state, at| planner.assess(state, at, step, probe)) else {
-            let must_catch_up = self.planner.must_catch_up(self.agent.situation(), step);
+            let must_catch_up = self.decide(|planner, state, at| planner.must_catch_up(state, at));
             return if must_catch_up { self.call(|service, call| service.catch_up(call)) } else { Ok(()) };
         };
         // Replace the failure of an earlier attempt, so that `prepare` can report its progress.

@@ -35,7 +35,8 @@ FROM information_schema.processlist WHERE id = CAST(SUBSTRING_INDEX(SUBSTRING_IN
 -- [renewed]
 -- Whether the lease from `extend` is valid. The age of the scheduler's thread ends it when the clock runs slow.
 ({has_lease} AND UNIX_TIMESTAMP(SYSDATE(3)) * 1000 < CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 4), ' ', -1) AS SIGNED)
-  AND NOT EXISTS (SELECT 1 {lease_thread} AND time_ms >= CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 6), ' ', -1) AS SIGNED)))
+  AND NOT EXISTS (SELECT 1 {lease_thread}
+    AND time_ms >= CAST(SUBSTRING_INDEX(SUBSTRING_INDEX({lease_variable}, ' ', 6), ' ', -1) AS SIGNED)))
 
 -- [leased]
 -- Whether the lease from `store_lease` is valid.

@@ -338,7 +338,7 @@ impl Database {
 impl Service for Database {
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         let was_healthy = std::mem::take(&mut self.is_healthy);
-        let probe = self.examine(call, was_healthy);
+        let probe = self.examine(call, true);
         self.is_misconfigured = probe.as_ref().is_err_and(QueryError::is_misconfiguration);
         // A cancelled health check does not indicate that the server is unhealthy.
         self.is_healthy = probe.is_ok() || (was_healthy && (call.cancelled)());
@@ -351,6 +351,10 @@ impl Service for Database {
     }
 
     fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {
+        // A dump's table locks block the applier too, although `busy` does not show them.
+        if self.is_applying() && self.has_backlog()? {
+            self.end_sessions(call);
+        }
         self.unblock_applier(call)
     }
 

@@ -149,9 +149,11 @@ SHOW REPLICA STATUS FOR CHANNEL '';;
 -- [status_locked]
 -- Before each probe of a standby. While a dump has locked these tables, SHOW REPLICA STATUS would hang, and block the receiver too.
 SELECT @@read_only AND EXISTS (
-  SELECT 1 FROM performance_schema.metadata_locks
-  WHERE object_schema = 'mysql' AND object_name LIKE 'slave%info' AND lock_type = 'SHARED_READ_ONLY'
-) AS status_locked;;
+  SELECT 1 FROM performance_schema.metadata_locks JOIN performance_schema.threads ON thread_id = owner_thread_id
+  WHERE object_schema = 'mysql' AND object_name = 'slave_relay_log_info' AND name = 'thread/sql/one_connection'
+    AND thread_id IN (SELECT owner_thread_id FROM performance_schema.metadata_locks WHERE object_name = 'slave_worker_info')
+) AS status_locked, UNIX_TIMESTAMP() - CAST(CAST(variable_value AS UNSIGNED) AS SIGNED) AS server_started
+FROM performance_schema.global_status WHERE variable_name = 'Uptime';;
 
 -- [position]
 SHOW REPLICA STATUS FOR CHANNEL '';;

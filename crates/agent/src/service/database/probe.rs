@@ -22,11 +22,15 @@ impl Database {
     pub(super) fn examine(&mut self, call: &Call<'_>, may_reuse_status: bool) -> Result<Probe, QueryError> {
         self.resume_swap(call)?;
         self.require_filled()?;
-        let is_locked = may_reuse_status && self.is_status_locked(call)?;
+        let mut is_locked = may_reuse_status && self.is_status_locked(call)?;
+        if !is_locked {
+            match self.read_status(call) {
+                Err(QueryError::TimedOut) if may_reuse_status && self.is_status_locked(call)? => is_locked = true,
+                result => self.status = result?,
+            }
+        }
         if is_locked {
             self.status.0.insert("locker".to_owned(), "a session has locked the replication tables".to_owned());
-        } else {
-            self.status = self.read_status(call)?;
         }
         let row = &self.status;
         let reading = ClockSample {
@@ -95,14 +99,14 @@ impl Database {
     }
 
     fn is_status_locked(&mut self, call: &Call<'_>) -> Result<bool, QueryError> {
-        // The open connection proves that the server has not restarted since the previous status.
-        if self.is_mariadb() || self.client.is_none() || self.status.text("writable") != "0" || !self.is_receiving() {
+        if self.is_mariadb() || self.status.text("writable") != "0" || !self.is_receiving() {
             return Ok(false);
         }
+        let started = self.status.text("server_started").to_owned();
         match self.query_typed(&self.sql("status_locked", &[]), self.role.timeout / 2, call) {
             Err(QueryError::TimedOut) => Err(QueryError::TimedOut),
             // After any other error, `read_status` tries a new connection.
-            result => Ok(result.is_ok_and(|row| row.text("status_locked") == "1")),
+            result => Ok(result.is_ok_and(|row| row.text("status_locked") == "1" && row.text("server_started") == started)),
         }
     }
 

@@ -75,7 +75,7 @@ impl Database {
         self.is_receiving() && !self.is_applying() && self.status.count("Last_SQL_Errno") == 0
     }
 
-    fn has_backlog(&self) -> Result<bool, String> {
+    pub(super) fn has_backlog(&self) -> Result<bool, String> {
         Ok(!self.status.position("position")?.covers(&self.status.position(self.dialect.received)?))
     }
 
