@@ -10,7 +10,7 @@ use crate::records::Term;
 use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::names::Address;
 use crate::role::rule::Lease;
-use crate::service::{Call, Service};
+use crate::service::{Call, Replication, Service};
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
 
@@ -36,7 +36,83 @@ fn a_standby_is_prepared_only_with_all_the_data_that_it_received() {
     ] {
         let mut host = Scripted::new("mariadb", &format!("position) row Gtid_IO_Pos=0-2-9 {status}"));
         check(host.database.prepare(&Call::PLAIN, accepts_loss), expected);
-        assert_eq!(host.ran(&["detach", "position", "end_sessions"]), ["detach", "position"]);
+        assert_eq!(host.ran(&["detach", "position", "end_sessions"])[..2], ["detach", "position"]);
+    }
+}
+
+/// A standby that has received one transaction more than it has applied.
+const BACKLOG: &str = "position=0-2-8 Gtid_IO_Pos=0-2-9 Master_Host=127.0.0.1 Master_Port=2 Using_Gtid=Slave_Pos";
+
+#[test]
+fn a_stopped_applier_is_started_before_a_promotion() {
+    for (receiver, statements) in [("Connecting", "start_applier"), ("No", "keep_relay_log start_applier")] {
+        for accepts_loss in [false, true] {
+            let applied = "position=0-2-9 Slave_SQL_Running=Yes";
+            let responses = format!("start_applier) now='{applied}';; position) row {BACKLOG} Slave_IO_Running={receiver} $now");
+            let mut host = Scripted::new("mariadb", &responses);
+            host.database.probe(&Call::PLAIN).unwrap();
+            check(host.database.prepare(&Call::PLAIN, accepts_loss), Ok("0-2-9"));
+            let ran = host.ran(&["end_sessions", "keep_relay_log", "start_applier", "detach"]);
+            assert_eq!(ran.join(" "), format!("end_sessions {statements} detach"));
+        }
+    }
+}
+
+#[test]
+fn a_paused_applier_is_reported_and_counts_as_replicating() {
+    let mut host = Scripted::new("mariadb", &format!("position) row {BACKLOG} Slave_IO_Running=Yes"));
+    let probe = host.database.probe(&Call::PLAIN).unwrap();
+    assert!(matches!(probe.replication, Replication::From(_)) && probe.follow_obstacle.is_some());
+    assert!(probe.busy.unwrap().contains("applier is stopped"));
+}
+
+#[test]
+fn a_locked_replication_status_is_reused_except_for_a_promotion() {
+    let mut host = Scripted::new("mysql", "position) row Replica_IO_Running=Yes Replica_SQL_Running=Yes");
+    host.database.probe(&Call::PLAIN).unwrap();
+    host.respond("status_locked) row status_locked=1;; position) fail 1205");
+    check(host.database.probe(&Call::PLAIN), Ok("locked the replication tables"));
+    check(host.database.prepare(&Call::PLAIN, false), Err("1205"));
+    assert_eq!(host.ran(&["end_sessions"]).len(), 1);
+}
+
+#[test]
+fn a_backlog_is_discarded_only_if_the_master_can_send_it_again() {
+    for (responses, on_master, is_listed, expected, statements) in [
+        ("", "0-2-9", false, Ok(""), "follow"),
+        ("", "0-2-8", false, Err("master may lack"), ""),
+        ("", "0-2-9", true, Err("failover would still need"), ""),
+        (";; 2:login) fail 2003", "0-2-9", false, Err("keeping the relay log"), ""),
+        ("position=0-2-9", "0-2-8", true, Ok(""), "follow"),
+        ("Slave_IO_Running=Yes Last_SQL_Errno=1205", "0-2-9", false, Ok(""), "start_applier"),
+        ("Slave_IO_Running=Yes Last_SQL_Errno=1594", "0-2-9", false, Ok(""), "follow"),
+    ] {
+        let mut host = Scripted::new("mariadb", &format!("position) row {BACKLOG} {responses}"));
+        let mut term = host.term(on_master);
+        let probe = host.database.probe(&during(&term)).unwrap();
+        term.in_step.extend(is_listed.then(|| ("a".to_owned(), probe.instance)));
+        check(host.database.follow(&during(&term)), expected);
+        assert_eq!(host.ran(&["follow", "start_applier"]).join(" "), statements);
+    }
+}
+
+#[test]
+fn a_standby_keeps_its_instance_only_with_its_relay_log() {
+    let running = format!("position) row {BACKLOG} Slave_IO_Running=Yes Slave_SQL_Running=Yes receiver_thread=5 applier_thread=6");
+    for (change, is_kept) in [
+        ("applier_thread=7 instance=2", true),
+        ("receiver_thread=7", true),
+        ("Slave_IO_Running=No Slave_SQL_Running=No", true),
+        ("Slave_IO_Running=No applier_thread=7 Gtid_IO_Pos=0-2-8", false),
+        ("receiver_thread=7 applier_thread=8", false),
+        ("server_started=9", false),
+    ] {
+        let mut host = Scripted::new("mariadb", &running);
+        let before = host.database.probe(&Call::PLAIN).unwrap().instance;
+        host.respond(&format!("{running} {change}"));
+        // A restarted agent has only the file.
+        host.database.relay_log = None;
+        assert_eq!(host.database.probe(&Call::PLAIN).unwrap().instance == before, is_kept, "{change}");
     }
 }
 
@@ -93,8 +169,26 @@ fn a_server_becomes_writable_only_under_an_enforced_lease() {
 }
 
 #[test]
+fn a_renewal_writes_a_table_only_for_an_old_watchdog() {
+    for (is_old, status, statements) in
+        [(0, "", "extend"), (1, "", "extend store_lease watchdog"), (1, "locker=backup", "extend store_lease")]
+    {
+        let mut host = Scripted::new("mysql", &format!("extend) row has_old_watchdog={is_old}"));
+        host.database.status = row(status);
+        check(host.database.renew(&Call::PLAIN, lease(), true), Ok(""));
+        assert_eq!(host.ran(&["extend", "store_lease", "watchdog"]).join(" "), statements);
+    }
+}
+
+#[test]
 fn a_master_is_unhealthy_if_its_lease_event_stops() {
-    for (status, expected) in [("writable=1", Err("end_lease does not run")), ("writable=1 ticks=1", Ok("")), ("writable=0", Ok(""))] {
+    for (status, expected) in [
+        ("writable=1", Err("end_lease does not run")),
+        ("writable=1 ticks=1", Ok("")),
+        ("writable=0", Ok("")),
+        ("writable=1 locker=backup", Ok("")),
+        ("writable=1;; write_locked) row write_locked=1", Ok("")),
+    ] {
         let mut host = Scripted::new("mariadb", &format!("position) row scheduler_state=ON {status}"));
         host.database.reading.instance = 1;
         host.database.reading.at = host.database.ticked_at + PATIENCE * 2;

@@ -12,11 +12,13 @@ mod copy;
 mod dialect;
 mod dump;
 mod events;
+mod lease;
 mod login;
 mod mend;
 mod peers;
 mod probe;
 mod process;
+mod relay;
 mod replication;
 mod seal;
 mod setup;
@@ -36,20 +38,15 @@ use super::{Call, Errant, Probe, Service};
 use crate::agent::{log, log_at};
 use crate::config::read_text;
 use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
-use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::names::Address;
 use crate::role::guard::GuardState;
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
-use crate::system::process::POLL;
 use adoption::Adoption;
 use client::{Client, QueryError, Row};
 use dialect::{Dialect, Sections};
 use process::ServerProcess;
 
-/// When the master's lease expires, a scheduled SQL event makes the server read-only. The event must run at least this long before the
-/// deadline at which the server is stopped by force.
-const EVENT_MARGIN: Duration = Duration::from_millis(100);
 /// How long `demote` waits for running commits before it kills their connections.
 const COMMIT_GRACE: Duration = Duration::from_millis(100);
 const REPLICATION_USER: &str = "paddock_replication";
@@ -83,8 +80,11 @@ pub(crate) struct Database {
     reading: ClockSample,
     /// When the agent last saw that MariaDB had run the scheduled event that enforces the lease. Each run increments a counter.
     ticked_at: Moment,
+    /// Whether that event must be recreated as soon as no lock prevents it.
+    is_event_due: bool,
     /// The server status that the last health check returned.
     status: Row,
+    relay_log: Option<relay::RelayLog>,
     audit: audit::Audit,
     /// The trial logins to the local database and to a peer.
     logins: [login::LoginTrial; 2],
@@ -121,7 +121,9 @@ impl Database {
             client: None,
             reading: ClockSample::default(),
             ticked_at: Moment(0),
+            is_event_due: false,
             status: Row::default(),
+            relay_log: None,
             audit: audit::Audit::default(),
             logins: Default::default(),
             is_misconfigured: false,
@@ -197,13 +199,8 @@ impl Database {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let abort_at = Moment::now() + self.role.timeout / 5;
         let cancelled = || {
-            // A backup that is being sent to a peer holds locks that can block this query. Abort the backup if the query waits too long,
-            // because the master's lease would otherwise expire.
-            match &self.outgoing_copy {
-                Some(outgoing_copy) if Moment::now() >= abort_at => outgoing_copy.abort("it blocked writes for too long"),
-                Some(outgoing_copy) => outgoing_copy.enlarge_buffer(),
-                None => {}
-            }
+            // Custom statements can wait for the locks of a backup that is being sent to a peer.
+            self.outgoing_copy.iter().for_each(|outgoing_copy| outgoing_copy.hurry(abort_at));
             (call.cancelled)()
         };
         let row = client.query(statements, limit, &cancelled)?;
@@ -288,7 +285,7 @@ impl Database {
     }
 }
 
-/// These methods make the database read-only, and store the deadline until which it may accept writes (the lease).
+/// These methods make the database read-only.
 impl Database {
     /// Makes the server read-only, killing clients that block the change. Calls `has_answered` whenever the server shows that it is alive.
     fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), QueryError> {
@@ -312,7 +309,7 @@ impl Database {
             }
         }
         // The `disarm` statements let clients connect again, so they must run only after the server is read-only.
-        client.query(&self.sql("disarm", &[]), self.role.timeout, is_over)?;
+        client.query(&self.sql("revoke disarm", &[]), self.role.timeout, is_over)?;
         self.client = Some(client);
         Ok(())
     }
@@ -336,42 +333,12 @@ impl Database {
     fn is_unfinished(&self) -> bool {
         self.status.text("unfinished_rebuild") == "1"
     }
-
-    fn write_lease(
-        &mut self,
-        lease: Lease,
-        is_synchronous: bool,
-        run: &dyn Fn(&mut Self, &str) -> Result<Row, String>,
-    ) -> Result<(), String> {
-        self.stuck_since = None;
-        let ClockSample { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
-        let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
-        let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);
-        let until_tick = ticks + lease.fence_at().since(at + EVENT_MARGIN).as_secs();
-        let values: [(&str, &dyn ToString); 8] = [
-            ("idle_seconds", &idle_seconds),
-            ("scheduler", &scheduler),
-            ("until_uptime_ms", &until_uptime_ms),
-            ("until_tick", &until_tick),
-            ("from_ms", &clock_ms),
-            ("until_ms", &until_ms),
-            ("instance", &instance),
-            ("synchronous", &is_synchronous),
-        ];
-        for sections in ["arm renew", "watchdog arm"] {
-            let statements = self.sql(sections, &values);
-            if run(self, &statements)?.text("watched") == "1" {
-                return Ok(());
-            }
-        }
-        Err(format!("the event paddock_agent.watchdog does not run; see {}'s error log", self.dialect.product))
-    }
 }
 
 impl Service for Database {
     fn probe(&mut self, call: &Call<'_>) -> Result<Probe, String> {
         let was_healthy = std::mem::take(&mut self.is_healthy);
-        let probe = self.examine(call);
+        let probe = self.examine(call, true);
         self.is_misconfigured = probe.as_ref().is_err_and(QueryError::is_misconfiguration);
         // A cancelled health check does not indicate that the server is unhealthy.
         self.is_healthy = probe.is_ok() || (was_healthy && (call.cancelled)());
@@ -380,35 +347,22 @@ impl Service for Database {
 
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
         self.require_no_unmanaged_master(call)?;
-        let deadline = Moment::now() + self.role.hook_timeout;
-        let mut evict_clients_at = Moment::now() + self.role.timeout / 6;
-        if self.busy().is_some() {
+        self.drain_relay_log(call, accepts_loss)
+    }
+
+    fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {
+        // A dump's table locks block the applier too, although `busy` does not show them.
+        if self.is_applying() && self.has_backlog()? {
             self.end_sessions(call);
         }
-        self.query(&self.sql("detach", &[]), self.role.hook_timeout, call)?;
-        self.events.ask_again();
-        loop {
-            let probe = self.probe(call)?;
-            if self.is_unfinished() {
-                return Err(UNFINISHED_REBUILD.to_owned());
-            } else if probe.position.covers(&self.status.position(self.dialect.received)?) || (accepts_loss && !self.is_applying()) {
-                return Ok(probe);
-            } else if !self.is_applying() || Moment::now() >= deadline || (call.cancelled)() {
-                return Err(format!("its relay log has not been fully applied{}", probe.remark));
-            } else if Moment::now() >= evict_clients_at {
-                // Kill the client sessions, because a reader's open transaction can keep replicated transactions from being applied.
-                self.end_sessions(call);
-                evict_clients_at = Moment::now() + self.role.timeout / 6;
-            }
-            std::thread::sleep(POLL);
-        }
+        self.unblock_applier(call)
     }
 
     fn promote(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
         self.may_be_writable = false;
         self.end_adoption()?;
         self.query_evicting_clients(&self.sql("unlock", &[]), call)?;
-        self.write_lease(lease, is_synchronous, &|this, statements| this.query_evicting_clients(statements, call))?;
+        self.write_lease(lease, is_synchronous, true, call)?;
         self.may_be_writable = true;
         self.ticked_at = Moment::now();
         let row = self.query(&self.sql("promote", &[]), self.role.hook_timeout, call)?;
@@ -420,7 +374,7 @@ impl Service for Database {
     }
 
     fn renew(&mut self, call: &Call<'_>, lease: Lease, is_synchronous: bool) -> Result<(), String> {
-        let written = self.write_lease(lease, is_synchronous, &|this, statements| this.query(statements, this.role.timeout / 2, call));
+        let written = self.write_lease(lease, is_synchronous, false, call).and_then(|()| self.limit_copy_lock(call));
         self.is_healthy &= written.is_ok() || (call.cancelled)();
         written
     }
@@ -472,7 +426,7 @@ impl Service for Database {
     }
 
     fn follow(&mut self, call: &Call<'_>) -> Result<(), String> {
-        self.follow_address(&self.holder(call)?, call)
+        self.redirect(call)
     }
 
     fn mend(&mut self, call: &Call<'_>, has_holder: bool) -> Result<String, String> {
