@@ -31,7 +31,7 @@ use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, ACCEPTED_COPY_NAME, RESTORE_DIR, VERSION_DIR, WAITING_NAME, noted_log_dir};
 use crate::storage::{
-    FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
+    FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, last_marked, list_logs, loss_record,
     restore_record, umask_for_copy,
 };
 use crate::times;
@@ -365,10 +365,19 @@ fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     };
     let option = if keeps_sessions { "--keep-sessions".to_owned() } else { format!("--to-zxid {last}") };
     let mut notes = vec![sessions.to_owned()];
+    if keeps_sessions && let Some((end, dir)) = end_of_old_data(target).filter(|(end, _)| *end > last) {
+        notes.push(format!(
+            "WARNING: the backup is outdated, because {} reaches transaction {end}. With --keep-sessions, a lock can get two holders, and \
+             other members can discard later writes without a copy. Restore again without that option",
+            dir.display()
+        ));
+    }
     if target.member_count > 0 {
+        let outcome =
+            if keeps_sessions { "Start no member with other data" } else { "Intact members replace a restore that no majority has" };
         notes.push(format!(
             "this server is one of {} members: restore the same backup with {option} on every other member, and then start \
-             them. Intact members replace a restore that no majority has: see docs/operating/backup.md",
+             them. {outcome}: see docs/operating/backup.md",
             target.member_count
         ));
         if !target.data_dir.join("myid").exists() {
@@ -383,6 +392,11 @@ fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     }
     notes.push("take a backup once the servers run, so that a later restore does not return to the replaced data".to_owned());
     notes
+}
+
+/// The last txn that Paddock has logged in the data that was moved aside, and the directory with that txn.
+fn end_of_old_data(target: &DataPaths) -> Option<(Zxid, PathBuf)> {
+    old_data(&target.data_log_dir).filter_map(|dir| Some((last_marked(&RealFileSystem, &dir).ok()??, dir))).max()
 }
 
 /// The separate log directory of the data that was moved aside, if it still has logs and the command was not told about it.

@@ -492,6 +492,20 @@ fn a_backup_of_restored_data_warns_unless_the_sessions_were_kept() {
 }
 
 #[test]
+fn keeping_the_sessions_warns_if_the_old_data_is_newer_than_the_backup() {
+    for has_run_since in [false, true] {
+        let place = Place::new(3);
+        place.back_up(None).expect("an intact source");
+        if has_run_since {
+            place.append(4, 6);
+        }
+        fs::rename(place.path("data/version-2"), place.path("data/version-2.before")).expect("movable");
+        let notes = restore::restore(&place.parse("@backups --data-dir @data --keep-sessions")).expect("restored").notes;
+        assert_eq!(notes.concat().contains("the backup is outdated"), has_run_since, "{notes:?}");
+    }
+}
+
+#[test]
 fn a_configuration_file_names_a_restore_target_and_a_history() {
     let place = Place::new(3);
     place.back_up(None).expect("an intact source");
