@@ -18,10 +18,13 @@ static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 pub fn handle(signals: &[Signal], handler: Box<dyn Fn(Signal) + Send>) -> io::Result<()> {
     let mut signals =
         Signals::new(signals.iter().filter(|signal| **signal != Signal::HUP || !ignores_hangup()).map(|signal| signal.as_raw()))?;
-    let record = |signal: &Signal| _ = IS_INTERRUPTED.fetch_or(*signal == Signal::INT, Ordering::SeqCst);
+    let handle = move |signal: Signal| {
+        IS_INTERRUPTED.fetch_or(signal == Signal::INT, Ordering::SeqCst);
+        handler(signal);
+    };
     thread::Builder::new()
         .name("signals".to_owned())
-        .spawn(move || signals.forever().filter_map(Signal::from_named_raw).inspect(record).for_each(handler))
+        .spawn(move || signals.forever().filter_map(Signal::from_named_raw).for_each(handle))
         .map(drop)
 }
 
