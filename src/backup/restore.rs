@@ -70,6 +70,9 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
         None => from_backups(source, limit)?,
     };
     let summary = state.summary();
+    if arguments.keep_sessions {
+        check_complete(&target, summary.last)?;
+    }
     let new = (!arguments.keep_sessions).then(|| NewEpoch::choose(&backup, of_backup, &target, now_ms()));
     let epoch = new.as_ref().map_or(of_backup, |new| new.epoch);
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
@@ -365,13 +368,6 @@ fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     };
     let option = if keeps_sessions { "--keep-sessions".to_owned() } else { format!("--to-zxid {last}") };
     let mut notes = vec![sessions.to_owned()];
-    if keeps_sessions && let Some((end, dir)) = end_of_old_data(target).filter(|(end, _)| *end > last) {
-        notes.push(format!(
-            "WARNING: the backup is outdated, because {} reaches transaction {end}. With --keep-sessions, a lock can get two holders, and \
-             other members can discard later writes without a copy. Restore again without that option",
-            dir.display()
-        ));
-    }
     if target.member_count > 0 {
         let outcome =
             if keeps_sessions { "Start no member with other data" } else { "Intact members replace a restore that no majority has" };
@@ -394,9 +390,16 @@ fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
     notes
 }
 
-/// The last txn that Paddock has logged in the data that was moved aside, and the directory with that txn.
-fn end_of_old_data(target: &DataPaths) -> Option<(Zxid, PathBuf)> {
-    old_data(&target.data_log_dir).filter_map(|dir| Some((last_marked(&RealFileSystem, &dir).ok()??, dir))).max()
+/// Fails if the data that was moved aside has txns after `last`. A restore that keeps the sessions also keeps the member's vote, so the
+/// other members would discard those txns without a copy.
+fn check_complete(target: &DataPaths, last: Zxid) -> Result<()> {
+    let ends = old_data(&target.data_log_dir).filter_map(|dir| Some((last_marked(&RealFileSystem, &dir).ok()??, dir)));
+    let Some((end, dir)) = ends.max().filter(|(end, _)| *end > last) else { return Ok(()) };
+    Err(BackupError::new(format!(
+        "--keep-sessions needs a backup with all writes, but the backup ends at transaction {last} and {} reaches {end}. Restore without \
+         that option. If that directory is from another ensemble, move it elsewhere instead",
+        dir.display()
+    )))
 }
 
 /// The separate log directory of the data that was moved aside, if it still has logs and the command was not told about it.

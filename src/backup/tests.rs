@@ -492,7 +492,7 @@ fn a_backup_of_restored_data_warns_unless_the_sessions_were_kept() {
 }
 
 #[test]
-fn keeping_the_sessions_warns_if_the_old_data_is_newer_than_the_backup() {
+fn keeping_the_sessions_is_refused_if_the_old_data_is_newer_than_the_backup() {
     for has_run_since in [false, true] {
         let place = Place::new(3);
         place.back_up(None).expect("an intact source");
@@ -500,8 +500,10 @@ fn keeping_the_sessions_warns_if_the_old_data_is_newer_than_the_backup() {
             place.append(4, 6);
         }
         fs::rename(place.path("data/version-2"), place.path("data/version-2.before")).expect("movable");
-        let notes = restore::restore(&place.parse("@backups --data-dir @data --keep-sessions")).expect("restored").notes;
-        assert_eq!(notes.concat().contains("the backup is outdated"), has_run_since, "{notes:?}");
+        match restore::restore(&place.parse("@backups --data-dir @data --keep-sessions")) {
+            result if has_run_since => assert_refused(result, "needs a backup with all writes"),
+            result => drop(result.expect("the backup is complete")),
+        }
     }
 }
 
