@@ -9,7 +9,7 @@ use super::host_checks;
 use crate::config::{Examined, check_nearby};
 use crate::console;
 use crate::findings::{Code, Finding, file};
-use crate::server::Credentials;
+use crate::server::{Credentials, stored_notices};
 use crate::storage::LOCK_NAME;
 use crate::storage::directory::VERSION_DIR;
 use crate::time_limit;
@@ -46,6 +46,12 @@ pub(super) fn collect(examined: &Examined, port_error: Option<&str>) -> Vec<Stri
         let storage = examined.settings.storage.clone();
         let shortages = time_limit::run(DISK_WAIT, move || host_checks::space_shortages(&storage)).unwrap_or_default();
         recorded.extend(shortages.iter().map(|text| Finding::new(Code::DiskSpaceLow, text).to_string()));
+    }
+    let storage = examined.settings.storage.clone();
+    for notice in time_limit::run(DISK_WAIT, move || stored_notices(&storage)).unwrap_or_default() {
+        if !recorded.iter().any(|line| notice.code.marks(line)) {
+            recorded.push(notice.to_string());
+        }
     }
     match (is_locked, port_error) {
         // ZooKeeper takes no lock, and the file may be left from an earlier run of Paddock.

@@ -30,5 +30,6 @@ pub use error::StartError;
 pub(crate) use ports::credentials::Credentials;
 pub use process::log_filter::{WrongLevel, log_filter, reloadable};
 pub use process::log_output::{LogOutput, finish_log};
+pub(crate) use repair::notices::stored_notices;
 pub(crate) use settings::database as database_settings;
 pub use start::{run, run_reloadable};

@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::config::StorageSettings;
-use crate::findings::{self, Code};
+use crate::findings::{self, Code, Finding};
 use crate::ids::Zxid;
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::{RealFileSystem, whole_file};
 
+const CODES: [Code; 2] = [Code::RestoreReplaced, Code::DataLoss];
 const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 const BYTES_MAX: usize = 1000;
 /// A finding names only the newest directories, because its length is limited.
@@ -63,9 +64,14 @@ fn path(snap_dir: &Path, code: Code) -> PathBuf {
 
 /// Updates the findings from the files.
 pub(in crate::server) fn report(storage: &StorageSettings) {
-    for code in [Code::RestoreReplaced, Code::DataLoss] {
+    for code in CODES {
         findings::set(code, "", describe(storage, code));
     }
+}
+
+/// Reads the findings from the files, which exist before the server serves. The server itself reports them up to two seconds later.
+pub(crate) fn stored_notices(storage: &StorageSettings) -> Vec<Finding> {
+    CODES.into_iter().filter_map(|code| Some(Finding::new(code, &describe(storage, code)?))).collect()
 }
 
 fn describe(storage: &StorageSettings, code: Code) -> Option<String> {
