@@ -63,8 +63,9 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
         _ => return Err(BackupError::Arguments("--server needs --path: only a subtree is restored into running servers".to_owned())),
     };
     let target = arguments.target()?;
-    check_empty(&target)?;
+    // This check comes first, because the next one advises moving files away.
     drop(running_server::exclude(&target)?);
+    check_empty(&target)?;
     let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, umask, remarks } = match Archive::open(source)? {
         Some(archive) => from_archive(source, &archive, limit)?,
         None => from_backups(source, limit)?,
