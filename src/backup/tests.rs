@@ -497,7 +497,11 @@ fn keeping_the_sessions_is_refused_if_the_old_data_is_newer_than_the_backup() {
         let place = Place::new(3);
         place.back_up(None).expect("an intact source");
         if has_run_since {
-            place.append(4, 6);
+            // Like a server's log, this one is synced and therefore has `paddock.synced`.
+            let options = crate::storage::TxnLogOptions { force_sync: true, ..LOG_OPTIONS };
+            let mut log = TxnLog::new(Arc::new(RealFileSystem), place.options("data").log_dir, options, Zxid(3));
+            log.append(Zxid(4), &create(4, b"x")).expect("in order");
+            log.roll().expect("writable");
         }
         fs::rename(place.path("data/version-2"), place.path("data/version-2.before")).expect("movable");
         match restore::restore(&place.parse("@backups --data-dir @data --keep-sessions")) {
