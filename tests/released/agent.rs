@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use paddock::client::session::ANY_VERSION;
 use serde_json::{Value, json};
@@ -57,13 +58,33 @@ fn number(value: &Value) -> i64 {
     value.as_i64().unwrap_or_else(|| panic!("{value} is no number"))
 }
 
+/// A recorded holder still has its session, but has not renewed its lease since the recording.
+fn expire_holder(role: &mut Value) {
+    let Some(holder) = role["holder"].as_str().map(str::to_owned) else { return };
+    let now_ms = UNIX_EPOCH.elapsed().expect("a time after 1970").as_millis() as i64;
+    if now_ms < number(&role["term"]["since_ms"]) {
+        return;
+    }
+    let reason = "its lease has expired; check its agent's log, and its connection to the ensemble";
+    role["holder"] = Value::Null;
+    role["term"]["active"] = json!(false);
+    role["candidates"][&holder]["state"] = json!("failed");
+    role["candidates"][&holder]["reason"] = json!(reason);
+    if let Some(problems) = role.get_mut("problems").and_then(Value::as_array_mut) {
+        problems.push(json!({ "host": holder, "problem": reason }));
+        problems.sort_by_key(|problem| problem["host"].to_string());
+    }
+}
+
 #[test]
 fn status_shows_the_recorded_znodes() {
     for agents in recorded("agent") {
         for name in ["running", "stopped"] {
             let folder = unpack(&agents.join(name));
             let server = Server::start(folder.path(), "");
-            assert_includes(&Host::unpack(&agents, "one", &server).status(), &read_json(agents.join(name).join("status.json")), name);
+            let mut expected = read_json(agents.join(name).join("status.json"));
+            expected["roles"].as_object_mut().expect("roles").values_mut().for_each(expire_holder);
+            assert_includes(&Host::unpack(&agents, "one", &server).status(), &expected, name);
         }
     }
 }
