@@ -2,7 +2,6 @@
 
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 use aws_lc_rs::hmac;
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use subtle::ConstantTimeEq;
 
 use crate::{Error, Result, bail};
@@ -185,7 +184,8 @@ impl Key {
 
 fn random<const N: usize>() -> Result<[u8; N]> {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).map_err(|_| Error::new("cannot get random numbers from the operating system".into()))?;
+    // AWS-LC's generator aborts if a new thread uses it while the process exits, and each ticket request has its own thread.
+    getrandom::fill(&mut bytes).map_err(|_| Error::new("cannot get random numbers from the operating system".into()))?;
     Ok(bytes)
 }
 
