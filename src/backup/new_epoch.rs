@@ -39,7 +39,9 @@ impl NewEpoch {
         let mut targets = lines.collect::<Vec<_>>();
         // A directory that is already listed starts a new restore. An unlisted directory is another member of the listed restore.
         let by_list = if targets.contains(&own.as_str()) { of_repeated_restore(listed, now_ms) } else { listed };
-        let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(next_step(moved_away(&target.data_dir)));
+        // A standalone server has no epoch file, so only its log may show its last epoch.
+        let of_old_data = moved_away(&target.data_dir).max(moved_away(&target.data_log_dir));
+        let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(next_step(of_old_data));
         if epoch != listed {
             targets.clear();
         }

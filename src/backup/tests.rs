@@ -492,6 +492,19 @@ fn a_backup_of_restored_data_warns_unless_the_sessions_were_kept() {
 }
 
 #[test]
+fn a_restore_skips_the_epochs_of_a_separate_old_log() {
+    let place = Place::new(3);
+    place.back_up(None).expect("an intact source");
+    let old = place.path("log/version-2.before");
+    let used = Zxid((100_000_000 << 32) + 1);
+    fs::create_dir_all(&old).expect("writable");
+    fs::write(old.join(format!("log.{:x}", used.0)), b"").expect("writable");
+    restore::restore(&place.parse("@backups --data-dir @new --data-log-dir @log")).expect("restored");
+    let snapshots = crate::storage::list_snapshots(&RealFileSystem, &place.path("new/version-2")).expect("readable");
+    assert!(snapshots.iter().any(|snapshot| snapshot.zxid.epoch() > used.epoch()));
+}
+
+#[test]
 fn keeping_the_sessions_is_refused_if_the_old_data_is_newer_than_the_backup() {
     for has_run_since in [false, true] {
         let place = Place::new(3);
