@@ -237,3 +237,34 @@ def test_restore_refuses_an_idle_server_whose_data_directory_was_moved(tmp_path,
         finally:
             server.kill()
         paddock(*restore)
+
+
+def without_log_dir(server):
+    """A copy of the server's configuration in which `dataLogDir` is misspelled."""
+    copy = server.config_path.with_name("misspelled.cfg")
+    copy.write_text(server.config_path.read_text().replace("dataLogDir", "datalogDir"))
+    return copy
+
+
+def test_tools_refuse_a_configuration_with_the_wrong_log_directory(tmp_path):
+    log_dir = tmp_path / "txns"
+    (tmp_path / "link").symlink_to(log_dir)
+    backup = ("backup", tmp_path / "backups")
+    with Server("paddock", tmp_path / "server", {"dataLogDir": str(log_dir)}) as server, zk.Client(server.host, server.port) as client:
+        client.create("/newest")
+        for command in (backup, ("history", "/newest"), ("migrate", "files", "--release=3.9.6", "--to=java")):
+            assert f"log is in {log_dir}," in paddock(*command, "--config", without_log_dir(server), code=1)
+        assert "create" in paddock("history", "/newest", "--from", server.data_dir)
+        for source in (("--config", server.config_path), ("--data-dir", server.data_dir, "--data-log-dir", tmp_path / "link")):
+            assert "transaction log" not in run_paddock(*backup, *source, code=0).stderr
+    # After the loss of the log disk, the snapshots are still worth a backup.
+    shutil.rmtree(log_dir)
+    assert "no transaction log" in run_paddock(*backup, "--config", without_log_dir(server), code=0).stderr
+
+
+@pytest.mark.slow
+def test_a_backup_of_zookeeper_warns_if_it_finds_no_log(tmp_path):
+    backup = ("backup", tmp_path / "backups", "--config")
+    with Server("java", tmp_path / "server", {"dataLogDir": str(tmp_path / "txns")}) as server, zk.Client(server.host, server.port):
+        assert "no transaction log" in run_paddock(*backup, without_log_dir(server), code=0).stderr
+        assert "no transaction log" not in run_paddock(*backup, server.config_path, code=0).stderr

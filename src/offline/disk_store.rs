@@ -12,7 +12,7 @@ use super::printer::{Printer, json_line, one_line};
 use crate::config;
 use crate::database::{DatabaseSettings, Extent, inspect_either, write_tree};
 use crate::ids::Zxid;
-use crate::storage::directory::{log_dir_of_last_run, open_one};
+use crate::storage::directory::{log_dir_of_last_run, open_one, require_latest_log};
 use crate::storage::snapshot_request::{RequestError, SNAPSHOTS};
 use crate::storage::{
     FileSystem, FilesLock, IoContext, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError, StoreLink, list_snapshots,
@@ -36,6 +36,7 @@ pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut 
         Ok(answer) => answer.parse().map(Zxid).map_err(|_| none(&answer))?,
         Err(RequestError::NotRunning) => {
             let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+            require_latest_log(fs, &data_dir, &data_log_dir).map_err(ToolError::Unfit)?;
             let _no_server = open_one(fs, &options.snap_dir, false)?;
             let files = FilesLock::new(Arc::clone(&real), options.snap_dir.clone());
             let _no_purge = files.lock()?;

@@ -185,6 +185,26 @@ pub(crate) fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Pat
     if newest.is_some() || exists(&lock)? { Ok(()) } else { Err(StorageError::LogDirectoryEmpty { path, snap_dir, lock }) }
 }
 
+/// The server's `dataLogDir`, if it has txns that `data_log_dir` lacks. Unlike `check_log_dir`, this ignores a log that is lost or
+/// unreadable, because tools must still be able to read the remaining files.
+pub(crate) fn later_log_dir(fs: &dyn FileSystem, data_dir: &Path, data_log_dir: &Path) -> Option<PathBuf> {
+    let checked = check_log_dir(fs, data_dir, &data_dir.join(VERSION_DIR), &data_log_dir.join(VERSION_DIR));
+    let Err(StorageError::LogElsewhere { path, before, .. }) = checked else { return None };
+    // A running server can start a log file between the listings of one directory under two names.
+    let is_later = before.canonicalize().ok() != path.canonicalize().ok() && newest_log(fs, &before).ok()?.is_some();
+    before.parent().filter(|_| is_later).map(Path::to_path_buf)
+}
+
+/// Prevents a tool with a wrong `dataLogDir` from taking the last snapshot for the server's current state.
+pub(crate) fn require_latest_log(fs: &dyn FileSystem, data_dir: &Path, data_log_dir: &Path) -> Result<(), String> {
+    let Some(used) = later_log_dir(fs, data_dir, data_log_dir) else { return Ok(()) };
+    Err(format!(
+        "the server's transaction log is in {}, and {} lacks its newest transactions. Correct dataLogDir",
+        used.display(),
+        data_log_dir.display()
+    ))
+}
+
 /// The newest log file.
 fn newest_log(fs: &dyn FileSystem, log_dir: &Path) -> Result<Option<PathBuf>, StorageError> {
     let is_there = fs.exists(log_dir).context("look for", log_dir)?;

@@ -30,7 +30,7 @@ use crate::history::{Files, HistorySource, Moment, Subtree, TxnVisitor, writers}
 use crate::ids::Zxid;
 use crate::locate::{AdminFailure, explain, first_reachable, named_address};
 use crate::storage::RealFileSystem;
-use crate::storage::directory::VERSION_DIR;
+use crate::storage::directory::{VERSION_DIR, later_log_dir, require_latest_log};
 use crate::storage::snapshot_request::{RequestError, WRITERS};
 
 /// The read timeout is long because a member scans its log before it sends the first byte.
@@ -120,6 +120,7 @@ impl Past {
                 BackupError::new(format!("cannot read {}: {error}. Run this on the server's host, as its user", dir.display()))
             })?;
         }
+        require_latest_log(&RealFileSystem, &paths.data_dir, &paths.data_log_dir).map_err(BackupError::new)?;
         Ok(Self::Local { source: Box::new(Files::new(&options.snap_dir, &options.log_dir)), data_dir: Some(paths.data_dir.clone()) })
     }
 
@@ -138,7 +139,7 @@ impl Past {
             return Ok(Self::Local { source: Box::new(Backups(place.to_path_buf())), data_dir: None });
         }
         if place.join(VERSION_DIR).exists() {
-            return Self::of_server(&DataPaths::new(place, None));
+            return Self::of_server(&DataPaths::new(place, later_log_dir(&RealFileSystem, place, place).as_deref()));
         }
         let kinds = "a backup, a directory of backups, an archive, a data directory (with version-2 in it), a zoo.cfg, or http://HOST:8080";
         Err(BackupError::new(format!("{} holds no history: give {kinds}", place.display())))

@@ -13,7 +13,8 @@ use crate::backup::manifest::SavedEpochs;
 use crate::backup::state::{self, LoadedState};
 use crate::backup::{BackupError, Result, SourceDetails};
 use crate::ids::Zxid;
-use crate::storage::{FileSystem, RealFileSystem, StorageError, list_logs, list_snapshots};
+use crate::storage::directory::{check_log_dir, require_latest_log};
+use crate::storage::{FileSystem, LOCK_NAME, RealFileSystem, StorageError, list_logs, list_snapshots};
 
 /// Attempts to read a directory.
 const ATTEMPTS: usize = 20;
@@ -31,6 +32,7 @@ pub(in crate::backup) fn read(directories: &DataPaths, access: &Access) -> Resul
         return Err(BackupError::new(format!("{} holds no data: no snapshot or transaction was found", options.snap_dir.display())));
     }
     let notes = match currency {
+        Currency::Reaches(Zxid::ZERO) => Vec::from_iter(missing_log_note(directories)?),
         Currency::Reaches(_) => Vec::new(),
         Currency::Unknown(_) if last == Zxid::ZERO => {
             return Err(BackupError::new("this member has no transaction: it is new, or has lost its data. Back up another member"));
@@ -85,5 +87,22 @@ fn check_place(directories: &DataPaths) -> Result<()> {
             data_dir.display()
         )));
     }
-    Ok(())
+    require_latest_log(&RealFileSystem, data_dir, &directories.data_log_dir).map_err(BackupError::new)
+}
+
+/// Warns of a source without a log, unless the lock files show that the server has not written a log yet. ZooKeeper has no lock files.
+fn missing_log_note(directories: &DataPaths) -> Result<Option<String>> {
+    let options = directories.options();
+    if !list_logs(&RealFileSystem, &options.log_dir)?.is_empty() {
+        return Ok(None);
+    }
+    let is_unwritten = options.log_dir.join(LOCK_NAME).exists()
+        && check_log_dir(&RealFileSystem, &directories.data_dir, &options.snap_dir, &options.log_dir).is_ok();
+    Ok((!is_unwritten).then(|| {
+        format!(
+            "there is no transaction log in {}, so the backup lacks any writes after the last snapshot. If the server has accepted \
+             writes since then, check dataLogDir",
+            options.log_dir.display()
+        )
+    }))
 }

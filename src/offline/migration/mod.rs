@@ -84,6 +84,7 @@ fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, To
     let if_missing = format!("there is no directory {}: run this on the member itself", options.snap_dir.display());
     directory::require(&options.snap_dir, if_missing).map_err(ToolError::Arguments)?;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+    directory::require_latest_log(fs.as_ref(), &storage.data_dir, &storage.data_log_dir).map_err(ToolError::Unfit)?;
     let settings = crate::server::database_settings(&examined.settings);
     let changed = match to {
         Target::Paddock if release.may_lack_snapshot() => write_first_snapshot(&fs, &options, &settings)?.into_iter().collect(),
