@@ -14,7 +14,7 @@ import shutil
 import subprocess
 
 import pytest
-from testkit import Server, deps, run_paddock, stage
+from testkit import Server, deps, run_paddock, stage, zk
 
 from . import files
 
@@ -195,3 +195,16 @@ def test_both_servers_start_after_the_repair_of_a_corrupt_log(tmp_path, folders)
     for kind, properties in (("java", ["zookeeper.extendedTypesEnabled=true"]), ("paddock", [])):
         with Server(kind, data.parent / kind, {"dataDir": str(data), "extendedTypesEnabled": "true"}, properties) as server:
             server.stop()
+
+
+def test_logs_are_verified_in_zxid_order(server):
+    for _ in range(3):
+        with zk.Client(server.host, server.port) as client:
+            for _ in range(8):
+                client.set_data("/", b"")
+        server.restart()
+    logs = sorted(server.data_dir.glob("version-2/log.*"))
+    assert [log.name for log in logs] == ["log.1", "log.15", "log.b"]
+    run_paddock("log", "verify", *logs, code=0)
+    assert "transactions are missing" in run_paddock("log", "verify", *logs[:2], code=1).stdout
+    assert "the files overlap" in run_paddock("log", "verify", logs[0], logs[0], code=1).stdout

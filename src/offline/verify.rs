@@ -15,8 +15,8 @@ use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
 use crate::storage::directory::{VERSION_DIR, log_dir_of_last_run};
 use crate::storage::{
-    FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotVisitor, StorageError, compression_of, parse_snapshot_name, read_snapshot,
-    torn_batch,
+    FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotVisitor, StorageError, compression_of, parse_log_name, parse_snapshot_name,
+    read_snapshot, torn_batch,
 };
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
 use crate::tree::path::is_excluded_from_digest;
@@ -202,15 +202,25 @@ impl SnapshotVisitor for Digested {
     }
 }
 
+/// The zxid in a name such as `log.1a` or `log.1a.fixed`.
+fn zxid_in_log_name(file: &Path) -> Option<Zxid> {
+    [file.file_name(), file.file_stem()].into_iter().find_map(|name| parse_log_name(name?.to_str()?))
+}
+
 /// `paddock log verify`: verifies each file, and checks that no txns are missing between consecutive files.
 pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let mut code: u8 = OK;
     let mut last: Option<Zxid> = None;
-    for file in &arguments.files {
+    // The shell expands `log.*` alphabetically, which puts log.10 before log.f.
+    let mut files = arguments.files.clone();
+    for of_directory in files.chunk_by_mut(|one, other| one.parent() == other.parent()) {
+        of_directory.sort_by_key(|file| zxid_in_log_name(file).unwrap_or(Zxid(i64::MAX)));
+    }
+    for file in &files {
         let mut facts = log(fs, file)?;
         if let Some((before, (first, _))) = last.zip(facts.zxids).filter(|&(before, (first, _))| !follows(before, first)) {
-            let reason = format!("{first} follows {before} in the previous file: transactions are missing, unless a snapshot holds them");
-            facts.faults.insert(0, Fault { offset: 16, reason });
+            let problem = if first > before { "transactions are missing, unless a snapshot holds them" } else { "the files overlap" };
+            facts.faults.insert(0, Fault { offset: 16, reason: format!("{first} follows {before} in the previous file: {problem}") });
         }
         last = facts.zxids.map(|(_, end)| end).or(last);
         if !facts.faults.is_empty() {
