@@ -153,7 +153,9 @@ fn jvm_flags_for_another_port_do_not_stop_a_command() {
     let (server, folder, _) = standalone();
     let section = r#"Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="bob" password="x"; };"#;
     fs::write(folder.path().join("client.conf"), section).expect("writable");
-    for flags in ["-Dzookeeper.client.secure=true", "-Djava.security.auth.login.config=client.conf"] {
+    for flags in
+        ["-Dzookeeper.client.secure=true", "-Djava.security.auth.login.config=client.conf", "-Djava.security.auth.login.config=typo"]
+    {
         let line = format!("lock --server {} /lock -- /bin/sh -c :", server.address());
         assert!(paddock(folder.path(), &line, &[("CLIENT_JVMFLAGS", flags)], 0).contains("warning: ignoring"), "{flags}");
     }

@@ -178,9 +178,17 @@ impl SaslArguments {
     }
 }
 
+fn jaas_in_flags(properties: &Properties) -> Option<PathBuf> {
+    properties.get(JAAS_KEY).filter(|value| !value.is_empty() && is_on(properties, "zookeeper.sasl.client")).map(|value| Jaas::path(value))
+}
+
 fn inherited_jaas(properties: &Properties) -> Option<PathBuf> {
-    let file = properties.get(JAAS_KEY).filter(|_| is_on(properties, "zookeeper.sasl.client")).map(|value| Jaas::path(value));
-    file.filter(|file| paddock_console::named_files::open(file).is_ok())
+    jaas_in_flags(properties).filter(|file| paddock_console::named_files::open(file).is_ok())
+}
+
+/// The JAAS file of the JVM flags, if it does not exist. An unreadable file is no mistake, because it usually belongs to a server.
+pub(crate) fn missing_jaas(properties: &Properties) -> Option<PathBuf> {
+    jaas_in_flags(properties).filter(|file| matches!(file.try_exists(), Ok(false)))
 }
 
 fn logged_in(client: Client, limit: Duration) -> Result<Client, Error> {

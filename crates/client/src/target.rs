@@ -18,6 +18,7 @@ use paddock_tls::{Options, Store};
 
 use super::admin_server::Address;
 use super::connect_args::{ConnectArguments, SessionArguments};
+use super::sasl_args::missing_jaas;
 use super::servers::Host;
 use super::session::{self, Session};
 use super::tls_args::TlsArguments;
@@ -86,6 +87,9 @@ pub fn transport(connect: &ConnectArguments, hosts: &[Host], local: Option<&Loca
     let flags = if let Usage::Shell(properties, _) = usage { properties.clone() } else { client_properties() };
     let mut transport = encryption(&connect.tls, hosts, local, usage, &flags)?;
     transport.aliases = local.map(|local| local.names.as_slice().into()).unwrap_or_default();
+    if let Some(file) = missing_jaas(&flags).filter(|_| !matches!(usage, Usage::Words)) {
+        console::message(format_args!("paddock: warning: ignoring the JAAS file in the JVM flags: {} does not exist", file.display()));
+    }
     match usage {
         Usage::Words => Ok(transport),
         Usage::Shell(_, limit) => {
