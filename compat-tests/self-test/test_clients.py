@@ -2,7 +2,7 @@
 import shutil
 
 import pytest
-from testkit import Server, Writer, zk
+from testkit import Server, Writer, cluster, zk
 
 
 def test_the_writer_keeps_its_session_and_writes_across_a_crash(server):
@@ -50,3 +50,25 @@ def test_the_writer_detects_a_lost_write(server, client):
         client.delete(writer.acknowledged[0])
     with pytest.raises(AssertionError, match="lost 1 acknowledged"):
         writer.verify()
+
+
+@pytest.mark.parametrize("loses_session", [False, True])
+def test_an_action_is_repeated_only_in_its_session(server, monkeypatch, loses_session):
+    monkeypatch.setattr("testkit.stage.report_retry", lambda _: None)
+    sessions = []
+
+    def crash_once(client):
+        sessions.append(client.session)
+        if len(sessions) == 1:
+            server.kill()
+            if loses_session:
+                shutil.rmtree(server.data_dir)
+            server.start()
+        client.set_data("/", b"")
+
+    if loses_session:
+        with pytest.raises(zk.Expired):
+            cluster.insist(server, crash_once)
+    else:
+        cluster.insist(server, crash_once)
+        assert sessions == [sessions[0]] * 2

@@ -91,13 +91,21 @@ def kill(*members):
 
 
 def insist(server, action):
-    """Calls `action` with a client that has seen all writes, again after a lost connection: a busy machine may cause an election."""
+    """Calls `action` with a client that has seen all writes, again after a lost connection: a busy machine may cause an election.
+
+    A later attempt resumes the session, so an expiry fails the test."""
+    resumed = {}
+
     def attempt():
         assert server.running(), f"the server has ended with {server.process.returncode}\n{server.log_tail()}"
         try:
-            with zk.Client(server.host, server.port, seconds=10) as client:
+            with zk.Client(server.host, server.port, seconds=10, **resumed) as client:
+                resumed["session"] = client.session
                 sync(client)
-                return [action(client)]
+                result = action(client)
+                # The close can take effect although its response is lost.
+                resumed.clear()
+                return [result]
         except (OSError, zk.Closed):
             return None
     # Waiting for a server that is still starting is not a retry.
