@@ -1,6 +1,6 @@
 //! How commands find a server: by its `zoo.cfg`, by an option, by a variable, or on this host.
 //!
-//! This module chooses the address. `client::target` adds the transport and the credentials, and [`explain`] words the failures.
+//! This module chooses the address. `client::target` adds the transport and the credentials, and `explain` words the failures.
 
 mod failure;
 mod local;
