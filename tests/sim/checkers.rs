@@ -83,6 +83,10 @@ impl Checkers {
         }
     }
 
+    pub fn newest_epoch(&self) -> Option<Epoch> {
+        self.newest.map(|(epoch, _)| epoch)
+    }
+
     /// Whether a later epoch is established.
     pub fn is_replaced(&self, epoch: Epoch) -> bool {
         self.newest.is_some_and(|(newest, _)| newest > epoch)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use paddock::ids::{ServerId, Zxid};
+use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{Doubt, Input, Packet, StartFindings, Zab};
 
 use super::{Event, Node, World};
@@ -41,6 +41,8 @@ pub(super) struct Harms {
     strikes_all: bool,
     /// Corruption has made a txn unreadable on every voter, and no operator has accepted the loss yet.
     must_wait: bool,
+    /// The clock epoch is at least this, because the servers were down until then.
+    downtime_end: Epoch,
     /// For each stream, whether the learner's ACKEPOCH counted as a new promise, and reported a history or vouched for the leader.
     has_promised: BTreeMap<usize, bool>,
 }
@@ -149,6 +151,12 @@ impl World {
         let disks = || self.nodes.iter().map(|node| &node.disk);
         self.harms.must_wait = disks().map(|disk| disk.hidden).max() > disks().map(|disk| disk.last_zxid()).max();
         self.checkers.forget_all_but(&disks().map(|disk| disk.readable()).collect::<Vec<_>>());
+        // A recovery skips 100 epochs. If all data since a recovery is lost, only the clock protects its epochs, and quickly repeated
+        // recoveries get ahead of the clock. See the limits in docs/internals/recovery.md.
+        let known = disks().map(|disk| disk.last_zxid().epoch().max(disk.current_epoch.unwrap_or_default())).max().unwrap_or_default();
+        if let Some(newest) = self.checkers.newest_epoch().filter(|newest| newest.0 > known.0 + 100) {
+            self.harms.downtime_end = newest;
+        }
         holder
     }
 
@@ -189,8 +197,8 @@ impl World {
     /// The results of the server's startup checks.
     pub(super) fn findings(&self, node: usize) -> StartFindings {
         let disk = &self.nodes[node].disk;
-        let stored =
-            StartFindings { has_diverged: disk.has_diverged, clock_epoch: paddock::ids::Epoch(self.now / 20), ..StartFindings::default() };
+        let clock_epoch = Epoch(self.now / 20).max(self.harms.downtime_end);
+        let stored = StartFindings { has_diverged: disk.has_diverged, clock_epoch, ..StartFindings::default() };
         if disk.is_damaged {
             return StartFindings { copy: disk.copy(self.checkers.has_data(&disk.readable())), ..stored };
         }

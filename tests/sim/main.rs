@@ -248,6 +248,12 @@ fn a_recovery_skips_an_epoch_that_only_a_corrupt_voter_remembers() {
     run_with_common_harm(14_471, false);
 }
 
+/// With this seed, every server that has joined the epoch of a second recovery loses its epoch files.
+#[test]
+fn the_clock_protects_the_epoch_of_a_lost_recovery() {
+    run_with_common_harm(126_848_368_952_473, false);
+}
+
 #[test]
 fn invariants_hold_with_a_hostile_leader() {
     attacks("a_hostile_leader", hostile_leader::run);
