@@ -167,7 +167,10 @@ def replace_one_disk(site):
 
 
 def move_with_a_backup(site):
-    kill(*site.members)
+    """A follower may lack the last write, so the backup is the leader's."""
+    site.members.sort(key=lambda member: "Mode: leader" not in status(member))
+    kill(*site.members[1:])
+    site.members[0].stop()
     site.restore(site.back_up(), "--keep-sessions")
     site.expect_lock_kept()
 
