@@ -205,6 +205,12 @@ fn a_restore_takes_effect_only_with_a_quorum() {
     check_seed_count(60, world::survivor::restores::run);
 }
 
+/// With this seed, a restored member starts while the second leader since the restore is synchronizing its followers.
+#[test]
+fn a_late_member_recognizes_its_restore_during_a_leader_change() {
+    world::survivor::restores::run(146_547_245_959_924, false);
+}
+
 /// In these seeds a voter does not know a proposed member, and ends each election just before that member's better vote arrives.
 #[test]
 fn elections_that_fail_repeatedly_wait_for_a_better_vote() {

@@ -60,13 +60,15 @@ pub(super) struct RestoreState {
     wall_offset_ms: i64,
     /// The signal of each voter that has the same restore.
     peers: BTreeMap<ServerId, Signal>,
+    /// This member's signal at the start of the last election.
+    announced: Option<Signal>,
     /// This member has won the ranking of all voters, and has an ordinary vote in the next election.
     pub(super) has_won: bool,
 }
 
 impl VoteEligibility {
     pub(in crate::zab) fn note_restore(&mut self, record: RestoreRecord, wall_offset_ms: i64) {
-        self.restored = Some(RestoreState { record, wall_offset_ms, peers: BTreeMap::new(), has_won: false });
+        self.restored = Some(RestoreState { record, wall_offset_ms, peers: BTreeMap::new(), announced: None, has_won: false });
     }
 
     pub(in crate::zab) fn restore_record(&self) -> Option<RestoreRecord> {
@@ -81,7 +83,9 @@ impl VoteEligibility {
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
     /// last election may have other data now.
     pub(in crate::zab) fn review_restore(&mut self, last: Zxid, current_epoch: Epoch) {
+        let announced = self.restore_signal(last, current_epoch);
         let Some(restore) = &mut self.restored else { return };
+        restore.announced = announced;
         let has_won = std::mem::take(&mut restore.has_won);
         if self.state == Eligibility::Eligible && restore.record.is_pending(last, current_epoch) && !has_won {
             self.enter(Eligibility::Pending);
@@ -92,7 +96,9 @@ impl VoteEligibility {
     pub(in crate::zab) fn restore_signal(&self, last: Zxid, current_epoch: Epoch) -> Option<Signal> {
         let record = self.restore_record().filter(|_| self.doubt().is_none() || self.is_pending())?;
         let stamp_ms = if record.is_pending(last, current_epoch) { NOT_STARTED } else { record.started_ms? };
-        Some(Signal { kind: SignalKind::Tree(record.data), epoch: current_epoch.max(last.epoch()), stamp_ms })
+        // A member stores a new leader's epoch before its vote shows that epoch. The earlier signal still matches the vote.
+        let announced = self.restored.as_ref()?.announced.filter(|announced| announced.stamp_ms == stamp_ms);
+        Some(announced.unwrap_or(Signal { kind: SignalKind::Tree(record.data), epoch: current_epoch.max(last.epoch()), stamp_ms }))
     }
 
     pub(in crate::zab) fn hears_of_restore(&mut self, from: ServerId, signal: Signal) {
