@@ -337,6 +337,10 @@ impl Election {
         if ballot.vote.zxid == UNINITIALIZED {
             return None;
         }
+        // This vote may be a repetition without signals, so a restored observer waits for the result of the election.
+        if self.initial == Vote::NONE && context.eligibility.is_pending() && !context.eligibility.is_continued_by(&ballot.vote) {
+            return None;
+        }
         // This server is not a voter, so it ignores votes for itself. Such votes occur if it was a voter until it lost its data, including
         // the reconfiguration that promoted it: peers may still repeat the vote that it cast before the loss.
         if self.initial == Vote::NONE && ballot.vote.leader == context.own {

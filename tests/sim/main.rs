@@ -211,6 +211,18 @@ fn a_late_member_recognizes_its_restore_during_a_leader_change() {
     world::survivor::restores::run(146_547_245_959_924, false);
 }
 
+/// With this seed, two members restore another ensemble's backup with the same zxid. One of them synchronizes, and then becomes the leader.
+#[test]
+fn a_member_whose_restore_was_replaced_no_longer_matches_that_restore() {
+    world::survivor::restores::run(82_646_706_256_251, false);
+}
+
+/// With this seed, a restored observer first receives the repeated votes of a past election.
+#[test]
+fn an_observer_recognizes_its_restore_despite_repeated_votes() {
+    world::survivor::restores::run(82_646_706_261_182, false);
+}
+
 /// In these seeds a voter does not know a proposed member, and ends each election just before that member's better vote arrives.
 #[test]
 fn elections_that_fail_repeatedly_wait_for_a_better_vote() {

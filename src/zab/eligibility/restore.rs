@@ -117,7 +117,11 @@ impl VoteEligibility {
     pub(in crate::zab) fn is_continued_by(&self, vote: &Vote) -> bool {
         let Some(RestoreState { record, peers, .. }) = &self.restored else { return false };
         peers.iter().any(|(&sid, signal)| match signal.stamp_ms {
-            NOT_STARTED => sid == vote.leader && [HOLDS_COPY, record.data.zxid].contains(&vote.zxid),
+            NOT_STARTED => {
+                // A later epoch means that the sender has synchronized since its signal, perhaps to other data with the same zxid.
+                let is_unchanged = vote.zxid == record.data.zxid && vote.peer_epoch <= signal.epoch;
+                sid == vote.leader && (vote.zxid == HOLDS_COPY || is_unchanged)
+            }
             started_ms => {
                 let is_first_leader = sid == vote.leader && vote.zxid == HOLDS_COPY;
                 started_ms >= record.restored_ms && (is_first_leader || vote.peer_epoch >= signal.epoch)
