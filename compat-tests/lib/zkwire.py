@@ -269,9 +269,10 @@ def _dump_some(client, paths, tree):
         client.submit(GET_DATA, buffer(path) + b"\0")
         client.submit(GET_ACL, buffer(path))
         client.submit(GET_CHILDREN, buffer(path) + b"\0")
+    # All replies are read first, so that the connection remains usable after an error.
+    answers = [[client.receive() for _ in range(3)] for _ in paths]
     below = []
-    for path in paths:
-        replies = [client.receive() for _ in range(3)]
+    for path, replies in zip(paths, answers):
         for reply in replies:
             if reply.error:
                 raise Refused(reply.error, path)

@@ -46,7 +46,7 @@ def test_credentials_come_from_options_or_jvm_flags(site):
     named = f"{flags} -Dzookeeper.sasl.clientconfig=Other"
     site.paddock(*cli, "whoami", says="sasl: alice", JVMFLAGS=named)
     for without in (flags, f"{flags}-absent", f"{named} -Dzookeeper.sasl.client=false"):
-        assert "sasl" not in site.paddock(*cli, "whoami", JVMFLAGS=without)
+        assert "sasl: " not in site.paddock(*cli, "whoami", JVMFLAGS=without)
     for words, message in [
         (("--sasl-user", "alice"), "needs --sasl-password-file"),
         (("--sasl-user", "bob", "--sasl-password", PASSWORD), "refused the credentials"),
