@@ -5,7 +5,7 @@ import random
 import re
 
 import pytest
-from testkit import stage, wait_for, zk
+from testkit import run_paddock, stage, wait_for, zk
 
 from . import stores
 from .ledger import Ledger
@@ -167,3 +167,13 @@ def test_large_znodes_need_bounded_memory(tmp_path, options):
         assert len(client.children("/")) == count + 1
     print(f"       {count} MiB written in {peak} MiB of memory, read in {peak_mib(server)} MiB")
     assert max(peak, peak_mib(server)) < 250
+
+
+def test_no_snapshot_is_taken_with_the_wrong_log_directory(tmp_path):
+    log_dir = tmp_path / "txns"
+    with stores.standalone(tmp_path, {"dataLogDir": str(log_dir)}) as server, zk.Client(server.host, server.port) as client:
+        client.create("/newest")
+    misspelled = tmp_path / "misspelled.cfg"
+    misspelled.write_text(server.config_text().replace("dataLogDir", "datalogDir"))
+    assert f"log is in {log_dir}," in run_paddock("snapshot", "take", "--config", misspelled, code=1).stderr
+    stores.take_snapshot(server)
