@@ -261,6 +261,16 @@ fn unexpected_files_do_not_yield_a_wrong_state() {
     }
 }
 
+/// ZooKeeper leaves such a file if it crashes after the preallocation. The file would block the creation of the next log.
+#[test]
+fn a_log_without_records_is_removed() {
+    let rest = stopped_server(Compression::None, true);
+    let next = format!("log.{:x}", rest.last.0 + 1);
+    let sim = rest.with(&next, &[b"ZKLG\0\0\0\x02".as_slice(), &[0; 1000]].concat());
+    assert_eq!(rest.judge(&sim, &next).0, Outcome::Served);
+    assert!(!sim.files().contains_key(&Path::new("/data/version-2").join(&next)));
+}
+
 #[test]
 fn a_directory_in_use_is_refused() {
     let rest = stopped_server(Compression::None, true);
