@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -164,9 +165,12 @@ def bad_certificate(bed: Testbed, names: str = "DNS:zk-a,IP:10.7.0.1", expired: 
 @contextmanager
 def disk_filled(bed: Testbed, free: int) -> Iterator[None]:
     filler = bed.a.data_dir / "filler"
+    # A running server could log the free space in the middle of the allocation.
+    os.kill(bed.a.pid, signal.SIGSTOP)
     with filler.open("wb") as file:
-        # The server can take space between the measurement and the allocation. A failed allocation on tmpfs keeps no space.
+        # A write in progress can take space after the measurement. A failed allocation on tmpfs keeps no space.
         eventually(lambda: os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(filler).free - free), errors=(OSError,))
+    os.kill(bed.a.pid, signal.SIGCONT)
     yield
     filler.unlink()
 
