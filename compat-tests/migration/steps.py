@@ -103,5 +103,6 @@ def verified(operator, sid, block, more="", seconds=VERIFY_SECONDS):
         printed, code = operator.do(sid, block, more)
         if code == 0:
             return printed
-        stage.report_retry(f"{block} on member {sid} exited with status {code}")
+        reasons = [line for line in printed.splitlines() if "stop  " in line]
+        stage.report_retry(f"{block} on member {sid} exited with status {code}: {reasons}")
     return operator.must(sid, block, more)
