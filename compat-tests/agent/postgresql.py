@@ -89,6 +89,7 @@ def own_hooks(network: Network) -> None:
     sql(second, "INSERT INTO numbers VALUES (3)")
     has_rows(first, "{1,2,3}")
     assert "read-only" in sql(first, "INSERT INTO numbers VALUES (0)", 1)
+    wait("a standby after the switchover", first.is_ready)
     # A restarted standby is not taken for diverged.
     first.end_agent(signal.SIGTERM)
     wait("it is struck", lambda: not second.state()["roles"]["db"]["term"]["in_step"])
