@@ -270,7 +270,7 @@ AGENT_TESTS = AGENT_FAULTS=$(AGENT_FAULTS) compat-tests/pytest compat-tests/agen
 agent-faults: build ## AGENT_FAULTS (200) faults on MariaDB and MySQL 8.4, fewer on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
 	$(AGENT_TESTS) -n 18 -k "(survives_faults and mariadb) or postgresql or elections or idle_agents or java_servers or last_resort \
 		or replaced or special_cases" $(AGENT)
-	$(if $(AGENT),,$(AGENT_TESTS) -n 6 -k 'survives_faults and mysql-8.4')
+	$(if $(AGENT),,$(AGENT_TESTS) -n 3 -k 'survives_faults and mysql-8.4')
 	$(if $(AGENT),,$(AGENT_TESTS) -n 3 -k 'survives_faults and mysql-9')
 
 agent-recipes: build ## database copies, scheduled events, adoption and setup errors, on each tested MariaDB and MySQL; as root, 10 minutes

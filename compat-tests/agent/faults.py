@@ -125,6 +125,8 @@ class Pair:
         self.verify()
         self.figures.update({f"s without a write, {name}": writer.longest_gap(began) for name, writer in self.writers.items()})
         self.note(fault)
+        # The standby can exceed `max_lag` during the verification, and must then refuse the next failover.
+        self.settle()
 
     def note(self, fault):
         with open(self.network.folder / "figures", "a") as file:
