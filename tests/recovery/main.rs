@@ -6,6 +6,7 @@ mod sim_fs;
 mod conformance;
 mod copies;
 mod damage;
+mod disk_store;
 mod engines;
 mod faults;
 mod history;
