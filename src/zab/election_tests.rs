@@ -191,6 +191,21 @@ fn a_later_round_discards_earlier_votes() {
     assert_eq!(voter.hear(&mut election, 1, &looking(vote(2, 2, 5), 7), 30), Some(expected));
 }
 
+#[test]
+fn a_leader_that_has_stepped_down_is_not_joined() {
+    for has_stepped_down in [false, true] {
+        let mut voter = Voter::new();
+        let mut election = voter.begin();
+        let leader = vote(3, 4, 0);
+        assert_eq!(voter.hear(&mut election, 3, &notification(ServerState::Leading, leader, 9), 10), None);
+        if has_stepped_down {
+            assert_eq!(voter.hear(&mut election, 3, &looking(Vote { leader: ServerId(1), ..leader }, 10), 20), None);
+        }
+        let elected = voter.hear(&mut election, 1, &notification(ServerState::Following, leader, 9), 30);
+        assert_eq!(elected.map(|elected| elected.vote), (!has_stepped_down).then_some(leader));
+    }
+}
+
 /// ZOOKEEPER-1732, 1805, 1818: votes of servers that have a leader may differ in everything but the leader and its epoch.
 #[test]
 fn zookeeper_1732_a_newcomer_joins_by_the_votes_of_a_quorum() {
