@@ -128,6 +128,7 @@ def test_two_damaged_members_wait_for_the_third(tmp_path, store):
     with Cluster(tmp_path, store) as cluster:
         healthy, *damaged = cluster.started()
         written = c.create(healthy, c.values("item", 100))
+        c.await_logged(written, healthy)
         logs, _ = damage_items(damaged, written)
         healthy.kill()
         stores = [store_records(server) for server in damaged]

@@ -32,6 +32,7 @@ def test_wiped_members_that_elected_twice_adopt_the_survivors_data(tmp_path):
     with Cluster(tmp_path) as cluster:
         survivor, *wiped = cluster.started()
         written = c.create(survivor, c.values("old", 100))
+        c.await_logged(written, survivor)
         c.kill(*cluster.all)
         for server in wiped:
             disks.wipe(server)

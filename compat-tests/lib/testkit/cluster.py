@@ -153,10 +153,14 @@ def in_step(*members):
 
 
 def await_logged(written, *members):
-    """A member that was not of the quorum may serve a write before its log has it."""
+    """Waits until the writes are durable on these members. Call it before a test copies, corrupts or relies on one member's log.
+
+    Any quorum can commit a write, so a member, even the leader, may serve the write before its own fsync has completed."""
     *_, last = written.values()
     for server in members:
-        wait_for(lambda server=server: any(last in log.read_bytes() for log in disks.files(server, "log")), "the last write in the log")
+        zxid = wait_for(lambda server=server: disks.logged_zxid(server, last), "the last write in the log")
+        if server.settings.get("forceSync") != "no":
+            wait_for(lambda server=server, zxid=zxid: disks.synced_zxid(server) >= zxid, "the fsync of the last write")
 
 
 def expect_vote(cluster, member):

@@ -7,6 +7,8 @@ import zlib
 from . import zk
 
 LOG_HEADER_BYTES = 16
+# docs/protocol/files.md describes the layout of the log and of paddock.synced.
+MARK_SLOTS = (0, 4096, 8192)
 
 
 def files(server, kind):
@@ -26,6 +28,26 @@ def used(path):
 def newest_log(server):
     """The newest one that has a txn."""
     return [path for path in files(server, "log") if used(path) > LOG_HEADER_BYTES][-1]
+
+
+def logged_zxid(server, value):
+    """The zxid of the first logged transaction that contains the value, or None."""
+    for log in files(server, "log"):
+        content = log.read_bytes()
+        offset = LOG_HEADER_BYTES
+        while length := int.from_bytes(content[offset + 8:offset + 12]):
+            txn = content[offset + 12:offset + 12 + length]
+            if value in txn:
+                return int.from_bytes(txn[12:20])
+            offset += 12 + length + 1
+    return None
+
+
+def synced_zxid(server):
+    """The last zxid that paddock.synced records as durable."""
+    content = (server.data_dir / "version-2/paddock.synced").read_bytes()
+    slots = [content[offset:offset + 36] for offset in MARK_SLOTS]
+    return max((int.from_bytes(slot[24:32]) for slot in slots if zlib.adler32(slot[:32]) == int.from_bytes(slot[32:])), default=0)
 
 
 def flip_in_table(server, value):
