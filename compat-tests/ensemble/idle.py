@@ -1,5 +1,6 @@
 """A session in an ensemble that nobody writes to, while its Java leader goes."""
 import zkwire as zk
+from histories import holds
 from members import Ensemble, wait_for
 
 JAVA = 3
@@ -32,6 +33,8 @@ def outlives_its_leader(work):
     client.create("/mine", flags=zk.EPHEMERAL)
     session = client.session
     client.abandon()
+    # The followers can commit without the leader, which would then lose the next election.
+    wait_for(lambda: holds(ensemble.servers[JAVA], b"/mine"), "the write in the Java server's log")
     for server in ensemble.servers.values():
         server.kill()
     start(ensemble)

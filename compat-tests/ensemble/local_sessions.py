@@ -8,6 +8,7 @@ from members import Ensemble, sync, wait_for
 from servers import four_letter
 
 SHORT_MS = 2000
+LONG_MS = 20000
 EXPIRY_SECONDS = 10
 UPGRADES = 30
 SESSION_EXPIRED, EPHEMERAL_ON_LOCAL_SESSION, RUNTIME_INCONSISTENCY = -112, -120, -2
@@ -20,7 +21,7 @@ def expect(what, got, wanted):
 
 def with_local_sessions(work, kinds, upgrading, check):
     """Runs a check on an ensemble that has local sessions."""
-    settings = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": str(upgrading).lower()}
+    settings = {"localSessionsEnabled": "true", "localSessionsUpgradingEnabled": str(upgrading).lower(), "maxSessionTimeout": str(LONG_MS)}
     ensemble = Ensemble(kinds, work / f"local-sessions-{upgrading}", settings=settings)
     try:
         ensemble.start().leader()
@@ -161,7 +162,7 @@ def expires_here(ensemble, sid):
 def upgrades_while_the_leader_dies(ensemble):
     """Whoever was told of its ephemeral finds it, and its session, on the servers that are left."""
     leader, (first, second) = ensemble.leader(), ensemble.followers()
-    clients = [ensemble.client((first, second)[number % 2], timeout_ms=20000) for number in range(UPGRADES)]
+    clients = [ensemble.client((first, second)[number % 2], timeout_ms=LONG_MS) for number in range(UPGRADES)]
     for number, client in enumerate(clients):
         client.submit(zk.CREATE, zk.create_body(f"/dying{number}", flags=zk.EPHEMERAL))
         if number == UPGRADES // 2:
