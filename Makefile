@@ -241,7 +241,7 @@ disk-store-long: build build-disk-store ## the disk store under 300 kills, flipp
 	compat-tests/pytest compat-tests/disk-store --long
 
 compat-disk-store: build-disk-store ## the integration tests of make gate with the disk store and no cache; select with STAGES="java chaos"
-	TEST_STORE=disk PADDOCK=$(abspath $(or $(DISK_STORE),target/disk-store/paddock)) compat-tests/run $(STAGES)
+	TEST_PROFILE=disk PADDOCK=$(abspath $(or $(DISK_STORE),target/disk-store/paddock)) compat-tests/run $(STAGES)
 
 ensemble-chaos: build ## ensembles of three and five servers under faults for CHAOS_SECONDS (3600); as root in network namespaces
 	compat-tests/chaos/ensemble

@@ -6,15 +6,15 @@ import os
 import types
 
 import pytest
-from testkit import servers, stage
+from testkit import profiles, servers, stage
 
 
 @pytest.fixture(autouse=True)
 def _disk_store(monkeypatch):
     monkeypatch.setenv("PLAIN", str(stage.plain_binary()))
     monkeypatch.setenv("PADDOCK", str(stage.disk_store_binary()))
-    monkeypatch.setenv("TEST_STORE", "disk")
-    monkeypatch.setattr(servers, "STORE_SETTINGS", servers.STORES["disk"])
+    monkeypatch.setenv("TEST_PROFILE", "disk")
+    monkeypatch.setattr(servers, "STORE_SETTINGS", profiles.STORES["disk"])
 
 
 @pytest.fixture

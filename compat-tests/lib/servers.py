@@ -17,6 +17,7 @@ import time
 
 import deps
 import failures
+import profiles
 import stage
 
 HOST = "127.0.0.1"
@@ -36,9 +37,8 @@ DEFAULTS = {
     "4lw.commands.whitelist": "*",
     "admin.enableServer": "false",
 }
-# With TEST_STORE=disk every server gets these lines, which ZooKeeper ignores. Without a cache nearly each request needs a fetch.
-STORES = {"memory": {}, "disk": {"paddock.store": "disk", "paddock.storeCache": "0"}}
-STORE_SETTINGS = STORES[os.environ.get("TEST_STORE") or "memory"]
+# Every server gets the store of the profile. Only `testkit.testbed` applies the profile's other options.
+STORE_SETTINGS = profiles.STORES[profiles.CURRENT.store]
 # The same as words before a command, for suites that write zoo.cfg themselves.
 STORE_PREFIX = ["env", "JVMFLAGS=" + " ".join(f"-Dzookeeper.{key}={value}" for key, value in STORE_SETTINGS.items())]
 # With autogroups the scheduler divides the cores among sessions first, and only then among threads.
@@ -54,8 +54,8 @@ class ServerError(Exception):
 @functools.cache
 def _port_locks():
     """A file with a lock on byte N for port N, so that no other stage takes the port of a server that restarts."""
-    stage.WORK.mkdir(parents=True, exist_ok=True)
-    return os.open(stage.WORK / "ports.lock", os.O_WRONLY | os.O_CREAT, 0o666)
+    stage.SHARED_WORK.mkdir(parents=True, exist_ok=True)
+    return os.open(stage.SHARED_WORK / "ports.lock", os.O_WRONLY | os.O_CREAT, 0o666)
 
 
 def free_port():

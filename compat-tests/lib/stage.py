@@ -16,11 +16,14 @@ import time
 import tomllib
 
 import failures
+import profiles
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 TESTS = ROOT / "compat-tests"
 DEPS = TESTS / ".deps"
-WORK = TESTS / ".work"
+SHARED_WORK = TESTS / ".work"
+# A stage can run in several profiles at the same time.
+WORK = SHARED_WORK if profiles.NAME == profiles.DEFAULT else SHARED_WORK / f"in-{profiles.NAME}"
 SKIPPED = 77
 RETRY_PREFIX = "unsteady: "
 # The name of the running stage. pytest sets it before each test.

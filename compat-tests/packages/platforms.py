@@ -173,5 +173,5 @@ class Platforms:
             ensemble.stop()
 
     def kazoo(self, store: str) -> None:
-        environment = {**os.environ, "PADDOCK": str(self.arm64(store)), "TEST_STORE": store}
+        environment = {**os.environ, "PADDOCK": str(self.arm64(store)), "TEST_PROFILE": "disk" if store == "disk" else "plain"}
         print("      ", run(KAZOO, env=environment, seconds=KAZOO_SECONDS).splitlines()[-1])
