@@ -21,10 +21,12 @@ PACKET_BYTES = 1500
 CLONE_NEWNET = 0x40000000
 TUNSETIFF = 0x400454CA
 IFF_TUN_NO_PI = 0x1001
+# With only an IPv6 address on the device, getaddrinfo(AI_ADDRCONFIG) would reject 127.0.0.1, and Kerberos would not find its KDC.
 ROUTES = f"""\
 link set lo up
+link set wire addrgenmode none
 link set wire mtu {PACKET_BYTES} txqueuelen 20000 up
-route add 127.0.0.0/8 dev wire table 100
+route add 127.0.0.0/8 dev wire src 127.0.0.1 table 100
 rule add pref 100 lookup local
 rule del pref 0
 """

@@ -8,6 +8,7 @@ Every server also accepts plaintext on `Server.port`, which the harness uses for
 import contextlib
 import os
 import pathlib
+import shutil
 
 import profiles
 
@@ -33,7 +34,8 @@ class Credentials:
     """The certificates, passwords and Kerberos realm of a profile. `settings` and `properties` are those of a server."""
 
     def __init__(self, folder, profile):
-        folder.mkdir(parents=True, exist_ok=True)
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True)
         self.folder = folder
         self.settings = {}
         self.properties = []
