@@ -1,27 +1,14 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Java clients, zkCli and Curator against a running server. Started by ./run, which passes -Dserver.address and -Dserver.jars. -->
+<!-- The libraries that ./run and the stage `migration` download. ZooKeeper's own jars are those of the server, from lib/deps.py. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>paddock.compat</groupId>
   <artifactId>java-clients</artifactId>
   <version>1</version>
   <properties>
-    <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <maven.compiler.release>17</maven.compiler.release>
-    <zookeeper.version>3.9.6</zookeeper.version>
     <curator.version>5.9.0</curator.version>
-    <server.jars>${project.basedir}/../.deps/zookeeper-${zookeeper.version}</server.jars>
   </properties>
   <dependencies>
-    <!-- The very jars that lib/deps.py fetched for the server and zkCli, so that all three are of one release. -->
-    <dependency>
-      <groupId>org.apache.zookeeper</groupId><artifactId>zookeeper</artifactId><version>${zookeeper.version}</version>
-      <scope>system</scope><systemPath>${server.jars}/zookeeper-${zookeeper.version}.jar</systemPath>
-    </dependency>
-    <dependency>
-      <groupId>org.apache.zookeeper</groupId><artifactId>zookeeper-jute</artifactId><version>${zookeeper.version}</version>
-      <scope>system</scope><systemPath>${server.jars}/zookeeper-jute-${zookeeper.version}.jar</systemPath>
-    </dependency>
     <dependency>
       <groupId>org.apache.curator</groupId><artifactId>curator-recipes</artifactId><version>${curator.version}</version>
       <exclusions><exclusion><groupId>org.apache.zookeeper</groupId><artifactId>*</artifactId></exclusion></exclusions>
@@ -34,27 +21,10 @@
     <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-api</artifactId><version>2.0.13</version></dependency>
     <dependency><groupId>ch.qos.logback</groupId><artifactId>logback-classic</artifactId><version>1.3.15</version></dependency>
     <dependency>
-      <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.11.4</version><scope>test</scope>
+      <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.12.2</version><scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.platform</groupId><artifactId>junit-platform-console</artifactId><version>1.12.2</version><scope>test</scope>
     </dependency>
   </dependencies>
-  <build>
-    <plugins>
-      <plugin><groupId>org.apache.maven.plugins</groupId><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
-      <plugin>
-        <groupId>org.apache.maven.plugins</groupId><artifactId>maven-compiler-plugin</artifactId><version>3.13.0</version>
-      </plugin>
-      <plugin>
-        <groupId>org.apache.maven.plugins</groupId><artifactId>maven-surefire-plugin</artifactId><version>3.5.2</version>
-        <configuration>
-          <systemPropertyVariables>
-            <server.address>${server.address}</server.address>
-            <server.jars>${server.jars}</server.jars>
-          </systemPropertyVariables>
-          <redirectTestOutputToFile>true</redirectTestOutputToFile>
-          <trimStackTrace>false</trimStackTrace>
-          <forkedProcessTimeoutInSeconds>600</forkedProcessTimeoutInSeconds>
-        </configuration>
-      </plugin>
-    </plugins>
-  </build>
 </project>

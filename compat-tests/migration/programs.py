@@ -44,8 +44,7 @@ def curator_jars():
 
     def install(folder):
         stage.need("java", "javac", "mvn")
-        deps.maven("-f", str(pom), f"-Dserver.jars={deps.java_server()}", "dependency:copy-dependencies", "-DincludeScope=runtime",
-                   "-DexcludeScope=system", f"-DoutputDirectory={folder}")
+        deps.maven("-f", str(pom), "dependency:copy-dependencies", "-DincludeScope=runtime", f"-DoutputDirectory={folder}")
 
     return languages.once("curator", pom.read_text(), install)
 

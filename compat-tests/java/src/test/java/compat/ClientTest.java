@@ -11,7 +11,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.apache.zookeeper.AddWatchMode;
@@ -28,6 +30,7 @@ import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.data.ACL;
 import org.apache.zookeeper.data.Id;
 import org.apache.zookeeper.data.Stat;
+import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -85,6 +88,7 @@ class ClientTest {
         assertNull(other.getData(root + "/null", false, null));
         assertEquals(0, other.getData(root + "/empty", false, null).length);
         assertArrayEquals(large, other.getData(root + "/large", false, null));
+        client.delete(root + "/large", 0);
     }
 
     @Test
@@ -102,9 +106,42 @@ class ClientTest {
         events.expect(EventType.NodeDataChanged, path);
         other.setData(path, bytes("3"), -1);
         assertEquals("3", text(client.getData(path, events, null)));
+        Support.sync(client);
         assertEquals(List.of(), events.rest(), "a used watch fired again");
         other.delete(path, -1);
         events.expect(EventType.NodeDeleted, path);
+    }
+
+    /** The event and the reply leave the server together, so a client that reads only one of them stalls. */
+    @Test
+    void clientChangesANodeThatItWatches() throws Exception {
+        Events events = new Events();
+        for (int version = 0; version < 10; version++) {
+            client.getData(root, events, null);
+            client.setData(root, bytes("v" + version), version);
+            events.expect(EventType.NodeDataChanged, root);
+        }
+    }
+
+    @Test
+    void oneTransactionFiresSeveralWatches() throws Exception {
+        plain(root + "/changed");
+        plain(root + "/deleted");
+        Events events = new Events();
+        client.getData(root + "/changed", events, null);
+        client.exists(root + "/created", events);
+        client.getChildren(root, events);
+        client.getData(root + "/deleted", events, null);
+        client.multi(List.of(
+            Op.setData(root + "/changed", bytes("1"), 0),
+            Op.create(root + "/created", null, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT),
+            Op.delete(root + "/deleted", 0)));
+        events.expect(EventType.NodeDataChanged, root + "/changed");
+        events.expect(EventType.NodeCreated, root + "/created");
+        events.expect(EventType.NodeChildrenChanged, root);
+        events.expect(EventType.NodeDeleted, root + "/deleted");
+        Support.sync(client);
+        assertEquals(List.of(), events.rest());
     }
 
     @Test
@@ -124,7 +161,7 @@ class ClientTest {
 
         client.removeWatches(root, below, WatcherType.Any, false);
         other.setData(root + "/p/q", bytes("unseen"), -1);
-        client.getData(root + "/p/q", false, null);
+        Support.sync(client);
         assertEquals(List.of("PersistentWatchRemoved " + root), below.rest());
         assertThrows(KeeperException.NoWatcherException.class,
             () -> client.removeWatches(root, below, WatcherType.Any, false));
@@ -179,6 +216,12 @@ class ClientTest {
     void accessLists() throws Exception {
         client.addAuthInfo("digest", bytes("ann:secret"));
         String path = client.create(root + "/private", bytes("x"), Ids.CREATOR_ALL_ACL, CreateMode.PERSISTENT);
+        Id ann = new Id("digest", DigestAuthenticationProvider.generateDigest("ann:secret"));
+        Set<ACL> creator = new HashSet<>(Set.of(new ACL(Perms.ALL, ann)));
+        Support.profileIdentities().forEach(id -> creator.add(new ACL(Perms.ALL, id)));
+        assertEquals(creator, Set.copyOf(client.getACL(path, null)));
+        // The other client has the profile's identities too.
+        client.setACL(path, Collections.singletonList(new ACL(Perms.ALL, ann)), 0);
         assertThrows(KeeperException.NoAuthException.class, () -> other.getData(path, false, null));
         assertThrows(KeeperException.NoAuthException.class, () -> other.setACL(path, Ids.OPEN_ACL_UNSAFE, -1));
         other.addAuthInfo("digest", bytes("ann:wrong"));
@@ -187,8 +230,8 @@ class ClientTest {
         assertEquals("x", text(other.getData(path, false, null)));
         assertTrue(other.whoAmI().stream().anyMatch(who -> who.getAuthScheme().equals("digest") && who.getUser().equals("ann")));
 
-        Stat changed = client.setACL(path, new ArrayList<>(List.of(new ACL(Perms.READ, new Id("ip", "127.0.0.1")))), 0);
-        assertEquals(1, changed.getAversion());
+        Stat changed = client.setACL(path, new ArrayList<>(List.of(new ACL(Perms.READ, new Id("ip", "127.0.0.1")))), 1);
+        assertEquals(2, changed.getAversion());
         assertEquals("x", text(other.getData(path, false, null)));
         assertThrows(KeeperException.NoAuthException.class, () -> client.setData(path, null, -1));
         assertThrows(KeeperException.InvalidACLException.class, () -> client.setACL(root, new ArrayList<>(), -1));
@@ -217,9 +260,7 @@ class ClientTest {
     void syncShowsWhatOthersWrote() throws Exception {
         for (int i = 0; i < 50; i++) {
             other.setData(root, bytes("v" + i), i);
-            CountDownLatch synced = new CountDownLatch(1);
-            client.sync(root, (code, path, context) -> synced.countDown(), null);
-            assertTrue(synced.await(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
+            Support.sync(client);
             assertEquals("v" + i, text(client.getData(root, false, null)));
         }
     }

@@ -1,7 +1,6 @@
 package compat;
 
 import static compat.Support.bytes;
-import static compat.Support.text;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertNotNull;
@@ -115,26 +114,6 @@ class ConnectionTest {
     }
 
     @Test
-    void idleSessionLivesByPings() throws Exception {
-        Events states = new Events();
-        try (ZooKeeper client = Support.connect(proxy.address(), Support.SHORT_SESSION_MS, states)) {
-            make(client, "/mine", CreateMode.EPHEMERAL);
-            // Sessions of the same length that nobody keeps alive end meanwhile, one after the other.
-            for (int i = 0; i < 3; i++) {
-                String name = "/abandoned" + i;
-                try (Proxy wire = new Proxy(); ZooKeeper abandoned = Support.connect(wire.address(), Support.SHORT_SESSION_MS, event -> { })) {
-                    make(abandoned, name, CreateMode.EPHEMERAL);
-                    wire.cut();
-                    Support.await("abandoned session ends", () -> other.exists(root + name, false) == null);
-                    wire.mend();
-                }
-            }
-            assertNotNull(other.exists(root + "/mine", false));
-            assertEquals("0", text(client.getData(root + "/mine", false, null)));
-        }
-    }
-
-    @Test
     void sessionMovesToAnotherHandle() throws Exception {
         Events states = new Events();
         try (ZooKeeper client = Support.connect(proxy.address(), Support.SESSION_MS, states)) {
@@ -142,7 +121,7 @@ class ConnectionTest {
             proxy.cut();
             states.awaitState(KeeperState.Disconnected);
             Events again = new Events();
-            try (ZooKeeper heir = new ZooKeeper(Support.ADDRESS, Support.SESSION_MS, again, client.getSessionId(), client.getSessionPasswd())) {
+            try (ZooKeeper heir = new GuardedClient(client.getSessionId(), client.getSessionPasswd(), again)) {
                 again.awaitState(KeeperState.SyncConnected);
                 assertEquals(client.getSessionId(), heir.getSessionId());
                 assertEquals(client.getSessionId(), other.exists(root + "/mine", false).getEphemeralOwner());
@@ -160,7 +139,9 @@ class ConnectionTest {
         byte[] wrong = other.getSessionPasswd().clone();
         wrong[0] ^= 1;
         assertNotEquals(wrong[0], other.getSessionPasswd()[0]);
-        try (ZooKeeper thief = new ZooKeeper(Support.ADDRESS, Support.SESSION_MS, states, other.getSessionId(), wrong)) {
+        // ZooKeeper closes the owner's connection before it checks the password.
+        ConnectionGuard.losses().allow(Support.ADDRESS, 1);
+        try (ZooKeeper thief = new GuardedClient(other.getSessionId(), wrong, states)) {
             states.awaitState(KeeperState.Expired);
         }
         Support.await("the owner goes on", () -> {

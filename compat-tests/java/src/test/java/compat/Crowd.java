@@ -12,6 +12,7 @@ import org.apache.curator.framework.CuratorFramework;
 /** Several Curator clients, each with a session of its own, in one namespace that nobody else uses; and threads for them. */
 final class Crowd implements AutoCloseable {
     private final ExecutorService pool = Executors.newCachedThreadPool();
+    private final String namespace = Support.freshNamespace();
     private final List<CuratorFramework> clients = new ArrayList<>();
 
     /** What one client does; called by all at the same time. */
@@ -20,7 +21,6 @@ final class Crowd implements AutoCloseable {
     }
 
     Crowd(int size) throws InterruptedException {
-        String namespace = Support.freshNamespace();
         for (int i = 0; i < size; i++) {
             clients.add(Support.connectedCurator(namespace));
         }
@@ -28,6 +28,11 @@ final class Crowd implements AutoCloseable {
 
     CuratorFramework client(int number) {
         return clients.get(number);
+    }
+
+    /** A further client in the same namespace. The caller closes it. */
+    CuratorFramework clientBehind(Proxy proxy) {
+        return Support.curator(namespace, proxy.address(), Support.SESSION_MS);
     }
 
     int size() {

@@ -49,8 +49,8 @@ class CuratorDiscoveryTest {
 
     @Test
     void servicesAreFoundAndGo() throws Exception {
-        CuratorFramework owner = crowd.client(0);
-        try (ServiceDiscovery<String> offering = discovery(owner); ServiceDiscovery<String> looking = discovery(crowd.client(1))) {
+        try (Proxy proxy = new Proxy(); CuratorFramework owner = crowd.clientBehind(proxy);
+                ServiceDiscovery<String> offering = discovery(owner); ServiceDiscovery<String> looking = discovery(crowd.client(1))) {
             ServiceInstance<String> first = instance(1001);
             ServiceInstance<String> second = instance(1002);
             offering.registerService(first);
@@ -63,7 +63,7 @@ class CuratorDiscoveryTest {
                 offering.unregisterService(first);
                 Support.await("one left", () -> ports(cache).equals(Set.of(1002)));
                 long old = owner.getZookeeperClient().getZooKeeper().getSessionId();
-                Support.expire(owner);
+                Support.expire(owner, proxy);
                 Support.await("registered again in a new session", () -> {
                     var stat = crowd.client(1).checkExists().forPath("/services/web/" + second.getId());
                     return stat != null && stat.getEphemeralOwner() != old;

@@ -27,8 +27,6 @@ import org.junit.jupiter.api.Test;
 
 /** Curator recipes about who leads, who is a member, and what happens when a session is lost. */
 class CuratorLeaderTest {
-    /** Long enough to come back in time: the client waits up to a second before it tries. */
-    private static final int LOST_SESSION_MS = 4_000;
     private final String namespace = Support.freshNamespace();
     private final List<CuratorFramework> clients = new ArrayList<>();
 
@@ -69,13 +67,14 @@ class CuratorLeaderTest {
 
     @Test
     void latchMovesWhenTheSessionEnds() throws Exception {
-        try (LeaderLatch first = new LeaderLatch(clients.get(0), "/latch"); LeaderLatch second = new LeaderLatch(clients.get(1), "/latch")) {
+        try (Proxy proxy = new Proxy(); CuratorFramework leader = Support.curator(namespace, proxy.address(), Support.SESSION_MS);
+                LeaderLatch first = new LeaderLatch(leader, "/latch"); LeaderLatch second = new LeaderLatch(clients.get(1), "/latch")) {
             first.start();
             assertTrue(first.await(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             second.start();
             Support.await("two candidates", () -> second.getParticipants().size() == 2);
             assertFalse(second.hasLeadership());
-            Support.expire(clients.get(0));
+            Support.expire(leader, proxy);
             assertTrue(second.await(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             Support.await("the first knows", () -> !first.hasLeadership());
             Support.await("the first is a candidate again", () -> second.getParticipants().size() == 2);
@@ -111,9 +110,9 @@ class CuratorLeaderTest {
 
     @Test
     void persistentNodeComesBack() throws Exception {
-        CuratorFramework owner = clients.get(0);
         CuratorFramework other = clients.get(1);
-        try (PersistentNode node = new PersistentNode(owner, CreateMode.EPHEMERAL, false, "/persistent", Support.bytes("here"))) {
+        try (Proxy proxy = new Proxy(); CuratorFramework owner = Support.curator(namespace, proxy.address(), Support.SESSION_MS);
+                PersistentNode node = new PersistentNode(owner, CreateMode.EPHEMERAL, false, "/persistent", Support.bytes("here"))) {
             node.start();
             assertTrue(node.waitForInitialCreate(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             long first = other.checkExists().forPath("/persistent").getCzxid();
@@ -121,12 +120,14 @@ class CuratorLeaderTest {
             Support.await("created again after a delete", () -> created(other, "/persistent") > first);
             long second = created(other, "/persistent");
             long session = owner.getZookeeperClient().getZooKeeper().getSessionId();
-            Support.expire(owner);
+            Support.expire(owner, proxy);
             Support.await("created again in a new session", () -> created(other, "/persistent") > second);
             assertTrue(other.checkExists().forPath("/persistent").getEphemeralOwner() != session);
             assertEquals("here", Support.text(other.getData().forPath("/persistent")));
+            // Closing the client would delete the ephemeral node too.
+            node.close();
+            Support.await("gone with its owner", () -> other.checkExists().forPath("/persistent") == null);
         }
-        Support.await("gone with its owner", () -> other.checkExists().forPath("/persistent") == null);
     }
 
     private static long created(CuratorFramework client, String path) throws Exception {
@@ -158,9 +159,9 @@ class CuratorLeaderTest {
     }
 
     @Test
-    void listenerHearsOfALostSession() throws Exception {
+    void listenerHearsOfAReconnect() throws Exception {
         BlockingQueue<ConnectionState> states = new LinkedBlockingQueue<>();
-        try (Proxy proxy = new Proxy(); CuratorFramework client = Support.curator(namespace, proxy.address(), LOST_SESSION_MS)) {
+        try (Proxy proxy = new Proxy(); CuratorFramework client = Support.curator(namespace, proxy.address(), Support.SESSION_MS)) {
             Support.followConnection(client, states);
             client.create().withMode(CreateMode.EPHEMERAL).forPath("/mine");
             long session = client.getZookeeperClient().getZooKeeper().getSessionId();
@@ -168,7 +169,16 @@ class CuratorLeaderTest {
             assertEquals(ConnectionState.SUSPENDED, states.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             assertEquals(ConnectionState.RECONNECTED, states.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             assertEquals(session, client.getZookeeperClient().getZooKeeper().getSessionId());
+        }
+    }
 
+    @Test
+    void listenerHearsOfALostSession() throws Exception {
+        BlockingQueue<ConnectionState> states = new LinkedBlockingQueue<>();
+        try (Proxy proxy = new Proxy(); CuratorFramework client = Support.curator(namespace, proxy.address(), Support.SHORT_SESSION_MS)) {
+            Support.followConnection(client, states);
+            client.create().withMode(CreateMode.EPHEMERAL).forPath("/mine");
+            long session = client.getZookeeperClient().getZooKeeper().getSessionId();
             proxy.cut();
             assertEquals(ConnectionState.SUSPENDED, states.poll(Support.PATIENCE_SECONDS, TimeUnit.SECONDS));
             CuratorFramework other = clients.get(0);

@@ -87,13 +87,14 @@ class CuratorLocksTest {
 
     @Test
     void mutexOfADeadHolderIsFree() throws Exception {
-        InterProcessMutex held = new InterProcessMutex(crowd.client(0), "/mutex");
-        held.acquire();
-        InterProcessMutex waiting = new InterProcessMutex(crowd.client(1), "/mutex");
-        assertFalse(tryShortly(waiting));
-        Future<Boolean> got = crowd.inBackground(() -> waiting.acquire(SECONDS, TimeUnit.SECONDS));
-        Support.expire(crowd.client(0));
-        assertTrue(got.get(SECONDS, TimeUnit.SECONDS));
+        try (Proxy proxy = new Proxy(); CuratorFramework holder = crowd.clientBehind(proxy)) {
+            new InterProcessMutex(holder, "/mutex").acquire();
+            InterProcessMutex waiting = new InterProcessMutex(crowd.client(1), "/mutex");
+            assertFalse(tryShortly(waiting));
+            Future<Boolean> got = crowd.inBackground(() -> waiting.acquire(SECONDS, TimeUnit.SECONDS));
+            Support.expire(holder, proxy);
+            assertTrue(got.get(SECONDS, TimeUnit.SECONDS));
+        }
     }
 
     @Test

@@ -15,6 +15,7 @@ import java.util.concurrent.ConcurrentHashMap;
 final class Proxy implements Closeable {
     private final ServerSocket listener = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
     private final Set<Socket> sockets = ConcurrentHashMap.newKeySet();
+    private final ConnectionGuard.Losses losses = ConnectionGuard.losses();
     private boolean open = true;
 
     Proxy() throws IOException {
@@ -33,6 +34,7 @@ final class Proxy implements Closeable {
 
     /** Drops every connection; the client may come back at once. */
     synchronized void dropAll() {
+        losses.allow(address(), 1);
         sockets.forEach(Proxy::drop);
         sockets.clear();
     }

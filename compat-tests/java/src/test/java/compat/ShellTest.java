@@ -20,8 +20,10 @@ import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 
 /** The shell of 3.9.6 (zkCli), as a process of its own that is fed with commands. */
+@Timeout(Support.HANG_SECONDS)
 class ShellTest {
     private static final String MAIN = "org.apache.zookeeper.ZooKeeperMain";
     private final String root = "/shell-" + UUID.randomUUID();
@@ -31,6 +33,7 @@ class ShellTest {
     private int marks;
 
     @BeforeEach
+    @Timeout(Support.HANG_SECONDS)
     void start() throws Exception {
         shell = launch("-server", Support.ADDRESS, "-waitforconnection");
         input = new BufferedWriter(new OutputStreamWriter(shell.getOutputStream(), StandardCharsets.UTF_8));

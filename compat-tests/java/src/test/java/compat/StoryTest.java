@@ -25,7 +25,6 @@ import org.junit.jupiter.api.Test;
 
 /** A small data centre: hosts that share a configuration, databases that agree on a master, workers with a lock. */
 class StoryTest {
-    private static final int SESSION_MS = 2_000;
     /** Half a second is one tick of the server of ./run; a session ends at the tick after its time. */
     private static final int TICK_MS = 500;
 
@@ -68,10 +67,10 @@ class StoryTest {
         private final String root;
         private final String own;
 
-        Database(String name, String root) throws Exception {
+        Database(String name, String root, int timeoutMs) throws Exception {
             this.name = name;
             this.root = root;
-            this.client = Support.connect(wire.address(), SESSION_MS, states);
+            this.client = Support.connect(wire.address(), timeoutMs, states);
             this.own = client.create(root + "/candidates/c-", bytes(name), Ids.OPEN_ACL_UNSAFE, CreateMode.EPHEMERAL_SEQUENTIAL);
         }
 
@@ -144,7 +143,8 @@ class StoryTest {
             admin.create(root + "/candidates", null, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
             admin.create(root + "/master", bytes(""), Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);
             try (Host one = new Host(root + "/master"); Host two = new Host(root + "/master"); Host three = new Host(root + "/master");
-                    Database left = new Database("left", root); Database right = new Database("right", root)) {
+                    Database left = new Database("left", root, Support.SHORT_SESSION_MS);
+                    Database right = new Database("right", root, Support.SESSION_MS)) {
                 List<Host> hosts = List.of(one, two, three);
                 left.campaign();
                 right.campaign();
@@ -156,7 +156,7 @@ class StoryTest {
                 long died = System.nanoTime();
                 awaitMaster(hosts, "right");
                 long tookMs = (System.nanoTime() - died) / 1_000_000;
-                assertTrue(tookMs <= SESSION_MS + 2 * TICK_MS + 10_000, "new master known after " + tookMs + " ms");
+                assertTrue(tookMs <= Support.SHORT_SESSION_MS + 2 * TICK_MS + 10_000, "new master known after " + tookMs + " ms");
                 assertTrue(right.isMaster());
 
                 // The old master cannot still believe: its session is gone, for certain, when it is back.
@@ -165,7 +165,7 @@ class StoryTest {
                 assertThrows(KeeperException.SessionExpiredException.class, left::isMaster);
                 assertThrows(KeeperException.SessionExpiredException.class,
                     () -> left.client.setData(root + "/master", bytes("left"), -1));
-                try (Database back = new Database("left again", root)) {
+                try (Database back = new Database("left again", root, Support.SESSION_MS)) {
                     back.campaign();
                     assertFalse(back.isMaster());
                     assertEquals("right", text(admin.getData(root + "/master", false, null)));

@@ -4,7 +4,9 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assertions.fail;
 
 import java.nio.charset.StandardCharsets;
+import java.util.HashSet;
 import java.util.Queue;
+import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
@@ -19,15 +21,18 @@ import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.Watcher.Event.KeeperState;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.ZooKeeper;
+import org.apache.zookeeper.data.Id;
 
 /** The server under test, clients of it, and waiting for conditions. */
 final class Support {
     static final String ADDRESS = required("server.address");
     static final String JARS = required("server.jars");
-    static final int SESSION_MS = 10_000;
-    /** The shortest session time that the server of ./run grants. */
-    static final int SHORT_SESSION_MS = 1_000;
-    static final int PATIENCE_SECONDS = 20;
+    static final int SESSION_MS = 1_000 * Integer.parseInt(required("session.seconds"));
+    /** For a client whose expiry a test needs. The client disconnects if a busy machine delays a ping by a third of this time. */
+    static final int SHORT_SESSION_MS = 5_000;
+    static final int PATIENCE_SECONDS = Integer.parseInt(required("step.seconds"));
+    /** Replaces the step limit where a test waits for a process to start, which can take over a minute on a busy machine. */
+    static final int HANG_SECONDS = 300;
     private static final long POLL_MS = 5;
 
     private Support() {}
@@ -38,6 +43,18 @@ final class Support {
             throw new IllegalStateException("start the tests with ./run, or pass -D" + name);
         }
         return value;
+    }
+
+    /** The identities that every client has from the profile's certificate and SASL credentials. */
+    static Set<Id> profileIdentities() {
+        Set<Id> identities = new HashSet<>();
+        for (String scheme : new String[] {"x509", "sasl"}) {
+            String name = System.getProperty("identity." + scheme);
+            if (name != null) {
+                identities.add(new Id(scheme, name));
+            }
+        }
+        return identities;
     }
 
     /** Waits until the condition holds; fails the test when it does not in time. A missing node counts as not yet. */
@@ -65,7 +82,7 @@ final class Support {
 
     static ZooKeeper connect(String address, int timeoutMs, Watcher watcher) throws Exception {
         CountDownLatch connected = new CountDownLatch(1);
-        ZooKeeper client = new ZooKeeper(address, timeoutMs, event -> {
+        ZooKeeper client = new GuardedClient(ConnectionGuard.losses(), address, timeoutMs, event -> {
             if (event.getState() == KeeperState.SyncConnected) {
                 connected.countDown();
             }
@@ -76,6 +93,13 @@ final class Support {
             fail("no connection to " + address);
         }
         return client;
+    }
+
+    /** Returns when the client's watchers have received the events of all earlier writes. One thread runs watchers and callbacks. */
+    static void sync(ZooKeeper client) throws InterruptedException {
+        CountDownLatch synced = new CountDownLatch(1);
+        client.sync("/", (code, path, context) -> synced.countDown(), null);
+        assertTrue(synced.await(PATIENCE_SECONDS, TimeUnit.SECONDS), "no reply to sync");
     }
 
     /** A node that no other test uses. */
@@ -112,7 +136,9 @@ final class Support {
     }
 
     private static CuratorFramework unstarted(String namespace, String address, int timeoutMs) {
+        ConnectionGuard.Losses losses = ConnectionGuard.losses();
         return CuratorFrameworkFactory.builder()
+            .zookeeperFactory((hosts, timeout, watcher, readOnly) -> new GuardedClient(losses, hosts, timeout, watcher))
             .connectString(address).namespace(namespace)
             .sessionTimeoutMs(timeoutMs).connectionTimeoutMs(5_000)
             .retryPolicy(new RetryNTimes(50, 100)).build();
@@ -132,18 +158,17 @@ final class Support {
         return "curator-" + UUID.randomUUID();
     }
 
-    /** Ends the session of a client on the server, behind its back, by closing it over a second connection. */
-    static void expire(CuratorFramework client) throws Exception {
+    /**
+     * Ends the session of a client on the server, by closing it over a second connection. The client's proxy is cut meanwhile, because
+     * the client could otherwise take its session back during a slow TLS handshake or Kerberos login.
+     */
+    static void expire(CuratorFramework client, Proxy proxy) throws Exception {
         ZooKeeper own = client.getZookeeperClient().getZooKeeper();
-        CountDownLatch connected = new CountDownLatch(1);
-        ZooKeeper twin = new ZooKeeper(ADDRESS, SESSION_MS, event -> {
-            if (event.getState() == KeeperState.SyncConnected) {
-                connected.countDown();
-            }
-        }, own.getSessionId(), own.getSessionPasswd());
-        if (!connected.await(PATIENCE_SECONDS, TimeUnit.SECONDS)) {
-            fail("the session cannot be taken over");
+        proxy.cut();
+        Events states = new Events();
+        try (ZooKeeper twin = new GuardedClient(own.getSessionId(), own.getSessionPasswd(), states)) {
+            states.awaitState(KeeperState.SyncConnected);
         }
-        twin.close();
+        proxy.mend();
     }
 }
