@@ -10,11 +10,16 @@ import signal
 import subprocess
 
 import pytest
-from testkit import Ensemble, Server, Writer, run_paddock, servers, stage, wait_for, zk
+from testkit import Ensemble, Server, Writer, deps, digest, profiles, run_paddock, servers, stage, sync, wait_for, zk
+from testkit.profile_clients import WireClient, address, admin_url
+from testkit.testbed import STEP_SECONDS
 
-KINDS = ("java", "paddock")
+# Each start of ZooKeeper takes seconds of CPU time. In the other profiles, it reads only a backup of the data directory.
+KINDS = ("paddock", "java") if profiles.NAME in ("plain", "disk") else ("paddock",)
 SLOW_WITH_JAVA = (pytest.param("java", marks=pytest.mark.slow), "paddock")
+IN_PROFILES = (pytest.param("java", marks=pytest.mark.slow), pytest.param("paddock", marks=pytest.mark.profiles))
 COMMAND_SECONDS = 120
+SUPER = "super:secret"
 WRITES_BEFORE = 150
 # A snapshot is taken while the clients write, so that a backup has a history.
 SNAP_COUNT = "400"
@@ -22,9 +27,16 @@ SNAP_COUNT = "400"
 OWN_ZNODE = "/zookeeper/config"
 
 
-def paddock(*arguments, code=0):
+@pytest.fixture
+def start(start_testbed):
+    """Installs ZooKeeper first, because it reads the backups after the testbed has started."""
+    deps.java_server()
+    return start_testbed
+
+
+def paddock(*arguments, code=0, seconds=STEP_SECONDS):
     """Runs the program under test and gives its standard output, or its standard error if it must fail."""
-    done = run_paddock(*arguments, code=code, seconds=COMMAND_SECONDS)
+    done = run_paddock(*arguments, code=code, seconds=seconds)
     return done.stderr if code else done.stdout
 
 
@@ -42,15 +54,16 @@ def expect_same(left, right, what):
         raise AssertionError(f"{what}:\n" + "\n".join(lines))
 
 
-def restore_on_both(folder, backups, *limit):
-    """Restores the newest backup for each kind of server. Both must find the same; returns it."""
+def restore_on_each(folder, backups, *limit):
+    """Restores the newest backup for each kind of server. All must find the same tree, which is returned."""
     trees = {}
     for kind in KINDS:
         data = folder / f"restored-{kind}-{len(limit) and limit[-1]}"
         paddock("restore", backups, "--data-dir", data, *limit)
         trees[kind] = tree_of(kind, folder / f"server-{kind}", data)
-    expect_same(trees["java"], trees["paddock"], "ZooKeeper and Paddock find different trees")
-    return trees["java"]
+    if "java" in trees:
+        expect_same(trees["java"], trees["paddock"], "ZooKeeper and Paddock find different trees")
+    return trees["paddock"]
 
 
 def under_load(server, folder, *source):
@@ -59,22 +72,45 @@ def under_load(server, folder, *source):
         return client.create("/written-", b"x" * 400, flags=zk.SEQUENTIAL)
 
     with contextlib.ExitStack() as stack:
-        writers = [stack.enter_context(Writer([server], write, pause=0)) for _ in range(4)]
+        writers = [stack.enter_context(Writer([server], write, pause=0, connect=WireClient)) for _ in range(4)]
         wait_for(lambda: all(len(writer.acknowledged) >= WRITES_BEFORE for writer in writers), "writes", COMMAND_SECONDS)
         acknowledged = [path for writer in writers for path in writer.acknowledged]
-        made = json.loads(paddock("backup", folder / "backups", "--json", *source))
-    tree = restore_on_both(folder, folder / "backups")
+        done = run_paddock("backup", folder / "backups", "--json", *source, seconds=STEP_SECONDS)
+    assert not any(writer.connections_lost for writer in writers)
+    # A backup that cannot log in to its member succeeds too, but prints a note.
+    assert done.stderr == ""
+    made = json.loads(done.stdout)
+    tree = restore_on_each(folder, folder / "backups")
     missing = [path for path in acknowledged if path not in tree]
     if missing:
         raise AssertionError(f"{len(missing)} acknowledged znodes are missing, as {missing[:3]}")
     return made, tree
 
 
-@pytest.mark.parametrize("kind", [pytest.param("java", marks=pytest.mark.slow), "paddock"])
-def test_a_data_directory_backup_restores_to_any_transaction(tmp_path, kind):
+def restore_in_place(testbed, backups):
+    """Restores all servers as the manual says, and returns the tree that a client then finds."""
+    for server in testbed.members:
+        (server.data_dir / "version-2").rename(server.data_dir / "version-2.before")
+        server.remove_store()
+        paddock("restore", backups, "--config", server.config_path)
+    for server in testbed.members:
+        server.launch()
+    for server in testbed.members:
+        server.wait_serving()
+    with WireClient(testbed.server) as client:
+        sync(client)
+        tree = zk.dump(client)
+        client.create("/it-goes-on", flags=zk.EPHEMERAL)
+    del tree[OWN_ZNODE]
+    return tree
+
+
+@pytest.mark.parametrize("kind", IN_PROFILES)
+def test_a_data_directory_backup_restores_to_any_transaction(tmp_path, start, kind):
     """With a history: the backup is restored to the transaction before a mistake too."""
-    with Server(kind, tmp_path / "source", {"snapCount": SNAP_COUNT}) as server:
-        made, tree = under_load(server, tmp_path, "--config", server.config_path)
+    testbed = start({"snapCount": SNAP_COUNT}, kind)
+    made, tree = under_load(testbed.server, tmp_path, "--config", testbed.server.config_path)
+    for server in testbed.members:
         server.stop()
     served = tmp_path / "served"
     shutil.copytree(made["path"], served)
@@ -84,25 +120,29 @@ def test_a_data_directory_backup_restores_to_any_transaction(tmp_path, kind):
     middle = sorted(entry.stat.czxid for entry in tree.values())[len(tree) * 3 // 4]
     first = int(made["first_zxid"], 16)
     limit = max(middle, first)
-    earlier = restore_on_both(tmp_path, tmp_path / "backups", "--to-zxid", hex(limit))
+    earlier = restore_on_each(tmp_path, tmp_path / "backups", "--to-zxid", hex(limit))
     expected = {path for path, entry in tree.items() if entry.stat.czxid <= limit}
     if set(earlier) != expected:
         raise AssertionError(f"restored to {hex(limit)}: {len(earlier)} znodes instead of {len(expected)}")
+    expect_same(tree, restore_in_place(testbed, tmp_path / "backups"), "the restored servers have another tree")
 
 
-@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
-def test_an_ensemble_backup_has_all_acknowledged_writes(tmp_path, kind):
+@pytest.mark.parametrize("kind", IN_PROFILES)
+def test_an_ensemble_backup_has_all_acknowledged_writes(tmp_path, start, kind):
     """Over the quorum port of the leader, which must not lose its other learners by that."""
-    members = Ensemble(kind, tmp_path / "members", settings={"snapCount": SNAP_COUNT})
-    try:
-        members.start()
-        leader = members.leader()
-        addresses = ",".join(server.address for server in members.servers.values())
-        _, tree = under_load(members.servers[leader], tmp_path, "--server", addresses)
-        if members.leader() != leader or len(members.modes()) != len(members.servers):
-            raise AssertionError(f"the ensemble has changed: {members.modes()}")
-    finally:
-        members.stop()
+    testbed = start({"snapCount": SNAP_COUNT}, kind, needs_ensemble=True)
+    members = testbed.ensemble
+    leader = members.leader()
+    # A profile with a standalone server prescribes no member, so the command may choose.
+    asked = testbed.members if profiles.CURRENT.server == "standalone" else [testbed.server]
+    source = ["--server", ",".join(map(address, asked))]
+    if testbed.has_tls:
+        source += ["--tls-cert", testbed.member_leaf.pem]
+    _, tree = under_load(members.servers[leader], tmp_path, *source)
+    if members.leader() != leader or len(members.modes()) != len(members.servers):
+        raise AssertionError(f"the ensemble has changed: {members.modes()}")
+    testbed.expect_tls("backup", "refused", *source)
+    members.stop()
     if kind == "java":
         restored_ensemble(tmp_path, tree)
 
@@ -123,27 +163,26 @@ def restored_ensemble(folder, tree):
         members.stop()
 
 
-@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
-def test_only_a_member_in_sync_is_backed_up(tmp_path, kind):
+@pytest.mark.parametrize("kind", IN_PROFILES)
+def test_only_a_member_in_sync_is_backed_up(tmp_path, start, kind):
     """A follower has all acknowledged writes in its backup. One that is cut off has none, also while it still serves."""
     # The follower keeps its role for longer than the backup's session lasts.
-    members = Ensemble(kind, tmp_path / "members", settings={"syncLimit": "40"})
+    testbed = start({"syncLimit": "40"}, kind, needs_ensemble=True)
+    members = testbed.ensemble
+    source = testbed.server
+    others = [server for server in testbed.members if server is not source]
+    made, _ = under_load(members.servers[members.leader()], tmp_path, "--config", source.config_path)
+    testbed.expect_tls("backup", "unchecked", "--config", source.config_path, code=0)
+    for server in others:
+        server.process.send_signal(signal.SIGSTOP)
     try:
-        members.start()
-        source = members.servers[members.followers()[0]]
-        others = [server for server in members.servers.values() if server is not source]
-        made, _ = under_load(members.servers[members.leader()], tmp_path, "--config", source.config_path)
-        for server in others:
-            server.process.send_signal(signal.SIGSTOP)
-        try:
-            refusal = paddock("backup", tmp_path / "backups", "--config", source.config_path, "--keep", "1", code=1)
-        finally:
-            for server in others:
-                server.kill()
-        if "not in sync" not in refusal or not pathlib.Path(made["path"]).exists():
-            raise AssertionError(refusal)
+        # The command waits 15 s for the answer to its sync.
+        refusal = paddock("backup", tmp_path / "backups", "--config", source.config_path, "--keep", "1", code=1, seconds=COMMAND_SECONDS)
     finally:
-        members.stop()
+        for server in others:
+            server.kill()
+    if "not in sync" not in refusal or not pathlib.Path(made["path"]).exists():
+        raise AssertionError(refusal)
 
 
 @pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
@@ -191,18 +230,22 @@ def test_restores_reuse_no_epoch(tmp_path):
         raise AssertionError(f"the epochs were {epochs}")
 
 
-@pytest.mark.parametrize("kind", SLOW_WITH_JAVA)
-def test_an_admin_server_backup_has_all_acknowledged_writes(tmp_path, kind):
-    port = servers.free_port()
-    settings = {"admin.enableServer": "true", "admin.serverPort": str(port), "admin.serverAddress": servers.HOST}
-    with Server(kind, tmp_path / "source", settings) as server:
-        url = f"http://{servers.HOST}:{port}"
-        under_load(server, tmp_path, "--admin-server", url)
-        made = json.loads(paddock("backup", tmp_path / "quiet", "--json", "--admin-server", url))
-        status = servers.four_letter(server, "srvr")
-        if f"Node count: {made['znodes']}\n" not in status:
-            raise AssertionError(f"{made['znodes']} znodes in the backup, and in the server:\n{status}")
-        refusal = paddock("backup", tmp_path / "quiet", "--server", server.address, code=2)
+@pytest.mark.parametrize("kind", IN_PROFILES)
+def test_an_admin_server_backup_has_all_acknowledged_writes(tmp_path, monkeypatch, start, kind):
+    testbed = start({"DigestAuthenticationProvider.superDigest": digest(SUPER)}, kind)
+    server = testbed.server
+    url = admin_url(server)
+    if testbed.has_sasl:
+        # A server that requires SASL gives its snapshot only to a super user.
+        assert "super user" in paddock("backup", tmp_path / "refused", "--admin-server", url, code=1)
+        monkeypatch.setenv("PADDOCK_AUTH", f"digest:{SUPER}")
+    under_load(server, tmp_path, "--admin-server", url)
+    made = json.loads(paddock("backup", tmp_path / "quiet", "--json", "--admin-server", url))
+    status = servers.four_letter(server, "srvr")
+    if f"Node count: {made['znodes']}\n" not in status:
+        raise AssertionError(f"{made['znodes']} znodes in the backup, and in the server:\n{status}")
+    if not testbed.ensemble:
+        refusal = paddock("backup", tmp_path / "quiet", "--server", testbed.address, code=2)
         if "standalone" not in refusal:
             raise AssertionError(refusal)
 

@@ -5,10 +5,14 @@ import pathlib
 import re
 import shlex
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
-from testkit import Ensemble, admin_settings, digest, fetch, run_paddock, servers, zk
+from testkit import admin_settings, digest, run_paddock, servers, zk
+from testkit.command_testbed import PATIENT as PATIENT_COMMAND
+from testkit.command_testbed import CommandTestbed
+from testkit.profile_clients import WireClient, fetch
+from testkit.testbed import STEP_SECONDS
 
 SECONDS = 120
 DEPLOY, SUPER = "deploy:secret", "super:open sesame"
@@ -20,26 +24,19 @@ Tree = dict[str, tuple[Any, ...]]
 PRIVATE = ((31, "digest", digest(DEPLOY)),)
 READABLE = (*PRIVATE, (1, "world", "anyone"))
 PATIENT = {"initLimit": "60", "syncLimit": "30", "maxSessionTimeout": "600000"}
+PROPERTIES = ["zookeeper.extendedTypesEnabled=true"]
 FEED = {"admin.changes.enabled": "true", "DigestAuthenticationProvider.superDigest": digest(SUPER)}
 
 
-def standalone(folder: pathlib.Path, settings: dict[str, str] | None = None, kind: str = "paddock") -> servers.Server:
-    admin = admin_settings() if kind == "paddock" else {}
-    server = servers.Server(kind, folder, {**admin, **PATIENT, **(settings or {})}, ["zookeeper.extendedTypesEnabled=true"])
+def standalone(folder: pathlib.Path, settings: dict[str, str] | None = None) -> servers.Server:
+    """A server without the profile's transport, authentication and link."""
+    server = servers.Server("paddock", folder, {**admin_settings(), **PATIENT, **(settings or {})}, PROPERTIES)
     server.start()
     return server
 
 
-def ensemble(folder: pathlib.Path, settings: dict[str, str] | None = None) -> Ensemble:
-    members = Ensemble("paddock", folder, settings={**PATIENT, **(settings or {})})
-    for server in members.servers.values():
-        server.settings.update(admin_settings())
-    members.start()
-    return members
-
-
-def connect(server: servers.Server, login: str | None = DEPLOY, timeout_ms: int = 600000) -> zk.Client:
-    client = zk.Client(server.host, server.port, timeout_ms, seconds=SECONDS)
+def connect(server: servers.Server, login: str | None = DEPLOY, **options: Any) -> zk.Client:
+    client = WireClient(server, **options)
     if login:
         client.auth("digest", login.encode())
     return client
@@ -65,12 +62,30 @@ def environment(login: str = SUPER) -> dict[str, str]:
     return {**os.environ, "TZ": "UTC", "PADDOCK_ADMIN_AUTHORIZATION": f"digest {login}"}
 
 
+def patient(words: Sequence[object]) -> list[str]:
+    """Adds a long session timeout to a command that opens a session."""
+    name, *rest = map(str, words)
+    return [name, *(PATIENT_COMMAND if name in ("cli", "undo") or "--path" in rest else ()), *rest]
+
+
 def paddock(folder: pathlib.Path, *words: object, code: int = 0, says: str = "", login: str = SUPER,
-            stdin: int = subprocess.DEVNULL) -> str:
+            stdin: int = subprocess.DEVNULL, seconds: float = STEP_SECONDS) -> str:
     """Runs a command, checks its exit code and a part of its messages, and returns its standard output."""
-    done = run_paddock(*words, code=code, cwd=folder, env=environment(login), stdin=stdin)
+    done = run_paddock(*patient(words), code=code, seconds=seconds, cwd=folder, env=environment(login), stdin=stdin)
     assert says in done.stdout + done.stderr, f"{words} did not print {says!r}:\n{done.stdout}{done.stderr}"
     return done.stdout
+
+
+def run(testbed: CommandTestbed, *words: object, **options: Any) -> str:
+    """Like `paddock`, once the log of the testbed's server has all that its clients have written."""
+    testbed.wait_logged()
+    return paddock(testbed.folder, *words, **options)
+
+
+def log_start(testbed: CommandTestbed) -> str:
+    """How a command says where the history of the testbed's server begins."""
+    first = min(int(path.suffix[1:], 16) for path in testbed.server.data_dir.glob("version-2/log.*"))
+    return f"the log has transactions from {first:#x} ("
 
 
 def undo_commands(shown: str) -> list[list[str]]:
@@ -79,5 +94,5 @@ def undo_commands(shown: str) -> list[list[str]]:
 
 
 def get(server: servers.Server, target: str, authorization: str | None = f"digest {SUPER}") -> tuple[int, Any]:
-    status, body = fetch(server.settings["admin.serverPort"], target, authorization)
+    status, body = fetch(server, target, authorization)
     return status, json.loads(body)

@@ -10,33 +10,40 @@ import threading
 import time
 
 import pytest
-from testkit import same, servers, stage, url, wait_for, zk
+from testkit import same, servers, stage, wait_for, zk
+from testkit.profile_clients import admin_url
 
 from . import scene
-from .scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, ensemble, get, paddock, send_all, standalone
+from .scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, get, paddock, run, send_all
 
 WRITES = int(os.environ.get("WRITES", "1000000"))
 LETTERS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 
 
-def test_the_feed_requires_permission_to_read_the_log(tmp_path):
-    server = standalone(tmp_path / "server", FEED)
+@pytest.mark.profiles
+def test_the_feed_requires_permission_to_read_the_log(start):
+    testbed = start(FEED)
+    server = testbed.server
     client = connect(server)
     callers = [None, "ip", "digest made:up", "digest super:wrong", f"digest {DEPLOY}", f"digest {SUPER}"]
     for acl, expected in [(zk.OPEN, 403), ((*PRIVATE, *zk.OPEN), 403), (READABLE, 200)]:
         client.set_acl("/", acl)
         for target in ("/v1/changes/", "/v1/changes/?format=log&after=x", "/v1/history/a", "/v1/past/", "/page/history?path=/a"):
             statuses = [get(server, target, caller)[0] for caller in callers]
-            assert [200 if status == 400 else status for status in statuses] == [401, 403, 403, 403, expected, 200]
-    paddock(tmp_path, "changes", "--admin-server", url(server), login="made:up", code=1, says="PADDOCK_ADMIN_AUTHORIZATION")
-    paddock(tmp_path, "changes", "--admin-server", f"{servers.HOST}:{servers.free_port()}", code=1, says="refused")
+            # A server that requires SASL accepts no other scheme, except from a super user.
+            wanted = [401] * 5 if testbed.has_sasl else [401, 403, 403, 403, expected]
+            assert [200 if status == 400 else status for status in statuses] == [*wanted, 200]
+    run(testbed, "changes", "--admin-server", admin_url(server), login="made:up", code=1, says="PADDOCK_ADMIN_AUTHORIZATION")
+    run(testbed, "changes", "--admin-server", f"{servers.HOST}:{servers.free_port()}", code=1, says="refused")
     queries = ("after=-1", "afer=1", "after=1&after=2", "after=1&since=0", "limit=0", "since=%00", "timeout=1e9")
     for query in ("/a/", "/a?format=log", *(f"/?{query}" for query in queries)):
         assert get(server, f"/v1/changes{query}")[1]["error"] == "BAD_REQUEST"
 
 
-def test_a_feed_request_waits_for_changes_and_skips_none(tmp_path):
-    server = standalone(tmp_path / "server", {**FEED, "snapCount": "10"})
+@pytest.mark.profiles
+def test_a_feed_request_waits_for_changes_and_skips_none(start):
+    testbed = start({**FEED, "snapCount": "10"})
+    server = testbed.server
     client = connect(server)
     start = get(server, "/v1/changes/app")[1]["next"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -45,31 +52,35 @@ def test_a_feed_request_waits_for_changes_and_skips_none(tmp_path):
         client.create("/app", None)
         [txn] = waiting.result()[1]["txns"]
     assert txn["changes"] == [{"op": "create", "path": "/app", "data": None, "acl": ["world:anyone:cdrwa"]}]
-    words = ("changes", "/app", "--admin-server", url(server), "--no-follow")
-    assert len(paddock(tmp_path, *words, "--since", "1 hour ago").splitlines()) == 1
+    words = ("changes", "/app", "--admin-server", admin_url(server), "--no-follow")
+    testbed.expect_tls(*words)
+    assert len(run(testbed, *words, "--since", "1 hour ago").splitlines()) == 1
     wait_for(lambda: client.set_data("/apple", b"") and len(list(server.data_dir.glob("version-2/snapshot.*"))) > 5, "snapshots", SECONDS)
-    paddock(tmp_path, "purge", "--count", 3, server.data_dir)
+    run(testbed, "purge", "--count", 3, server.data_dir)
     status, gone = get(server, f"/v1/changes/app?after={start}")
     assert status == 410
     status, page = get(server, f"/v1/changes/app?after={gone['oldest']}")
     assert (status, page["txns"], page["next"]) == (200, [], page["applied"])
     assert get(server, f"/v1/changes/app?after={int(gone['oldest'], 16) - 1}")[0] == 410
     assert get(server, "/v1/changes/app?after=0x7000000001")[0] == 409
-    paddock(tmp_path, *words, "--after", start, code=3, says=gone["oldest"])
-    paddock(tmp_path, *words, "--since", "1 hour ago", code=3, says=gone["oldest"])
-    paddock(tmp_path, "restore", "--config", server.config_path, "--path", "/app", "--to-zxid", start, code=1, says="oldest snapshot")
+    run(testbed, *words, "--after", start, code=3, says=gone["oldest"])
+    run(testbed, *words, "--since", "1 hour ago", code=3, says=gone["oldest"])
+    run(testbed, "restore", "--config", server.config_path, "--path", "/app", "--to-zxid", start, code=1, says="oldest snapshot")
 
 
 class Mirror:
     """A tree that knows nothing but the lines of `paddock changes`."""
 
-    def __init__(self, folder, members):
-        self.folder, self.urls = folder, [url(server) for server in members.servers.values()]
+    def __init__(self, folder, members, preferred):
+        self.folder = folder
+        self.urls = [admin_url(server) for server in members.servers.values()]
+        self.preferred = admin_url(preferred)
         self.znodes, self.position, self.changes = {}, 0, 0
         self.start()
 
     def start(self):
         random.shuffle(self.urls)
+        self.urls.sort(key=lambda url: url != self.preferred)
         command = [stage.paddock_binary(), "changes", "/t", "--admin-server", ",".join(self.urls)]
         command += ["--after", hex(self.position), "--progress"]
         self.process = servers.launch(command, self.folder, self.folder / "changes.log", stdout=subprocess.PIPE, env=scene.environment())
@@ -135,7 +146,9 @@ def random_write(may_nest=True):
 
 def write_through(server, count, fault):
     """Sends random writes, with a fault while some are in flight. Returns the number that succeeded."""
-    client, done = connect(server, timeout_ms=10000), 0
+    # The feed must also report sessions that expire, and a reply may have to wait for an election.
+    client = connect(server, timeout_ms=10000, seconds=SECONDS)
+    done = 0
     try:
         for start in range(0, count, 500):
             for _ in range(500):
@@ -150,12 +163,19 @@ def write_through(server, count, fault):
     return done
 
 
-@pytest.mark.parametrize(("writes", "round_writes"), [(3000, 1000), pytest.param(WRITES, 20000, marks=pytest.mark.long)])
-def test_the_feed_alone_rebuilds_the_tree_despite_faults(tmp_path, writes, round_writes):
-    members = ensemble(tmp_path, {**FEED, "snapCount": str(2 * round_writes), "minSessionTimeout": "1000"})
-    with connect(members.servers[1]) as client:
+@pytest.mark.parametrize(("writes", "round_writes"), [
+    pytest.param(3000, 1000, marks=pytest.mark.profiles),
+    pytest.param(WRITES, 20000, marks=pytest.mark.long),
+])
+def test_the_feed_alone_rebuilds_the_tree_despite_faults(tmp_path, start, writes, round_writes):
+    testbed = start({**FEED, "snapCount": str(2 * round_writes), "minSessionTimeout": "1000"}, needs_ensemble=True)
+    members = testbed.ensemble
+    with connect(testbed.server) as client:
         send_all(client, ((zk.CREATE, zk.create_body(path)) for path in ["/t", *(f"/t/{number}" for number in range(20))]))
-    mirror, done, counts, began = Mirror(tmp_path, members), 0, collections.Counter(), time.monotonic()
+    mirror = Mirror(tmp_path, members, testbed.server)
+    done = 0
+    counts = collections.Counter()
+    began = time.monotonic()
     faults = {
         "kills of the leader": lambda: members.servers[members.leader()].kill(),
         "restarts of the reader": mirror.restart,

@@ -4,9 +4,10 @@ import re
 import shlex
 
 import pytest
-from testkit import digest, same, servers, url, zk
+from testkit import digest, same, servers, zk
+from testkit.profile_clients import admin_url
 
-from .scene import AUTH, FEED, PRIVATE, READABLE, SUPER, connect, paddock, standalone, tree
+from .scene import AUTH, FEED, PRIVATE, READABLE, SUPER, connect, run, tree
 
 AS_SUPER = ("--auth", f"digest:{SUPER}")
 
@@ -18,8 +19,10 @@ def delete(server: servers.Server, paths: list[str]) -> list[str]:
     return ["undo", "/app", "--deletion", f"{zxids[0]:#x}..{zxids[-1]:#x}", "--config", str(server.config_path)]
 
 
-def test_a_recreated_parent_regains_its_counter_and_acl(tmp_path):
-    server = standalone(tmp_path / "server", {**FEED, "authProvider.x509": "org.apache.zookeeper.server.auth.X509AuthenticationProvider"})
+@pytest.mark.profiles
+def test_a_recreated_parent_regains_its_counter_and_acl(start):
+    testbed = start({**FEED, "authProvider.x509": "org.apache.zookeeper.server.auth.X509AuthenticationProvider"})
+    server = testbed.server
     client = connect(server)
     acls = {"/app": PRIVATE, "/app/ids": zk.OPEN, "/app/it's $HOME": (*READABLE, (1, "x509", "CN=a b,O=c")), "/app/config": PRIVATE}
     for path, acl in acls.items():
@@ -32,24 +35,29 @@ def test_a_recreated_parent_regains_its_counter_and_acl(tmp_path):
         client.create(path, b"")
     client.delete(client.create("/app/ids/id-", flags=zk.SEQUENTIAL))
 
-    below = ["undo", "/app/config", *undo[2:4], "--from", url(server), "--server", server.address, "--dry-run", "--json"]
-    [parent] = json.loads(paddock(tmp_path, *below))["lost_acls"]
-    assert shlex.split(parent["command"])[2:-1] == ["--server", server.address, "setAcl", "-v", "0", "/app"]
+    below = ["undo", "/app/config", *undo[2:4], "--from", admin_url(server), "--server", testbed.address, "--dry-run", "--json"]
+    [parent] = json.loads(run(testbed, *below))["lost_acls"]
+    words = shlex.split(parent["command"])
+    assert words[2:4] + words[-5:-1] == ["--server", testbed.address, "setAcl", "-v", "0", "/app"]
+    options = " ".join(words[4:-5])
+    assert ("--tls-ca" in options, "--sasl-" in options) == (testbed.has_tls, testbed.has_sasl)
+    assert testbed.has_tls or testbed.has_sasl or not options
 
-    shown = paddock(tmp_path, *undo, *AUTH, says="1 recreated znodes may already have issued")
+    shown = run(testbed, *undo, *AUTH, says="1 recreated znodes may already have issued")
     same(tuple(tree(client, "/app")[""][1]), zk.OPEN)
     commands = re.findall(r"restore the ACL: paddock (.*)", shown)
     assert len(commands) == 2
     for command in commands:
-        paddock(tmp_path, *shlex.split(command))
+        run(testbed, *shlex.split(command))
     same({path: entry[1:] for path, entry in tree(client, "/app").items()}, {path: entry[1:] for path, entry in before.items()})
     assert client.create("/app/ids/id-", flags=zk.SEQUENTIAL) == "/app/ids/id-0000000005"
-    assert "ACL" not in paddock(tmp_path, *undo, *AUTH, says="nothing to do")
+    assert "ACL" not in run(testbed, *undo, *AUTH, says="nothing to do")
 
 
-@pytest.mark.parametrize("kind", ["paddock", pytest.param("java", marks=pytest.mark.long)])
-def test_denied_znodes_do_not_block_the_rest(tmp_path, kind):
-    server = standalone(tmp_path / "server", FEED, kind)
+@pytest.mark.parametrize("kind", [pytest.param("paddock", marks=pytest.mark.profiles), pytest.param("java", marks=pytest.mark.long)])
+def test_denied_znodes_do_not_block_the_rest(start, kind):
+    testbed = start(FEED, kind)
+    server = testbed.server
     client = connect(server, SUPER)
     # The first two are not deleted. Their ACLs are unreadable and therefore look alike, but only the second allows a create.
     acls = {
@@ -71,14 +79,14 @@ def test_denied_znodes_do_not_block_the_rest(tmp_path, kind):
     denied = ["/app/a-closed/child", "/app/ip/child", "/app/ip/child/below", "/app/no-create/child"]
     guards = ["/app/a-closed", "/app/ip", "/app/no-create", "/app/no-delete"]
 
-    planned = json.loads(paddock(tmp_path, *undo, "--dry-run", "--json", code=3))
+    planned = json.loads(run(testbed, *undo, "--dry-run", "--json", code=3))
     same(planned["denied"], {"znodes": denied, "counters": ["/app/no-delete"], "by": guards})
     assert client.children("/app") == ["a-closed", "b-dropbox"]
-    shown = paddock(tmp_path, *undo, code=3, says="ACLs deny restoring 4 znodes and 1 sequence counters")
+    shown = run(testbed, *undo, code=3, says="ACLs deny restoring 4 znodes and 1 sequence counters")
     assert re.findall(r"denied  (/.*)", shown) == denied
     same({path: entry[:2] for path, entry in tree(client, "/app").items()},
          {path: entry[:2] for path, entry in before.items() if f"/app{path}" not in denied})
-    paddock(tmp_path, *undo, code=1, says="/app/ip exists, but this session may not read it")
-    paddock(tmp_path, *undo, *AS_SUPER, says="4 znodes are back")
+    run(testbed, *undo, code=1, says="/app/ip exists, but this session may not read it")
+    run(testbed, *undo, *AS_SUPER, says="4 znodes are back")
     after = tree(client, "/app")
     same({path: (*entry[:2], min(entry[2], before[path][2])) for path, entry in after.items()}, before)

@@ -13,10 +13,12 @@ import time
 import pytest
 from testkit import Ensemble, Writer, code_blocks, deps, digest, same, stage, url, wait_for, zk
 from testkit.browser import ENTER
+from testkit.profile_clients import address, admin_url
 from testkit.script_helpers import curator_jars
+from testkit.testbed import STEP_SECONDS
 
 from . import scene
-from .scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, ensemble, paddock, send_all, standalone, tree
+from .scene import DEPLOY, FEED, PRIVATE, READABLE, SECONDS, SUPER, connect, paddock, patient, run, send_all, standalone, tree
 
 PAGE = stage.ROOT / "docs/operating/deleted.md"
 PACKAGED_CONFIG = "/etc/paddock/zoo.cfg"
@@ -33,7 +35,12 @@ def plant(client, count):
 
 
 def delete_all(folder, server, path="/app"):
-    paddock(folder, "cli", "--server", server.address, *AUTH, "deleteall", path)
+    paddock(folder, "cli", "--server", address(server), *AUTH, "deleteall", path)
+
+
+def by(testbed, login):
+    """How `paddock history` names a client that has the profile's credentials and this login."""
+    return f"by {', '.join([login, *testbed.identities])}"
 
 
 def without_counters(znodes):
@@ -87,10 +94,16 @@ def follow_the_page(folder, member):
     return shown
 
 
-@pytest.mark.parametrize(("count", "has_curator"), [(300, False), pytest.param(ZNODES - 51, True, marks=pytest.mark.long)])
-def test_the_manual_recovers_a_deleted_subtree_and_identifies_the_client(tmp_path, count, has_curator):
-    members = ensemble(tmp_path)
-    first, second, third = members.servers.values()
+@pytest.mark.parametrize(("count", "has_curator"), [
+    pytest.param(300, False, marks=pytest.mark.profiles),
+    pytest.param(ZNODES - 51, True, marks=pytest.mark.long),
+])
+def test_the_manual_recovers_a_deleted_subtree_and_identifies_the_client(tmp_path, start, count, has_curator):
+    testbed = start(needs_ensemble=True)
+    members = testbed.ensemble
+    first = testbed.server
+    culprit_id, second = next((sid, server) for sid, server in members.servers.items() if server is not first)
+    third = next(server for server in testbed.members if server not in (first, second))
     client = connect(third)
     plant(client, count)
     client.create("/app/queue", b"", PRIVATE)
@@ -104,13 +117,13 @@ def test_the_manual_recovers_a_deleted_subtree_and_identifies_the_client(tmp_pat
     with busy(first):
         delete_all(tmp_path, second)
         # This member need not be part of the quorum that has logged it.
-        wait_for(lambda: "delete /app\n" in paddock(tmp_path, "history", "/app", "--from", first.data_dir), "the last delete", SECONDS)
+        wait_for(lambda: "delete /app\n" in run(testbed, "history", "/app", "--from", first.data_dir), "the last delete", SECONDS)
         began = time.monotonic()
         shown = follow_the_page(tmp_path, first)
         seconds = time.monotonic() - began
         same(tree(client, "/app"), before)
     culprit = rf"/app and {len(before) - 1} znodes below it were deleted .*\n"
-    culprit += r"    by digest:deploy from 127.0.0.1:\d+, session 0x2\w+ on member 2\n"
+    culprit += rf"    {by(testbed, 'digest:deploy')} from 127.0.0.1:\d+, session 0x{culprit_id}\w+ on member {culprit_id}\n"
     assert re.search(culprit, shown) and "its undo command:\n    100 znodes below /app/queue" in shown, shown
     assert client.children("/") == ["app", "other", "zookeeper"]
     if has_curator:
@@ -124,9 +137,10 @@ def test_the_manual_recovers_a_deleted_subtree_and_identifies_the_client(tmp_pat
     # The culprit's member is down: the note says so, and its own files still tell.
     second.kill()
     members.leader()
-    paddock(tmp_path, "history", "/app", "--config", first.config_path, says="member 2 cannot identify its clients")
+    paddock(tmp_path, "history", "/app", "--config", first.config_path, says=f"member {culprit_id} cannot identify its clients")
     paddock(tmp_path, "history", "/app", "--config", second.config_path, says="were deleted")
-    assert "by digest:deploy from" in paddock(tmp_path, "history", "/app", "--from", second.data_dir).partition("below it were deleted")[2]
+    shown = paddock(tmp_path, "history", "/app", "--from", second.data_dir)
+    assert f"{by(testbed, 'digest:deploy')} from" in shown.partition("below it were deleted")[2]
 
 
 @pytest.mark.long
@@ -170,15 +184,16 @@ def test_the_web_page_shows_the_history_only_with_permission(tmp_path, browser):
     assert browser.errors() == []
 
 
-def kinds(folder, server, path):
+def kinds(testbed, path):
     """The paths below `path` that were last created as containers or with a time to live."""
-    report = json.loads(paddock(folder, "history", path, "--from", server.data_dir, "-r", "-n", 10000, "--json"))
+    report = json.loads(run(testbed, "history", path, "--from", testbed.server.data_dir, "-r", "-n", 10000, "--json"))
     created = {change["path"].removeprefix(path): change for change in report["changes"] if change["op"] == "create"}
     return {name: change.get("ttl", "container") for name, change in created.items() if "ttl" in change or "container" in change}
 
 
-def restore_from_every_source(folder, kind, count):
-    server = standalone(folder / "server", {**FEED, "snapCount": "20"} if kind == "paddock" else {}, kind)
+def restore_from_every_source(start, kind, count):
+    testbed = start({**FEED, "snapCount": "20"} if kind == "paddock" else {}, kind)
+    server = testbed.server
     client = connect(server)
     plant(client, count)
     client.create("/app/locks", None, PRIVATE, zk.CONTAINER, zk.CREATE_CONTAINER)
@@ -189,29 +204,30 @@ def restore_from_every_source(folder, kind, count):
     before, zxid = tree(client, "/app"), last_zxid(client)
     moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     wait_for(lambda: time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()) != moment, "the next second")
-    delete_all(folder, server)
-    first = json.loads(paddock(folder, "history", "/app", "--from", server.data_dir, "--json"))["deletions"][0]["zxid"]
-    paddock(folder, "backup", "--data-dir", server.data_dir, "--history", 100, "backups")
+    delete_all(testbed.folder, server)
+    first = json.loads(run(testbed, "history", "/app", "--from", server.data_dir, "--json"))["deletions"][0]["zxid"]
+    run(testbed, "backup", "--data-dir", server.data_dir, "--history", 100, "backups")
     moments = [("--before-zxid", first), ("--to-zxid", zxid), ("--to-time", moment)]
-    sources = [server.data_dir, "backups", url(server)] if kind == "paddock" else [server.data_dir]
+    sources = [server.data_dir, "backups", admin_url(server)] if kind == "paddock" else [server.data_dir]
     for number, (source, moment) in enumerate((source, moment) for source in sources for moment in moments[:3 if count < 1000 else 1]):
         into = f"/copy{number}" if number else "/app"
-        words = ("restore", source, "--server", server.address, "--path", "/app", "--into", into, *moment, *AUTH)
-        paddock(folder, *words, "--yes", says="1 ephemeral znodes are left out")
+        words = ("restore", source, "--server", testbed.address, "--path", "/app", "--into", into, *moment, *AUTH)
+        run(testbed, *words, "--yes", says="1 ephemeral znodes are left out")
         same(tree(client, into), before)
         if moment == moments[0]:
-            assert kinds(folder, server, into) == {"/locks": "container", "/lease": 3_600_000}
-        paddock(folder, *words, says="nothing to do")
+            assert kinds(testbed, into) == {"/locks": "container", "/lease": 3_600_000}
+        run(testbed, *words, says="nothing to do")
     return server
 
 
-def test_every_source_gives_the_same_subtree(tmp_path):
-    restore_from_every_source(tmp_path, "paddock", 30)
+@pytest.mark.profiles
+def test_every_source_gives_the_same_subtree(start):
+    restore_from_every_source(start, "paddock", 30)
 
 
 @pytest.mark.long
-def test_restore_and_undo_work_on_zookeeper(tmp_path):
-    server = restore_from_every_source(tmp_path, "java", ZNODES)
+def test_restore_and_undo_work_on_zookeeper(tmp_path, start):
+    server = restore_from_every_source(start, "java", ZNODES)
     jobs(server, 0, 30, "take")
     jobs(server, 30, 10)
     delete_all(tmp_path, server)
@@ -221,8 +237,10 @@ def test_restore_and_undo_work_on_zookeeper(tmp_path):
     assert jobs(server, 40, 10, "take") == list(range(30, 50))
 
 
-def test_values_and_acls_come_back_and_what_they_replace_is_saved(tmp_path):
-    server = standalone(tmp_path / "server")
+@pytest.mark.profiles
+def test_values_and_acls_come_back_and_what_they_replace_is_saved(tmp_path, start):
+    testbed = start()
+    server = testbed.server
     client, other = connect(server), connect(server, "a password without a name")
     plant(client, 5)
     client.set_data("/app/d0", b"a=1\nb=2")
@@ -234,27 +252,31 @@ def test_values_and_acls_come_back_and_what_they_replace_is_saved(tmp_path):
     client.create("/app/live")
     client.create("/app/live/e", flags=zk.EPHEMERAL)
     changed = tree(client, "/app")
-    shown = paddock(tmp_path, "history", "/app/d0", "--config", server.config_path)
-    assert re.search(r"set /app/d0\n    by digest: from .*\n    - b=2\n    \+ b=\\x1b3\n.*setAcl /app/d0\n    by digest:eve", shown), shown
+    shown = run(testbed, "history", "/app/d0", "--config", server.config_path)
+    value = rf"set /app/d0\n    {by(testbed, 'digest:')} from .*\n    - b=2\n    \+ b=\\x1b3\n"
+    assert re.search(rf"{value}.*setAcl /app/d0\n    {by(testbed, 'digest:eve')}", shown), shown
     record = (server.data_dir / "paddock.writers").read_text()
     assert not any(secret in record for secret in ("password", "hunter2", "secret", digest(DEPLOY))), record
     assert record.count("\n") == 3
     words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--prune", *AUTH)
-    paddock(tmp_path, *words, "--dry-run", says="0 znodes to create, 1 to change, 1 to delete")
-    paddock(tmp_path, *words, "--json", code=1, says="OVERWRITES the present data or ACL of 1 znodes and deletes 1")
-    paddock(tmp_path, *words, code=1, says="Add --yes to proceed")
-    paddock(tmp_path, *words, "--yes", "--save", "missing/file", code=1, says="nothing was written")
+    testbed.expect_tls(*words, "--yes")
+    run(testbed, *words, "--dry-run", says="0 znodes to create, 1 to change, 1 to delete")
+    run(testbed, *words, "--json", code=1, says="OVERWRITES the present data or ACL of 1 znodes and deletes 1")
+    run(testbed, *words, code=1, says="Add --yes to proceed")
+    run(testbed, *words, "--yes", "--save", "missing/file", code=1, says="nothing was written")
     same(tree(client, "/app"), changed)
-    paddock(tmp_path, *words, "--yes", says="1 newer znodes are kept")
+    run(testbed, *words, "--yes", says="1 newer znodes are kept")
     same(without_counters(tree(client, "/app")), without_counters(before | {"/live": changed["/live"]}))
     [saved] = tmp_path.glob("paddock-replaced-*.json")
     assert saved.stat().st_mode & 0o077 == 0
-    paddock(tmp_path, "cli", "--server", server.address, *AUTH, "import", "--overwrite", "/app", saved)
+    run(testbed, "cli", "--server", testbed.address, *AUTH, "import", "--overwrite", "/app", saved)
     assert client.get_data("/app/d0")[0] == b"a=1\nb=\x1b3"
 
 
-def test_a_refused_restore_writes_nothing(tmp_path):
-    server = standalone(tmp_path / "server")
+@pytest.mark.profiles
+def test_a_refused_restore_writes_nothing(tmp_path, start):
+    testbed = start()
+    server = testbed.server
     client = connect(server)
     client.create("/top")
     client.create("/top/open")
@@ -269,23 +291,25 @@ def test_a_refused_restore_writes_nothing(tmp_path):
         (("/top", "--to-zxid", zxid, "--auth", "digest:deploy:wrong"), 1, "with --auth"),
         (("/top/open", "--to-zxid", zxid), 1, "/top does not exist: restore that path"),
         (("/tpo", "--to-zxid", zxid), 1, "/tpo did not exist"),
-        (("/top", "--before-zxid", "0x7000000001"), 1, "the log has transactions from 0x1 ("),
+        (("/top", "--before-zxid", "0x7000000001"), 1, scene.log_start(testbed)),
         (("/top", "--to-time", "2 days ago"), 1, "/top did not exist"),
         (("/top", "--to-time", "2999-01-01 00:00"), 1, "the history has no state"),
         (("/top", "--to-time", "at noon"), 2, '"10 minutes ago"'),
         (("/top",), 2, "give the restore point"),
         (("/top/", "--to-zxid", zxid), 2, "not the path of a znode"),
         (("/zookeeper/config", "--to-zxid", zxid), 2, "is managed by the servers"),
-        (("/top", "--to-zxid", zxid, "--server", f"{server.address}/chroot"), 2, "no chroot"),
-        (("/top", url(server)), 1, "admin.changes.enabled=true"),
+        (("/top", "--to-zxid", zxid, "--server", f"{testbed.address}/chroot"), 2, "no chroot"),
+        (("/top", admin_url(server)), 1, "admin.changes.enabled=true"),
         (("/top", tmp_path), 1, "holds no history"),
     ]:
-        paddock(tmp_path, *words, *more, code=code, says=says)
+        run(testbed, *words, *more, code=code, says=says)
     assert client.children("/") == ["zookeeper"]
 
 
-def test_a_concurrent_change_stops_a_restore_and_a_second_run_resumes(tmp_path):
-    server = standalone(tmp_path / "server")
+@pytest.mark.profiles
+def test_a_concurrent_change_stops_a_restore_and_a_second_run_resumes(tmp_path, start):
+    testbed = start()
+    server = testbed.server
     client = connect(server)
     plant(client, 2500)
     client.create("/app/z", b"old")
@@ -294,16 +318,17 @@ def test_a_concurrent_change_stops_a_restore_and_a_second_run_resumes(tmp_path):
         send_all(client, ((zk.DELETE, zk.delete_body(path)) for path in reversed(zk.dump(client, f"/app/{name}"))))
     client.set_data("/app/z", b"wrong")
     words = ("restore", "--config", server.config_path, "--path", "/app", "--to-zxid", zxid, "--skip-counters", *AUTH)
+    testbed.wait_logged()
     keyboard, terminal = pty.openpty()
-    command = [stage.paddock_binary(), *words]
+    command = [stage.paddock_binary(), *patient(words)]
     with subprocess.Popen(command, cwd=tmp_path, stdin=terminal, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as restore:
-        assert select.select([restore.stderr], [], [], SECONDS)[0], "no question came"
+        assert select.select([restore.stderr], [], [], STEP_SECONDS)[0], "no question came"
         client.set_data("/app/z", b"concurrent")
         os.write(keyboard, b"y\n")
-        said = restore.communicate(timeout=SECONDS)[1].decode()
+        said = restore.communicate(timeout=STEP_SECONDS)[1].decode()
     assert restore.returncode == 1 and "another client has changed /app/z" in said and "2000 of 2500 operations" in said, said
     assert client.get_data("/app/z")[0] == b"concurrent"
-    paddock(tmp_path, *words, says="499 znodes to create, 1 to change")
+    run(testbed, *words, says="499 znodes to create, 1 to change")
     same(without_counters(tree(client, "/app")), without_counters(before))
 
 

@@ -2,16 +2,17 @@
 import pytest
 from testkit import same, zk
 
-from .scene import AUTH, PRIVATE, READABLE, connect, paddock, standalone, tree
+from .scene import AUTH, PRIVATE, READABLE, connect, paddock, run, standalone, tree
 
 pytestmark = pytest.mark.slow
 
 
-def test_a_missing_permission_is_found_before_the_first_write(tmp_path):
+@pytest.mark.profiles
+def test_a_missing_permission_is_found_before_the_first_write(tmp_path, start):
+    target = start()
     source = standalone(tmp_path / "source")
-    target = standalone(tmp_path / "target")
     past = connect(source)
-    present = connect(target)
+    present = connect(target.server)
     for path in ("/data", "/newer", "/counter", "/parent"):
         past.create(path, acl=READABLE)
         present.create(path, acl=READABLE)
@@ -58,12 +59,15 @@ def test_what_the_target_cannot_store_is_found_before_the_first_write(tmp_path, 
     assert sorted(client.children("/")) == ["ephemeral", "zookeeper"]
 
 
-def test_an_undo_leaves_out_a_znode_whose_parent_is_now_ephemeral(tmp_path, server, client):
+@pytest.mark.profiles
+def test_an_undo_leaves_out_a_znode_whose_parent_is_now_ephemeral(start):
+    testbed = start()
+    client = connect(testbed.server)
     paths = [client.create(path) for path in ("/app", "/app/child")]
     first, last = (client.call(zk.DELETE, zk.delete_body(path)).zxid for path in reversed(paths))
     client.create("/app", flags=zk.EPHEMERAL)
     undo = ("undo", "/app", "--deletion", f"{first:#x}..{last:#x}")
-    paddock(tmp_path, *undo, "--config", server.config_path, says="/app/child: it is below a znode that is now ephemeral")
+    run(testbed, *undo, "--config", testbed.server.config_path, says="/app/child: it is below a znode that is now ephemeral")
 
 
 def test_a_missing_source_or_target_is_a_usage_error(tmp_path, server):

@@ -11,29 +11,33 @@ import threading
 import time
 
 import pytest
-from testkit import same, servers, stage, url, wait_for, zk
+from testkit import same, servers, stage, wait_for, zk
+from testkit.profile_clients import admin_url
+from testkit.testbed import STEP_SECONDS
 
 from . import scene
-from .scene import AUTH, FEED, PRIVATE, READABLE, SECONDS, connect, paddock, send_all, standalone, tree, undo_commands
+from .scene import AUTH, FEED, PRIVATE, READABLE, SECONDS, connect, paddock, patient, run, send_all, tree, undo_commands
 
 UNDOS = int(os.environ.get("UNDOS", "100"))
 ACLS = (zk.OPEN, PRIVATE, READABLE)
 NO_NODE, NODE_EXISTS = -101, -110
 
 
-def test_every_source_undoes_only_the_deletion(tmp_path):
-    server = standalone(tmp_path / "server", FEED)
+@pytest.mark.profiles
+def test_every_source_undoes_only_the_deletion(tmp_path, start):
+    testbed = start(FEED)
+    server = testbed.server
     application, shell = connect(server), connect(server)
     for path in ("/kafka", "/kafka/epoch", "/shop", "/shop/id", "/shop/again", "/shop/ü ?#%'", "/test"):
         application.create(path, b"1")
     application.create("/shop/locks", None, PRIVATE, zk.CONTAINER, zk.CREATE_CONTAINER)
     application.create("/shop/locks/held-", flags=zk.EPHEMERAL_SEQUENTIAL)
-    archive = [stage.paddock_binary(), "archive", "--admin-server", url(server), "--interval", "200ms", tmp_path / "archive"]
+    archive = [stage.paddock_binary(), "archive", "--admin-server", admin_url(server), "--interval", "200ms", tmp_path / "archive"]
     servers.launch(archive, tmp_path, tmp_path / "archive.log", env=scene.environment())
 
     def is_archived(*words: object) -> bool:
-        command = [stage.paddock_binary(), *map(str, words), "--server", server.address, "--dry-run", *AUTH]
-        return subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=SECONDS, check=False).returncode == 0
+        command = [stage.paddock_binary(), *patient(words), "--server", testbed.address, "--dry-run", *AUTH]
+        return subprocess.run(command, cwd=tmp_path, capture_output=True, timeout=STEP_SECONDS, check=False).returncode == 0
 
     wait_for(lambda: is_archived("restore", "archive", "--path", "/test"), "a base in the archive", SECONDS, pause=0.5)
     shell.delete("/test")
@@ -44,56 +48,60 @@ def test_every_source_undoes_only_the_deletion(tmp_path):
     for path in reversed(zk.dump(shell, "/shop")):
         shell.delete(path)
     application.set_data("/kafka/epoch", b"2")
-    paddock(tmp_path, "backup", "--data-dir", server.data_dir, "backups")
-    shop, test = undo_commands(paddock(tmp_path, "history", "/", "--config", server.config_path))
+    run(testbed, "backup", "--data-dir", server.data_dir, "backups")
+    shop, test = undo_commands(run(testbed, "history", "/", "--config", server.config_path))
     assert (shop[1], test[1]) == ("/shop", "/test")
     assert scene.get(server, "/v1/history/shop")[1]["deletions"][0]["undo"] == f"paddock {' '.join(shop)}"
     application.create("/shop", b"1")
     application.create("/shop/again", b"new")
     wait_for(lambda: is_archived(*shop[:4], "--from", "archive"), "the deletion in the archive", SECONDS, pause=0.5)
-    for source in (server.data_dir, "backups", "archive", url(server)):
-        [command] = undo_commands(paddock(tmp_path, "history", "/shop", "--from", source).replace("HOSTS", server.address))
-        done = json.loads(paddock(tmp_path, *command, *AUTH, "--dry-run", "--json", says="1 ephemeral znodes are left out"))
+    for source in (server.data_dir, "backups", "archive", admin_url(server)):
+        [command] = undo_commands(run(testbed, "history", "/shop", "--from", source).replace("HOSTS", testbed.address))
+        done = json.loads(run(testbed, *command, *AUTH, "--dry-run", "--json", says="1 ephemeral znodes are left out"))
         assert done["created"] == ["/shop/id", "/shop/locks", "/shop/ü ?#%'"]
         assert (done["left"]["same"], done["left"]["other"]) == (["/shop"], ["/shop/again"])
     for words, code, says in [
         ([*shop, "--dry-run"], 3, "with --auth"),
         (["history", "/id", *shop[4:]], 0, "`paddock history /`"),
         (["undo", "/kafka", *shop[2:]], 1, "has removed nothing at or below /kafka"),
-        ([*shop[:3], "0x7000..0x7001", *shop[4:]], 1, "the log has transactions from 0x1 ("),
+        ([*shop[:3], "0x7000000000..0x7000000001", *shop[4:]], 1, scene.log_start(testbed)),
         ([*shop[:3], "0x9..0x1", *shop[4:]], 2, "not a deletion"),
     ]:
-        paddock(tmp_path, *words, code=code, says=says)
+        run(testbed, *words, code=code, says=says)
+    testbed.expect_tls(*shop[:4], "--config", server.config_path, *AUTH)
     assert application.children("/shop") == ["again"]
-    paddock(tmp_path, *shop, *AUTH, says="leave   /shop/again: it exists again, with other data")
+    run(testbed, *shop, *AUTH, says="leave   /shop/again: it exists again, with other data")
     found = tree(application, "/shop")
     same((found.pop("/again")[0], found), (b"new", before))
     assert (application.get_data("/kafka/epoch")[0], application.children("/")) == (b"2", ["kafka", "shop", "zookeeper"])
-    paddock(tmp_path, *shop, *AUTH, says="nothing to do")
+    run(testbed, *shop, *AUTH, says="nothing to do")
 
 
-@pytest.mark.parametrize("count", [20, pytest.param(100_000, marks=pytest.mark.long)])
-def test_an_undo_continues_despite_another_client_and_after_a_kill(tmp_path, count):
-    server = standalone(tmp_path / "server")
+@pytest.mark.parametrize("count", [pytest.param(20, marks=pytest.mark.profiles), pytest.param(100_000, marks=pytest.mark.long)])
+def test_an_undo_continues_despite_another_client_and_after_a_kill(start, count):
+    testbed = start()
+    server = testbed.server
     client = connect(server)
     paths = ["/app", *(f"/app/n{number:06}" for number in range(count))]
     send_all(client, ((zk.CREATE, zk.create_body(path, b"old")) for path in paths))
     before = tree(client, "/app")
-    paddock(tmp_path, "cli", "--server", server.address, "deleteall", "/app")
-    [words] = undo_commands(paddock(tmp_path, "history", "/", "--config", server.config_path))
+    seconds = SECONDS if count > 2000 else STEP_SECONDS
+    run(testbed, "cli", "--server", testbed.address, "deleteall", "/app", seconds=seconds)
+    [words] = undo_commands(run(testbed, "history", "/", "--config", server.config_path, seconds=seconds))
+    command = [stage.paddock_binary(), *patient(words)]
     if count > 2000:
-        with subprocess.Popen([stage.paddock_binary(), *words], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as killed:
+        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL) as killed:
             wait_for(lambda: "app" in client.children("/"), "the first step", SECONDS)
             killed.kill()
         assert len(client.children("/app")) < count - 1, "the undo was done before the kill"
     keyboard, terminal = pty.openpty()
-    with subprocess.Popen([stage.paddock_binary(), *words], stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as undo:
-        assert select.select([undo.stderr], [], [], SECONDS)[0], "no question came"
+    with subprocess.Popen(command, stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as undo:
+        assert select.select([undo.stderr], [], [], seconds)[0], "no question came"
         with contextlib.suppress(zk.Refused):
             client.create("/app", b"old")
         client.create(paths[-1], b"new", READABLE)
         os.write(keyboard, b"y\n")
-        said = b"".join(undo.communicate(timeout=SECONDS)).decode()
+        said = b"".join(undo.communicate(timeout=seconds)).decode()
     assert undo.returncode == 0 and f"{paths[-1]}: another client has just created it" in said, said
     assert f"{paths[-1]} was recreated and has lost its ACL" in said, said
     client.set_acl(paths[-1], zk.OPEN)

@@ -7,10 +7,18 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
 import org.apache.curator.retry.RetryForever;
 
-/** Curator's lock, semaphore and latch, driven by words on standard input. */
+/** Curator's lock, semaphore and latch, driven by words on standard input. The arguments are HOSTS and SESSION_MS. */
 public class Contender {
     public static void main(String[] arguments) throws Exception {
-        var client = CuratorFrameworkFactory.newClient(arguments[0], new RetryForever(100));
+        var client = CuratorFrameworkFactory.builder().connectString(arguments[0]).sessionTimeoutMs(Integer.parseInt(arguments[1]))
+                .retryPolicy(new RetryForever(100)).ensembleTracker(false).build();
+        client.getConnectionStateListenable().addListener((source, state) -> {
+            // The recipes would hide a lost connection by retrying.
+            if (!state.isConnected()) {
+                System.err.println("Curator lost its connection");
+                Runtime.getRuntime().halt(1);
+            }
+        });
         client.start();
         var lock = new InterProcessMutex(client, "/lock");
         var semaphore = new InterProcessSemaphoreV2(client, "/slots", 2);

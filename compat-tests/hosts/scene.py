@@ -13,14 +13,16 @@ import subprocess
 import testkit
 from kazoo.client import KazooClient
 from testkit import code_blocks, debian, servers, stage
+from testkit.command_testbed import CommandTestbed
+from testkit.profile_clients import Kazoo
 from testkit.script_helpers import Proxy
+from testkit.testbed import SESSION_SECONDS, STEP_SECONDS
 
 PADDOCK = str(stage.paddock_binary())
 SECONDS = 60
 # It outlives TERM and has a descendant in another session. All its processes share a file lock, which the kernel frees with the last.
 STUBBORN = """exec 9>>"$0"; flock -n 9 || echo "$PADDOCK_TOKEN" >>overlaps; trap 'echo TERM' TERM; (setsid sleep 300 &)
 echo "$PADDOCK_TOKEN $PPID $$ $1" >>"$0"; for _ in 1 2 3; do sleep 100 & wait; done"""
-PATIENT = ("--session-timeout", "30s")
 
 wait_for = functools.partial(testkit.wait_for, seconds=SECONDS)
 logging.getLogger("kazoo").setLevel(logging.CRITICAL)
@@ -80,6 +82,9 @@ def end(process):
 
 
 class Scene(contextlib.ExitStack):
+    # The time limit of a command or a wait.
+    seconds = SECONDS
+
     def __init__(self, folder, kind):
         super().__init__()
         self.folder = folder
@@ -91,7 +96,7 @@ class Scene(contextlib.ExitStack):
 
     @functools.cached_property
     def server(self):
-        settings = {"tickTime": "500", "maxSessionTimeout": "60000", "forceSync": "no", **self.settings}
+        settings = {"tickTime": "500", "maxSessionTimeout": str(SESSION_SECONDS * 1000), "forceSync": "no", **self.settings}
         return self.enter_context(servers.Server(self.kind, self.folder / "server", settings))
 
     @functools.cached_property
@@ -116,7 +121,9 @@ class Scene(contextlib.ExitStack):
         self.zk.set(path, data) if self.zk.exists(path) else self.zk.create(path, data, makepath=True)
 
     def environment(self):
-        return {**os.environ, "PADDOCK_SERVER": self.address, "PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
+        # The first use of the address starts the servers, which may export credentials.
+        address = self.address
+        return {**os.environ, "PADDOCK_SERVER": address, "PATH": f"{self.folder}/bin:{os.environ['PATH']}"}
 
     def start(self, *command, **options):
         """The process has `out` and `log`, the files of its standard output and error."""
@@ -127,7 +134,8 @@ class Scene(contextlib.ExitStack):
         self.callback(end, process)
         return process
 
-    def run(self, *command, code=0, says="", text="", seconds=SECONDS):
+    def run(self, *command, code=0, says="", text="", seconds=None):
+        seconds = seconds or self.seconds
         done = subprocess.run(command, cwd=self.folder, env=self.environment(), input=text, capture_output=True, text=True, timeout=seconds)
         assert done.returncode == code and says in done.stderr, done
         return done.stdout
@@ -140,5 +148,35 @@ class Scene(contextlib.ExitStack):
     def agent(self, name, text, address=None):
         return self.start(PADDOCK, "agent", "--config", self.configure(name, text, address))
 
-    def wait_text(self, file, text):
-        wait_for(lambda: text in read(self.folder / file), f"{text!r} in {file}")
+    def wait_text(self, file, text, seconds=None):
+        wait_for(lambda: text in read(self.folder / file), f"{text!r} in {file}", seconds=seconds or self.seconds)
+
+
+class ProfileScene(Scene):
+    """A scene whose commands and kazoo client use the current profile. Install everything before the first use of a server."""
+
+    seconds = STEP_SECONDS
+
+    @functools.cached_property
+    def testbed(self):
+        return self.enter_context(CommandTestbed(self.kind, self.folder, {"forceSync": "no"}))
+
+    @property
+    def server(self):
+        return self.testbed.server
+
+    @property
+    def address(self):
+        return self.testbed.address
+
+    @functools.cached_property
+    def zk(self):
+        client = Kazoo(self.server)
+        client.start(self.seconds)
+        self.callback(client.stop)
+        self.callback(lambda: testkit.same(client.problems, []))
+        return client
+
+    def breakable_link(self):
+        self.testbed.expects_reconnects = True
+        return Link(self.testbed.port)

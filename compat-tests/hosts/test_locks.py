@@ -3,11 +3,14 @@ import os
 import signal
 import subprocess
 
+import pytest
 from kazoo.security import make_digest_acl
 from testkit import deps, servers, stage
+from testkit.command_testbed import PATIENT
 from testkit.script_helpers import curator_jars
+from testkit.testbed import SESSION_SECONDS, STEP_SECONDS
 
-from .scene import PADDOCK, PATIENT, SECONDS, STUBBORN, Link, blocks, end, is_alive, lines, read, wait_for
+from .scene import PADDOCK, SECONDS, STUBBORN, blocks, end, is_alive, lines, read, wait_for
 
 
 def hold(scene, path, *options):
@@ -16,19 +19,22 @@ def hold(scene, path, *options):
 
 
 def queued(scene, path, count):
-    wait_for(lambda: len(scene.zk.get_children(path)) == count, f"{count} znodes below {path}")
+    wait_for(lambda: len(scene.zk.get_children(path)) == count, f"{count} znodes below {path}", seconds=STEP_SECONDS)
 
 
+@pytest.mark.profiles
 def test_curator_and_the_commands_exclude_each_other(scene):
     jars = f"{curator_jars()}/*:{deps.java_server()}/*"
     log = f"-Dlogback.configurationFile={deps.HERE / 'logback.xml'}"
-    curator = scene.start("java", *deps.SMALL_JVM, log, "-Dcompat.log=ERROR", "-cp", jars, stage.TESTS / "hosts" / "Contender.java",
-                          scene.address, stdin=subprocess.PIPE, bufsize=0)
+    flags = [*deps.SMALL_JVM, log, "-Dcompat.log=ERROR", *(f"-D{item}" for item in scene.testbed.credentials.client_properties())]
+    curator = scene.start("java", *flags, "-cp", jars, stage.TESTS / "hosts" / "Contender.java", scene.address, SESSION_SECONDS * 1000,
+                          stdin=subprocess.PIPE, bufsize=0)
     first, leader = hold(scene, "/lock"), scene.start(PADDOCK, "elect", "/latch", "--value", "one", *PATIENT)
     scene.wait_text(first.out, "held")
     scene.wait_text(leader.out, "elected")
     curator.stdin.write(b"try\njoin\nacquire\n")
-    scene.wait_text(curator.out, "try false")
+    # Java first compiles the program.
+    scene.wait_text(curator.out, "try false", SECONDS)
     queued(scene, "/lock", 3)
     last = hold(scene, "/lock")
     queued(scene, "/lock", 5)
@@ -62,21 +68,23 @@ def test_curator_and_the_commands_exclude_each_other(scene):
     scene.wait_text(curator.out, "false\nlease done")
 
 
+@pytest.mark.profiles
 def test_slots_are_shared_with_kazoo(scene):
     shared = ("/slots", "--slots=2", "--semaphore=kazoo")
     scene.wait_text((first := hold(scene, *shared)).out, "held")
     scene.run(PADDOCK, "lock", "/slots", "--slots=3", "--semaphore=kazoo", *PATIENT, "--", "true", code=125, says="was created with 2")
     one, other = (scene.zk.Semaphore("/slots", "kazoo", max_leases=2) for _ in range(2))
-    assert one.acquire(timeout=SECONDS) and not other.acquire(blocking=False)
+    assert one.acquire(timeout=STEP_SECONDS) and not other.acquire(blocking=False)
     scene.run(PADDOCK, "lock", *shared, "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
     second = hold(scene, *shared)
     queued(scene, "/slots-__lock__", 2)
     one.release()
     scene.wait_text(second.out, "held")
     first.stdin.close()
-    assert other.acquire(timeout=SECONDS) and len(other.lease_holders()) == 2
+    assert other.acquire(timeout=STEP_SECONDS) and len(other.lease_holders()) == 2
 
 
+@pytest.mark.profiles
 def test_kazoo_and_the_commands_exclude_each_other(scene):
     lock = scene.zk.Lock("/lock", "kazoo")
     with lock:
@@ -92,11 +100,12 @@ def test_kazoo_and_the_commands_exclude_each_other(scene):
     assert not lock.acquire(blocking=False)
     assert not scene.zk.Lock("/lock", extra_lock_patterns=["-lock-"]).acquire(blocking=False)
     holder.stdin.close()
-    assert holder.wait(SECONDS) == 0 and lock.acquire(blocking=False)
+    assert holder.wait(STEP_SECONDS) == 0 and lock.acquire(blocking=False)
 
 
+@pytest.mark.profiles
 def test_the_program_is_dead_before_kazoo_has_the_lock(scene):
-    link = Link(scene.server.port)
+    link = scene.breakable_link()
     faults = {
         "killed": lambda holder, _: os.killpg(holder.pid, signal.SIGKILL),
         "stopped": lambda holder, _: os.killpg(holder.pid, signal.SIGSTOP),
@@ -121,21 +130,24 @@ def test_the_program_is_dead_before_kazoo_has_the_lock(scene):
         assert "supervisor" in name or "TERM" in read(holder.out), name
 
 
+@pytest.mark.profiles
 def test_the_program_ends_with_both_processes_and_with_its_znode(scene):
-    holder = scene.start(PADDOCK, "lock", "/a", "--", "sh", "-c", "exec 9>a; flock 9; trap '' TERM; echo $PPID; exec sleep 300")
+    holder = scene.start(PADDOCK, "lock", "/a", *PATIENT, "--", "sh", "-c", "exec 9>a; flock 9; trap '' TERM; echo $PPID; exec sleep 300")
     scene.wait_text(holder.out, "\n")
     holder.send_signal(signal.SIGSTOP)
     os.kill(int(read(holder.out)), signal.SIGKILL)
     holder.kill()
-    wait_for(lambda: not is_alive(scene.folder / "a"), "the program's end")
+    wait_for(lambda: not is_alive(scene.folder / "a"), "the program's end", seconds=STEP_SECONDS)
+    # The holder notices the deletion when it renews its lease, so the session timeout is short.
     holder = scene.start(PADDOCK, "lock", "/b", "--", "sh", "-c", STUBBORN, "b")
     scene.wait_text("b", "\n")
     scene.zk.delete("/b/" + scene.zk.get_children("/b")[0])
-    assert holder.wait(SECONDS) == 76 and not is_alive(scene.folder / "b")
+    assert holder.wait(STEP_SECONDS) == 76 and not is_alive(scene.folder / "b")
 
 
+@pytest.mark.profiles
 def test_a_lock_outlasts_its_timeout_and_broken_connections(scene):
-    link = Link(scene.server.port)
+    link = scene.breakable_link()
     holder = scene.start(PADDOCK, "lock", "/lock", "--server", link.address, "--session-timeout", "9s", "--", "sleep", "300")
     name = wait_for(lambda: scene.zk.exists("/lock") and scene.zk.get_children("/lock"), "the znodes")[0]
     for version in (2, 5, 9):
@@ -146,6 +158,22 @@ def test_a_lock_outlasts_its_timeout_and_broken_connections(scene):
     queued(scene, "/lock", 0)
 
 
+@pytest.mark.profiles
+def test_a_lock_and_its_queue_survive_a_leader_change(scene):
+    holder = hold(scene, "/lock")
+    scene.wait_text(holder.out, "held")
+    waiter = hold(scene, "/lock")
+    scene.wait_text(waiter.log, "waiting for")
+    scene.testbed.expects_reconnects = True
+    scene.testbed.change_leader()
+    scene.run(PADDOCK, "lock", "/lock", "--wait=0", *PATIENT, "--", "true", code=75, says="held by")
+    assert read(waiter.out) == ""
+    holder.stdin.close()
+    assert holder.wait(STEP_SECONDS) == 0
+    scene.wait_text(waiter.out, "held")
+
+
+@pytest.mark.profiles
 def test_slots_limit_the_number_of_holders(scene):
     holders = [hold(scene, "/lock", "--slots", "2") for _ in range(2)]
     for holder in holders:
@@ -158,6 +186,7 @@ def test_slots_limit_the_number_of_holders(scene):
     scene.wait_text(third.out, "held")
 
 
+@pytest.mark.profiles
 def test_streams_and_exit_statuses_pass_through_as_the_manual_says(scene):
     lock = (PADDOCK, "lock", "/a/b", *PATIENT, "--")
     assert scene.run(*lock, "echo", "$HOME; *", "--", "--help") == "$HOME; * -- --help\n"
@@ -171,13 +200,17 @@ def test_streams_and_exit_statuses_pass_through_as_the_manual_says(scene):
         scene.run(PADDOCK, "lock", *arguments, "--", "true", code=2)
     scene.run(PADDOCK, "lock", "/a", f"--server=127.0.0.1:{servers.free_port()}", "--wait=0", "--", "true", code=75, says="cannot connect")
     scene.zk.create("/secret", acl=[make_digest_acl("ann", "word", all=True)])
-    scene.run(PADDOCK, "lock", "/secret", "--", "true", code=125, says="--auth")
-    scene.run(PADDOCK, "lock", "/a", "--sasl-user=ann", "--sasl-password=word", "--", "true", code=125, says="SASL")
-    scene.run(PADDOCK, "watch", "/secret", code=1, says="/secret: no permission")
-    scene.run(PADDOCK, "lock", "/secret", "--auth", "digest:ann:word", "--", "true")
-    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/a", "--", "true")
+    scene.run(PADDOCK, "lock", "/secret", *PATIENT, "--", "true", code=125, says="--auth")
+    if not scene.testbed.has_sasl:
+        scene.run(PADDOCK, "lock", "/a", "--sasl-user=ann", "--sasl-password=word", *PATIENT, "--", "true", code=125, says="SASL")
+    for command in (("lock", "/a"), ("elect", "/a", "--value=x")):
+        scene.testbed.expect_tls(*command, "--config", scene.server.config_path, "--wait=0", "--", "true", code=75)
+    scene.run(PADDOCK, "lock", "/a", "--config", scene.server.config_path, *PATIENT, "--", "true")
+    scene.run(PADDOCK, "watch", "/secret", *PATIENT, code=1, says="/secret: no permission")
+    scene.run(PADDOCK, "lock", "/secret", "--auth", "digest:ann:word", *PATIENT, "--", "true")
+    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/a", *PATIENT, "--", "true")
     assert scene.zk.exists("/a/c")
-    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/missing", "--", "true", code=125, says="/missing")
+    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/missing", *PATIENT, "--", "true", code=125, says="/missing")
     said = scene.run("sh", "-ec", blocks("docs/agent/locks.md", "sh")[0])
     assert all(word in said for word in ("backup with token", "deploying", "elected", "leading", "resigned")), said
 
@@ -228,8 +261,9 @@ def changes(file):
     return [[(change["type"], change["path"]) for change in line["changes"]] for line in lines(file) if line["event"] == "changed"]
 
 
+@pytest.mark.profiles
 def test_watch_says_what_differs_after_a_gap(scene):
-    link = Link(scene.server.port)
+    link = scene.breakable_link()
     watch = scene.start(PADDOCK, "watch", "/shop", "--recursive", "--server", link.address)
     scene.wait_text(watch.out, "initial")
     with scene.zk.transaction() as multi:

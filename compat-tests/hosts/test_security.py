@@ -2,8 +2,9 @@
 import pytest
 from kazoo.security import make_acl
 from testkit import certificates, servers
+from testkit.command_testbed import PATIENT
 
-from .scene import PADDOCK, PATIENT, SECONDS, Link, end, wait_for
+from .scene import PADDOCK, SECONDS, Link, end, wait_for
 
 pytestmark = pytest.mark.skipif("config.getoption('kind') == 'java'", reason="ZooKeeper needs these settings as JVM flags")
 

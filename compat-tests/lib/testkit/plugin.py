@@ -1,5 +1,6 @@
 """The pytest plug-in of the process tests: selection, shared fixtures, failure reports and the summary line."""
 import collections
+import contextlib
 import os
 import pathlib
 import random
@@ -7,13 +8,15 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Generator, Iterator
+from collections.abc import Callable, Generator, Iterator
+from typing import Any
 
 import failures
 import pytest
 
 from . import Ensemble, Server, servers, stage, zk
 from .browser import Browser
+from .command_testbed import CommandTestbed
 
 LONG_SECONDS = 6 * 3600
 SEED = int(os.environ.get("SEED") or stage.default_seed())
@@ -183,6 +186,16 @@ def client(server: Server) -> Iterator[zk.Client]:
 def ensemble(tmp_path: pathlib.Path) -> Ensemble:
     """Three running Paddock servers that have elected a leader."""
     return Ensemble("paddock", tmp_path / "ensemble").start()
+
+
+@pytest.fixture
+def start_testbed(tmp_path: pathlib.Path) -> Iterator[Callable[..., CommandTestbed]]:
+    """Starts the servers of the current profile in `tmp_path`. Install everything first, because the test may then have no network."""
+    with contextlib.ExitStack() as stack:
+        def start(settings: dict[str, str] | None = None, kind: str = "paddock", **options: Any) -> CommandTestbed:
+            return stack.enter_context(CommandTestbed(kind, tmp_path, settings, **options))
+
+        yield start
 
 
 @pytest.fixture(scope="module")
