@@ -67,7 +67,8 @@ def network():
         ip(ROUTES)
         # The process ends when its standard input is closed, so it cannot outlive this one.
         command = [sys.executable, "-I", __file__, str(device.fileno())]
-        stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[device.fileno()]))
+        # With autogroups, its own session keeps busy clients from lengthening the delay.
+        stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, pass_fds=[device.fileno()], start_new_session=True))
         yield
 
 

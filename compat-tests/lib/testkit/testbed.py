@@ -28,6 +28,8 @@ ELECTION_SECONDS = 60
 VOTERS = 3
 # No profile tests failure detection, so a busy machine must not cause an election.
 STABLE_LEADER = {"initLimit": "40", "syncLimit": "40", "paddock.leaderTimeoutMs": "5000", "paddock.leaderPlacement": "false"}
+# Without the optimizing compiler, which the tests' JVMs omit, AES-GCM encrypts only 13 MB/s. ChaCha20 is four times as fast.
+JAVA_CIPHERS = "TLS_CHACHA20_POLY1305_SHA256,TLS_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
 
 
 class Credentials:
@@ -190,6 +192,8 @@ class Testbed:
             server.program = stage.disk_store_binary()
         if self.profile.transport in ("tls", "mutual-tls"):
             server.settings |= {"secureClientPort": servers.free_port(), "secureClientPortAddress": servers.HOST}
+        if self.profile.transport != "plaintext" and server.kind == "java":
+            server.settings.setdefault("ssl.ciphersuites", JAVA_CIPHERS)
         if self.profile.link == "ethernet":
             ethernet.delay(self.client_port(server))
 
