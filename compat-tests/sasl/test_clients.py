@@ -66,12 +66,9 @@ def kazoo(_, address, login):
 
 
 def c(_, address, login):
-    root = debian.unpacked("cyrus-sasl", "libsasl2-dev", "libsasl2-2", "libsasl2-modules", "libsasl2-modules-gssapi-mit")
-    libraries = next(root.glob("usr/lib/*/libsasl2.so")).parent
-    more = ["src/zk_sasl.c", "-DHAVE_CYRUS_SASL_H", f"-I{root}/usr/include", f"-L{libraries}", f"-Wl,-rpath,{libraries}", "-lsasl2"]
     source = HERE / "attempt.c"
-    folder = languages.once("c-sasl", commands.C_SOURCE + source.read_text(), lambda folder: commands.build_c(folder, source, more))
-    return commands.run(folder / "attempt", address, *login.words(), env=login.env() | {"SASL_PATH": str(libraries / "sasl2")})
+    folder = languages.once("c-sasl", commands.C_SOURCE + source.read_text(), lambda folder: commands.build_c(folder, source))
+    return commands.run(folder / "attempt", address, *login.words(), env=login.env() | commands.c_sasl_environment())
 
 
 def recording_proxy(server):
