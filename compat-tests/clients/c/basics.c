@@ -150,6 +150,36 @@ static void exists_watch(void) {
     check_int("no watch to remove", zoo_remove_watches(watcher->zh, path, ZWATCHTYPE_DATA, on_event, events, 0), ZNOWATCHER);
 }
 
+/* The event and the reply are ready at the same time. */
+static void own_change_watch(void) {
+    struct client *client = connect_client(NULL, NULL);
+    struct events *events = new_events();
+    const char *path = ROOT "/own-change";
+    create(client, path, "", ZOO_PERSISTENT, NULL);
+    for (int version = 0; version < 5; version++) {
+        check_int("watch", watched_get(client, path, events), ZOK);
+        check_int("version after set", set(client, path, "x", version), version + 1);
+        expect_event("after its own set", events, version, ZOO_CHANGED_EVENT, path);
+    }
+}
+
+static void events_of_one_multi(void) {
+    enum { COUNT = 5 };
+    struct client *watcher = connect_client(NULL, NULL);
+    struct client *writer = connect_client(NULL, NULL);
+    struct events *events = new_events();
+    char paths[COUNT][64];
+    zoo_op_t operations[COUNT];
+    zoo_op_result_t results[COUNT];
+    for (int index = 0; index < COUNT; index++) {
+        snprintf(paths[index], sizeof paths[0], ROOT "/multi-event-%d", index);
+        check_int("absent", zoo_wexists(watcher->zh, paths[index], on_event, events, NULL), ZNONODE);
+        zoo_create_op_init(&operations[index], paths[index], "", 0, &ZOO_OPEN_ACL_UNSAFE, ZOO_PERSISTENT, NULL, 0);
+    }
+    check_int("multi", zoo_multi(writer->zh, COUNT, operations, results), ZOK);
+    for (int index = 0; index < COUNT; index++) expect_event("after the multi", events, index, ZOO_CREATED_EVENT, paths[index]);
+}
+
 static atomic_int answers, errors;
 
 static void on_created(int code, const char *name, const void *wanted) {
@@ -168,6 +198,8 @@ static void large_and_many(void) {
     check_int("get", zoo_get(client->zh, ROOT "/large", 0, received, &length, NULL), ZOK);
     check_int("length", length, LARGE);
     check_int("large data", memcmp(sent, received, LARGE), 0);
+    /* ZooKeeper would hash the large value again for each child. */
+    set(client, ROOT "/large", "", 0);
     answers = errors = 0;
     for (int number = 0; number < MANY; number++) {
         snprintf(wanted[number], sizeof wanted[0], ROOT "/large/n-%010d", number);
@@ -201,7 +233,7 @@ static void close_is_at_once(void) {
     create(client, path, "", ZOO_EPHEMERAL, NULL);
     check_int("there", zoo_wexists(other->zh, path, on_event, events, NULL), ZOK);
     close_client(client);
-    WAIT_MS("the ephemeral goes before its session could time out", SESSION / 2, event_count(events) == 1);
+    WAIT("the ephemeral goes before its session could time out", event_count(events) == 1);
     expect_event("event", events, 0, ZOO_DELETED_EVENT, path);
     check_int("gone", zoo_exists(other->zh, path, 0, NULL), ZNONODE);
 }
@@ -214,6 +246,8 @@ void run_basics(void) {
     step("data_watch", data_watch);
     step("child_watch", child_watch);
     step("exists_watch", exists_watch);
+    step("own_change_watch", own_change_watch);
+    step("events_of_one_multi", events_of_one_multi);
     step("large_and_many", large_and_many);
     step("chroot", chroot_paths);
     step("close_is_at_once", close_is_at_once);

@@ -72,12 +72,29 @@ static void ask_proxy(const char *command, const char *link, char *answer, int s
     if (strncmp(answer, "error", 5) == 0) fail("proxy %s %s: %s", command, link, answer);
 }
 
+static void allow_disconnects(const char *link) {
+    for (int index = 0; index < client_count; index++)
+        if (strcmp(clients[index]->link, link) == 0) clients[index]->may_disconnect = 1;
+}
+
+static void await_runner(void) {
+    fflush(stdout);
+    if (getchar() == EOF) _Exit(2);
+}
+
+void change_leader(void) {
+    allow_disconnects("");
+    printf("change the leader\n");
+    await_runner();
+}
+
 void proxy(const char *command, const char *link) {
     char answer[128];
+    allow_disconnects(link);
     ask_proxy(command, link, answer, sizeof answer);
 }
 
-struct client *connect_client(const char *link, const char *chroot) {
+static struct client *connect_with_timeout(const char *link, const char *chroot, int timeout) {
     char address[128], full[256];
     struct client *client = calloc(1, sizeof *client);
     if (link != NULL) ask_proxy("open", link, address, sizeof address);
@@ -85,12 +102,19 @@ struct client *connect_client(const char *link, const char *chroot) {
     snprintf(full, sizeof full, "%s%s", address, chroot == NULL ? "" : chroot);
     if (client == NULL || client_count == 16) fail("no room for a client");
     clients[client_count++] = client;
-    client->zh = zookeeper_init(full, on_session, SESSION, NULL, client, ZOO_NO_LOG_CLIENTENV);
+    client->link = link == NULL ? "" : link;
+    client->zh = open_handle(full, on_session, timeout, client);
     if (client->zh == NULL) fail("zookeeper_init");
     WAIT("a session", client->connected == 1);
-    check_int("session timeout granted", zoo_recv_timeout(client->zh), SESSION);
+    check_int("session timeout granted", zoo_recv_timeout(client->zh), timeout);
     return client;
 }
+
+struct client *connect_client(const char *link, const char *chroot) {
+    return connect_with_timeout(link, chroot, atoi(getenv("SESSION_SECONDS")) * 1000);
+}
+
+struct client *connect_expiring_client(const char *link) { return connect_with_timeout(link, NULL, SESSION); }
 
 void close_client(struct client *client) {
     zhandle_t *zh = client->zh;
@@ -183,10 +207,20 @@ void open_control(const char *address) {
     if (control == NULL) exit(2);
 }
 
+static void check_connections(void) {
+    for (int index = 0; index < client_count; index++)
+        if (clients[index]->connecting > 0 && !clients[index]->may_disconnect)
+            fail("client %d lost its connection, although the step did not break its link", index + 1);
+}
+
 void step(const char *name, void (*run)(void)) {
     step_name = name;
+    printf("begin %s\n", name);
+    await_runner();
     if (setjmp(step_end) == 0) {
         run();
+        check_connections();
+        for (int index = client_count - 1; index >= 0; index--) close_client(clients[index]);
         printf("ok %s\n", name);
     } else {
         failures++;

@@ -7,9 +7,10 @@
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <zookeeper/zookeeper.h>
+#include <zookeeper.h>
 
-/* Milliseconds. The server under test ticks every half second, so that it grants this timeout as it is. */
+/* Milliseconds, for a session whose expiry is tested. The server under test ticks every half second, so that it grants this
+ * timeout as it is. */
 #define SESSION 3000
 #define TICK 500
 /* How long anything may take that is not bound to a session's timeout. */
@@ -23,6 +24,9 @@ extern const char *server_address;
 struct client {
     zhandle_t *zh;
     atomic_int connected, connecting, expired;
+    /* The proxy's link, or "" for a direct connection. */
+    const char *link;
+    int may_disconnect;
 };
 
 /* What one or more watches told, without session events. */
@@ -61,6 +65,8 @@ void check_within_timeout(const char *what, long lasted);
 
 /* A connected client, directly (link NULL) or over a link of the proxy; closed at the end of the step. */
 struct client *connect_client(const char *link, const char *chroot);
+/* The same with the timeout SESSION. */
+struct client *connect_expiring_client(const char *link);
 void close_client(struct client *client);
 int64_t session_of(const struct client *client);
 
@@ -72,6 +78,11 @@ int event_count(struct events *events);
 void expect_event(const char *what, struct events *events, int index, int type, const char *path);
 
 void proxy(const char *command, const char *link);
+/* Returns when the runner has changed the leader. */
+void change_leader(void);
+
+void load_profile(void);
+zhandle_t *open_handle(const char *address, watcher_fn watcher, int timeout, void *context);
 
 /* Plain calls that have to succeed. */
 void create(struct client *client, const char *path, const char *data, int mode, char *made);
@@ -88,5 +99,7 @@ void run_basics(void);
 void run_shared(void);
 void run_sessions(void);
 void run_story(void);
+void run_large_values(void);
+void run_leader_change(void);
 
 #endif

@@ -55,7 +55,7 @@ static void watches_after_loss(void) {
 }
 
 static void expired_when_cut_long(void) {
-    struct client *client = connect_client("c-expire", NULL), *other = connect_client(NULL, NULL);
+    struct client *client = connect_expiring_client("c-expire"), *other = connect_client(NULL, NULL);
     const char *path = ROOT "/expired";
     struct events *events = new_events();
     int64_t session = session_of(client);
@@ -74,6 +74,41 @@ static void expired_when_cut_long(void) {
     check_int("another session", session_of(fresh) != session, 1);
     check_int("it sees the ephemeral gone", zoo_exists(fresh->zh, path, 0, NULL), ZNONODE);
 }
+
+static int is_served(struct client *client) {
+    int code = zoo_set(client->zh, ROOT, "", 0, -1);
+    if (code != ZCONNECTIONLOSS) check_int("a write after the leader change", code, ZOK);
+    return code == ZOK;
+}
+
+static void leader_change(void) {
+    struct client *client = connect_client(NULL, NULL);
+    const char *path = ROOT "/leader-change";
+    const char *ephemeral = ROOT "/leader-change/ephemeral";
+    struct events *changed = new_events();
+    struct events *parent = new_events();
+    int64_t session = session_of(client);
+    struct String_vector names;
+    struct Stat stat;
+    create(client, path, "", ZOO_PERSISTENT, NULL);
+    create(client, ephemeral, "", ZOO_EPHEMERAL, NULL);
+    check_int("watch", zoo_wexists(client->zh, path, on_event, changed, NULL), ZOK);
+    check_int("watch", zoo_wget_children(client->zh, path, on_event, parent, &names), ZOK);
+    deallocate_String_vector(&names);
+    change_leader();
+    WAIT("an answer after the leader change", is_served(client));
+    check_int("session", session_of(client), session);
+    check_int("no event before a change", event_count(changed) + event_count(parent), 0);
+    struct client *other = connect_client(NULL, NULL);
+    check_int("the ephemeral is still there", zoo_exists(other->zh, ephemeral, 0, &stat), ZOK);
+    check_int("its owner", stat.ephemeralOwner, session);
+    set(other, path, "new", 0);
+    create(other, ROOT "/leader-change/child", "", ZOO_PERSISTENT, NULL);
+    expect_event("the data watch fires", changed, 0, ZOO_CHANGED_EVENT, path);
+    expect_event("the child watch fires", parent, 0, ZOO_CHILD_EVENT, path);
+}
+
+void run_leader_change(void) { step("leader_change", leader_change); }
 
 void run_sessions(void) {
     step("same_session_after_loss", same_session_after_loss);

@@ -2,7 +2,11 @@
 #include "harness.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+/* base64(sha1("ann:pass")) */
+#define ANN "ann:daNAg2SRdNdIcsIbxB9c3X+vhAQ="
 
 static void note_code(int code, const void *slot) { *(atomic_int *)(intptr_t)slot = code; }
 
@@ -11,6 +15,8 @@ static void authenticate(struct client *client, const char *credential) {
     result = 1;
     int sent = zoo_add_auth(client->zh, "digest", credential, (int)strlen(credential), note_code, &result);
     check_int("auth sent", sent, ZOK);
+    /* zoo_add_auth does not wake the client's I/O thread, so the credential would wait for the next request or ping. */
+    check_int("a request after auth", zoo_exists(client->zh, ROOT, 0, NULL), ZOK);
     WAIT("auth answered", result != 1);
     check_int("auth", result, ZOK);
 }
@@ -21,6 +27,31 @@ static int reading(struct client *client, const char *path) {
     return zoo_get(client->zh, path, 0, text, &length, NULL);
 }
 
+static int by_scheme(const void *left, const void *right) {
+    return strcmp(((const struct ACL *)left)->id.scheme, ((const struct ACL *)right)->id.scheme);
+}
+
+/* The server replaces the scheme `auth` with all identities of the connection. `wanted` has the format of IDENTITIES. */
+static void check_creator(struct client *client, const char *path, const char *wanted) {
+    struct ACL_vector stored;
+    struct Stat stat;
+    char found[256] = "";
+    check_int("create", zoo_create(client->zh, path, "", 0, &ZOO_CREATOR_ALL_ACL, 0, NULL, 0), *wanted ? ZOK : ZINVALIDACL);
+    if (!*wanted) return;
+    check_int("acl", zoo_get_acl(client->zh, path, &stored, &stat), ZOK);
+    qsort(stored.data, (size_t)stored.count, sizeof *stored.data, by_scheme);
+    for (int index = 0; index < stored.count; index++) {
+        const struct ACL *entry = &stored.data[index];
+        size_t used = strlen(found);
+        check_int("rights", entry->perms, ZOO_PERM_ALL);
+        snprintf(found + used, sizeof found - used, "%s%s:%s", index > 0 ? " " : "", entry->id.scheme, entry->id.id);
+    }
+    deallocate_ACL_vector(&stored);
+    check_str("the creator's identities", found, wanted);
+}
+
+static void identity(void) { check_creator(connect_client(NULL, NULL), ROOT "/identity", getenv("IDENTITIES")); }
+
 static void digest_acl(void) {
     struct client *owner = connect_client(NULL, NULL), *stranger = connect_client(NULL, NULL);
     const char *path = ROOT "/secret";
@@ -29,7 +60,14 @@ static void digest_acl(void) {
     char made[128];
     authenticate(owner, "ann:pass");
     authenticate(stranger, "ann:wrong");
-    check_int("create", zoo_create(owner->zh, path, "mine", 4, &ZOO_CREATOR_ALL_ACL, 0, made, sizeof made), ZOK);
+    const char *identities = getenv("IDENTITIES");
+    char wanted[256];
+    snprintf(wanted, sizeof wanted, "digest:" ANN "%s%s", *identities ? " " : "", identities);
+    check_creator(owner, ROOT "/secret-creator", wanted);
+    /* All clients have the identities of the profile, so this ACL must not include them. */
+    struct ACL ann = {ZOO_PERM_ALL, {"digest", ANN}};
+    struct ACL_vector only_ann = {1, &ann};
+    check_int("create", zoo_create(owner->zh, path, "mine", 4, &only_ann, 0, made, sizeof made), ZOK);
     check_int("read", reading(stranger, path), ZNOAUTH);
     check_int("write", zoo_set(stranger->zh, path, "", 0, -1), ZNOAUTH);
     check_int("create below", zoo_create(stranger->zh, ROOT "/secret/a", "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, made, sizeof made), ZNOAUTH);
@@ -37,8 +75,7 @@ static void digest_acl(void) {
     check_int("entries", stored.count, 1);
     check_int("rights", stored.data[0].perms, ZOO_PERM_ALL);
     check_str("scheme", stored.data[0].id.scheme, "digest");
-    /* base64(sha1("ann:pass")) */
-    check_str("id", stored.data[0].id.id, "ann:daNAg2SRdNdIcsIbxB9c3X+vhAQ=");
+    check_str("id", stored.data[0].id.id, ANN);
     deallocate_ACL_vector(&stored);
     check_int("acl at an old version", zoo_set_acl(owner->zh, path, 7, &ZOO_READ_ACL_UNSAFE), ZBADVERSION);
     check_int("acl", zoo_set_acl(owner->zh, path, 0, &ZOO_READ_ACL_UNSAFE), ZOK);
@@ -146,6 +183,7 @@ static void elected_master(void) {
 }
 
 void run_shared(void) {
+    step("identity", identity);
     step("digest_acl", digest_acl);
     step("transactions", transactions);
     step("contended_lock", contended_lock);

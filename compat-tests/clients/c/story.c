@@ -160,7 +160,7 @@ static void story(void) {
         start_follower(&hosts[host].master, client, MASTER);
     }
     configuration_reaches_all(admin);
-    first = (struct database){.client = connect_client("c-db-a", NULL), .name = "db-a", .link = "c-db-a"};
+    first = (struct database){.client = connect_expiring_client("c-db-a"), .name = "db-a", .link = "c-db-a"};
     second = (struct database){.client = connect_client("c-db-b", NULL), .name = "db-b", .link = "c-db-b"};
     run_for_master(&first);
     WAIT("the first is master", first.won);

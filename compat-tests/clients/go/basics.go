@@ -5,6 +5,7 @@ import (
 	"crypto/sha1"
 	"encoding/base64"
 	"fmt"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -141,10 +142,64 @@ func existsWatch(b *bench) {
 	expectEvent("after delete", events, zk.EventNodeDeleted, path)
 }
 
+// ownChangeWatch makes the event and the reply ready at the same time.
+func ownChangeWatch(b *bench) {
+	c := b.client("")
+	path := c.create(root+"/own-change", "", 0)
+	for version := int32(0); version < 5; version++ {
+		_, _, events, err := c.GetW(path)
+		must("get", err)
+		check("version after set", c.set(path, "x", version), version+1)
+		expectEvent("after its own set", events, zk.EventNodeDataChanged, path)
+	}
+}
+
+func eventsOfOneMulti(b *bench) {
+	watcher := b.client("")
+	watches := map[string]<-chan zk.Event{}
+	var creates []any
+	for number := 0; number < 5; number++ {
+		path := fmt.Sprint(root, "/multi-event-", number)
+		_, _, events, err := watcher.ExistsW(path)
+		must("exists", err)
+		watches[path] = events
+		creates = append(creates, &zk.CreateRequest{Path: path, Acl: anyone})
+	}
+	_, err := b.client("").Multi(creates...)
+	must("multi", err)
+	for path, events := range watches {
+		expectEvent("after the multi", events, zk.EventNodeCreated, path)
+	}
+}
+
+// checkCreator relies on the server replacing the scheme `auth` with all identities of the connection.
+func checkCreator(c *client, path string, wanted []string) {
+	_, err := c.Create(path, nil, 0, zk.AuthACL(zk.PermAll))
+	if len(wanted) == 0 {
+		refused("a creator without an identity", err, zk.ErrInvalidACL)
+		return
+	}
+	must("create", err)
+	stored, _, err := c.GetACL(path)
+	must("acl", err)
+	var found []string
+	for _, entry := range stored {
+		check("rights", entry.Perms, int32(zk.PermAll))
+		found = append(found, entry.Scheme+":"+entry.ID)
+	}
+	sort.Strings(found)
+	check("the creator's identities", found, wanted)
+}
+
+func identity(b *bench) {
+	checkCreator(b.client(""), root+"/identity", identities)
+}
+
 func digestACL(b *bench) {
 	path, owner, stranger := root+"/secret", b.client(""), b.client("")
 	must("auth", owner.AddAuth("digest", []byte("ann:pass")))
-	_, err := owner.Create(path, []byte("mine"), 0, zk.AuthACL(zk.PermAll))
+	// All clients have the identities of the profile, so this ACL must not include them.
+	_, err := owner.Create(path, []byte("mine"), 0, zk.DigestACL(zk.PermAll, "ann", "pass"))
 	must("create", err)
 	must("auth", stranger.AddAuth("digest", []byte("ann:wrong")))
 	_, _, err = stranger.Get(path)
@@ -158,6 +213,7 @@ func digestACL(b *bench) {
 	found, _, err := owner.GetACL(path)
 	must("acl", err)
 	check("stored acl", found, mine)
+	checkCreator(owner, path+"-creator", append([]string{"digest:" + mine[0].ID}, identities...))
 	both := append(mine, zk.ACL{Perms: zk.PermRead, Scheme: "world", ID: "anyone"})
 	_, err = owner.SetACL(path, both, 7)
 	refused("acl at an old version", err, zk.ErrBadVersion)
@@ -203,6 +259,8 @@ func largeAndMany(b *bench) {
 	_, err := c.Create(path, large, 0, anyone)
 	must("create", err)
 	check("large data", c.get(path) == string(large), true)
+	// ZooKeeper would hash the large value again for each child.
+	c.set(path, "", 0)
 	var group sync.WaitGroup
 	var errors atomic.Int32
 	for worker := 0; worker < 50; worker++ {
@@ -283,7 +341,7 @@ func closeIsAtOnce(b *bench) {
 	check("there", there, true)
 	c.Close()
 	var event zk.Event
-	waitFor("the ephemeral goes before its session could time out", session/2, func() bool {
+	waitFor("the ephemeral goes before its session could time out", patience, func() bool {
 		select {
 		case event = <-events:
 			return true

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// The server under test ticks every half second, so that it grants this timeout as it is.
+	// For a session whose expiry is tested. The server under test ticks every half second, so that it grants this timeout as it is.
 	session = 3 * time.Second
 	tick    = 500 * time.Millisecond
 	// How long anything may take that is not bound to a session's timeout.
@@ -84,12 +84,24 @@ type client struct {
 	*zk.Conn
 	mutex  sync.Mutex
 	states []zk.State
+	// The proxy's link, or "" for a direct connection.
+	link          string
+	mayDisconnect bool
+	closed        bool
+}
+
+// Close stops recording first, because the client reports its own close as a lost connection.
+func (c *client) Close() {
+	c.mutex.Lock()
+	c.closed = true
+	c.mutex.Unlock()
+	c.Conn.Close()
 }
 
 func (c *client) record(event zk.Event) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	if event.Type == zk.EventSession {
+	if event.Type == zk.EventSession && !c.closed {
 		c.states = append(c.states, event.State)
 	}
 }
@@ -150,7 +162,30 @@ func newBench(address, control string) *bench {
 	return &bench{address: address, control: link, answers: bufio.NewReader(link)}
 }
 
+func askRunner(line string) {
+	fmt.Println(line)
+	if _, err := os.Stdin.Read(make([]byte, 1)); err != nil {
+		os.Exit(2)
+	}
+}
+
+func (b *bench) allowDisconnects(link string) {
+	for _, made := range b.clients {
+		if made.link == link {
+			made.mayDisconnect = true
+		}
+	}
+}
+
+func (b *bench) changeLeader() {
+	b.allowDisconnects("")
+	askRunner("change the leader")
+}
+
 func (b *bench) proxy(command, name string) string {
+	if command != "open" {
+		b.allowDisconnects(name)
+	}
 	_, err := fmt.Fprintf(b.control, "%s %s\n", command, name)
 	must("proxy", err)
 	answer, err := b.answers.ReadString('\n')
@@ -167,12 +202,16 @@ func (quiet) Printf(string, ...any) {}
 
 // client connects directly (link "") or over a link of the proxy, and waits for its session.
 func (b *bench) client(link string) *client {
+	return b.clientWithTimeout(link, longSession())
+}
+
+func (b *bench) clientWithTimeout(link string, timeout time.Duration) *client {
 	address := b.address
 	if link != "" {
 		address = b.proxy("open", link)
 	}
-	made := &client{}
-	conn, _, err := zk.Connect([]string{address}, session, zk.WithEventCallback(made.record), zk.WithLogger(quiet{}))
+	made := &client{link: link}
+	conn, _, err := zk.Connect([]string{address}, timeout, zk.WithDialer(dialer()), zk.WithEventCallback(made.record), zk.WithLogger(quiet{}))
 	must("connect", err)
 	made.Conn = conn
 	b.clients = append(b.clients, made)
@@ -181,17 +220,24 @@ func (b *bench) client(link string) *client {
 }
 
 func (b *bench) step(name string, function func(*bench)) {
+	askRunner("begin " + name)
 	defer func() {
-		if raised := recover(); raised != nil {
+		raised := recover()
+		for _, made := range b.clients {
+			made.Close()
+		}
+		b.clients = nil
+		if raised != nil {
 			b.failed++
 			fmt.Printf("FAILED %s: %v\n", name, raised)
 		} else {
 			fmt.Printf("ok %s\n", name)
 		}
-		for _, made := range b.clients {
-			made.Close()
-		}
-		b.clients = nil
 	}()
 	function(b)
+	for index, made := range b.clients {
+		if made.count(zk.StateDisconnected) > 0 && !made.mayDisconnect {
+			fail("client %d lost its connection, although the step did not break its link", index+1)
+		}
+	}
 }

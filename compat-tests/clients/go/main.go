@@ -1,4 +1,4 @@
-// Scenario for the Go client: scenario SERVER PROXY-CONTROL. Prints `ok STEP` or `FAILED STEP`, in the end `done`.
+// Scenario for the Go client: scenario SERVER PROXY-CONTROL. ../scenario_process.py describes the output.
 package main
 
 import (
@@ -23,6 +23,9 @@ func main() {
 		{"data_watch", dataWatch},
 		{"child_watch", childWatch},
 		{"exists_watch", existsWatch},
+		{"own_change_watch", ownChangeWatch},
+		{"events_of_one_multi", eventsOfOneMulti},
+		{"identity", identity},
 		{"digest_acl", digestACL},
 		{"transactions", transactions},
 		{"large_and_many", largeAndMany},
@@ -33,6 +36,12 @@ func main() {
 		{"watches_after_loss", watchesAfterLoss},
 		{"expired_when_cut_long", expiredWhenCutLong},
 		{"story", story},
+		{"large_values_get_and_set", readThenWrite("get-and-set", 1, 1, megabyte, 0)},
+		{"large_values_ten_and_ten", readThenWrite("ten-and-ten", 10, 10, megabyte/2, 0)},
+		{"large_values_after_8_mb", readThenWrite("after-8-mb", 10, 10, megabyte, 4)},
+		{"large_values_eight_and_four", readThenWrite("eight-and-four", 8, 4, 900_000, 0)},
+		{"large_values_and_events", largeValuesAndEvents},
+		{"leader_change", leaderChange},
 	}
 	for _, step := range steps {
 		b.step(step.name, step.function)

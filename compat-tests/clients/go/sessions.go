@@ -65,7 +65,7 @@ func watchesAfterLoss(b *bench) {
 
 func expiredWhenCutLong(b *bench) {
 	path := root + "/expired"
-	c, other := b.client("g-expire"), b.client("")
+	c, other := b.clientWithTimeout("g-expire", session), b.client("")
 	id := c.SessionID()
 	c.create(path, "", zk.FlagEphemeral)
 	there, _, events, err := other.ExistsW(path)
@@ -90,6 +90,36 @@ func expiredWhenCutLong(b *bench) {
 	there, _, err = c.Exists(path)
 	must("exists", err)
 	check("the new session works and sees it gone", there, false)
+}
+
+func leaderChange(b *bench) {
+	c := b.client("")
+	id := c.SessionID()
+	path := c.create(root+"/leader-change", "", 0)
+	ephemeral := c.create(path+"/ephemeral", "", zk.FlagEphemeral)
+	_, _, changed, err := c.GetW(path)
+	must("get", err)
+	_, _, parent, err := c.ChildrenW(path)
+	must("children", err)
+	b.changeLeader()
+	waitFor("an answer after the leader change", patience, func() bool {
+		_, err := c.Set(ephemeral, nil, -1)
+		if err != zk.ErrConnectionClosed && err != zk.ErrNoServer {
+			must("a write after the leader change", err)
+		}
+		return err == nil
+	})
+	check("session", c.SessionID(), id)
+	noEvent("before a change", changed)
+	noEvent("before a change", parent)
+	other := b.client("")
+	_, stat, err := other.Get(ephemeral)
+	must("the ephemeral is still there", err)
+	check("its owner", stat.EphemeralOwner, id)
+	other.set(path, "new", 0)
+	other.create(path+"/child", "", 0)
+	expectEvent("the data watch fires", changed, zk.EventNodeDataChanged, path)
+	expectEvent("the child watch fires", parent, zk.EventNodeChildrenChanged, path)
 }
 
 // withinTimeout: the server counts in whole ticks from the last ping, which came at most a third of the

@@ -73,9 +73,9 @@ type database struct {
 	won    chan struct{}
 }
 
-func newDatabase(b *bench, name string) *database {
+func newDatabase(b *bench, name string, timeout time.Duration) *database {
 	link := "g-" + name
-	made := &database{b.client(link), name, link, make(chan struct{})}
+	made := &database{b.clientWithTimeout(link, timeout), name, link, make(chan struct{})}
 	return made
 }
 
@@ -124,7 +124,7 @@ func story(b *bench) {
 	for _, one := range hosts {
 		check("every change, once and in order", one.configs, wanted)
 	}
-	first, second := newDatabase(b, "db-a"), newDatabase(b, "db-b")
+	first, second := newDatabase(b, "db-a", session), newDatabase(b, "db-b", longSession())
 	first.runForMaster()
 	go second.runForMaster()
 	for _, one := range hosts {

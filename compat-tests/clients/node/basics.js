@@ -2,7 +2,7 @@
 // Steps on znodes: data, versions, errors, watches, access control, transactions, locks, masters.
 
 const crypto = require('node:crypto');
-const { Events, ROOT, SESSION, check, refused, wait, zookeeper } = require('./harness');
+const { Events, ROOT, check, refused, wait, zookeeper } = require('./harness');
 
 const { ACL, CreateMode, Exception, Id, Permission } = zookeeper;
 
@@ -105,6 +105,28 @@ async function exists_watch(bench) {
   }
 }
 
+// The event and the reply are ready at the same time.
+async function own_change_watch(bench) {
+  const client = await bench.client();
+  const path = await client.create(`${ROOT}/own-change`);
+  const events = new Events();
+  for (let version = 1; version <= 5; version += 1) {
+    await client.call('getData', path, events.watcher());
+    check('version after set', (await client.set(path, 'x')).version, version);
+    await events.expect('after its own set', ...Array(version).fill(['NODE_DATA_CHANGED', path]));
+  }
+}
+
+async function events_of_one_multi(bench) {
+  const watcher = await bench.client();
+  const writer = await bench.client();
+  const paths = Array.from({ length: 5 }, (_, number) => `${ROOT}/multi-event-${number}`);
+  const events = new Events();
+  for (const path of paths) check('absent', await watcher.exists(path, events.watcher()), null);
+  check('error', (await writer.commit((multi) => paths.forEach((path) => multi.create(path)))).error, null);
+  await events.expect('after the multi', ...paths.map((path) => ['NODE_CREATED', path]));
+}
+
 async function digest_acl(bench) {
   const path = `${ROOT}/secret`;
   const [owner, stranger] = [await bench.client(), await bench.client()];
@@ -150,6 +172,8 @@ async function large_and_many(bench) {
   const large = Buffer.alloc(1000000, '0123456789');
   await client.create(path, large);
   check('large data', (await client.call('getData', path))[0].equals(large), true);
+  // ZooKeeper would hash the large value again for each child.
+  await client.set(path, '');
   const made = await Promise.all(Array.from({ length: 1000 }, () => client.create(`${path}/n-`, 'x', CreateMode.EPHEMERAL_SEQUENTIAL)));
   check('answers in order', made, Array.from({ length: 1000 }, (_, number) => `${path}/n-${String(number).padStart(10, '0')}`));
   check('children', (await client.children(path)).length, 1000);
@@ -217,7 +241,7 @@ async function elected_master(bench) {
   check('both see one master', [await leader(first), await leader(second)], ['a', 'a']);
   const events = new Events();
   await second.children(path, events.watcher());
-  first.raw.close();
+  first.close();
   await events.expect('the master leaves', ['NODE_CHILDREN_CHANGED', path]);
   check('the other leads', await leader(second), 'b');
 }
@@ -226,11 +250,11 @@ async function close_is_at_once(bench) {
   const [client, other, path, events] = [await bench.client(), await bench.client(), `${ROOT}/closing`, new Events()];
   await client.create(path, '', CreateMode.EPHEMERAL);
   await other.exists(path, events.watcher());
-  client.raw.close();
-  await wait('the ephemeral goes before its session could time out', () => events.length === 1, SESSION / 2);
+  client.close();
+  await wait('the ephemeral goes before its session could time out', () => events.length === 1);
   await events.expect('event', ['NODE_DELETED', path]);
   check('gone', await other.exists(path), null);
 }
 
 module.exports = [create_read_exists, set_delete_versions, error_codes, sequences_and_owners, data_watch, child_watch, exists_watch,
-  digest_acl, transactions, large_and_many, chroot, contended_lock, elected_master, close_is_at_once];
+  own_change_watch, events_of_one_multi, digest_acl, transactions, large_and_many, chroot, contended_lock, elected_master, close_is_at_once];

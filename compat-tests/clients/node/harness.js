@@ -6,7 +6,8 @@ const net = require('node:net');
 const readline = require('node:readline');
 const zookeeper = require('node-zookeeper-client');
 
-// Milliseconds. The server under test ticks every half second, so that it grants this timeout as it is.
+const LONG_SESSION = Number(process.env.SESSION_SECONDS) * 1000;
+// Milliseconds, for a session whose expiry is tested. The server under test ticks every half second, so that it grants this timeout as it is.
 const SESSION = 3000;
 const TICK = 500;
 // How long anything may take that is not bound to a session's timeout.
@@ -58,10 +59,18 @@ class Events extends Array {
 
 // The client with promises instead of callbacks, and the states it went through.
 class Client {
-  constructor(address) {
-    this.raw = zookeeper.createClient(address, { sessionTimeout: SESSION, spinDelay: 50 });
+  constructor(address, link, sessionTimeout) {
+    this.raw = zookeeper.createClient(address, { sessionTimeout, spinDelay: 50 });
+    this.link = link;
+    this.mayDisconnect = false;
     this.states = [];
     this.raw.on('state', (state) => this.states.push(state.getName()));
+  }
+
+  // Stops recording first, because the client reports its own close as a lost connection.
+  close() {
+    this.raw.removeAllListeners('state');
+    this.raw.close();
   }
 
   call(method, ...args) {
@@ -116,11 +125,28 @@ class Bench {
     const [host, port] = control.split(':');
     this.control = net.connect({ host, port: Number(port) });
     this.answers = readline.createInterface({ input: this.control })[Symbol.asyncIterator]();
+    this.runner = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
     this.clients = [];
     this.failed = 0;
   }
 
+  async askRunner(line) {
+    console.log(line);
+    if ((await this.runner.next()).done) process.exit(2);
+  }
+
+  allowDisconnects(link) {
+    for (const made of this.clients) made.mayDisconnect ||= made.link === link;
+  }
+
+  async changeLeader() {
+    // A direct connection has no link.
+    this.allowDisconnects(undefined);
+    await this.askRunner('change the leader');
+  }
+
   async proxy(command, name) {
+    if (command !== 'open') this.allowDisconnects(name);
     this.control.write(`${command} ${name}\n`);
     const { value } = await this.answers.next();
     if (!value || value.startsWith('error')) throw new Error(`proxy ${command} ${name}: ${value}`);
@@ -128,25 +154,28 @@ class Bench {
   }
 
   // A connected client, directly (without a link) or over a link of the proxy.
-  async client(link, chroot = '') {
+  async client(link, chroot = '', timeout = LONG_SESSION) {
     const address = link ? await this.proxy('open', link) : this.address;
-    const made = new Client(address + chroot);
+    const made = new Client(address + chroot, link, timeout);
     made.raw.connect();
     this.clients.push(made);
     await wait('a session', () => made.count('SYNC_CONNECTED') === 1);
-    check('session timeout granted', made.raw.getSessionTimeout(), SESSION);
+    check('session timeout granted', made.raw.getSessionTimeout(), timeout);
     return made;
   }
 
   async step(name, run) {
+    await this.askRunner(`begin ${name}`);
     try {
       await run(this);
+      const lost = this.clients.findIndex((made) => made.count('DISCONNECTED') > 0 && !made.mayDisconnect);
+      if (lost >= 0) throw new Error(`client ${lost + 1} lost its connection, although the step did not break its link`);
       console.log(`ok ${name}`);
     } catch (error) {
       this.failed += 1;
       console.log(`FAILED ${name}: ${error.message}\n${error.stack}`);
     } finally {
-      this.clients.splice(0).forEach((made) => made.raw.close());
+      this.clients.splice(0).forEach((made) => made.close());
     }
   }
 }

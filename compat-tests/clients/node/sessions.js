@@ -1,7 +1,7 @@
 'use strict';
 // Steps on sessions: a broken connection, watches after it, expiry.
 
-const { Events, ROOT, check, refused, wait, withinTimeout, zookeeper } = require('./harness');
+const { Events, ROOT, SESSION, check, refused, wait, withinTimeout, zookeeper } = require('./harness');
 
 const { ACL, CreateMode, Exception } = zookeeper;
 
@@ -54,7 +54,7 @@ async function watches_after_loss(bench) {
 
 async function expired_when_cut_long(bench) {
   const path = `${ROOT}/expired`;
-  const [client, other, events] = [await bench.client('n-expire'), await bench.client(), new Events()];
+  const [client, other, events] = [await bench.client('n-expire', '', SESSION), await bench.client(), new Events()];
   const session = client.session();
   await client.create(path, '', CreateMode.EPHEMERAL);
   await other.exists(path, events.watcher());
@@ -73,4 +73,25 @@ async function expired_when_cut_long(bench) {
   check('it sees the ephemeral gone', await fresh.exists(path), null);
 }
 
-module.exports = [same_session_after_loss, watches_after_loss, expired_when_cut_long];
+async function leader_change(bench) {
+  const client = await bench.client();
+  const session = client.session();
+  const path = await client.create(`${ROOT}/leader-change`);
+  const ephemeral = await client.create(`${path}/ephemeral`, '', CreateMode.EPHEMERAL);
+  const events = new Events();
+  await client.call('getData', path, events.watcher());
+  await client.children(path, events.watcher());
+  await bench.changeLeader();
+  await wait('an answer after the leader change', () => client.set(ephemeral, '').catch((error) => {
+    if (error.code !== Exception.CONNECTION_LOSS) throw error;
+  }));
+  check('session', client.session(), session);
+  check('no event before a change', events.length, 0);
+  const other = await bench.client();
+  check('the ephemeral is still there', (await other.exists(ephemeral)).ephemeralOwner.toString('hex'), session);
+  await other.set(path, 'new');
+  await other.create(`${path}/child`);
+  await events.expect('both watches fire', ['NODE_DATA_CHANGED', path], ['NODE_CHILDREN_CHANGED', path]);
+}
+
+module.exports = { steps: [same_session_after_loss, watches_after_loss, expired_when_cut_long], leader_change };

@@ -75,7 +75,7 @@ async function story(bench) {
     await wait('all hosts have the change', () => hosts.every((host) => host.configs.length > version));
   }
   for (const host of hosts) check('every change, once and in order', host.configs, wanted);
-  const first = new Database(await bench.client('n-db-a'), 'db-a', 'n-db-a');
+  const first = new Database(await bench.client('n-db-a', '', SESSION), 'db-a', 'n-db-a');
   const second = new Database(await bench.client('n-db-b'), 'db-b', 'n-db-b');
   await first.runForMaster();
   await second.runForMaster();

@@ -10,9 +10,7 @@ from kazoo.exceptions import (
 from kazoo.recipe.watchers import ChildrenWatch
 from kazoo.security import ACL, CREATOR_ALL_ACL, Id, Permissions, make_digest_acl
 
-from harness import PATIENCE, SESSION, Events, check, refused, wait
-
-ROOT = "/python"
+from harness import IDENTITIES, PATIENCE, ROOT, Events, check, in_parts, refused, wait
 
 
 def create_read_exists(bench):
@@ -114,21 +112,63 @@ def exists_watch(bench):
     events.expect("after delete", ("CREATED", path), ("CHANGED", path), ("DELETED", path))
 
 
+def own_change_watch(bench):
+    """The event and the reply are ready at the same time."""
+    client = bench.client()
+    path = f"{ROOT}/own-change"
+    events = Events()
+    client.create(path)
+    for version in range(1, 6):
+        client.get(path, watch=events)
+        check("version after set", client.set(path, b"x").version, version)
+        events.expect("after its own set", *[("CHANGED", path)] * version)
+
+
+def events_of_one_multi(bench):
+    watcher = bench.client()
+    writer = bench.client()
+    paths = [f"{ROOT}/multi-event-{number}" for number in range(5)]
+    events = Events()
+    multi = writer.transaction()
+    for path in paths:
+        check("absent", watcher.exists(path, watch=events), None)
+        multi.create(path)
+    check("results", multi.commit(), paths)
+    events.expect("after the multi", *[("CREATED", path) for path in paths])
+
+
+def creator_identities(client, path):
+    """The server replaces the scheme `auth` with all identities of the connection."""
+    client.create(path, acl=CREATOR_ALL_ACL)
+    return sorted(f"{entry.id.scheme}:{entry.id.id}" for entry in client.get_acls(path)[0] if entry.perms == Permissions.ALL)
+
+
+def identity(bench):
+    client = bench.client()
+    path = f"{ROOT}/identity"
+    if IDENTITIES:
+        check("identities", creator_identities(client, path), IDENTITIES)
+    else:
+        refused("a creator without an identity", InvalidACLError, creator_identities, client, path)
+
+
 def digest_acl(bench):
     path = f"{ROOT}/secret"
     owner = bench.client(auth_data=[("digest", "ann:pass")])
     stranger, liar = bench.client(), bench.client(auth_data=[("digest", "ann:wrong")])
-    owner.create(path, b"mine", acl=CREATOR_ALL_ACL)
+    digest = base64.b64encode(hashlib.sha1(b"ann:pass").digest()).decode()
+    check("the creator's identities", creator_identities(owner, f"{path}-creator"), [f"digest:ann:{digest}", *IDENTITIES])
+    # All clients have the identities of the profile, so this ACL must not include them.
+    mine = make_digest_acl("ann", "pass", all=True)
+    owner.create(path, b"mine", acl=[mine])
     for other in (stranger, liar):
         refused("read", NoAuthError, other.get, path)
         refused("write", NoAuthError, other.set, path, b"")
         refused("create below", NoAuthError, other.create, f"{path}/a")
-    digest = base64.b64encode(hashlib.sha1(b"ann:pass").digest()).decode()
     check("stored acl", owner.get_acls(path)[0], [ACL(Permissions.ALL, Id("digest", f"ann:{digest}"))])
     stranger.add_auth("digest", "ann:pass")
     check("read after auth", stranger.get(path)[0], b"mine")
     reader = ACL(Permissions.READ, Id("world", "anyone"))
-    mine = make_digest_acl("ann", "pass", all=True)
     refused("acl at an old version", BadVersionError, owner.set_acls, path, [mine, reader], version=7)
     check("acl version", owner.set_acls(path, [mine, reader], version=0).aversion, 1)
     check("read by anyone", liar.get(path)[0], b"mine")
@@ -160,11 +200,13 @@ def large_and_many(bench):
     client, path = bench.client(), f"{ROOT}/large"
     client.create(path, bytes(range(256)) * 3900)
     check("large data", client.get(path)[0], bytes(range(256)) * 3900)
-    pending = [client.create_async(f"{path}/child-{number:04}", b"x") for number in range(1000)]
-    check("answers in order", [one.get(timeout=PATIENCE) for one in pending][999], f"{path}/child-0999")
+    # ZooKeeper would hash the large value again for each child.
+    client.set(path, b"")
+    pending = [client.create_async(f"{path}/child-{number:04}", b"x") for number in in_parts(range(1000))]
+    check("answers in order", [one.get(timeout=PATIENCE) for one in in_parts(pending)][999], f"{path}/child-0999")
     check("children", len(client.get_children(path)), 1000)
-    gone = [client.delete_async(f"{path}/child-{number:04}") for number in range(1000)]
-    check("deleted", all(one.get(timeout=PATIENCE) for one in gone), True)
+    gone = [client.delete_async(f"{path}/child-{number:04}") for number in in_parts(range(1000))]
+    check("deleted", all(one.get(timeout=PATIENCE) for one in in_parts(gone)), True)
     check("no children", client.exists(path).numChildren, 0)
 
 
@@ -234,10 +276,11 @@ def close_is_at_once(bench):
     client.create(path, ephemeral=True)
     other.exists(path, watch=events)
     client.stop()
-    wait("the ephemeral goes before its session could time out", lambda: events.count() == 1, SESSION / 2)
+    wait("the ephemeral goes before its session could time out", lambda: events.count() == 1)
     events.expect("event", ("DELETED", path))
     check("gone", other.exists(path), None)
 
 
 STEPS = [create_read_exists, set_delete_versions, error_codes, sequences_and_owners, data_watch, child_watch, exists_watch,
-         digest_acl, transactions, large_and_many, chroot, contended_lock, elected_master, close_is_at_once]
+         own_change_watch, events_of_one_multi, identity, digest_acl, transactions, large_and_many, chroot,
+         contended_lock, elected_master, close_is_at_once]

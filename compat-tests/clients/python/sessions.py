@@ -4,8 +4,7 @@ import time
 from kazoo.client import KazooState
 from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 
-from basics import ROOT
-from harness import SESSION, TICK, Events, check, lost_then_back, wait
+from harness import ROOT, SESSION, TICK, Events, check, lost_then_back, wait
 
 
 def same_session_after_loss(bench):
@@ -14,6 +13,8 @@ def same_session_after_loss(bench):
     session, password = client.client_id
     client.create(path, ephemeral=True)
     for _ in range(3):
+        # kazoo reports a connection before its SASL login, and stops for good if the connection breaks during the login.
+        client.exists(path)
         client.states.seen.clear()
         bench.proxy("drop", "p-loss")
         wait("lost and back", lambda: lost_then_back(client))
@@ -65,7 +66,7 @@ def watches_after_loss(bench):
 
 def expired_when_cut_long(bench):
     path = f"{ROOT}/expired"
-    client, other, events = bench.client("p-expire"), bench.client(), Events()
+    client, other, events = bench.client("p-expire", timeout=SESSION), bench.client(), Events()
     session = client.client_id[0]
     began = time.monotonic()
     client.create(path, ephemeral=True)
@@ -76,16 +77,45 @@ def expired_when_cut_long(bench):
     events.expect("event", ("DELETED", path))
     # The create request renewed the session after `began`.
     check(f"not expired early ({lasted:.2f} s)", lasted >= SESSION / 2, True)
-    try:
-        answer = client.create_async(f"{path}-late").get(timeout=0.01)
-        raise AssertionError(f"a frozen client got an answer: {answer}")
-    except (ConnectionLoss, SessionExpiredError, client.handler.timeout_exception):
-        pass
+    late = client.create_async(f"{path}-late")
+    late.wait(0.01)
+    if late.ready() and not isinstance(late.exception, (ConnectionLoss, SessionExpiredError)):
+        raise AssertionError(f"a frozen client got an answer: {late.exception or late.value!r}")
     bench.proxy("heal", "p-expire")
     wait("told for certain", lambda: KazooState.LOST in client.states.seen)
     wait("connected with a new session", lambda: client.states.seen[-1] == KazooState.CONNECTED)
     check("another session", client.client_id[0] != session, True)
     check("the new session works", client.create(f"{path}/new", makepath=True), f"{path}/new")
+
+
+def answers(client):
+    try:
+        return client.sync(ROOT)
+    except ConnectionLoss:
+        return False
+
+
+def leader_change(bench):
+    """The watches are recipes, because kazoo drops a plain watch with its connection."""
+    path = f"{ROOT}/leader-change"
+    client = bench.client()
+    client.create(f"{path}/ephemeral", ephemeral=True, makepath=True)
+    session = client.client_id
+    values = []
+    children = []
+    client.DataWatch(path, lambda data, _stat: values.append(data))
+    client.ChildrenWatch(path, lambda names: children.append(sorted(names)))
+    bench.change_leader()
+    wait("an answer after the leader change", lambda: answers(client))
+    check("session", client.client_id, session)
+    check("never lost for good", KazooState.LOST in client.states.seen, False)
+    other = bench.client()
+    check("the ephemeral is still there", other.get(f"{path}/ephemeral")[1].ephemeralOwner, session[0])
+    other.set(path, b"new")
+    other.create(f"{path}/child")
+    wait("the data watch fires", lambda: values == [b"", b"new"])
+    wait("the child watch fires", lambda: children[-1] == ["child", "ephemeral"])
+    check("requests go on", client.set(f"{path}/ephemeral", b"on").version, 1)
 
 
 STEPS = [same_session_after_loss, watches_after_loss, expired_when_cut_long]

@@ -5,8 +5,7 @@ import time
 from kazoo.client import KazooState
 from kazoo.exceptions import NodeExistsError
 
-from basics import ROOT
-from harness import SESSION, TICK, check, wait
+from harness import LONG_SESSION, ROOT, SESSION, TICK, check, wait
 
 SHOP = f"{ROOT}/shop"
 
@@ -33,10 +32,10 @@ class Host:
 class Database:
     """A database host: creates the master's ephemeral, or waits until it is gone and tries again."""
 
-    def __init__(self, bench, name):
+    def __init__(self, bench, name, timeout):
         self.name, self.link = name, f"p-{name}"
         self.bench = bench
-        self.client = bench.client(self.link)
+        self.client = bench.client(self.link, timeout=timeout)
         self.session = self.client.client_id[0]
         self.won = threading.Event()
 
@@ -66,7 +65,7 @@ def story(bench):
     wanted = [(version, b"config %d" % version) for version in range(6)]
     for host in hosts:
         check("every change, once and in order", host.configs, wanted)
-    first, second = Database(bench, "db-a"), Database(bench, "db-b")
+    first, second = Database(bench, "db-a", SESSION), Database(bench, "db-b", LONG_SESSION)
     first.run_for_master()
     second.run_for_master()
     check("one master", (first.won.is_set(), second.won.is_set()), (True, False))
