@@ -4,7 +4,7 @@ The program prints these lines. Any other line is a detail of a failure.
 
     begin STEP           The program then waits for a line on its standard input. The step's time starts with that line.
     change the leader    The program waits in the same way, until the leader has changed. The wait does not count.
-    next part            Restarts the time limit, in a step that needs much CPU time in the client. A stall exceeds it in any part.
+    next part            Restarts the time limit, in a step that needs much CPU time. A stall exceeds it in any part.
     ok STEP
     FAILED STEP: REASON
     done

@@ -107,6 +107,9 @@ static void and_events(void) {
     struct client *owner = connect_client(NULL, NULL);
     create_value(owner, BURST, MB);
     create_watched(owner);
+    /* On a busy machine, the preparation alone takes many seconds. */
+    printf("next part\n");
+    fflush(stdout);
     struct client *client = connect_client(NULL, NULL);
     for (int index = 0; index < EVENTS; index++)
         check_int("watch sent", zoo_awexists(client->zh, watched[index], on_deleted, watched[index], on_stat, NULL), ZOK);

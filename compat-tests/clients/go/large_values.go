@@ -124,6 +124,8 @@ func largeValuesAndEvents(b *bench) {
 		_, err := owner.Multi(creates...)
 		must("multi", err)
 	}
+	// On a busy machine, the preparation alone takes many seconds.
+	fmt.Println("next part")
 	c := b.client("")
 	watches := make([]<-chan zk.Event, burstEvents)
 	awaitWatches := concurrently("watch", burstEvents, func(index int) (err error) {

@@ -72,7 +72,7 @@ async function large_values_and_events(bench) {
     const { error } = await owner.commit((multi) => batch.forEach((child) => multi.create(child, zookeeper.CreateMode.EPHEMERAL)));
     check('error of the multi', error, null);
   }
-  // Each half takes this client most of a second of CPU time, which is many seconds on a busy machine.
+  // On a busy machine, the preparation alone takes many seconds.
   console.log('next part');
   const client = await bench.client();
   const events = new Events();
