@@ -20,7 +20,8 @@ static const char *value(int version) { return pattern + version % PERIOD; }
 
 static void on_read(int code, const char *data, int length, const struct Stat *stat, const void *context) {
     int version = (int)(intptr_t)context;
-    if (code != ZOK || stat->version != version || length != value_size || memcmp(data, value(version), (size_t)length) != 0) wrong_answers++;
+    if (code != ZOK || stat->version != version || length != value_size || memcmp(data, value(version), (size_t)length) != 0)
+        wrong_answers++;
     answers++;
 }
 
@@ -102,18 +103,23 @@ static void create_watched(struct client *owner) {
     }
 }
 
+/* On a busy machine, each preparation alone takes many seconds. */
+static void next_part(void) {
+    printf("next part\n");
+    fflush(stdout);
+}
+
 /* The end of one session deletes all watched znodes at once. */
 static void and_events(void) {
     struct client *owner = connect_client(NULL, NULL);
     create_value(owner, BURST, MB);
     create_watched(owner);
-    /* On a busy machine, the preparation alone takes many seconds. */
-    printf("next part\n");
-    fflush(stdout);
+    next_part();
     struct client *client = connect_client(NULL, NULL);
     for (int index = 0; index < EVENTS; index++)
         check_int("watch sent", zoo_awexists(client->zh, watched[index], on_deleted, watched[index], on_stat, NULL), ZOK);
     expect_answers("the watches", EVENTS);
+    next_part();
     for (int version = 1; version <= WRITES_DURING_EVENTS; version++) send_write(client, BURST, version);
     close_client(owner);
     WAIT("an event for each znode", deletions == EVENTS);

@@ -257,4 +257,5 @@ async function close_is_at_once(bench) {
 }
 
 module.exports = [create_read_exists, set_delete_versions, error_codes, sequences_and_owners, data_watch, child_watch, exists_watch,
-  own_change_watch, events_of_one_multi, digest_acl, transactions, large_and_many, chroot, contended_lock, elected_master, close_is_at_once];
+  own_change_watch, events_of_one_multi, digest_acl, transactions, large_and_many, chroot, contended_lock, elected_master,
+  close_is_at_once];

@@ -7,7 +7,8 @@ const readline = require('node:readline');
 const zookeeper = require('node-zookeeper-client');
 
 const LONG_SESSION = Number(process.env.SESSION_SECONDS) * 1000;
-// Milliseconds, for a session whose expiry is tested. The server under test ticks every half second, so that it grants this timeout as it is.
+// Milliseconds, for a session whose expiry is tested. The server under test ticks every half second, so that it grants this
+// timeout as it is.
 const SESSION = 3000;
 const TICK = 500;
 // How long anything may take that is not bound to a session's timeout.

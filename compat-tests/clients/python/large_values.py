@@ -2,9 +2,8 @@
 
 kazoo reads nothing while it sends a request, so the server must keep reading although its own replies cannot be sent.
 """
-from kazoo.protocol.serialization import int_struct, long_struct, write_string
-
 from harness import PATIENCE, ROOT, Events, check, in_parts, wait
+from kazoo.protocol.serialization import int_struct, long_struct, write_string
 
 MB = 1_000_000
 EVENTS = 6000
