@@ -26,13 +26,14 @@ def test_the_feed_requires_permission_to_read_the_log(start):
     server = testbed.server
     client = connect(server)
     callers = [None, "ip", "digest made:up", "digest super:wrong", f"digest {DEPLOY}", f"digest {SUPER}"]
-    for acl, expected in [(zk.OPEN, 403), ((*PRIVATE, *zk.OPEN), 403), (READABLE, 200)]:
+    refused = [401, 403, 403, 403, 403]
+    # A server that requires SASL accepts no other scheme, except from a super user.
+    restricted = [401] * 5 if testbed.has_sasl else [401, 403, 403, 403, 200]
+    for acl, expected in [(zk.OPEN, refused), ((*PRIVATE, *zk.OPEN), refused), (READABLE, restricted)]:
         client.set_acl("/", acl)
         for target in ("/v1/changes/", "/v1/changes/?format=log&after=x", "/v1/history/a", "/v1/past/", "/page/history?path=/a"):
             statuses = [get(server, target, caller)[0] for caller in callers]
-            # A server that requires SASL accepts no other scheme, except from a super user.
-            wanted = [401] * 5 if testbed.has_sasl else [401, 403, 403, 403, expected]
-            assert [200 if status == 400 else status for status in statuses] == [*wanted, 200]
+            assert [200 if status == 400 else status for status in statuses] == [*expected, 200]
     run(testbed, "changes", "--admin-server", admin_url(server), login="made:up", code=1, says="PADDOCK_ADMIN_AUTHORIZATION")
     run(testbed, "changes", "--admin-server", f"{servers.HOST}:{servers.free_port()}", code=1, says="refused")
     queries = ("after=-1", "afer=1", "after=1&after=2", "after=1&since=0", "limit=0", "since=%00", "timeout=1e9")

@@ -254,7 +254,7 @@ def test_values_and_acls_come_back_and_what_they_replace_is_saved(tmp_path, star
     changed = tree(client, "/app")
     shown = run(testbed, "history", "/app/d0", "--config", server.config_path)
     value = rf"set /app/d0\n    {by(testbed, 'digest:')} from .*\n    - b=2\n    \+ b=\\x1b3\n"
-    assert re.search(rf"{value}.*setAcl /app/d0\n    {by(testbed, 'digest:eve')}", shown), shown
+    assert re.search(rf"{value}.*setAcl /app/d0\n    {by(testbed, 'digest:eve, digest:')}", shown), shown
     record = (server.data_dir / "paddock.writers").read_text()
     assert not any(secret in record for secret in ("password", "hunter2", "secret", digest(DEPLOY))), record
     assert record.count("\n") == 3

@@ -23,6 +23,8 @@ public class Contender {
         var lock = new InterProcessMutex(client, "/lock");
         var semaphore = new InterProcessSemaphoreV2(client, "/slots", 2);
         var latch = new LeaderLatch(client, "/latch", "curator");
+        client.blockUntilConnected();
+        System.out.println("connected");
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String word; (word = input.readLine()) != null;) {
             Object answer = "done";

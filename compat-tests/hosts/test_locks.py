@@ -12,6 +12,9 @@ from testkit.testbed import SESSION_SECONDS, STEP_SECONDS
 
 from .scene import PADDOCK, SECONDS, STUBBORN, blocks, end, is_alive, lines, read, wait_for
 
+# Java compiles the program and loads its TLS and Kerberos classes, which takes many seconds of CPU time.
+JAVA_START_SECONDS = 240
+
 
 def hold(scene, path, *options):
     """Holds the lock until its input is closed."""
@@ -32,9 +35,9 @@ def test_curator_and_the_commands_exclude_each_other(scene):
     first, leader = hold(scene, "/lock"), scene.start(PADDOCK, "elect", "/latch", "--value", "one", *PATIENT)
     scene.wait_text(first.out, "held")
     scene.wait_text(leader.out, "elected")
+    scene.wait_text(curator.out, "connected", JAVA_START_SECONDS)
     curator.stdin.write(b"try\njoin\nacquire\n")
-    # Java first compiles the program.
-    scene.wait_text(curator.out, "try false", SECONDS)
+    scene.wait_text(curator.out, "try false")
     queued(scene, "/lock", 3)
     last = hold(scene, "/lock")
     queued(scene, "/lock", 5)
