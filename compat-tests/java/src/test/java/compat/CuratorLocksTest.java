@@ -23,12 +23,16 @@ import org.apache.curator.framework.recipes.locks.Revoker;
 import org.apache.curator.framework.recipes.shared.SharedCount;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.Test;
 
 /** Curator's locks. Holders read once from the server while they hold, so that a second holder would be seen. */
 class CuratorLocksTest {
     private static final int SECONDS = Support.PATIENCE_SECONDS;
     private static final int SHORT_MS = 50;
+    /** Every turn needs several writes in sequence, so the turns are divided among repetitions to stay far below the step limit. */
+    private static final int REPETITIONS = 2;
+    private static final int TURNS = 5;
     private final AtomicInteger inside = new AtomicInteger();
     private Crowd crowd;
 
@@ -51,7 +55,7 @@ class CuratorLocksTest {
     }
 
     private void expectExclusive(CuratorFramework client, InterProcessLock lock) throws Exception {
-        for (int i = 0; i < 10; i++) {
+        for (int i = 0; i < TURNS; i++) {
             assertTrue(lock.acquire(SECONDS, TimeUnit.SECONDS));
             assertEquals(1, hold(client), "two holders of one lock");
             lock.release();
@@ -62,13 +66,13 @@ class CuratorLocksTest {
         return lock.acquire(SHORT_MS, TimeUnit.MILLISECONDS);
     }
 
-    @Test
+    @RepeatedTest(REPETITIONS)
     void mutexExcludes() throws Exception {
         crowd.everywhere(client -> expectExclusive(client, new InterProcessMutex(client, "/mutex")));
         assertEquals(List.of(), crowd.client(0).getChildren().forPath("/mutex"));
     }
 
-    @Test
+    @RepeatedTest(REPETITIONS)
     void semaphoreMutexExcludes() throws Exception {
         crowd.everywhere(client -> expectExclusive(client, new InterProcessSemaphoreMutex(client, "/mutex")));
     }
@@ -136,17 +140,21 @@ class CuratorLocksTest {
         assertFalse(tryShortly(two.writeLock()));
     }
 
-    @Test
+    @RepeatedTest(REPETITIONS)
     void semaphoreCounts() throws Exception {
         crowd.everywhere(client -> {
             InterProcessSemaphoreV2 semaphore = new InterProcessSemaphoreV2(client, "/semaphore", 2);
-            for (int i = 0; i < 8; i++) {
+            for (int i = 0; i < TURNS; i++) {
                 Lease lease = semaphore.acquire(SECONDS, TimeUnit.SECONDS);
                 assertNotNull(lease);
                 assertTrue(hold(client) <= 2, "more holders than leases");
                 semaphore.returnLease(lease);
             }
         });
+    }
+
+    @Test
+    void fullSemaphoreRefusesUntilALeaseIsReturned() throws Exception {
         InterProcessSemaphoreV2 first = new InterProcessSemaphoreV2(crowd.client(0), "/full", 2);
         InterProcessSemaphoreV2 second = new InterProcessSemaphoreV2(crowd.client(1), "/full", 2);
         Lease held = first.acquire();
@@ -175,7 +183,7 @@ class CuratorLocksTest {
         return new InterProcessMultiLock(client, List.of("/left", "/right"));
     }
 
-    @Test
+    @RepeatedTest(REPETITIONS)
     void multiLockTakesAllOrNone() throws Exception {
         crowd.everywhere(client -> expectExclusive(client, both(client)));
         InterProcessMutex right = new InterProcessMutex(crowd.client(0), "/right");
