@@ -2,6 +2,7 @@
 
 mod endpoint;
 mod handshake;
+mod message_ends;
 mod session;
 
 pub use endpoint::{Incoming, TlsEndpoint};

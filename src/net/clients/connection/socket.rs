@@ -29,7 +29,8 @@ pub(in crate::net::clients) struct ClientSocket(OnceLock<(TcpStream, Option<Arc<
 impl ClientSocket {
     /// Sets the non-blocking stream that this socket uses, and its TLS session if it has one. May be called only once.
     pub(super) fn attach(&self, stream: TcpStream, tls: Option<&Decrypter>) {
-        assert!(self.0.set((stream, tls.map(Decrypter::session))).is_ok(), "a connection has one stream");
+        let session = tls.map(Decrypter::session).inspect(|session| session.end_records_with_messages());
+        assert!(self.0.set((stream, session)).is_ok(), "a connection has one stream");
     }
 
     fn stream(&self) -> io::Result<&TcpStream> {
