@@ -74,6 +74,15 @@ def unread(client: zk.Client) -> Iterator[None]:
         yield
 
 
+def unread_writes(client: zk.Client) -> Iterator[None]:
+    """The server reads ahead as far as its memory allows."""
+    for _ in range(10):
+        client.submit(zk.GET_DATA, zk.buffer(BIG) + b"\0")
+    while True:
+        client.submit(zk.SET_DATA, zk.set_data_body("/missing", VALUE))
+        yield
+
+
 def half_sent(client: zk.Client) -> Iterator[None]:
     client.socket.sendall(struct.pack(">i", 1_000_000) + VALUE[:900_000])
     while True:
@@ -97,6 +106,7 @@ FLOODS = {
     "acls": Flood(acls, 6, (True, True)),
     "watches": Flood(watches, 6),
     "unread": Flood(unread, 90),
+    "unread-writes": Flood(unread_writes, 30),
     "half-sent": Flood(half_sent, 60),
 }
 

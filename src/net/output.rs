@@ -34,6 +34,8 @@ pub(super) struct OutputQueue {
     is_writing: bool,
     /// The socket is full. The connection's task waits until the socket is writable again.
     is_blocked: bool,
+    /// A write has failed, so the peer receives nothing more.
+    has_failed: bool,
     /// While this count is above zero, `queued` is not sent. Streaming a reply from disk adds one, because that reply must be sent first,
     /// and so does suspending the connection for a leader change.
     holds: u8,
@@ -63,6 +65,7 @@ impl OutputQueue {
             written_bytes: 0,
             is_writing: false,
             is_blocked: false,
+            has_failed: false,
             holds: 0,
         }
     }
@@ -91,6 +94,11 @@ impl OutputQueue {
     /// Whether the socket is full.
     pub(super) fn is_blocked(&self) -> bool {
         self.is_blocked
+    }
+
+    /// Whether a write has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// Records that the socket has become writable again.
@@ -207,7 +215,10 @@ impl OutputQueue {
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_blocked = true,
             // Drop the bytes. The task that reads this socket gets the same error and closes the connection.
-            Err(_) => bytes.clear(),
+            Err(_) => {
+                self.has_failed = true;
+                bytes.clear();
+            }
         }
         if bytes.is_empty() {
             self.written_bytes = 0;

@@ -56,7 +56,7 @@ pub struct MemoryPlan {
     pub watch_bytes_max: u64,
     /// `paddock.watchReplayBytes`.
     pub watch_replay_bytes: u64,
-    /// `paddock.maxInputBytes`: the limit on all partly received client requests.
+    /// `paddock.maxInputBytes`: the limit on all client requests that are partly received or read ahead.
     pub input_bytes_max: u64,
     /// `paddock.maxRequestBytes`: the limit on all client requests that wait for a reply.
     pub request_bytes_max: u64,
@@ -100,7 +100,7 @@ impl MemoryPlan {
             watches_max: limits.configured_watches_max.unwrap_or((budget_bytes / WATCH_BYTES).min(i32::MAX as u64) as u32),
             watch_bytes_max: limits.configured_watch_bytes_max.unwrap_or(budget_bytes),
             watch_replay_bytes: limits.watch_replay_bytes,
-            input_bytes_max: limits.configured_input_bytes_max.unwrap_or(enough(256 * MIB, 8)),
+            input_bytes_max: limits.configured_input_bytes_max.unwrap_or(enough(256 * MIB, 16)),
             request_bytes_max: limits.configured_request_bytes_max.unwrap_or((budget_bytes / 64).clamp(2 * MIB, 8 * MIB)),
             output_bytes_max: limits.configured_output_bytes_max.unwrap_or(enough(512 * MIB, 8)),
             reply_bytes_max: enough(MULTI_READ_REPLY_BYTES_MAX as u64, 2),

@@ -1,6 +1,7 @@
 //! Lists the server's configured and built-in limits for `mntr`. `docs/reference/limits.md` explains each limit.
 
 use crate::config::{MemoryPlan, Settings};
+use crate::net::read_ahead_bytes_max;
 use crate::proto::limits as fixed;
 use crate::request::close_session::DISK_STORE_SHARE;
 use crate::server::settings::{frame_bytes_max, outstanding_max, size_limits, sockets_before_handshake_max};
@@ -33,6 +34,7 @@ fn configured(settings: &Settings, disk_ceiling: Option<i64>) -> Vec<(&'static s
         ("multi_read_reply_bytes_max", plan.reply_bytes_max),
         ("output_bytes_max", plan.output_bytes_max),
         ("outstanding_requests_max", outstanding_max(settings) as u64),
+        ("read_ahead_bytes_per_connection_max", read_ahead_bytes_max(frame_bytes_max(settings) as usize) as u64),
         ("request_bytes_max", plan.request_bytes_max),
         ("sessionless_timeout_ms", network.sessionless_cnxn_timeout_ms),
         ("sessions_max", plan.sessions_max.into()),

@@ -79,7 +79,7 @@ pub(super) const TABLE: &[Section] = sections! {
         "paddock.maxWatchBytes": Unset("automatic"), Reload, limits.configured_watch_bytes_max = units::limit_bytes;
         /// The memory for replaying missed events to persistent watches, such as `16MiB`; 0 disables replay. Events may arrive twice.
         "paddock.watchReplayBytes": Is("0"), Restart, limits.watch_replay_bytes = memory_plan::watch_replay_bytes;
-        /// The total size limit for partly received requests.
+        /// The total size limit for requests that are partly received or read ahead.
         "paddock.maxInputBytes": Unset("automatic"), Reload, limits.configured_input_bytes_max = units::limit_bytes;
         /// The total size limit for outstanding requests.
         "paddock.maxRequestBytes": Unset("automatic"), Reload, limits.configured_request_bytes_max = units::limit_bytes;

@@ -4,6 +4,7 @@
 use super::requests::{Cut, Wait, cut};
 use super::{Connection, Phase, State};
 use crate::findings::Code;
+use crate::ids::ConnectionId;
 use crate::net::clients::context::Context;
 use crate::net::clients::memory_use::{FREE_BYTES, Share};
 use crate::proto::limits::{OUTPUT_BYTES_MAX, OUTPUT_BYTES_PAUSE, READ_BUFFER_BYTES};
@@ -17,7 +18,7 @@ const REPLY_BYTES_MIN: usize = 4 << 20;
 /// How long a connection may hold a partial frame or unsent replies before it can be closed to free memory for waiting clients.
 const STALL_MS: i64 = 2000;
 /// Minimum interval between two searches for stalled connections.
-const SEARCH_INTERVAL_MS: i64 = 100;
+pub(super) const SEARCH_INTERVAL_MS: i64 = 100;
 
 /// One connection's shares of the server-wide memory counters.
 #[derive(Debug, Default)]
@@ -35,6 +36,8 @@ pub(super) struct MemoryShares {
     waiting_since_ms: Option<i64>,
     /// When the connection's unsent output grew beyond [`FREE_BYTES`].
     output_since_ms: i64,
+    /// Since when the socket has been full. A client that reads its replies keeps restarting this time.
+    pub(super) blocked_since_ms: Option<i64>,
     /// The size of the last reply that was added to a short output queue. It is exempt from the connection's output limit, because a single
     /// reply may have any size.
     exempt_bytes: usize,
@@ -52,6 +55,25 @@ pub(super) struct Shortage {
     used: usize,
     limit: usize,
     key: &'static str,
+}
+
+/// Why a connection reads ahead. Each variant may use more of the server's memory than the one before it.
+#[derive(Clone, Copy)]
+pub(super) enum ReadAhead {
+    /// It waits for a rate limit. Such a connection cannot deadlock, and is never closed to free its backlog.
+    Throttled,
+    /// Its socket is full, and its client may never read.
+    Blocked,
+    /// Its socket is full, but its client reads between its writes.
+    Reading,
+}
+
+/// The memory that a connection has held for at least [`STALL_MS`].
+#[derive(Clone, Copy)]
+struct Stall {
+    bytes: usize,
+    /// For how long the client has not read or has not completed a frame. `None` if the client is only slow to read.
+    idle_ms: Option<i64>,
 }
 
 /// Why the rest of a large frame cannot be read now.
@@ -92,10 +114,19 @@ impl Context {
         used > 0 && used >= self.limits.output_bytes_max.get().min(self.stats.budget.room()) / 4
     }
 
-    /// Whether a connection may buffer input that it cannot process yet. Half of the input memory is reserved for other clients' large
-    /// requests.
-    pub(super) fn has_room_for_backlog(&self) -> bool {
-        self.stats.input.bytes() < self.limits.input_bytes_max.get().min(self.stats.budget.room()) / 2
+    /// Returns the limit that keeps a connection, whose input uses `own_bytes`, from reading further ahead. Half of that input is counted a
+    /// second time, so that the connection always leaves memory for the next one.
+    pub(super) fn read_ahead_shortage(&self, own_bytes: usize, reader: ReadAhead) -> Option<Shortage> {
+        // The last quarter is reserved for other clients' large requests.
+        let eighths = match reader {
+            ReadAhead::Throttled => 3,
+            ReadAhead::Blocked => 4,
+            ReadAhead::Reading => 6,
+        };
+        let input = (self.stats.input.bytes(), self.limits.input_bytes_max.get(), "paddock.maxInputBytes");
+        let all = (self.stats.buffer_bytes(), self.stats.budget.room(), "paddock.memory");
+        let limits = [input, all].map(|(used, limit, key)| Shortage { used: used + own_bytes / 2, limit: limit / 8 * eighths, key });
+        limits.into_iter().find(|of| of.used >= of.limit)
     }
 
     /// Returns the size limit for a multiRead reply. The limit shrinks under memory pressure, because the reply is built in full and then
@@ -146,20 +177,34 @@ impl Context {
         }
     }
 
-    /// Frees memory for a waiting request by closing connections that have held buffers for at least [`STALL_MS`], largest first. The
-    /// caller must hold no lock.
+    /// Frees memory for a waiting request by closing connections that have held buffers for at least [`STALL_MS`], largest first.
+    /// Clients that still read are closed last. The caller must hold no lock.
     #[cold]
-    pub(super) fn close_stalled(&self, Shortage { used, limit, key }: Shortage) {
+    pub(super) fn close_stalled(&self, shortage: Shortage) {
+        self.close_by_rank(shortage, |_, stall| Some((stall.idle_ms.is_some(), stall.bytes)));
+    }
+
+    /// Frees memory for the connection `waiting` to read ahead. Its client may never read either, so no client that reads is closed for it.
+    /// The client that has been idle longest is closed first, because the others may be blocked in a write, as this one is. The caller must
+    /// hold no lock.
+    #[cold]
+    pub(super) fn close_idle(&self, shortage: Shortage, waiting: ConnectionId) {
+        self.close_by_rank(shortage, |id, stall| stall.idle_ms.filter(|_| id != waiting));
+    }
+
+    /// Closes stalled connections, the highest `rank` first. A connection without a rank stays open.
+    fn close_by_rank<R: Ord + Copy>(&self, Shortage { used, limit, key }: Shortage, rank: impl Fn(ConnectionId, Stall) -> Option<R>) {
         let now_ms = self.now_ms();
         let Some(mut due_ms) = self.stall_search_ms.try_lock().filter(|due_ms| now_ms >= **due_ms) else { return };
         *due_ms = now_ms + SEARCH_INTERVAL_MS;
         self.stats.measure_memory(&self.table);
-        let mut stalled: Vec<_> = self.table.all().into_iter().map(|connection| (connection.stalled_bytes(now_ms), connection)).collect();
-        stalled.sort_unstable_by_key(|&(bytes, _)| bytes);
+        let stalls = self.table.all().into_iter().filter_map(|connection| Some((connection.stall(now_ms)?, connection)));
+        let mut stalled: Vec<_> = stalls.filter_map(|(stall, of)| Some((rank(of.id(), stall)?, stall.bytes, of))).collect();
+        stalled.sort_unstable_by_key(|&(rank, ..)| rank);
         // Free more than the waiting request needs, because each search scans all connections.
         let mut wanted = used.saturating_sub(limit / 4 * 3).max(1);
         while wanted > 0
-            && let Some((held, connection)) = stalled.pop().filter(|&(held, _)| held > 0)
+            && let Some((_, held, connection)) = stalled.pop()
         {
             connection.close_for_memory(
                 used,
@@ -190,10 +235,10 @@ impl Connection {
         state.held.requests.set(&stats.requests, state.pending_bytes);
     }
 
-    /// Accounts for the unprocessed input in `buffered`, and reserves memory if it starts with a large incomplete frame. Returns `next`, or
-    /// [`Wait::Retry`] if the memory is not available. The caller must hold no lock.
+    /// Accounts for the unprocessed input in `buffered` and the `backlog_bytes` before it, and reserves memory if the next frame is large
+    /// and incomplete. Returns `next`, or [`Wait::Retry`] if the memory is not available. The caller must hold no lock.
     #[inline(never)]
-    pub(super) fn account_input(&self, buffered: &mut Vec<u8>, next: Wait) -> Wait {
+    pub(super) fn account_input(&self, buffered: &mut Vec<u8>, backlog_bytes: usize, next: Wait) -> Wait {
         let context = &self.context;
         let mut state = self.state.lock();
         if state.phase == Phase::Closed {
@@ -209,7 +254,7 @@ impl Connection {
         }
         held.receiving_since_ms.take_if(|_| !is_receiving || held.frame.is_zero());
         let refusal = if is_receiving && held.frame.is_zero() { self.reserve_frame(held, buffered).err() } else { None };
-        held.input.set(&context.stats.input, buffered.capacity());
+        held.input.set(&context.stats.input, backlog_bytes + buffered.capacity());
         drop(state);
         match refusal {
             None => return next,
@@ -318,10 +363,13 @@ impl Connection {
         self.context.reclaim_dead_watches(bytes)
     }
 
-    fn stalled_bytes(&self, now_ms: i64) -> usize {
+    fn stall(&self, now_ms: i64) -> Option<Stall> {
         let held = &self.state.lock().held;
-        let since = [(held.receiving_since_ms, &held.frame), (Some(held.output_since_ms), &held.output)];
-        since.iter().filter(|(since_ms, _)| since_ms.is_some_and(|ms| now_ms - ms >= STALL_MS)).map(|(_, share)| share.bytes()).sum()
+        let age = |since_ms: Option<i64>| since_ms.map(|since_ms| now_ms - since_ms).filter(|&ms| ms >= STALL_MS);
+        let idle_ms = age(held.blocked_since_ms).max(age(held.receiving_since_ms));
+        let input_bytes = idle_ms.map_or(0, |_| held.input.bytes());
+        let output_bytes = age(Some(held.output_since_ms)).map_or(0, |_| held.output.bytes());
+        Some(Stall { bytes: input_bytes + output_bytes, idle_ms }).filter(|stall| stall.bytes > 0)
     }
 
     /// Closes the connection because of a memory limit, and frees its output and watches. The caller must hold no lock.
@@ -333,7 +381,8 @@ impl Connection {
     fn drop_memory(&self, state: &mut State, Shortage { used, limit, key }: Shortage, reason: &str) {
         if state.phase != Phase::Closed {
             self.report_close(state, Code::ClientMemory, &format!("{reason} ({used} bytes used, and {key} allows {limit})"));
-            self.context.stats.metrics.own.paddock_slow_readers_closed.add((!state.held.output.is_zero()).into());
+            let is_slow_reader = !state.held.output.is_zero() || state.output.is_blocked();
+            self.context.stats.metrics.own.paddock_slow_readers_closed.add(is_slow_reader.into());
         }
         self.drop_output(state);
     }

@@ -7,6 +7,7 @@ mod diagnosis;
 mod disk_wait;
 mod drain;
 mod handshake;
+mod input;
 mod memory;
 mod pause;
 mod reply_stream;

@@ -5,6 +5,7 @@
 //! |---|---|---|---|
 //! | bytes from the client | `Input` | | the event loop |
 //! | space in its socket | `Writable` | any | the event loop; a thread that finds the socket full tells the task first (`written`) |
+//! | memory to read ahead while its socket is full | `Writable` | any | its own timer |
 //! | other tasks to run | `Turn` | | nothing: the task is already in the run queue |
 //! | memory, a leader, a lease, the end of a disk store write stall | `Retry` | | its own timer |
 //! | the permit for slow requests | `Permit` | | the holder (`SlowPermit`), or the connection that leaves the queue before it |

@@ -92,7 +92,7 @@ impl BodyCopier<'_> {
     }
 }
 
-fn whole_frames_bytes(bytes: &[u8], frame_bytes_max: usize) -> usize {
+pub(super) fn whole_frames_bytes(bytes: &[u8], frame_bytes_max: usize) -> usize {
     let mut whole = 0;
     while let Cut::Frame(frame) = cut(&bytes[whole..], frame_bytes_max) {
         whole += 4 + frame.len();

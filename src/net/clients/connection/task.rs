@@ -11,18 +11,18 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use paddock_event_loop::{Handler, Next, Ready};
 
 use super::handshake::SlowWord;
+use super::input::InputBuffer;
+use super::memory::{ReadAhead, SEARCH_INTERVAL_MS, Shortage};
 use super::pause::Pause;
-use super::requests::{Handled, Wait};
+use super::requests::Wait;
 use super::wake::TaskWaker;
 use super::{Connection, Phase};
 use crate::findings::{self, Code};
 use crate::net::clients::context::Context;
 use crate::net::clients::memory_use::FREE_BYTES;
-use crate::net::clients::tenants::held_input::HELD_INPUT_BYTES_MAX;
 use crate::net::clients::tenants::lanes::{Lane, Task};
 use crate::net::tls::Decrypter;
 use crate::proto::limits::READ_BUFFER_BYTES;
@@ -39,6 +39,18 @@ thread_local! {
 
 /// How long a connection waits before retrying a request that could not run, for example because memory was low.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// If replies can no longer be sent, a backlog above this size is dropped. A shorter one is executed, because it may end with closeSession.
+const ABANDONED_INPUT_BYTES_MAX: usize = 1 << 20;
+
+/// Space in the socket shows that the client reads only once this much input waits. At first, the client's kernel accepts replies by itself.
+const READING_EVIDENCE_BYTES: usize = 256 << 10;
+
+/// Returns how much input a connection reads ahead. kazoo reads only one message for each request that it sends, and reads nothing while it
+/// sends. The server must therefore accept several of the largest requests before a full socket has space again.
+pub(crate) fn read_ahead_bytes_max(frame_bytes_max: usize) -> usize {
+    frame_bytes_max.saturating_mul(4).max(32 << 20)
+}
 
 /// Starts the task that serves `connection`. `tls` is the result of the TLS handshake, if there was one.
 pub(in crate::net::clients) fn start(connection: &Arc<Connection>, stream: io::Result<TcpStream>, tls: Option<Box<Decrypter>>) {
@@ -63,9 +75,8 @@ pub(in crate::net::clients) fn start(connection: &Arc<Connection>, stream: io::R
 struct ConnectionTask {
     connection: Arc<Connection>,
     tls: Option<Box<Decrypter>>,
-    /// Received bytes that are not handled yet.
-    buffered: Vec<u8>,
-    /// Whether `buffered` is large enough to be included in the server's memory counters.
+    input: InputBuffer,
+    /// Whether `input` is large enough to be included in the server's memory counters.
     is_counted: bool,
     /// Readiness events that have not been acted on yet.
     ready: Ready,
@@ -74,11 +85,13 @@ struct ConnectionTask {
     phase: Phase,
     /// The timeout of the current phase, if it has one.
     deadline: Option<Instant>,
-    /// When to retry a request that was postponed ([`Wait::Retry`]) or throttled ([`Wait::Held`]).
+    /// When to retry a request that was postponed ([`Wait::Retry`]) or throttled ([`Wait::Held`]), or to retry reading ahead.
     retry_at: Option<Instant>,
     /// Whether the task has asked the event loop to report when the socket becomes writable.
     awaits_writable: bool,
-    /// The input ended while the socket was full. The client may have closed its sending side only.
+    /// Whether the client has read replies while the server was reading ahead.
+    has_read_between_writes: bool,
+    /// The input ended while the task was reading ahead. The client may have closed its sending side only.
     is_input_over: bool,
     /// The index of the event loop on which this connection should run; high-load tenants use separate loops. `None` until the task has
     /// run.
@@ -86,8 +99,6 @@ struct ConnectionTask {
     /// Whether the connection is being throttled by its tenant's rate limit.
     is_throttled: bool,
     was_ever_throttled: bool,
-    /// Number of bytes at the end of `buffered` not yet searched for pings. A throttled connection answers pings ahead of other requests.
-    unscanned_bytes: usize,
 }
 
 impl Task for ConnectionTask {
@@ -113,7 +124,7 @@ impl Handler for ConnectionTask {
             return self.linger();
         }
         if std::mem::take(&mut self.ready.is_woken) && self.wait != Wait::Turn {
-            let next = handle_buffered(&self.connection, &mut self.buffered);
+            let next = self.input.handle(&self.connection);
             if !self.flush_and_choose_wait(next) {
                 return self.finish();
             }
@@ -135,18 +146,18 @@ impl ConnectionTask {
             deadline: deadline(&connection),
             connection,
             tls,
-            buffered: Vec::new(),
+            input: InputBuffer::default(),
             is_counted: false,
             ready: Ready::default(),
             wait: Wait::Input,
             phase: Phase::AwaitingConnect,
             retry_at: None,
             awaits_writable: false,
+            has_read_between_writes: false,
             is_input_over: false,
             lane: None,
             is_throttled: false,
             was_ever_throttled: false,
-            unscanned_bytes: usize::MAX,
         }
     }
 
@@ -169,12 +180,15 @@ impl ConnectionTask {
             }
             Wait::Writable if self.ready.is_writable => {
                 self.awaits_writable = false;
-                self.connection.state.lock().output.unblock();
-                self.connection.heard();
+                self.has_read_between_writes |= self.input.len() >= READING_EVIDENCE_BYTES;
+                let mut state = self.connection.state.lock();
+                state.output.unblock();
+                state.held.blocked_since_ms = None;
+                state.heard(self.connection.context.now_ms());
             }
-            Wait::Writable => ready!(self.read_ahead()),
+            Wait::Writable => ready!(self.read_while_blocked()),
         }
-        Poll::Ready(Some(handle_buffered(&self.connection, &mut self.buffered)))
+        Poll::Ready(Some(self.input.handle(&self.connection)))
     }
 
     /// Reads once and handles the bytes.
@@ -184,83 +198,95 @@ impl ConnectionTask {
                 self.connection.context.stats.count_drop();
                 return Poll::Ready(None);
             };
-            Poll::Ready(Some(handle_received(&self.connection, &mut self.buffered, &scratch[..bytes])))
+            Poll::Ready(Some(self.input.handle_received(&self.connection, &scratch[..bytes])))
         })
-    }
-
-    fn may_read_while_throttled(&self) -> bool {
-        self.is_throttled && self.may_buffer(HELD_INPUT_BYTES_MAX)
-    }
-
-    /// Whether more input may be buffered although it cannot be processed yet.
-    fn may_buffer(&self, bytes_max: usize) -> bool {
-        self.buffered.len() < bytes_max && (self.buffered.len() < FREE_BYTES || self.connection.context.has_room_for_backlog())
     }
 
     /// Updates the memory accounting for buffered input. Returns `next`, or [`Wait::Retry`] if a large frame must wait for memory.
     fn account_buffered(&mut self, next: Wait) -> Wait {
-        let was_counted = std::mem::replace(&mut self.is_counted, self.buffered.capacity() > FREE_BYTES);
-        if was_counted || self.is_counted { self.connection.account_input(&mut self.buffered, next) } else { next }
+        let was_counted = std::mem::replace(&mut self.is_counted, self.input.memory_bytes() > FREE_BYTES);
+        if was_counted || self.is_counted { self.input.account(&self.connection, next) } else { next }
     }
 
     fn has_input(&self) -> bool {
         self.ready.is_readable || self.tls.as_ref().is_some_and(|decrypter| decrypter.has_input())
     }
 
-    /// Reads once while throttled, and answers any buffered pings. Returns false if the client has disconnected, so that its buffered
+    /// Whether input has arrived that the connection's own limit allows it to read ahead.
+    fn wants_to_read_ahead(&self) -> bool {
+        self.has_input() && !self.is_input_over && self.input.len() < read_ahead_bytes_max(self.connection.context.settings.frame_bytes_max)
+    }
+
+    /// Returns the server-wide limit that prevents reading ahead, if any.
+    fn read_ahead_shortage(&self) -> Option<Shortage> {
+        let reader = match (self.is_throttled, self.has_read_between_writes) {
+            (true, _) => ReadAhead::Throttled,
+            (false, false) => ReadAhead::Blocked,
+            (false, true) => ReadAhead::Reading,
+        };
+        self.connection.context.read_ahead_shortage(self.input.memory_bytes(), reader).filter(|_| self.input.len() >= FREE_BYTES)
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        self.wants_to_read_ahead() && self.read_ahead_shortage().is_none()
+    }
+
+    /// Reads once, although no request can be executed. The input counts as a sign of life, because it may contain pings.
+    fn read_ahead(&mut self) -> Poll<()> {
+        SCRATCH.with_borrow_mut(|scratch| {
+            let Ok(bytes @ 1..) = ready!(self.connection.socket.read(self.tls.as_deref_mut(), &mut self.ready, scratch)) else {
+                self.is_input_over = true;
+                return Poll::Pending;
+            };
+            // A closing connection executes nothing more, but its client may have to finish a write before it reads the last reply.
+            if self.phase != Phase::Closing {
+                self.input.push(&scratch[..bytes], self.connection.context.settings.frame_bytes_max);
+                self.connection.heard();
+            }
+            Poll::Ready(())
+        })
+    }
+
+    /// Reads ahead while the socket is full. If memory is short, closes clients that do not read, and tries again later.
+    fn read_while_blocked(&mut self) -> Poll<()> {
+        self.retry_at = None;
+        if !self.wants_to_read_ahead() {
+            return Poll::Pending;
+        }
+        let Some(shortage) = self.read_ahead_shortage() else { return self.read_ahead() };
+        self.connection.context.close_idle(shortage, self.connection.id());
+        self.retry_at = Some(Instant::now() + Duration::from_millis(SEARCH_INTERVAL_MS.unsigned_abs()));
+        Poll::Pending
+    }
+
+    /// Reads ahead while throttled, and answers any buffered pings. Returns false if the client has disconnected, so that its buffered
     /// requests do not keep its session and ephemeral znodes alive.
     fn read_while_throttled(&mut self) -> bool {
-        if self.may_read_while_throttled() {
-            let read = SCRATCH.with_borrow_mut(|scratch| {
-                let read = self.connection.socket.read(self.tls.as_deref_mut(), &mut self.ready, scratch);
-                read.map_ok(|bytes| (self.buffered.extend_from_slice(&scratch[..bytes]), bytes).1)
-            });
-            match read {
-                Poll::Ready(Ok(bytes @ 1..)) => {
-                    self.unscanned_bytes = self.unscanned_bytes.saturating_add(bytes);
-                    self.account_buffered(Wait::Held);
-                    self.connection.heard();
-                }
-                Poll::Ready(_) => return false,
-                Poll::Pending => {}
+        if self.may_read_ahead() {
+            if self.read_ahead().is_ready() {
+                self.account_buffered(Wait::Held);
+                self.connection.context.enforce_memory_limits();
             }
         } else if self.has_input() {
             // The buffer is full, so the client's pings cannot be read. Let its buffered requests keep the session alive instead.
             self.connection.state.lock().account.pings_when_held = false;
         }
-        self.unscanned_bytes = self.connection.answer_held_pings(&mut self.buffered, self.unscanned_bytes);
-        !self.ready.is_read_closed
-    }
-
-    fn may_read_ahead(&self) -> bool {
-        !self.is_input_over && self.may_buffer(READ_BUFFER_BYTES)
-    }
-
-    /// Buffers a limited amount of input while the socket is not writable, so that a slow reader's pings still keep its session alive.
-    fn read_ahead(&mut self) -> Poll<()> {
-        if !self.may_read_ahead() {
-            return Poll::Pending;
-        }
-        SCRATCH.with_borrow_mut(|scratch| {
-            let space = &mut scratch[self.buffered.len()..];
-            let Ok(bytes @ 1..) = ready!(self.connection.socket.read(self.tls.as_deref_mut(), &mut self.ready, space)) else {
-                self.is_input_over = true;
-                return Poll::Pending;
-            };
-            self.buffered.extend_from_slice(&space[..bytes]);
-            self.connection.heard();
-            Poll::Ready(())
-        })
+        self.input.answer_pings(&self.connection);
+        !self.is_input_over && !self.ready.is_read_closed
     }
 
     /// Writes the output queue and chooses what to wait for, after [`Connection::handle`] returned `next`. False if the connection ends.
     fn flush_and_choose_wait(&mut self, next: Wait) -> bool {
         let next = self.account_buffered(next);
         let connection = &self.connection;
-        let buffered = self.buffered.len();
+        let buffered = self.input.len();
         connection.flush();
         let (phase, wait, lane) = connection.wait_after(next, buffered);
         if phase == Phase::Closed || (phase == Phase::Closing && connection.is_done()) {
+            return false;
+        }
+        if buffered > ABANDONED_INPUT_BYTES_MAX && connection.state.lock().output.has_failed() {
+            connection.context.stats.count_drop();
             return false;
         }
         if phase != self.phase {
@@ -278,9 +304,7 @@ impl ConnectionTask {
             Wait::Retry => self.retry_at = Some(Instant::now() + RETRY_PAUSE),
             Wait::Permit => self.await_permit(),
             Wait::Held => self.begin_hold(),
-            // Throttling searches the buffer for pings. Input read in these states is not searched, so the next search must cover it all.
-            Wait::Input | Wait::Writable => self.unscanned_bytes = usize::MAX,
-            Wait::Turn | Wait::Wake => {}
+            Wait::Input | Wait::Writable | Wait::Turn | Wait::Wake => {}
         }
         wait != Wait::Writable || self.awaits_writable || self.await_writable().is_ok()
     }
@@ -311,17 +335,17 @@ impl ConnectionTask {
     fn await_writable(&mut self) -> io::Result<()> {
         self.awaits_writable = true;
         self.ready.is_writable = false;
+        self.connection.state.lock().held.blocked_since_ms = Some(self.connection.context.now_ms());
         self.connection.wake.await_writable(self.connection.socket.descriptor()?)
     }
 
     /// Decides when the task runs next. If more input is available, the task yields to other connections before reading it.
     fn next(&self) -> Next {
-        let has_input = self.has_input();
         let is_due = match self.wait {
             Wait::Turn => true,
-            Wait::Input => has_input,
-            Wait::Writable => self.ready.is_writable || (has_input && self.may_read_ahead()),
-            Wait::Held => has_input && self.may_read_while_throttled(),
+            Wait::Input => self.has_input(),
+            Wait::Writable => self.ready.is_writable || (self.retry_at.is_none() && self.wants_to_read_ahead()),
+            Wait::Held => self.is_throttled && self.may_read_ahead(),
             Wait::Retry | Wait::Permit | Wait::Wake => false,
         };
         if is_due || self.ready.is_woken { Next::Again } else { Next::Wait(self.deadline.into_iter().chain(self.retry_at).min()) }
@@ -341,7 +365,7 @@ impl ConnectionTask {
     }
 
     fn finish(&mut self) -> Next {
-        self.buffered = Vec::new();
+        self.input = InputBuffer::default();
         let is_done = self.connection.is_done();
         end(&self.connection);
         self.phase = Phase::Closed;
@@ -408,45 +432,6 @@ impl Connection {
         state.account.pings_when_held &= wait != Wait::Input;
         (state.phase, wait, state.account.lane())
     }
-}
-
-/// Processes newly read `bytes`, and stores the unprocessed rest in `buffered`. If `buffered` is empty, the bytes are processed in place.
-fn handle_received(connection: &Arc<Connection>, buffered: &mut Vec<u8>, bytes: &[u8]) -> Wait {
-    if !buffered.is_empty() {
-        buffered.extend_from_slice(bytes);
-        return handle_buffered(connection, buffered);
-    }
-    let Handled { used, next } = connection.handle(bytes);
-    buffered.extend_from_slice(&bytes[used..]);
-    next
-}
-
-/// Processes the buffered input, unless the socket's send buffer is full.
-fn handle_buffered(connection: &Arc<Connection>, buffered: &mut Vec<u8>) -> Wait {
-    if buffered.is_empty() || connection.is_blocked() {
-        return Wait::Input;
-    }
-    if let Some(frame_bytes) = large_frame_bytes(buffered) {
-        let buffer = Bytes::from(std::mem::take(buffered));
-        let Handled { used, next } = connection.handle_sharing(&buffer, Some(buffer.slice(..frame_bytes)));
-        // A request that has to wait gets its buffer back without a copy.
-        *buffered = if used == 0 { buffer.into() } else { buffer[used..].to_vec() };
-        return next;
-    }
-    let Handled { used, next } = connection.handle(buffered);
-    buffered.drain(..used);
-    if buffered.is_empty() {
-        // Free the buffer, so that idle connections use little memory.
-        *buffered = Vec::new();
-    }
-    next
-}
-
-/// Returns the size of the first frame if it is complete and fills most of a large buffer. Its request can then take over the buffer.
-fn large_frame_bytes(buffered: &Vec<u8>) -> Option<usize> {
-    let frame_bytes = 4 + u32::from_be_bytes(*buffered.first_chunk()?) as usize;
-    let is_large = (READ_BUFFER_BYTES..=buffered.len()).contains(&frame_bytes);
-    (is_large && buffered.capacity() <= frame_bytes + READ_BUFFER_BYTES).then_some(frame_bytes)
 }
 
 /// Removes the connection and its watches, and informs the replica. The socket is shut down last, so that a client that reconnects

@@ -11,15 +11,11 @@ use crate::proto::op_code::OpCode;
 use crate::replica::View;
 use crate::tree::watch::WatchAccess;
 
-/// Maximum amount of a throttled connection's input that is buffered in order to find its pings.
-pub(in crate::net::clients) const HELD_INPUT_BYTES_MAX: usize = 1 << 20;
-
-/// Removes the pings from the complete frames in `buffered[start..]`. Returns their xids, and the number of bytes after the last complete
-/// frame.
-fn take_pings(buffered: &mut Vec<u8>, start: usize, frame_bytes_max: usize) -> (Vec<i32>, usize) {
+/// Removes the pings from the complete frames in `buffered`, and returns their xids.
+fn take_pings(buffered: &mut Vec<u8>, frame_bytes_max: usize) -> Vec<i32> {
     let mut pings = Vec::new();
-    let mut read = start;
-    let mut written = start;
+    let mut read = 0;
+    let mut written = 0;
     while let Cut::Frame(frame) = cut(&buffered[read..], frame_bytes_max) {
         let bytes = 4 + frame.len();
         if let Some((xid, OpCode::PING, _)) = header(frame) {
@@ -33,23 +29,19 @@ fn take_pings(buffered: &mut Vec<u8>, start: usize, frame_bytes_max: usize) -> (
         read += bytes;
     }
     buffered.drain(written..read);
-    (pings, buffered.len() - written)
+    pings
 }
 
 impl Connection {
-    /// Answers and removes the pings in the last `unscanned_bytes` of `buffered`, which must start at a frame boundary. Returns how
-    /// many trailing bytes remain unscanned.
-    pub(in crate::net::clients) fn answer_held_pings(&self, buffered: &mut Vec<u8>, unscanned_bytes: usize) -> usize {
+    /// Answers and removes the pings in `buffered`, which must start at a frame boundary.
+    pub(in crate::net::clients) fn answer_held_pings(&self, buffered: &mut Vec<u8>) {
         let context = &self.context;
-        let now_ms = self.context.now_ms();
         let before = buffered.len();
-        if unscanned_bytes == 0 || !context.inbox.is_current(now_ms) {
-            return unscanned_bytes;
-        }
-        let (pings, unscanned_bytes) = take_pings(buffered, before.saturating_sub(unscanned_bytes), context.settings.frame_bytes_max);
+        let pings = take_pings(buffered, context.settings.frame_bytes_max);
         if pings.is_empty() {
-            return unscanned_bytes;
+            return;
         }
+        let now_ms = context.now_ms();
         let tree = context.tree();
         let mut done = Done::default();
         let mut view = View { tree: &tree, watches: WatchAccess::Free(&context.shared.watches) };
@@ -66,7 +58,6 @@ impl Connection {
         context.stats.add_received(pings.len() as u64, (before - buffered.len()) as u64);
         context.stats.add_done(&done);
         self.flush();
-        unscanned_bytes
     }
 }
 
@@ -79,7 +70,7 @@ mod tests {
         let ping = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
         let get = [&[0, 0, 0, 20, 0, 0, 0, 1, 0, 0, 0, 4][..], &ping].concat();
         let mut buffered = [&ping[..], &get, &ping, &get, &ping, &ping[..5]].concat();
-        assert_eq!(take_pings(&mut buffered, ping.len(), 100), (vec![-2, -2], 5));
-        assert_eq!(buffered, [&ping[..], &get, &get, &ping[..5]].concat());
+        assert_eq!(take_pings(&mut buffered, 100), [-2; 3]);
+        assert_eq!(buffered, [&get[..], &get, &ping[..5]].concat());
     }
 }

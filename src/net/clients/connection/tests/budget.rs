@@ -63,7 +63,7 @@ fn small_connections_stay_open_when_the_tree_uses_all_memory() {
     let connection = fixture.session();
     watch(&fixture, &connection, 4);
     measure(&fixture, &resident, 300);
-    assert_eq!(connection.account_input(&mut partial_frame(1_000_000), Wait::Input), Wait::Input);
+    assert_eq!(connection.account_input(&mut partial_frame(1_000_000), 0, Wait::Input), Wait::Input);
     assert_eq!(phase(&connection), Phase::Open);
 }
 
@@ -72,11 +72,11 @@ fn a_large_frame_waits_for_free_memory() {
     let mut fixture = Fixture::new(NetSettings { input_bytes_max: 1_500_000, ..settings() });
     let [first, second] = [fixture.session(), fixture.session()];
     let mut kept = [partial_frame(1_000_000), partial_frame(1_000_000)];
-    assert_eq!(first.account_input(&mut kept[0], Wait::Input), Wait::Input);
-    assert_eq!(second.account_input(&mut kept[1], Wait::Input), Wait::Retry);
+    assert_eq!(first.account_input(&mut kept[0], 0, Wait::Input), Wait::Input);
+    assert_eq!(second.account_input(&mut kept[1], 0, Wait::Input), Wait::Retry);
     assert_eq!(first.handle(&frame(OpCode::SET_DATA, 1_000_000)).next, Wait::Input);
-    first.account_input(&mut Vec::new(), Wait::Input);
-    assert_eq!(second.account_input(&mut kept[1], Wait::Input), Wait::Input);
+    first.account_input(&mut Vec::new(), 0, Wait::Input);
+    assert_eq!(second.account_input(&mut kept[1], 0, Wait::Input), Wait::Input);
     assert_eq!([phase(&first), phase(&second)], [Phase::Open; 2]);
 }
 

@@ -2,6 +2,7 @@
 
 mod budget;
 mod bursts;
+mod read_ahead;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
