@@ -26,6 +26,8 @@ LARGE_SESSIONS ?= 10000
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
 AGENT ?=
+# Not taken from the environment, where some shells use this name.
+PROFILE = all
 LONG ?=
 # The released program with the disk store; without it, it is built from the history of this repository.
 RELEASED ?=
@@ -223,6 +225,16 @@ compat: programs ## the integration tests, including cases that make gate omits;
 .PHONY: compat-slow
 compat-slow: programs ## only the tests marked `slow`, which make gate omits; as root
 	compat-tests/pytest compat-tests -m 'slow and not long'
+
+.PHONY: profiles profiles-zookeeper kazoo-tls
+profiles: build build-disk-store ## real clients, backups, undo and locks in each combination of features, or in PROFILE; as root
+	JOBS=$${JOBS:-3} compat-tests/run --profile $(PROFILE)
+
+profiles-zookeeper: ## the control for profiles: the same real clients against ZooKeeper; as root
+	JOBS=$${JOBS:-2} compat-tests/run --profile $(PROFILE) --kind java clients java
+
+kazoo-tls: build ## kazoo's own test suite over TLS, compared with its results on ZooKeeper
+	compat-tests/kazoo-suite/run --tls
 
 kills: build ## kills a server under load KILLS (300) times and checks every history; 20 minutes
 	compat-tests/chaos/run --kills $(KILLS)

@@ -25,6 +25,8 @@ class Script(pytest.File):
     def collect(self) -> Iterator[pytest.Item]:
         item = ScriptRun.from_parent(self, name="script")
         item.add_marker(pytest.mark.timeout(SCRIPT_SECONDS) if self.path.parent.name in GATE_STAGES else pytest.mark.long)
+        if GATE_STAGES.get(self.path.parent.name, {}).get("profiles"):
+            item.add_marker(pytest.mark.profiles)
         yield item
 
 
@@ -35,8 +37,9 @@ class ScriptRun(pytest.Item):
     def runtest(self) -> None:
         # A pipe would stay open for as long as any descendant of the script runs.
         log_path = pathlib.Path(f"{self.config.option.basetemp}.script.log")
+        command = [self.path, *(["--kind", "java"] if self.config.getoption("kind") == "java" else [])]
         with log_path.open("wb") as log:
-            process = subprocess.Popen([self.path], cwd=stage.TESTS, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            process = subprocess.Popen(command, cwd=stage.TESTS, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
             status = process.wait()
         finally:
