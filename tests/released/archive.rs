@@ -10,7 +10,7 @@ use paddock::client::session::ANY_VERSION;
 use sha1::{Digest, Sha1};
 
 use super::data::{assert_sessions, assert_znodes, open, unpack};
-use super::program::{Daemon, Server, free_port, json_in};
+use super::program::{Daemon, Server, free_port, json_in, run_in};
 use super::{assert_includes, read_json, recorded};
 
 /// Restores the archive in `data` to the point that the `moment` options select, and starts a server on the result.
@@ -78,6 +78,15 @@ fn archives_are_continued() {
         assert_eq!(report["lines"][0]["first_zxid"], before["first_zxid"]);
         let (value, stat) = open(&restored(folder.path(), "end", &[])).get("/last", false).expect("data");
         assert_eq!((value.as_deref(), stat.mzxid), (Some(&b"of today"[..]), zxid));
+    }
+}
+
+/// The second timeline has higher zxids in the same epoch, so only `takes_over` shows that it does not continue the first.
+#[test]
+fn a_timeline_that_was_taken_over_is_kept() {
+    for archive in recorded("taken-over") {
+        let output = run_in(unpack(&archive).path(), &["archive", "list", "data"]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("its last state is kept until you delete it"), "{output:?}");
     }
 }
 

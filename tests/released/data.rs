@@ -16,7 +16,7 @@ use sha1::{Digest, Sha1};
 use tempfile::TempDir;
 
 use super::program::{Server, await_serving, free_port, json_in, run_in};
-use super::{read_json, releases};
+use super::{read_json, recorded, releases};
 
 /// Longer data is compared by its checksum.
 const DATA_BYTES_MAX: usize = 64;
@@ -144,6 +144,19 @@ fn backups_are_restored() {
         let server = Server::start(&backups.path().join("restored"), "");
         assert_znodes(&mut open(&server), &listing);
         assert_sessions(&server, &listing);
+    }
+}
+
+/// The new backup has the same state as the recorded one, so only the file `keep` protects the recorded backup.
+#[test]
+fn retention_spares_a_marked_backup() {
+    for backups in recorded("kept-backup") {
+        let folder = unpack(&backups);
+        let entries = fs::read_dir(folder.path().join("data")).expect("the backups were recorded");
+        let marked = entries.map(|entry| entry.expect("readable").path()).find(|path| path.is_dir()).expect("one backup");
+        json_in(folder.path(), &["restore", "data", "--data-dir", "restored", "--keep-sessions"]);
+        json_in(folder.path(), &["backup", "--data-dir", "restored", "--data-log-dir", "restored", "--keep", "1", "data"]);
+        assert!(marked.join("backup.json").exists(), "retention has removed {}", marked.display());
     }
 }
 

@@ -1,4 +1,4 @@
-//! The records of a data loss keep their released meaning: `paddock.loss`, `paddock.lost`, `paddock.standalone` and marker sessions.
+//! The records of a data loss keep their released meaning: `paddock.loss`, `paddock.lost`, `paddock.alone` and marker sessions.
 
 use std::fs;
 use std::path::Path;
@@ -77,7 +77,7 @@ fn a_removed_member_is_reported_when_it_connects() {
     }
 }
 
-/// Without `paddock.standalone`, the two new servers would look like a quorum that has lost its data.
+/// Without `paddock.alone` (`paddock.standalone` in 0.6.0), the two new servers would look like a quorum that has lost its data.
 #[test]
 fn a_standalone_server_grows_into_an_ensemble_and_keeps_its_sessions() {
     for standalone in recorded("loss/standalone") {

@@ -8,6 +8,7 @@ mod inputs;
 mod loss;
 mod program;
 mod repaired;
+mod restore;
 mod state_files;
 mod surface;
 mod switch;

@@ -97,7 +97,8 @@ pub fn empty_member() -> TempDir {
     folder
 }
 
-/// Without `paddock.sole` the empty server would wait for the third voter, which might have acknowledged writes.
+/// Without `paddock.alone` (`paddock.sole` up to 0.6.0), the empty server would wait for the third voter, which might have acknowledged
+/// writes.
 #[test]
 fn a_sole_voter_forms_a_quorum_with_one_new_server() {
     for member in recorded("sole-voter") {
