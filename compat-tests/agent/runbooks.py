@@ -1,4 +1,4 @@
-"""Runs the manual's procedures for backups and for an ensemble outage, and upgrades a pair whose dumps contain the released events."""
+"""Runs the manual's procedures for backups and for an ensemble outage, and upgrades a pair whose dumps contain the events of 0.6.0."""
 import re
 import signal
 import time

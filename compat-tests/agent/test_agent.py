@@ -187,9 +187,18 @@ def test_the_runbook_works(network, database, scenario):
 
 @pytest.mark.long
 @pytest.mark.parametrize("database", MAIN)
+def test_the_sql_of_a_released_agent_is_handled(network, database, previous):
+    runbooks.released_statements(network, database, previous)
+
+
+# The time limit includes the build of 0.6.0.
+@pytest.mark.long
+@pytest.mark.slow
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("database", MAIN)
 @pytest.mark.parametrize("scenario", [runbooks.upgrade, runbooks.released_statements])
-def test_the_sql_of_a_released_agent_is_handled(network, database, scenario, previous):
-    scenario(network, database, previous)
+def test_the_watchdog_of_the_released_agent_0_6_0_is_handled(network, database, scenario, agent_0_6_0):
+    scenario(network, database, agent_0_6_0)
 
 
 @pytest.mark.long

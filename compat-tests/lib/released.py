@@ -7,22 +7,31 @@ import subprocess
 import languages
 import stage
 
-COMMIT = "300af313"
+COMMIT = "4d933583"
+# The last release without `paddock.restored`, `paddock.alone` and the agent's second watchdog. Only slow tests may use it, since the gate
+# lacks it.
+COMMIT_0_6_0 = "300af313"
+
+
+def build(folder, commit):
+    stage.need("git", "tar", "cargo")
+    archive = subprocess.run(["git", "archive", commit], cwd=stage.ROOT, stdout=subprocess.PIPE)
+    if archive.returncode != 0:
+        raise stage.Missing(f"this clone has no commit {commit}: git fetch --unshallow")
+    source = folder / "source"
+    source.mkdir()
+    subprocess.run(["tar", "-x"], cwd=source, input=archive.stdout, check=True)
+    environment = os.environ | {"CARGO_TARGET_DIR": str(source / "target")}
+    subprocess.run([source / "tools" / "build-disk-store", "release", folder], env=environment, check=True)
+    shutil.rmtree(source)
 
 
 def program():
     """The released program with the disk store: RELEASED, or one that is built once from the history of this repository."""
-    def build(folder):
-        stage.need("git", "tar", "cargo")
-        archive = subprocess.run(["git", "archive", COMMIT], cwd=stage.ROOT, stdout=subprocess.PIPE)
-        if archive.returncode != 0:
-            raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow, or name the program")
-        source = folder / "source"
-        source.mkdir()
-        subprocess.run(["tar", "-x"], cwd=source, input=archive.stdout, check=True)
-        environment = os.environ | {"CARGO_TARGET_DIR": str(source / "target")}
-        subprocess.run([source / "tools" / "build-disk-store", "release", folder], env=environment, check=True)
-        shutil.rmtree(source)
     if chosen := os.environ.get("RELEASED"):
         return pathlib.Path(chosen).resolve()
-    return languages.once("released", COMMIT, build) / "paddock"
+    return languages.once("released", COMMIT, lambda folder: build(folder, COMMIT)) / "paddock"
+
+
+def program_0_6_0():
+    return languages.once("released-0.6.0", COMMIT_0_6_0, lambda folder: build(folder, COMMIT_0_6_0)) / "paddock"
