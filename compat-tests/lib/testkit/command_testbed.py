@@ -55,12 +55,7 @@ class CommandTestbed(Testbed):
     @property
     def identities(self):
         """What the profile's credentials prove, as `paddock history` prints it."""
-        names = []
-        if self.has_sasl:
-            names.append(f"sasl:{USER}@{self.credentials.kdc.realm}" if self.credentials.kdc else f"sasl:{USER}")
-        if self.credentials.client_leaf:
-            names.append(f"x509:CN={USER},O=Paddock")
-        return names
+        return [f"{scheme}:{name}" for scheme, name in sorted(self.credentials.identities.items())]
 
     def equip(self, server):
         super().equip(server)

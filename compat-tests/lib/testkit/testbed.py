@@ -42,6 +42,8 @@ class Credentials:
         self.settings = {}
         self.properties = []
         self.ca = self.server_leaf = self.client_leaf = self.kdc = None
+        # The ID that the client's credentials prove, for each scheme.
+        self.identities = {}
         self._variables = {}
         self._client_properties = []
         if profile.transport != "plaintext":
@@ -86,6 +88,7 @@ class Credentials:
             self.settings["client.portUnification"] = "true"
         if transport == "mutual-tls":
             self.client_leaf = self.ca.issue(USER)
+            self.identities["x509"] = f"CN={USER},O=Paddock"
             self._variables |= {"PROFILE_CERTIFICATE": self.client_leaf.certificate, "PROFILE_KEY": self.client_leaf.key}
             self._client_properties.append(f"zookeeper.ssl.keyStore.location={self.client_leaf.pem}")
 
@@ -97,11 +100,13 @@ class Credentials:
         self._client_properties += [f"{JAAS}={client}", "zookeeper.fips-mode=false"]
 
     def _add_password(self):
+        self.identities["sasl"] = USER
         self._add_sasl(f'{DIGEST_MODULE} user_{USER}="{PASSWORD}"', f'{DIGEST_MODULE} username="{USER}" password="{PASSWORD}"')
         self._variables |= {"PROFILE_SASL": "DIGEST-MD5", "PROFILE_USER": USER, "PROFILE_PASSWORD_FILE": self._write("password", PASSWORD)}
 
     def _add_kerberos(self):
         self.kdc = Kdc(self.folder / "kdc").start()
+        self.identities["sasl"] = f"{USER}@{self.kdc.realm}"
         keytab = self.kdc.keytab("server.keytab", SERVICE)
         cache = self.kdc.ticket_cache(USER)
         server = f'{KERBEROS_MODULE} useKeyTab=true storeKey=true isInitiator=false keyTab="{keytab}" principal="{SERVICE}"'
