@@ -191,8 +191,8 @@ def lose_host(client):
 
 
 def test_only_a_dead_client_loses_its_lock(tmp_path):
-    """Each backlog lasts for ten minutes or more. That of two million reads is more than the server reads ahead."""
-    timeout_ms, server, short, long = 4000, start(tmp_path), backlog(2000, "/a"), backlog(2000, "/a") * 1000
+    """Each backlog lasts for ten minutes or more. That of 60,000 reads is more than the server reads ahead."""
+    timeout_ms, server, short, long = 4000, start(tmp_path), backlog(2000, "/a"), backlog(60_000, "/a")
     fates = {
         "silent": (short, lambda client: None),
         "silent-long": (long, lambda client: None),

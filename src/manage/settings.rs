@@ -85,7 +85,7 @@ fn memory_table(settings: &Settings) -> String {
         Some(or_none("paddock.memory", plan.memory_bytes, "the memory of the server", "the available memory is unknown")),
         Some(or_none("paddock.maxTreeBytes", plan.tree_bytes_max, tree, "the tree has no memory limit")),
         settings.storage.store.on_disk.then(|| size("paddock.storeCache", plan.cache_bytes, "the disk store")),
-        Some(size("paddock.maxInputBytes", plan.input_bytes_max, "partially received requests")),
+        Some(size("paddock.maxInputBytes", plan.input_bytes_max, "partially received or waiting requests")),
         Some(size("paddock.maxRequestBytes", plan.request_bytes_max, "requests in flight")),
         Some(size("paddock.maxOutputBytes", plan.output_bytes_max, "unread replies and events")),
         Some(size("paddock.maxWatchBytes", plan.watch_bytes_max, "watched paths")),

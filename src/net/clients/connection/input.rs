@@ -1,7 +1,7 @@
 //! The input of one connection that has been read but not executed.
 //!
 //! Usually that is at most one read and a partial frame. A connection *reads ahead* while its requests wait for space in its socket or for
-//! a rate limit, and can then hold many megabytes. Such a backlog is kept in small segments, so that executing a request never moves the
+//! a rate limit, and can then hold megabytes. Such a backlog is kept in small segments, so that executing a request never moves the
 //! rest, and memory is freed as the backlog shrinks.
 
 use std::collections::VecDeque;

@@ -123,8 +123,8 @@ impl Context {
             ReadAhead::Blocked => 4,
             ReadAhead::Reading => 6,
         };
-        let input = (self.stats.input.bytes(), self.limits.input_bytes_max.get(), "paddock.maxInputBytes");
-        let all = (self.stats.buffer_bytes(), self.stats.budget.room(), "paddock.memory");
+        let input = (self.stats.input.bytes(), self.limits.input_bytes_max.get(), "the read-ahead share of paddock.maxInputBytes");
+        let all = (self.stats.buffer_bytes(), self.stats.budget.room(), "the read-ahead share of paddock.memory");
         let limits = [input, all].map(|(used, limit, key)| Shortage { used: used + own_bytes / 2, limit: limit / 8 * eighths, key });
         limits.into_iter().find(|of| of.used >= of.limit)
     }
@@ -184,12 +184,15 @@ impl Context {
         self.close_by_rank(shortage, |_, stall| Some((stall.idle_ms.is_some(), stall.bytes)));
     }
 
-    /// Frees memory for the connection `waiting` to read ahead. Its client may never read either, so no client that reads is closed for it.
-    /// The client that has been idle longest is closed first, because the others may be blocked in a write, as this one is. The caller must
-    /// hold no lock.
+    /// Frees memory for the connection `waiting` to read ahead, by closing clients that do not read. The client that has been idle longest
+    /// is closed first, because the others may be blocked in a write, as this one is. The caller must hold no lock.
     #[cold]
-    pub(super) fn close_idle(&self, shortage: Shortage, waiting: ConnectionId) {
-        self.close_by_rank(shortage, |id, stall| stall.idle_ms.filter(|_| id != waiting));
+    pub(super) fn close_idle(&self, shortage: Shortage, waiting: &Connection, reader: ReadAhead) {
+        let idle_ms_min = match reader {
+            ReadAhead::Reading => STALL_MS,
+            ReadAhead::Blocked | ReadAhead::Throttled => waiting.idle_ms_to_displace(),
+        };
+        self.close_by_rank(shortage, |id, stall| stall.idle_ms.filter(|&ms| id != waiting.id() && ms >= idle_ms_min));
     }
 
     /// Closes stalled connections, the highest `rank` first. A connection without a rank stays open.
@@ -361,6 +364,15 @@ impl Connection {
     /// Calls [`Context::reclaim_dead_watches`] on this connection's server.
     pub(in crate::net::clients) fn reclaim_dead_watches(&self, bytes: usize) -> usize {
         self.context.reclaim_dead_watches(bytes)
+    }
+
+    /// Returns how long another client must have been idle to be closed for this one, which is not known to read. Clients that pause at
+    /// the same time must not displace each other, so the other client must have stalled earlier, or have missed a whole ping interval.
+    fn idle_ms_to_displace(&self) -> i64 {
+        let state = self.state.lock();
+        let blocked_ms = state.held.blocked_since_ms.map_or(0, |since_ms| self.context.now_ms() - since_ms);
+        let ping_interval_ms = state.session.as_ref().map_or(0, |session| i64::from(session.timeout_ms()) / 3);
+        (blocked_ms + STALL_MS).min(ping_interval_ms)
     }
 
     fn stall(&self, now_ms: i64) -> Option<Stall> {

@@ -46,8 +46,11 @@ const ABANDONED_INPUT_BYTES_MAX: usize = 1 << 20;
 /// Space in the socket shows that the client reads only once this much input waits. At first, the client's kernel accepts replies by itself.
 const READING_EVIDENCE_BYTES: usize = 256 << 10;
 
-/// Returns how much input a connection reads ahead. kazoo reads only one message for each request that it sends, and reads nothing while it
-/// sends. The server must therefore accept several of the largest requests before a full socket has space again.
+/// How much input a throttled connection reads ahead. Its backlog can keep the session of a hung client alive, so it must stay short.
+const THROTTLED_INPUT_BYTES_MAX: usize = 1 << 20;
+
+/// Returns how much input a connection with a full socket reads ahead. kazoo reads only one message for each request that it sends, and
+/// reads nothing while it sends. The server must therefore accept several of the largest requests before the socket has space again.
 pub(crate) fn read_ahead_bytes_max(frame_bytes_max: usize) -> usize {
     frame_bytes_max.saturating_mul(4).max(32 << 20)
 }
@@ -214,17 +217,24 @@ impl ConnectionTask {
 
     /// Whether input has arrived that the connection's own limit allows it to read ahead.
     fn wants_to_read_ahead(&self) -> bool {
-        self.has_input() && !self.is_input_over && self.input.len() < read_ahead_bytes_max(self.connection.context.settings.frame_bytes_max)
+        let bytes_max = match self.reader() {
+            ReadAhead::Throttled => THROTTLED_INPUT_BYTES_MAX,
+            ReadAhead::Blocked | ReadAhead::Reading => read_ahead_bytes_max(self.connection.context.settings.frame_bytes_max),
+        };
+        self.has_input() && !self.is_input_over && self.input.len() < bytes_max
+    }
+
+    fn reader(&self) -> ReadAhead {
+        match (self.is_throttled, self.has_read_between_writes) {
+            (true, _) => ReadAhead::Throttled,
+            (false, false) => ReadAhead::Blocked,
+            (false, true) => ReadAhead::Reading,
+        }
     }
 
     /// Returns the server-wide limit that prevents reading ahead, if any.
     fn read_ahead_shortage(&self) -> Option<Shortage> {
-        let reader = match (self.is_throttled, self.has_read_between_writes) {
-            (true, _) => ReadAhead::Throttled,
-            (false, false) => ReadAhead::Blocked,
-            (false, true) => ReadAhead::Reading,
-        };
-        self.connection.context.read_ahead_shortage(self.input.memory_bytes(), reader).filter(|_| self.input.len() >= FREE_BYTES)
+        self.connection.context.read_ahead_shortage(self.input.memory_bytes(), self.reader()).filter(|_| self.input.len() >= FREE_BYTES)
     }
 
     fn may_read_ahead(&self) -> bool {
@@ -254,7 +264,7 @@ impl ConnectionTask {
             return Poll::Pending;
         }
         let Some(shortage) = self.read_ahead_shortage() else { return self.read_ahead() };
-        self.connection.context.close_idle(shortage, self.connection.id());
+        self.connection.context.close_idle(shortage, &self.connection, self.reader());
         self.retry_at = Some(Instant::now() + Duration::from_millis(SEARCH_INTERVAL_MS.unsigned_abs()));
         Poll::Pending
     }

@@ -16,7 +16,7 @@ const SOCKET_BYTES: usize = 64 << 10;
 const PING_REPLY_BYTES: usize = 20;
 
 /// Both ends of a connection.
-struct Client {
+struct BlockedClient {
     socket: TcpStream,
     connection: Arc<Connection>,
 }
@@ -38,9 +38,9 @@ fn pings(count: usize, frame_bytes: usize) -> Vec<u8> {
     bytes
 }
 
-impl Client {
+impl BlockedClient {
     /// Opens a session, and fills its socket with an event of `unread_bytes`.
-    fn blocked(fixture: &Fixture, unread_bytes: usize) -> Self {
+    fn new(fixture: &Fixture, unread_bytes: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("the loopback has a free port");
         let mut socket = TcpStream::connect(listener.local_addr().expect("it is bound")).expect("it listens");
         let (stream, address) = listener.accept().expect("it is there");
@@ -77,7 +77,7 @@ impl Client {
 fn a_client_that_blocks_in_a_write_gets_all_replies() {
     let fixture = Fixture::new(settings());
     for (count, frame_bytes) in [(31, MIB), (700, 40_001), (100_000, 13)] {
-        let mut client = Client::blocked(&fixture, 2 * MIB);
+        let mut client = BlockedClient::new(&fixture, 2 * MIB);
         client.socket.write_all(&pings(count, frame_bytes)).expect("the server reads ahead");
         wait_until("the input is counted", || fixture.context.stats.input.bytes() >= count * frame_bytes);
         client.read(2 * MIB);
@@ -90,7 +90,7 @@ fn a_client_that_blocks_in_a_write_gets_all_replies() {
 #[test]
 fn reading_ahead_has_a_limit_per_connection() {
     let fixture = Fixture::new(settings());
-    let mut client = Client::blocked(&fixture, 2 * MIB);
+    let mut client = BlockedClient::new(&fixture, 2 * MIB);
     client.socket.write_all(&pings(32, MIB)).expect("the server reads ahead");
     client.socket.set_write_timeout(Some(Duration::from_millis(300))).expect("an option");
     assert_eq!(client.socket.write_all(&pings(2, MIB)).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
@@ -107,10 +107,10 @@ fn set_blocked_for(connection: &Connection, ms: i64) {
 fn clients_that_never_read_are_closed_for_one_that_does() {
     let fixture = Fixture::new(NetSettings { input_bytes_max: 32 * MIB, ..settings() });
     let no_search = fixture.context.stall_search_ms.lock();
-    let idle: Vec<_> = (0..20).map(|_| Client::blocked(&fixture, MIB)).collect();
-    idle.iter().for_each(Client::send_forever);
+    let idle: Vec<_> = (0..20).map(|_| BlockedClient::new(&fixture, MIB)).collect();
+    idle.iter().for_each(BlockedClient::send_forever);
     wait_until("they have used up the memory", || fixture.context.stats.input.bytes() > 12 * MIB);
-    let mut client = Client::blocked(&fixture, MIB);
+    let mut client = BlockedClient::new(&fixture, MIB);
     set_blocked_for(&client.connection, -600_000);
     assert!(fixture.context.stats.input.bytes() < 18 * MIB);
     drop(no_search);
@@ -125,9 +125,9 @@ fn a_client_that_reads_between_its_writes_has_memory_that_the_others_cannot_take
     let fixture = Fixture::new(NetSettings { input_bytes_max: 32 * MIB, ..settings() });
     // The idle client keeps its memory, as if it reconnected each time it is closed.
     let _no_search = fixture.context.stall_search_ms.lock();
-    let mut client = Client::blocked(&fixture, 16 * MIB);
+    let mut client = BlockedClient::new(&fixture, 16 * MIB);
     client.socket.write_all(&pings(1, MIB)).expect("the server reads ahead");
-    let idle = Client::blocked(&fixture, MIB);
+    let idle = BlockedClient::new(&fixture, MIB);
     idle.send_forever();
     wait_until("the idle client has its share", || fixture.context.stats.input.bytes() > 10 * MIB);
     for _ in 0..5 {
@@ -141,16 +141,17 @@ fn a_client_that_reads_between_its_writes_has_memory_that_the_others_cannot_take
 #[test]
 fn the_client_that_has_not_read_for_longest_is_closed_first_for_reading_ahead() {
     let mut fixture = Fixture::new(NetSettings { input_bytes_max: 0, ..settings() });
+    let [small, large] =
+        [0, 100 * MIB].map(|own_bytes| fixture.context.read_ahead_shortage(own_bytes, ReadAhead::Reading).expect("there is no memory"));
     let all = [90_000, -600_000, 60_000, 30_000].map(|blocked_ms| (fixture.session(), blocked_ms));
     for (connection, blocked_ms) in &all {
-        queue_event(connection, MIB);
+        connection.account_input(&mut Vec::new(), MIB, Wait::Turn);
         set_blocked_for(connection, *blocked_ms);
     }
     let [waiting, reading, older, newer] = all.map(|(connection, _)| connection);
-    for (own_bytes, closed, open) in [(0, &older, &newer), (100 * MIB, &newer, &reading)] {
-        let shortage = fixture.context.read_ahead_shortage(own_bytes, ReadAhead::Blocked).expect("there is no memory");
+    for (shortage, closed, open) in [(small, &older, &newer), (large, &newer, &reading)] {
         wait_until("an idle client is closed", || {
-            fixture.context.close_idle(shortage, waiting.id());
+            fixture.context.close_idle(shortage, &waiting, ReadAhead::Reading);
             phase(closed) == Phase::Closed
         });
         assert_eq!([phase(&waiting), phase(open)], [Phase::Open; 2]);
@@ -158,9 +159,28 @@ fn the_client_that_has_not_read_for_longest_is_closed_first_for_reading_ahead() 
 }
 
 #[test]
+fn clients_that_pause_together_displace_each_other_only_after_a_ping_interval() {
+    for (own_ms, other_ms, is_displaced) in [(500_000, 501_000, false), (500_000, 600_000, true), (1_000_000, 1_000_000, true)] {
+        let mut fixture = Fixture::new(NetSettings {
+            input_bytes_max: 0,
+            session_timeout_ms_min: 3_000_000,
+            session_timeout_ms_max: 3_000_000,
+            ..settings()
+        });
+        let [waiting, other] = [fixture.session(), fixture.session()];
+        other.account_input(&mut Vec::new(), MIB, Wait::Turn);
+        set_blocked_for(&waiting, own_ms);
+        set_blocked_for(&other, other_ms);
+        let shortage = fixture.context.read_ahead_shortage(0, ReadAhead::Blocked).expect("there is no memory");
+        fixture.context.close_idle(shortage, &waiting, ReadAhead::Blocked);
+        assert_eq!(phase(&other) == Phase::Closed, is_displaced, "blocked for {own_ms} and {other_ms} ms");
+    }
+}
+
+#[test]
 fn a_long_backlog_is_dropped_if_its_client_has_left() {
     let fixture = Fixture::new(settings());
-    let Client { mut socket, connection } = Client::blocked(&fixture, MIB);
+    let BlockedClient { mut socket, connection } = BlockedClient::new(&fixture, MIB);
     socket.write_all(&pings(100, 100_000)).expect("the server reads ahead");
     drop(socket);
     wait_until("the connection ends", || phase(&connection) == Phase::Closed);
@@ -170,7 +190,7 @@ fn a_long_backlog_is_dropped_if_its_client_has_left() {
 #[test]
 fn a_client_that_blocks_in_a_write_gets_the_last_reply() {
     let fixture = Fixture::new(settings());
-    let mut client = Client::blocked(&fixture, MIB);
+    let mut client = BlockedClient::new(&fixture, MIB);
     client.connection.state.lock().begin_closing();
     client.connection.wake.notify_one();
     client.socket.write_all(&pings(40, MIB)).expect("the server discards the input");
