@@ -77,13 +77,13 @@ class ScenarioProcess(threading.Thread):
         self._outcomes = []
         # `launch` gives the program its own share of the CPU, so that its steps do not wait for the other programs.
         streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "bufsize": 0}
-        self._process = servers.launch(command, log_path.parent, log_path, env=environment, **streams)
+        self.process = servers.launch(command, log_path.parent, log_path, env=environment, **streams)
         threading.Thread(target=self._read_lines, daemon=True).start()
         self.start()
 
     def kill(self):
-        self._process.kill()
-        self._process.wait()
+        self.process.kill()
+        self.process.wait()
 
     def run(self):
         try:
@@ -102,7 +102,7 @@ class ScenarioProcess(threading.Thread):
         self._part_began = self._step_began
 
     def _read_lines(self):
-        with open(self._process.stdout.fileno(), errors="replace", closefd=False) as lines:
+        with open(self.process.stdout.fileno(), errors="replace", closefd=False) as lines:
             for line in lines:
                 self._lines.put(line.rstrip("\n"))
         self._lines.put(None)
@@ -121,7 +121,7 @@ class ScenarioProcess(threading.Thread):
                 self._end_step(line)
             elif line != "done":
                 self._tally.note(f"    {line}")
-        status = self._process.wait(STEP_SECONDS)
+        status = self.process.wait(STEP_SECONDS)
         if last != "done" or not self._outcomes or (status == 0) != all(self._outcomes):
             self._tally.fail(f"{self.name}: exited with status {status} in {self._step}; see {self._log_path}")
 
@@ -132,13 +132,13 @@ class ScenarioProcess(threading.Thread):
         if step.startswith(LARGE):
             self._held.enter_context(self._schedule.large_steps)
         self._restart_clock()
-        self._process.stdin.write(b"\n")
+        self.process.stdin.write(b"\n")
 
     def _wait_for_leader_change(self):
         used = time.monotonic() - self._step_began
         self._schedule.leader_change.arrive_and_wait(self.name)
         self._restart_clock(used)
-        self._process.stdin.write(b"\n")
+        self.process.stdin.write(b"\n")
 
     def _end_step(self, line):
         outcome, _, text = line.partition(" ")

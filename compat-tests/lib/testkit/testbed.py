@@ -9,6 +9,7 @@ import contextlib
 import os
 import pathlib
 import shutil
+import signal
 
 import profiles
 
@@ -208,10 +209,17 @@ class Testbed:
         if self.credentials.kdc:
             self.credentials.kdc.stop()
 
-    def change_leader(self):
-        """Kills the leader, and returns when another server leads and `server` serves. A standalone server is restarted instead."""
+    def change_leader(self, clients=()):
+        """Kills the leader, and returns when another server leads and `server` serves. A standalone server is restarted instead.
+
+        A standalone ZooKeeper never answers a connection that it accepts while it starts, so the processes in `clients` pause meanwhile.
+        """
         if not self.ensemble:
-            self.server.restart(kill=True)
+            with contextlib.ExitStack() as stack:
+                for process in clients if self.kind == "java" else ():
+                    process.send_signal(signal.SIGSTOP)
+                    stack.callback(process.send_signal, signal.SIGCONT)
+                self.server.restart(kill=True)
             return
         self.ensemble.servers[self.ensemble.leader(ELECTION_SECONDS)].kill()
         self.ensemble.leader(ELECTION_SECONDS)
