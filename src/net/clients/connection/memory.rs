@@ -62,8 +62,10 @@ pub(super) struct Shortage {
 pub(super) enum ReadAhead {
     /// It waits for a rate limit. Such a connection cannot deadlock, and is never closed to free its backlog.
     Throttled,
-    /// Its socket is full, and its client may never read.
+    /// Its socket is full, and its client has sent a lot without reading.
     Blocked,
+    /// Its socket is full, and its client has not yet sent enough to show whether it reads between its writes.
+    Starting,
     /// Its socket is full, but its client reads between its writes.
     Reading,
 }
@@ -121,6 +123,7 @@ impl Context {
         let eighths = match reader {
             ReadAhead::Throttled => 3,
             ReadAhead::Blocked => 4,
+            ReadAhead::Starting => 5,
             ReadAhead::Reading => 6,
         };
         let input = (self.stats.input.bytes(), self.limits.input_bytes_max.get(), "the read-ahead share of paddock.maxInputBytes");
@@ -189,7 +192,7 @@ impl Context {
     #[cold]
     pub(super) fn close_idle(&self, shortage: Shortage, waiting: &Connection, reader: ReadAhead) {
         let idle_ms_min = match reader {
-            ReadAhead::Reading => STALL_MS,
+            ReadAhead::Starting | ReadAhead::Reading => STALL_MS,
             ReadAhead::Blocked | ReadAhead::Throttled => waiting.idle_ms_to_displace(),
         };
         self.close_by_rank(shortage, |id, stall| stall.idle_ms.filter(|&ms| id != waiting.id() && ms >= idle_ms_min));
@@ -366,7 +369,7 @@ impl Connection {
         self.context.reclaim_dead_watches(bytes)
     }
 
-    /// Returns how long another client must have been idle to be closed for this one, which is not known to read. Clients that pause at
+    /// Returns how long another client must have been idle to be closed for this one, which does not read either. Clients that pause at
     /// the same time must not displace each other, so the other client must have stalled earlier, or have missed a whole ping interval.
     fn idle_ms_to_displace(&self) -> i64 {
         let state = self.state.lock();

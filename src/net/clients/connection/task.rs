@@ -46,6 +46,9 @@ const ABANDONED_INPUT_BYTES_MAX: usize = 1 << 20;
 /// Space in the socket shows that the client reads only once this much input waits. At first, the client's kernel accepts replies by itself.
 const READING_EVIDENCE_BYTES: usize = 256 << 10;
 
+/// A client that reads between its writes has normally made space in its socket by the time that it has sent this much.
+const STARTING_INPUT_BYTES: usize = 2 << 20;
+
 /// How much input a throttled connection reads ahead. Its backlog can keep the session of a hung client alive, so it must stay short.
 const THROTTLED_INPUT_BYTES_MAX: usize = 1 << 20;
 
@@ -217,16 +220,15 @@ impl ConnectionTask {
 
     /// Whether input has arrived that the connection's own limit allows it to read ahead.
     fn wants_to_read_ahead(&self) -> bool {
-        let bytes_max = match self.reader() {
-            ReadAhead::Throttled => THROTTLED_INPUT_BYTES_MAX,
-            ReadAhead::Blocked | ReadAhead::Reading => read_ahead_bytes_max(self.connection.context.settings.frame_bytes_max),
-        };
+        let frame_bytes_max = self.connection.context.settings.frame_bytes_max;
+        let bytes_max = if self.is_throttled { THROTTLED_INPUT_BYTES_MAX } else { read_ahead_bytes_max(frame_bytes_max) };
         self.has_input() && !self.is_input_over && self.input.len() < bytes_max
     }
 
     fn reader(&self) -> ReadAhead {
         match (self.is_throttled, self.has_read_between_writes) {
             (true, _) => ReadAhead::Throttled,
+            (false, false) if self.input.len() < STARTING_INPUT_BYTES => ReadAhead::Starting,
             (false, false) => ReadAhead::Blocked,
             (false, true) => ReadAhead::Reading,
         }

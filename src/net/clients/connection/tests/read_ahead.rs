@@ -112,7 +112,7 @@ fn clients_that_never_read_are_closed_for_one_that_does() {
     wait_until("they have used up the memory", || fixture.context.stats.input.bytes() > 12 * MIB);
     let mut client = BlockedClient::new(&fixture, MIB);
     set_blocked_for(&client.connection, -600_000);
-    assert!(fixture.context.stats.input.bytes() < 18 * MIB);
+    assert!(fixture.context.stats.input.bytes() < 22 * MIB);
     drop(no_search);
     client.socket.write_all(&pings(8, MIB)).expect("the server reads ahead");
     client.read(MIB + 8 * PING_REPLY_BYTES);
