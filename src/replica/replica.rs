@@ -12,6 +12,7 @@ use super::common::Common;
 use super::configuration;
 use super::input::Now;
 use super::leader::Leading;
+use super::learner::digest_check::has_client_data;
 use super::role::Role;
 use super::shared::Shared;
 use crate::ids::{Epoch, ServerId, SessionId, Zxid};
@@ -20,8 +21,8 @@ use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{
-    Configuration, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered, RestorePoint,
-    Settings, StartFindings, Timing, Waiting, Zab,
+    Configuration, DurableState, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered,
+    RestorePoint, Settings, StartFindings, Timing, Waiting, Zab,
 };
 
 /// Settings of a replica.
@@ -46,7 +47,7 @@ pub struct ReplicaSettings {
 }
 
 /// Creates the Zab state machine of a standalone server, which is a leader with a quorum of one.
-fn standalone(settings: &ReplicaSettings, last_zxid: Zxid, now: Now) -> Zab {
+fn standalone(settings: &ReplicaSettings, last_zxid: Zxid, loss: Option<Zxid>, now: Now) -> Zab {
     let server_id = ServerId(i64::from(settings.server_id));
     let zab_settings = Settings {
         server_id,
@@ -62,7 +63,8 @@ fn standalone(settings: &ReplicaSettings, last_zxid: Zxid, now: Now) -> Zab {
         seed: settings.seed,
     };
     let mut outputs = Vec::new();
-    let zab = Zab::start(zab_settings, Recovered { last_zxid, ..Recovered::default() }, now.monotonic_ms, &mut outputs);
+    let durable = DurableState { loss, ..DurableState::new(Recovered { last_zxid, ..Recovered::default() }) };
+    let zab = Zab::new(zab_settings, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
     assert!(outputs.is_empty(), "a standalone server leads at once: {outputs:?}");
     zab
 }
@@ -105,10 +107,7 @@ impl Replica {
             tree.set_committed(true);
             (tree.last_zxid(), tree.digest())
         };
-        let mut zab = standalone(&settings, last_zxid, now);
-        if let Some(record) = loss {
-            zab.note_loss(record);
-        }
+        let zab = standalone(&settings, last_zxid, loss, now);
         let role = Role::Leading(Box::new(Leading::new(settings.seed, digest)));
         let mut replica = Self::new(Common::new(settings, zab, Vec::new(), sessions, now), role, shared);
         replica.end_sessions_after_loss(now);
@@ -116,11 +115,24 @@ impl Replica {
         replica
     }
 
-    /// Creates an ensemble member from the recovered tree and sessions. The first call of [`Self::handle`] emits its initial effects.
+    /// Like [`Self::from_durable`], for a data directory that has no findings and no records.
     #[must_use]
     pub fn member(
         settings: ReplicaSettings,
-        (mut ensemble, recovered): (Settings, Recovered),
+        (ensemble, recovered): (Settings, Recovered),
+        shared: Arc<Shared>,
+        sessions: &[(SessionId, i32)],
+        now: Now,
+    ) -> Self {
+        Self::from_durable(settings, (ensemble, DurableState::new(recovered)), shared, sessions, now)
+    }
+
+    /// Creates an ensemble member from the recovered tree and sessions. The first call of [`Self::handle`] emits its initial effects.
+    /// [`DurableState::has_data`] is taken from the tree.
+    #[must_use]
+    pub fn from_durable(
+        settings: ReplicaSettings,
+        (mut ensemble, mut durable): (Settings, DurableState),
         shared: Arc<Shared>,
         sessions: &[(SessionId, i32)],
         now: Now,
@@ -128,8 +140,9 @@ impl Replica {
         if let Some(last_seen) = ensemble.reader.and_then(|_| configuration::of_tree(&shared.tree.read())) {
             ensemble.membership.propose(last_seen);
         }
+        durable.has_data = Some(has_client_data(&shared.tree.read()));
         let mut outputs = Vec::new();
-        let zab = Zab::start(ensemble, recovered, now.monotonic_ms, &mut outputs);
+        let zab = Zab::new(ensemble, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
         let mut common = Common::new(settings, zab, outputs, sessions, now);
         common.sessions.stop_serving();
         common.note_loaded(&shared.tree.read());
@@ -313,23 +326,17 @@ impl Replica {
     }
 
     /// Tells Zab the condition in which startup found the data files. Call it on an ensemble member before the first input.
+    #[deprecated(note = "pass `DurableState::findings` to `Replica::from_durable`")]
+    #[allow(deprecated)]
     pub fn note_findings(&mut self, findings: &StartFindings, now: Now) {
         self.common.zab.note_findings(findings, now.monotonic_ms, &mut self.common.outputs);
     }
 
     /// Passes the stored record of possible data loss to Zab. Call it on an ensemble member before the first input.
+    #[deprecated(note = "pass `DurableState::loss` to `Replica::from_durable`")]
+    #[allow(deprecated)]
     pub fn note_loss(&mut self, record: Zxid) {
         self.common.zab.note_loss(record);
-    }
-
-    /// Passes the stored record of a restore to Zab. Call it after [`Self::note_loss`], and before the first input.
-    pub(crate) fn note_restore(&mut self, record: crate::zab::RestoreRecord, now: Now) {
-        self.common.zab.note_restore(record, now.wall_ms, now.monotonic_ms, &mut self.common.outputs);
-    }
-
-    /// Tells Zab that this member last served without other voters. Call it before the first input.
-    pub(crate) fn note_ran_alone(&mut self) {
-        self.common.zab.note_ran_alone();
     }
 
     /// The global sessions, which are replicated to every server.

@@ -210,21 +210,12 @@ fn new_node(
     let server_id_byte = if member.is_some() { server_id(settings).0 as u8 } else { STANDALONE_SERVER_ID };
     let replica_settings = settings::replica(settings, server_id_byte, seed);
     let mut replica = match member {
-        Some((member, findings)) => {
-            let overridden = join::overridden(data.fs.as_ref(), &data.directories, settings, &member);
-            let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), member);
-            let mut replica = Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now());
-            replica.note_findings(&findings, clock.now());
-            if records.ran_alone.is_some() {
-                replica.note_ran_alone();
-            }
-            if let Some(record) = records.loss {
-                replica.note_loss(record);
-            }
-            if let Some(record) = records.restore {
-                replica.note_restore(record, clock.now());
-            }
-            replica
+        Some((recovered, findings)) => {
+            let overridden = join::overridden(data.fs.as_ref(), &data.directories, settings, &recovered);
+            let Records { loss, restore, ran_alone } = records;
+            let durable = zab::DurableState { recovered, findings, has_data: None, loss, restore, ran_alone: ran_alone.is_some() };
+            let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), durable);
+            Replica::from_durable(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now())
         }
         None => Replica::standalone_after_loss(replica_settings, Arc::clone(&shared), &sessions, records.loss, clock.now()),
     };

@@ -1,7 +1,7 @@
 //! ZooKeeper's variant of the Zab atomic broadcast protocol, also called the ordering core. It is a pure state machine over opaque txns,
 //! and must use no clock, random source, file or socket, so that simulations run the same code as the server.
 //!
-//! Each server has one [`Zab`]. Call [`Zab::start`] with the state read from disk, then [`Zab::handle`] for each input, and
+//! Each server has one [`Zab`]. Call [`Zab::new`] with the state read from disk, then [`Zab::handle`] for each input, and
 //! [`Zab::propose`] for each txn on a serving leader. Execute the outputs of each call in order before the next call. [`Zab::wake_ms`] says
 //! when [`Input::Tick`] is due next. A standalone server runs the same code, as a leader with a quorum of one.
 //!
@@ -71,4 +71,4 @@ pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notificatio
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use wire::pulse::Pulse;
 pub use wire::signal::{Signal, SignalKind};
-pub use zab::Zab;
+pub use zab::{DurableState, Zab};

@@ -211,7 +211,7 @@ pub enum StorageOp {
     KeepFiles(Option<Doubt>),
     /// Record durably, for the next startup, whether this server's history has diverged from the ensemble's. No input answers this.
     StoreDiverged(bool),
-    /// Durably replace or remove the record of possible data loss, which startup passes to `Zab::note_loss`. Also store
+    /// Durably replace or remove the record of possible data loss, which startup passes to `Zab::new`. Also store
     /// `Zab::restore_record`, if there is one. No input answers this.
     StoreLoss(Option<Zxid>),
 }

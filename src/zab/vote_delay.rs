@@ -104,7 +104,7 @@ impl VoteDelay {
 mod tests {
     use super::*;
     use crate::ids::Epoch;
-    use crate::zab::{Input, NetworkOp, Output, Recovered, StartFindings, Zab, fixture};
+    use crate::zab::{DurableState, Input, NetworkOp, Output, Recovered, StartFindings, Zab, fixture};
 
     #[test]
     fn a_server_whose_tree_contradicts_its_log_lets_the_others_vote_first() {
@@ -112,8 +112,8 @@ mod tests {
         let delay_ms = settings.timing.sync_limit_ms().min(4000);
         let recovered = Recovered { accepted_epoch: Some(Epoch(1)), current_epoch: Some(Epoch(1)), ..Recovered::default() };
         let mut outputs = Vec::new();
-        let mut zab = Zab::start(settings, recovered, 0, &mut outputs);
-        zab.note_findings(&StartFindings { is_tree_suspect: true, ..StartFindings::default() }, 0, &mut outputs);
+        let findings = StartFindings { is_tree_suspect: true, ..StartFindings::default() };
+        let mut zab = Zab::new(settings, DurableState { findings, ..DurableState::new(recovered) }, 0, 0, &mut outputs);
         let has_voted = [delay_ms - 1, delay_ms].map(|now_ms| {
             zab.handle(Input::Tick, now_ms, &mut outputs);
             outputs.iter().any(|output| matches!(output, Output::Network(NetworkOp::Notify { .. })))

@@ -11,6 +11,8 @@
 mod health;
 #[path = "eligibility/records.rs"]
 mod records;
+#[path = "released.rs"]
+mod released;
 #[path = "views.rs"]
 mod views;
 
@@ -18,8 +20,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+pub use self::records::DurableState;
 use super::ceilings::Ceiling;
-use super::core::{Core, Recovered, Settings};
+use super::core::Core;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
 use super::eligibility::{Difference, Doubt, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
@@ -58,7 +61,7 @@ enum ZabRole {
     Stopped,
 }
 
-/// The Zab state machine of one server. Call [`Zab::start`], then [`Zab::handle`] for each input, and execute the outputs in order.
+/// The Zab state machine of one server. Call [`Zab::new`], then [`Zab::handle`] for each input, and execute the outputs in order.
 #[derive(Debug)]
 pub struct Zab {
     core: Core,
@@ -70,24 +73,6 @@ pub struct Zab {
 }
 
 impl Zab {
-    /// Starts a server with the durable state that recovery found. A standalone one leads when this returns; any other looks for a leader.
-    #[must_use]
-    pub fn start(settings: Settings, recovered: Recovered, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
-        let core = Core::new(settings, recovered, outputs);
-        let role = ZabRole::Pausing { since_ms: now_ms, designated: None };
-        let mut zab = Self { role, core, missed: BTreeMap::new(), has_left_early: false };
-        if zab.core.is_standalone {
-            let leader = Leader::standalone(&zab.core, now_ms);
-            zab.core.state = ServerState::Leading;
-            zab.core.committed = zab.core.history.last();
-            zab.role = ZabRole::Leading(Box::new(leader));
-        } else {
-            outputs.push(Output::Role(RoleChange::Looking { reason: Reason::Started }));
-            zab.advance(now_ms, outputs);
-        }
-        zab
-    }
-
     /// Handles one input. `now_ms` is a monotonic clock that never goes back.
     ///
     /// # Panics
@@ -327,7 +312,7 @@ impl Zab {
         self.core.history.replace(zxid);
         self.core.persisted = zxid;
         self.core.accepted_epoch = self.core.accepted_epoch.max(accepted);
-        self.note_loss(zxid);
+        self.core.note_loss(zxid);
     }
 
     #[cold]

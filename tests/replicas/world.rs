@@ -433,9 +433,10 @@ impl World {
             seed: self.random.next(),
         };
         self.say(|| format!("{node} starts at {}", recovered.last_zxid));
-        let mut replica = Replica::member(settings, (ensemble, recovered), Arc::clone(&shared), &sessions, self.clock());
-        replica.note_findings(&zab::StartFindings { has_diverged: disk.has_diverged, ..Default::default() }, self.clock());
-        disk.loss.into_iter().for_each(|record| replica.note_loss(record));
+        let mut durable = zab::DurableState::new(recovered);
+        durable.findings.has_diverged = disk.has_diverged;
+        durable.loss = disk.loss;
+        let mut replica = Replica::from_durable(settings, (ensemble, durable), Arc::clone(&shared), &sessions, self.clock());
         if node > 0 {
             replica.close_sessions_one_by_one();
         }

@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, ConfigurationChange, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output, Packet, RoleChange,
-    ServerState, SessionPacketKind, Settings, StorageOp, Timing, Zab, answer_ping,
+    Configuration, ConfigurationChange, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output, Packet,
+    RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, Timing, Zab, answer_ping,
 };
 
 use crate::checkers::Checkers;
@@ -384,13 +384,14 @@ impl World {
         self.say(|| format!("{node} starts with {:?}, {} txns", recovered, state.len()));
         let mut outputs = Vec::new();
         let now_ms = self.nodes[node].local(self.now);
-        let mut zab = Zab::start(settings, recovered, now_ms, &mut outputs);
-        zab.note_findings(&findings, now_ms, &mut outputs);
-        self.nodes[node].disk.loss.into_iter().for_each(|record| zab.note_loss(record));
-        self.nodes[node].disk.restore_record().into_iter().for_each(|record| zab.note_restore(record, self.now, now_ms, &mut outputs));
-        if self.nodes[node].disk.ran_alone {
-            zab.note_ran_alone();
-        }
+        let disk = &self.nodes[node].disk;
+        let mut durable = DurableState::new(recovered);
+        durable.findings = findings;
+        durable.has_data = Some(self.checkers.has_data(&state));
+        durable.loss = disk.loss;
+        durable.restore = disk.restore_record();
+        durable.ran_alone = disk.ran_alone;
+        let zab = Zab::new(settings, durable, self.now, now_ms, &mut outputs);
         let old = &mut self.nodes[node];
         let (disk, file, keeps_file) = (std::mem::take(&mut old.disk), old.file.take(), old.keeps_file);
         let tree = trees::Tree::of(&disk);

@@ -13,6 +13,11 @@ fn digest_of(tree: &DataTree) -> Option<TreeDigest> {
     tree.digest_enabled().then(|| TreeDigest { zxid: tree.last_zxid(), value: tree.digest() })
 }
 
+pub(in crate::replica) fn has_client_data(tree: &DataTree) -> bool {
+    // The root's stat still shows that a znode was created, even after that znode is deleted.
+    tree.get("/").is_none_or(|root| root.stat_fields().has_changed())
+}
+
 impl Common {
     /// Tells Zab the digest of a newly loaded tree, and whether clients have ever changed that tree.
     pub(in crate::replica) fn note_loaded(&mut self, tree: &DataTree) {
@@ -24,8 +29,7 @@ impl Common {
     pub(in crate::replica) fn note_applied(&mut self, tree: &DataTree) {
         self.zab.applied(digest_of(tree));
         if !self.has_data {
-            // The root's stat still shows that a znode was created, even after that znode is deleted.
-            self.has_data = tree.get("/").is_none_or(|root| root.stat_fields().has_changed());
+            self.has_data = has_client_data(tree);
             self.zab.note_data(self.has_data);
         }
     }

@@ -2,7 +2,7 @@
 //! by session and cxid, so a session may resume here only after the writes from its previous connection have been applied.
 
 pub(super) mod check_proposal;
-mod digest_check;
+pub(super) mod digest_check;
 pub(super) mod relay;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -238,12 +238,8 @@ impl Recovery<'_> {
             let records = Records { loss: files.start_standalone()?, ..Records::default() };
             return Ok(RecoveredData { database, store, member: None, findings: StartFindings::default(), records, seed });
         }
-        let mut member = join::recovered(fs.as_ref(), directories, &mut database, emptiness)?;
+        let member = join::recovered(fs.as_ref(), directories, &mut database, emptiness)?;
         let records = files.start_member(join::is_only_voter(settings))?;
-        if let Some(record) = records.loss.filter(|_| join::is_only_voter(settings)) {
-            // A sole voter chooses its epoch as soon as Zab starts, before Zab is given the record.
-            member.accepted_epoch = member.accepted_epoch.map(|accepted| accepted.max(record.epoch()));
-        }
         let findings = StartFindings {
             is_tree_suspect: database.differs_at.is_some(),
             origin: database::origin(fs.as_ref(), directories.log_dir(), database_settings),

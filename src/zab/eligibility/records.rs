@@ -1,55 +1,98 @@
-//! Passes the stored records about a server's data to the state machine at startup, and tells the driver what has become of them.
+//! Starts the state machine from the stored records about a server's data, and tells the driver what has become of them.
 //!
 //! A server must not send its first vote before it knows these records, because each of them can withdraw the right to vote.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Zab, ZabRole};
 use crate::ids::{ServerId, Zxid};
+use crate::zab::core::{Core, Recovered, Settings};
 use crate::zab::eligibility::{RestoreRecord, StartFindings};
-use crate::zab::output::{NetworkOp, Output};
+use crate::zab::leader::Leader;
+use crate::zab::output::{Output, Reason, RoleChange};
 use crate::zab::vote_delay::DelayReason;
+use crate::zab::wire::notification::ServerState;
+
+/// Everything that a server has read from its data directory at startup.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DurableState {
+    /// The epochs and the history.
+    pub recovered: Recovered,
+    /// The condition of the data files.
+    pub findings: StartFindings,
+    /// Whether clients have ever changed the tree, or `None` if that is unknown.
+    pub has_data: Option<bool>,
+    /// The record of possible data loss.
+    pub loss: Option<Zxid>,
+    /// The record of a restore.
+    pub restore: Option<RestoreRecord>,
+    /// Whether this server last served as a standalone server or as the only voter.
+    pub ran_alone: bool,
+}
+
+impl DurableState {
+    /// The state of a data directory that has no findings and no records.
+    #[must_use]
+    pub fn new(recovered: Recovered) -> Self {
+        Self { recovered, ..Self::default() }
+    }
+}
+
+impl Core {
+    pub(super) fn note_findings(&mut self, findings: &StartFindings, now_ms: i64) {
+        self.origin = findings.origin;
+        self.eligibility.note_findings(findings, now_ms);
+        if findings.is_tree_suspect {
+            self.digest_vote.suspect();
+        }
+    }
+
+    pub(super) fn note_loss(&mut self, record: Zxid) {
+        self.eligibility.loss_record = Some(record);
+        if self.pending_loss().is_some() {
+            self.epoch_floor = self.epoch_floor.max(record.epoch());
+        }
+    }
+}
 
 impl Zab {
-    /// Records what startup found in the data files, such as corruption. Call before the first input, with the outputs of [`Self::start`].
+    /// Starts a server from its complete durable state. A standalone one leads when this returns; any other looks for a leader. `wall_ms`
+    /// is the wall clock at the monotonic time `now_ms`.
     ///
     /// # Panics
-    /// If `findings` describes corrupt files, but the server was not started with `Recovered::is_damaged`.
-    pub fn note_findings(&mut self, findings: &StartFindings, now_ms: i64, outputs: &mut Vec<Output>) {
-        self.core.origin = findings.origin;
-        self.core.eligibility.note_findings(findings, now_ms);
-        if findings.is_tree_suspect {
-            self.core.digest_vote.suspect();
+    /// If the findings describe corrupt files, but `Recovered::is_damaged` is not set.
+    #[must_use]
+    pub fn new(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
+        let DurableState { recovered, findings, has_data, loss, restore, ran_alone } = durable;
+        let mut core = Core::new(settings, recovered, outputs);
+        core.note_findings(&findings, now_ms);
+        core.eligibility.ran_alone = ran_alone;
+        if let Some(has_data) = has_data {
+            core.eligibility.note_data(has_data);
         }
-        if findings.is_tree_suspect || findings.has_diverged || findings.copy.is_some() {
-            self.withdraw_first_vote(now_ms, outputs);
+        if let Some(record) = loss {
+            core.note_loss(record);
         }
-        if findings.is_tree_suspect && matches!(self.role, ZabRole::Pausing { .. }) {
-            self.core.delay_vote(DelayReason::SuspectTree, now_ms);
-        }
-    }
-
-    /// Withdraws the vote that [`Self::start`] has queued. The election begins again with the first input.
-    fn withdraw_first_vote(&mut self, now_ms: i64, outputs: &mut Vec<Output>) {
-        if self.is_looking() {
-            outputs.retain(|output| !matches!(output, Output::Network(NetworkOp::Notify { .. }) | Output::Failover(_)));
-            self.role = ZabRole::Pausing { since_ms: now_ms, designated: None };
-        }
-    }
-
-    /// Takes over the stored record of possible data loss (`StorageOp::StoreLoss`). Call before the first input.
-    pub fn note_loss(&mut self, record: Zxid) {
-        self.core.eligibility.loss_record = Some(record);
-        if !self.has_pending_loss() {
-            return;
-        }
-        self.core.epoch_floor = self.core.epoch_floor.max(record.epoch());
-        if let ZabRole::Leading(leader) = &mut self.role
-            && self.core.is_standalone
-        {
-            leader.epoch = record.epoch();
-            leader.last_proposed = record;
-        }
+        let role = if core.is_standalone {
+            core.state = ServerState::Leading;
+            core.committed = core.history.last();
+            ZabRole::Leading(Box::new(Leader::standalone(&core, now_ms)))
+        } else {
+            if let Some(record) = restore {
+                core.eligibility.note_restore(record, wall_ms - now_ms);
+                core.eligibility.review_restore(core.history.last(), core.current_epoch);
+            }
+            // The delay lets the other voters choose a leader first, so a sole voter needs none.
+            if findings.is_tree_suspect && core.membership.participants() != [core.own].into() {
+                core.delay_vote(DelayReason::SuspectTree, now_ms);
+            }
+            outputs.push(Output::Role(RoleChange::Looking { reason: Reason::Started }));
+            ZabRole::Pausing { since_ms: now_ms, designated: None }
+        };
+        let mut zab = Self { role, core, missed: BTreeMap::new(), has_left_early: false };
+        zab.advance(now_ms, outputs);
+        zab
     }
 
     /// Whether acknowledged txns may have been lost after the last logged txn.
@@ -68,19 +111,6 @@ impl Zab {
         (has_leader && !is_restore && self.core.pending_loss() > Some(last)).then_some(last)
     }
 
-    /// Takes over the stored record of a restore. Call after [`Self::note_loss`] and before the first input, with the outputs of
-    /// [`Self::start`]. `wall_ms` is the wall clock at the monotonic time `now_ms`.
-    pub fn note_restore(&mut self, record: RestoreRecord, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) {
-        self.core.eligibility.note_restore(record, wall_ms - now_ms);
-        self.withdraw_first_vote(now_ms, outputs);
-        if !matches!(self.role, ZabRole::Leading(_)) {
-            self.core.eligibility.review_restore(self.core.history.last(), self.core.current_epoch);
-        } else if self.core.unused_restore().is_some() {
-            // A sole voter has already elected itself.
-            self.core.settle_restore(true, now_ms, outputs);
-        }
-    }
-
     /// The record of this member's restore, which the driver must store when it executes `StorageOp::StoreLoss`.
     #[must_use]
     pub fn restore_record(&self) -> Option<RestoreRecord> {
@@ -91,11 +121,6 @@ impl Zab {
     #[must_use]
     pub fn has_pending_restore(&self) -> bool {
         self.core.eligibility.is_pending()
-    }
-
-    /// Records that this server last served as a standalone server or as the only voter. Call before the first input.
-    pub fn note_ran_alone(&mut self) {
-        self.core.eligibility.ran_alone = true;
     }
 
     /// Whether clients may have changed this server's tree.

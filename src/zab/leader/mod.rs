@@ -117,7 +117,8 @@ pub(super) struct Leader {
 
 impl Leader {
     pub(super) fn standalone(core: &Core, now_ms: i64) -> Self {
-        let last = core.history.last();
+        // After possible data loss, the next txn follows the loss record.
+        let last = core.pending_loss().unwrap_or(core.history.last());
         Self { phase: LeaderPhase::Broadcasting, epoch: last.epoch(), last_proposed: last, ..Self::new(core, now_ms) }
     }
 
