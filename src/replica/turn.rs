@@ -168,7 +168,7 @@ impl Replica {
         let mut outputs = std::mem::replace(&mut self.common.outputs, std::mem::take(&mut self.spare));
         for output in outputs.drain(..) {
             match output {
-                Output::Storage(op) => effects.storage(op),
+                Output::Storage(op) => self.common.zab.disk_ops(op).for_each(|op| effects.disk(op)),
                 Output::Network(op) => effects.network(op),
                 Output::Learner(op) => effects.learner(op),
                 Output::Failover(op) => effects.failover(op),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::ceilings::Ceilings;
 use super::election::ElectionContext;
-use super::eligibility::{DigestVote, Doubt, UNINITIALIZED, VoteEligibility};
+use super::eligibility::{DigestVote, DoubtCause, UNINITIALIZED, VoteEligibility};
 use super::health::Health;
 use super::history::History;
 use super::input::{Input, LinkId};
@@ -184,7 +184,7 @@ impl Core {
         };
         core.recall_proposed(outputs);
         // Corrupt epoch files are not rewritten, because the next startup would then miss the corruption.
-        if !core.is_standalone && core.eligibility.doubt() != Some(Doubt::Damaged) {
+        if !core.is_standalone && core.eligibility.doubt() != Some(DoubtCause::Damaged) {
             let current = core.current_epoch.max(last_zxid.epoch());
             let accepted = core.accepted_epoch.max(current);
             if accepted_epoch != Some(accepted) {

@@ -8,6 +8,7 @@
 //! Duties of the driver, the code that calls this module:
 //!
 //! * [`Output`] groups the effects by the part that carries them out, and says which input answers each.
+//! * [`Zab::disk_ops`] turns each `Output::Storage` into operations that carry the values to store.
 //! * The applied state is changed by `Deliver`, `Truncate` and `InstallSnapshot` only. A snapshot for the disk may be taken of what is
 //!   applied while [`Zab::is_serving`]: only then is it committed.
 //! * Clients are served from `RoleChange::Serving` until `RoleChange::Looking`. A leader admits a client only after a quorum has
@@ -22,6 +23,7 @@
 
 mod ceilings;
 mod core;
+mod disk_op;
 mod election;
 mod eligibility;
 #[cfg(test)]
@@ -45,8 +47,9 @@ mod zab;
 
 pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
-pub(crate) use eligibility::data_loss;
+pub use disk_op::{AdoptedEpoch, Discarded, DiskOp, KeepReason};
 pub use eligibility::{Difference, Doubt, Holding, Objection, ReadableCopy, RestoreRecord, Stake, StartFindings, TreeDigest, Waiting};
+pub(crate) use eligibility::{DoubtCause, data_loss};
 pub use health::placement::Placement;
 pub use health::report::{Ailment, HealthReport, MemberHealth};
 pub use health::{MoveCause, Vitals};

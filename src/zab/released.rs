@@ -73,3 +73,48 @@ impl Zab {
         self.core.eligibility.ran_alone = true;
     }
 }
+
+#[cfg(test)]
+#[allow(deprecated)]
+mod tests {
+    use super::*;
+    use crate::ids::Epoch;
+    use crate::zab::{Input, TreeDigest, fixture};
+
+    /// The zxids of all votes from the start until the first tick.
+    fn voted(mut zab: Zab, mut outputs: Vec<Output>) -> Vec<Zxid> {
+        zab.handle(Input::Tick, 0, &mut outputs);
+        let vote = |output: &Output| match output {
+            Output::Network(NetworkOp::Notify { notification, .. }) => Some(notification.vote.zxid),
+            _ => None,
+        };
+        outputs.iter().filter_map(vote).collect()
+    }
+
+    #[test]
+    fn neither_way_to_start_sends_a_vote_that_a_record_forbids() {
+        let last = Zxid::new(Epoch(1), 4);
+        let recovered =
+            Recovered { accepted_epoch: Some(Epoch(1)), current_epoch: Some(Epoch(1)), last_zxid: last, ..Recovered::default() };
+        let intact = DurableState::new(recovered);
+        let restore = Some(RestoreRecord::new(TreeDigest { zxid: last, value: 7 }, Epoch(1), 0));
+        let with = |findings| DurableState { findings, ..intact.clone() };
+        for (durable, expected) in [
+            (intact.clone(), vec![last; 2]),
+            (DurableState { loss: Some(last), restore, ..intact.clone() }, vec![Zxid(-1); 2]),
+            (with(StartFindings { has_diverged: true, ..StartFindings::default() }), vec![Zxid(-1); 2]),
+            (with(StartFindings { is_tree_suspect: true, ..StartFindings::default() }), vec![]),
+        ] {
+            let mut outputs = Vec::new();
+            let zab = Zab::new(fixture::settings(1), durable.clone(), 0, 0, &mut outputs);
+            assert_eq!(voted(zab, outputs), expected, "{durable:?}");
+
+            let mut outputs = Vec::new();
+            let mut zab = Zab::start(fixture::settings(1), durable.recovered.clone(), 0, &mut outputs);
+            zab.note_findings(&durable.findings, 0, &mut outputs);
+            durable.loss.into_iter().for_each(|record| zab.note_loss(record));
+            durable.restore.into_iter().for_each(|record| zab.note_restore(record, 0, 0, &mut outputs));
+            assert_eq!(voted(zab, outputs), expected, "{durable:?}");
+        }
+    }
+}

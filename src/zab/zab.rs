@@ -25,7 +25,7 @@ use super::ceilings::Ceiling;
 use super::core::Core;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
-use super::eligibility::{Difference, Doubt, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
+use super::eligibility::{Difference, DoubtCause, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
 use super::health::MoveCause;
 use super::input::{Input, LinkId, SyncId};
 use super::leader::lease::UNLIMITED;
@@ -350,11 +350,16 @@ impl Zab {
         self.core.eligibility.accepted_copy().filter(|_| self.core.is_quiet())
     }
 
+    /// Why this server cannot rely on its data. `None` if the data is intact.
+    pub(crate) fn doubt_cause(&self) -> Option<DoubtCause> {
+        self.core.eligibility.doubt().or(self.core.digest_vote.is_open().then_some(DoubtCause::Differs))
+    }
+
     /// Why this server cannot rely on its data, and which voters it waits for. `None` if the data is intact.
     #[must_use]
     pub fn waiting(&self) -> Option<Waiting> {
-        let Core { own, membership, unreachable, eligibility, digest_vote, .. } = &self.core;
-        let doubt = eligibility.doubt().or(digest_vote.is_open().then_some(Doubt::Differs))?;
+        let Core { own, membership, unreachable, .. } = &self.core;
+        let doubt = self.doubt_cause()?.released();
         let awaited = match &self.role {
             ZabRole::Looking(election) if membership.is_participant(*own) => election.missing_voters(*own, membership, unreachable),
             _ => Vec::new(),

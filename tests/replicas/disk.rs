@@ -27,6 +27,8 @@ pub enum Write {
     Truncate(Zxid),
     /// Installs a leader's snapshot at this zxid.
     Install(Zxid, Snapshot),
+    Loss(Option<Zxid>),
+    Diverged(bool),
 }
 
 #[derive(Default)]
@@ -140,6 +142,15 @@ impl Disk {
             Write::CurrentEpoch(epoch) => {
                 self.current_epoch = Some(epoch);
                 (Input::CurrentEpochStored(epoch), None)
+            }
+            // Zab expects no answer to these two writes, and an extra tick is harmless.
+            Write::Loss(record) => {
+                self.loss = record;
+                (Input::Tick, None)
+            }
+            Write::Diverged(has_diverged) => {
+                self.has_diverged = has_diverged;
+                (Input::Tick, None)
             }
             Write::Truncate(to) if !self.can_end_at(to) => (Input::TruncationRefused(to), (applied > to).then(|| self.state_to(applied))),
             Write::Truncate(to) => {

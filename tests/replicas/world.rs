@@ -13,8 +13,8 @@ use paddock::tree::apply::Applied;
 use paddock::tree::data_tree::DataTree;
 use paddock::tree::watch::{EventType, Watcher};
 use paddock::zab::{
-    self, ConfigurationChange, FailoverOp, HistoryLimits, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet,
-    RoleChange, ServerState, Settings, StorageOp, Timing,
+    self, ConfigurationChange, DiskOp, FailoverOp, HistoryLimits, KeepReason, LearnerOp, LinkId, Membership, NetworkOp, Notification,
+    Output, Packet, RoleChange, ServerState, Settings, StorageOp, Timing,
 };
 
 use crate::connections::{Act, Behind, Connection, Sent, look};
@@ -96,6 +96,7 @@ pub enum Event {
 /// The effects of a turn.
 #[derive(Default)]
 struct Turn {
+    disk_ops: Vec<DiskOp>,
     outputs: Vec<Output>,
     acts: Vec<Act>,
     behind: Behind,
@@ -125,8 +126,11 @@ fn answer(applied: &Applied<'_>) -> Answer {
 }
 
 impl Effects for Turn {
-    fn storage(&mut self, op: StorageOp) {
-        self.outputs.push(Output::Storage(op));
+    fn storage(&mut self, _op: StorageOp) {
+        unreachable!("`disk` receives every disk operation");
+    }
+    fn disk(&mut self, op: DiskOp) {
+        self.disk_ops.push(op);
     }
     fn network(&mut self, op: NetworkOp) {
         self.outputs.push(Output::Network(op));
@@ -549,6 +553,9 @@ impl World {
         replica.handle(now, inputs, &mut turn);
         self.nodes[node].behind = turn.behind;
         self.close_causes.extend(turn.close_causes);
+        for op in turn.disk_ops {
+            self.queue_for_disk(node, op);
+        }
         for output in turn.outputs {
             self.carry_out(node, output);
         }
@@ -608,19 +615,28 @@ impl World {
         self.at(at, Event::Input { node, run, input: Input::Zab(input) });
     }
 
+    fn queue_for_disk(&mut self, node: usize, op: DiskOp) {
+        let write = match op {
+            DiskOp::Append { zxid, payload } => Write::Append(zxid, payload),
+            DiskOp::StoreAcceptedEpoch(epoch) => Write::AcceptedEpoch(epoch),
+            DiskOp::StoreCurrentEpoch(adopted) => Write::CurrentEpoch(adopted.epoch),
+            DiskOp::Truncate(to) => Write::Truncate(to),
+            DiskOp::InstallSnapshot(zxid) => {
+                let (_, snapshot) = self.nodes[node].received.take().expect("a received snapshot is installed");
+                Write::Install(zxid, snapshot)
+            }
+            DiskOp::KeepFiles { reason, .. } => {
+                return assert!(self.has_harm || reason == KeepReason::Unconfirmed, "no server doubts its data");
+            }
+            DiskOp::StoreLoss(record) => Write::Loss(record),
+            DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),
+            op => panic!("{op:?} is not simulated"),
+        };
+        self.write(node, write);
+    }
+
     fn carry_out(&mut self, node: usize, output: Output) {
         match output {
-            Output::Storage(StorageOp::Append { zxid, payload }) => self.write(node, Write::Append(zxid, payload)),
-            Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => self.write(node, Write::AcceptedEpoch(epoch)),
-            Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.write(node, Write::CurrentEpoch(epoch)),
-            Output::Storage(StorageOp::Truncate(to)) => self.write(node, Write::Truncate(to)),
-            Output::Storage(StorageOp::InstallSnapshot(zxid)) => {
-                let (_, snapshot) = self.nodes[node].received.take().expect("a received snapshot is installed");
-                self.write(node, Write::Install(zxid, snapshot));
-            }
-            Output::Storage(StorageOp::KeepFiles(doubt)) => assert!(self.has_harm || doubt.is_none(), "no server doubts its data"),
-            Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].disk.loss = record,
-            Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.nodes[node].disk.has_diverged = has_diverged,
             Output::Failover(FailoverOp::Signal { to, signal }) if !self.cut.contains(&(node, to.0 as usize - 1)) => {
                 self.zab_later(to.0 as usize - 1, zab::Input::Signal { from: ServerId(node as i64 + 1), signal });
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{Configuration, Doubt, HistorySlice, Input, ReadableCopy, Recovered, RestoreRecord, TreeDigest, follows};
+use paddock::zab::{Configuration, HistorySlice, Input, KeepReason, ReadableCopy, Recovered, RestoreRecord, TreeDigest, follows};
 
 use crate::random::Random;
 
@@ -38,6 +38,8 @@ pub enum Write {
     /// Writes the configuration file.
     File(Configuration),
     Diverged(bool),
+    Loss(Option<Zxid>),
+    Restore(RestoreRecord),
 }
 
 /// An atomic step of a write. A crash can occur between any two steps.
@@ -55,6 +57,8 @@ enum Step {
     RemoveEverythingElse,
     FinishInstall,
     Diverged(bool),
+    Loss(Option<Zxid>),
+    Restore(RestoreRecord),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -87,7 +91,7 @@ pub struct Disk {
     /// Whether the next snapshot installation keeps the old files.
     keeps_files: bool,
     /// The reason given with each request to keep the old files.
-    pub kept: Vec<Option<Doubt>>,
+    pub kept: Vec<KeepReason>,
     /// The epoch in which its server was the only voter.
     pub sole_in: Option<Epoch>,
     pub has_diverged: bool,
@@ -127,9 +131,9 @@ impl Disk {
         self.queue.push_back(write);
     }
 
-    pub fn keep_files(&mut self, doubt: Option<Doubt>) {
+    pub fn keep_files(&mut self, reason: KeepReason) {
         self.keeps_files = true;
-        self.kept.push(doubt);
+        self.kept.push(reason);
     }
 
     /// Sets both epochs close to the maximum.
@@ -284,6 +288,14 @@ impl Disk {
                 self.busy.push(Step::Diverged(has_diverged));
                 self.busy_inputs.push(Input::Tick);
             }
+            Write::Loss(record) => {
+                self.busy.push(Step::Loss(record));
+                self.busy_inputs.push(Input::Tick);
+            }
+            Write::Restore(record) => {
+                self.busy.push(Step::Restore(record));
+                self.busy_inputs.push(Input::Tick);
+            }
             Write::File(configuration) => {
                 self.busy.push(Step::File(configuration));
                 self.busy_inputs.push(Input::Tick);
@@ -311,6 +323,8 @@ impl Disk {
             Step::RemoveSnapshotsAbove(to) => self.snapshots.retain(|zxid, _| *zxid <= to),
             Step::CutLog(to) => self.log.retain(|(zxid, _)| *zxid <= to),
             Step::Diverged(has_diverged) => self.has_diverged = has_diverged,
+            Step::Loss(record) => self.loss = record,
+            Step::Restore(record) => self.restore = Some(record),
             Step::File(configuration) => self.file = Some(configuration),
             Step::AddSnapshot(zxid, state) => drop(self.snapshots.insert(zxid, state)),
             Step::BeginInstall(zxid, state) => self.installing = Some((zxid, state)),

@@ -1,7 +1,7 @@
 //! Scripted disk fault scenarios that random runs reach too rarely, or that exceed the faults that Paddock guarantees to survive.
 
 use paddock::ids::Epoch;
-use paddock::zab::{HistoryLimits, Holding, Notification, ServerState, Signal, SignalKind, Timing, Vote, Waiting};
+use paddock::zab::{HistoryLimits, Holding, KeepReason, Notification, ServerState, Signal, SignalKind, Timing, Vote, Waiting};
 
 use super::*;
 
@@ -322,7 +322,7 @@ fn quarantined_files_are_marked_if_they_may_be_the_only_copy() {
         world.serve(&[0, 2]);
         world.nodes[1].disk.hide(2);
         world.serve(&[1]);
-        assert_eq!(world.nodes[1].disk.kept, [Some(Doubt::Damaged)], "the leader has its last txn");
+        assert_eq!(world.nodes[1].disk.kept, [KeepReason::Superseded], "the leader has its last txn");
         let older = [0, 2].map(|node| world.nodes[node].disk.clone());
         world.stop_all_after(500);
         [world.nodes[0].disk, world.nodes[2].disk] = older;
@@ -331,7 +331,7 @@ fn quarantined_files_are_marked_if_they_may_be_the_only_copy() {
         world.serve(&[0, 2]);
         world.nodes[1].disk.is_damaged = true;
         world.serve(&[1]);
-        assert_eq!(world.nodes[1].disk.kept[1..], [Some(Doubt::Lost)], "the leader lacks it");
+        assert_eq!(world.nodes[1].disk.kept[1..], [KeepReason::Damaged], "the leader lacks it");
     });
 }
 
@@ -467,7 +467,7 @@ fn a_running_server_quarantines_rolled_back_writes_permanently() {
             world.pass(300);
             crate::faults::heal(world);
             world.expect_equal_trees();
-            assert_eq!(world.nodes[2].disk.kept, [Some(Doubt::OtherHistory)]);
+            assert_eq!(world.nodes[2].disk.kept, [KeepReason::OtherHistory]);
         });
     }
 }
@@ -494,7 +494,7 @@ fn two_survivors_do_not_overturn_a_rollback() {
 
 #[test]
 fn a_routine_snapshot_keeps_the_files_only_if_the_leader_cannot_confirm_their_end() {
-    for (is_confirmed, kept) in [(true, vec![]), (false, vec![None])] {
+    for (is_confirmed, kept) in [(true, vec![]), (false, vec![KeepReason::Unconfirmed])] {
         play(3, |world| {
             world.forces_snapshot = true;
             world.reads_disk = false;
@@ -553,7 +553,7 @@ fn a_tied_digest_vote_waits_for_the_third_member() {
             world.pass(3000);
             assert!(world.is_serving() && world.has_one_tree(), "{}", world.describe());
             assert_eq!(world.nodes[0].tree.wrong_by, wrong_by);
-            assert_eq!(world.nodes[if wrong_by == 0 { leader } else { other }].disk.kept, [Some(Doubt::Differs)]);
+            assert_eq!(world.nodes[if wrong_by == 0 { leader } else { other }].disk.kept, [KeepReason::Differs]);
         });
     }
 }
@@ -639,7 +639,7 @@ fn discarded_writes_are_quarantined_permanently_after_many_new_writes() {
         world.pass(1000);
         world.nodes[2].disk.kept.clear();
         world.serve(&[2]);
-        assert_eq!(world.nodes[2].disk.kept, [Some(Doubt::OtherHistory)]);
+        assert_eq!(world.nodes[2].disk.kept, [KeepReason::OtherHistory]);
     });
 }
 
@@ -732,7 +732,7 @@ fn a_truncated_voter_causes_a_recovery_only_if_the_quorum_needs_it() {
             }
             world.serve(&[0, 1, 2]);
             assert_eq!(world.nodes[1].disk.loss.is_some(), is_needed);
-            assert_eq!(world.nodes[2].disk.kept.contains(&Some(Doubt::OtherHistory)), is_needed);
+            assert_eq!(world.nodes[2].disk.kept.contains(&KeepReason::OtherHistory), is_needed);
         });
     }
 }

@@ -3,7 +3,7 @@
 //! The outcome must depend only on the disks: a quorum's identical restore wins, and otherwise the intact voters do.
 
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{Doubt, Input};
+use paddock::zab::{Input, KeepReason};
 
 use super::{Event, World};
 use crate::disk::{Disk, State};
@@ -99,7 +99,7 @@ impl World {
         let rolled_back = intact.iter().zip(&old_histories).filter(|(_, history)| has_lost(history)).map(|(node, _)| node);
         let replaced = all.iter().filter(|&&node| matches!(actions[node], Action::Restore(_)) && actions[node] != winner);
         for &node in rolled_back.chain(replaced) {
-            assert!(self.nodes[node].disk.kept.contains(&Some(Doubt::OtherHistory)), "server index {node} keeps its files");
+            assert!(self.nodes[node].disk.kept.contains(&KeepReason::OtherHistory), "server index {node} keeps its files");
         }
         if self.network.keeps_order && winner != Action::Keep && self.is_quorum(&winners) {
             let has_started = |&node: &usize| self.nodes[node].disk.restore.is_some_and(|record| record.started_ms.is_some());

@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, ConfigurationChange, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output, Packet,
-    RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, Timing, Zab, answer_ping,
+    Configuration, ConfigurationChange, DiskOp, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output,
+    Packet, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Zab, answer_ping,
 };
 
 use crate::checkers::Checkers;
@@ -494,21 +494,33 @@ impl World {
         }
     }
 
-    fn execute_one(&mut self, node: usize, output: Output) {
-        match output {
-            Output::Storage(StorageOp::Append { zxid, payload }) => self.nodes[node].disk.push(Write::Append(zxid, payload)),
-            Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => self.nodes[node].disk.push(Write::AcceptedEpoch(epoch)),
-            Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.nodes[node].disk.push(Write::CurrentEpoch(epoch)),
-            Output::Storage(StorageOp::Truncate(to)) => self.nodes[node].disk.push(Write::Truncate(to)),
-            Output::Storage(StorageOp::InstallSnapshot(zxid)) => {
+    fn queue_for_disk(&mut self, node: usize, op: DiskOp) {
+        let write = match op {
+            DiskOp::Append { zxid, payload } => Write::Append(zxid, payload),
+            DiskOp::StoreAcceptedEpoch(epoch) => Write::AcceptedEpoch(epoch),
+            DiskOp::StoreCurrentEpoch(adopted) => Write::CurrentEpoch(adopted.epoch),
+            DiskOp::Truncate(to) => Write::Truncate(to),
+            DiskOp::InstallSnapshot(zxid) => {
                 let state = self.nodes[node].received.take().expect("a received snapshot is installed");
                 self.nodes[node].disk.incoming_wrong_by = self.nodes[node].tree.received;
                 let is_refused = self.losses.as_mut().is_some_and(|random| random.chance(10));
-                self.nodes[node].disk.push(if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) });
+                if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) }
             }
-            Output::Storage(StorageOp::KeepFiles(doubt)) => self.nodes[node].disk.keep_files(doubt),
-            Output::Storage(StorageOp::StoreLoss(record)) => self.nodes[node].store_loss(record),
-            Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.nodes[node].disk.push(Write::Diverged(has_diverged)),
+            DiskOp::KeepFiles { reason, .. } => return self.nodes[node].disk.keep_files(reason),
+            DiskOp::StoreLoss(record) => Write::Loss(record),
+            DiskOp::StoreRestore(record) => Write::Restore(*record),
+            DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),
+            op => panic!("{op:?} is not simulated"),
+        };
+        self.nodes[node].disk.push(write);
+    }
+
+    fn execute_one(&mut self, node: usize, output: Output) {
+        match output {
+            Output::Storage(op) => {
+                let ops = self.nodes[node].zab.as_ref().expect("only a running server has outputs").disk_ops(op);
+                ops.for_each(|op| self.queue_for_disk(node, op));
+            }
             Output::Deliver { zxid, payload } => self.apply(node, zxid, id_of(&payload)),
             Output::LeaderDigest(digest) => self.compare_with_leader(node, digest),
             Output::Network(NetworkOp::Notify { to, notification }) => self.notify(node, to, notification),
@@ -946,11 +958,6 @@ impl Node {
             failover: failover::Failover::default(),
             tree: trees::Tree::default(),
         }
-    }
-
-    fn store_loss(&mut self, record: Option<Zxid>) {
-        self.disk.loss = record;
-        self.disk.restore = self.zab.as_ref().and_then(Zab::restore_record).or(self.disk.restore);
     }
 
     fn is_open(&self, to_observers: bool) -> bool {

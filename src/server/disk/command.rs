@@ -3,13 +3,13 @@
 use bytes::Bytes;
 
 use crate::ids::Zxid;
-use crate::zab::{ConfigurationChange, StorageOp};
+use crate::zab::{ConfigurationChange, DiskOp};
 
 /// The log thread executes commands in queue order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
     /// An operation on the log or the epoch files. Consecutive appends share one fsync.
-    Storage(StorageOp),
+    Storage(DiskOp),
     /// Rewrites the configuration files for a proposed or committed reconfiguration.
     Configuration(ConfigurationChange),
     /// Wakes the log thread, so that it checks for a pending restore and for requests from the scrub (the background integrity check).
@@ -18,13 +18,13 @@ pub(crate) enum Command {
 
 impl Command {
     pub(in crate::server) fn is_append(&self) -> bool {
-        matches!(self, Self::Storage(StorageOp::Append { .. }))
+        matches!(self, Self::Storage(DiskOp::Append { .. }))
     }
 
     /// The zxid and the serialized txn, if this command is an append.
     pub(in crate::server) fn appended(&self) -> Option<(Zxid, &Bytes)> {
         match self {
-            Self::Storage(StorageOp::Append { zxid, payload }) => Some((*zxid, payload)),
+            Self::Storage(DiskOp::Append { zxid, payload }) => Some((*zxid, payload)),
             _ => None,
         }
     }

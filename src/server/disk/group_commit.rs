@@ -53,10 +53,10 @@ mod tests {
     use super::*;
     use crate::ids::Zxid;
     use crate::server::testing::TestNode;
-    use crate::zab::StorageOp;
+    use crate::zab::DiskOp;
 
     fn queue(node: &Node, count: usize) {
-        node.queue_for_log(vec![Command::Storage(StorageOp::Append { zxid: Zxid(1), payload: Bytes::new() }); count], 0);
+        node.queue_for_log(vec![Command::Storage(DiskOp::Append { zxid: Zxid(1), payload: Bytes::new() }); count], 0);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
 use crate::database::{Journal, Landmarks, REPLAY_THREADS, Truncated, Written, read_ahead};
 use crate::findings::{self, Code};
-use crate::ids::{Epoch, Zxid};
+use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::ensemble::ConfigFiles;
@@ -30,7 +30,7 @@ use crate::storage::StorageError;
 use crate::storage::directory::WAITING_NAME;
 use crate::storage::kept_files::Keeping;
 use crate::storage::scrub::is_gone;
-use crate::zab::{self, ConfigurationChange, Doubt, StorageOp};
+use crate::zab::{self, AdoptedEpoch, ConfigurationChange, Discarded, DiskOp, KeepReason};
 
 /// Interval between the checks that no data file has been removed or replaced.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -140,27 +140,22 @@ impl LogThread {
     fn carry_out(&mut self, run: &[Command], since_ms: i64) -> Result<(), StorageError> {
         let Some(first) = run.first() else { return Ok(()) };
         match first {
-            Command::Storage(StorageOp::Append { .. }) => self.append(run, since_ms)?,
-            Command::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => {
+            Command::Storage(DiskOp::Append { .. }) => self.append(run, since_ms)?,
+            Command::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => {
                 self.write_epoch(|journal| journal.store_accepted_epoch(*epoch))?;
                 self.tell(zab::Input::AcceptedEpochStored(*epoch));
             }
-            Command::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.adopt_epoch(*epoch)?,
-            Command::Storage(StorageOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
-            Command::Storage(StorageOp::InstallSnapshot(zxid)) => {
+            Command::Storage(DiskOp::StoreCurrentEpoch(adopted)) => self.adopt_epoch(*adopted)?,
+            Command::Storage(DiskOp::Truncate(to)) => self.replace_history(|this| this.truncate(*to))?,
+            Command::Storage(DiskOp::InstallSnapshot(zxid)) => {
                 self.replace_history(|this| this.install(*zxid))?;
                 self.remove_waiting_note();
             }
-            Command::Storage(StorageOp::StoreLoss(record)) => {
-                self.write_epoch(|journal| journal.store_loss(*record))?;
-                if let Some(restore) = self.node.view_replica(|replica| replica.ordering().restore_record()) {
-                    self.write_epoch(|journal| journal.store_restore(&restore))?;
-                }
-            }
-            Command::Storage(StorageOp::KeepFiles(doubt)) => self.keep_files(*doubt),
-            Command::Storage(StorageOp::StoreDiverged(has_diverged)) => {
-                let own = self.node.view_replica(|replica| replica.ordering().own_id());
-                self.write_epoch(|journal| journal.store_diverged(own, *has_diverged))?;
+            Command::Storage(DiskOp::StoreLoss(record)) => self.write_epoch(|journal| journal.store_loss(*record))?,
+            Command::Storage(DiskOp::StoreRestore(record)) => self.write_epoch(|journal| journal.store_restore(record))?,
+            Command::Storage(DiskOp::KeepFiles { reason, discarded }) => self.keep_files(*reason, *discarded),
+            Command::Storage(DiskOp::StoreDiverged { own, has_diverged }) => {
+                self.write_epoch(|journal| journal.store_diverged(*own, *has_diverged))?;
             }
             Command::Configuration(ConfigurationChange::Proposed(next)) => {
                 self.journal.store_ran_alone(None)?;
@@ -172,15 +167,15 @@ impl LogThread {
         Ok(())
     }
 
-    fn adopt_epoch(&mut self, epoch: Epoch) -> Result<(), StorageError> {
+    fn adopt_epoch(&mut self, AdoptedEpoch { epoch, is_only_voter, recovers_from, is_waiting }: AdoptedEpoch) -> Result<(), StorageError> {
         self.write_epoch(|journal| journal.store_current_epoch(epoch))?;
-        if self.node.view_replica(|replica| replica.ordering().is_only_voter()) {
+        if is_only_voter {
             self.write_epoch(|journal| journal.store_ran_alone(Some(epoch)))?;
         }
-        if let Some(last) = self.node.view_replica(|replica| replica.ordering().recovers_from()) {
+        if let Some(last) = recovers_from {
             Notice::RecoveredFrom(last).store(self.snapshots.directories.snap_dir());
         }
-        if self.node.view_replica(Replica::waiting).is_none() {
+        if !is_waiting {
             self.remove_waiting_note();
         }
         self.tell(zab::Input::CurrentEpochStored(epoch));
@@ -188,16 +183,16 @@ impl LogThread {
     }
 
     /// Makes the next snapshot installation keep the old files, and tells the operator if they may have data that the leader lacks.
-    fn keep_files(&mut self, doubt: Option<Doubt>) {
-        doubt.iter().for_each(|doubt| self.node.repairs.replace_data(*doubt));
-        self.journal.keep_files_as(match doubt {
-            None => Keeping::Unconfirmed,
-            Some(Doubt::Damaged) => Keeping::Superseded,
-            Some(_) => Keeping::OnlyCopy,
+    fn keep_files(&mut self, reason: KeepReason, discarded: Option<Discarded>) {
+        self.node.repairs.replace_data(reason);
+        self.journal.keep_files_as(match reason {
+            KeepReason::Unconfirmed => Keeping::Unconfirmed,
+            KeepReason::Superseded => Keeping::Superseded,
+            KeepReason::Damaged | KeepReason::Differs | KeepReason::OtherHistory => Keeping::OnlyCopy,
         });
-        let notice = self.node.view_replica(|replica| match replica.ordering() {
-            zab if zab.has_pending_restore() => Some(Notice::RestoreReplaced(zab.stake().own)),
-            zab => (doubt == Some(Doubt::OtherHistory) && zab.has_client_data()).then(|| Notice::DataReplaced(zab.stake().own)),
+        let notice = discarded.map(|discarded| match discarded {
+            Discarded::Restore(last) => Notice::RestoreReplaced(last),
+            Discarded::Writes(last) => Notice::DataReplaced(last),
         });
         if let Some(notice) = notice {
             notice.store(self.snapshots.directories.snap_dir());

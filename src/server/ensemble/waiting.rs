@@ -12,7 +12,7 @@ use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, VERSION_DIR, WAITING_NAME};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, Doubt, ReadableCopy, Stake, Waiting};
+use crate::zab::{self, DoubtCause, ReadableCopy, Stake, Waiting};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -22,12 +22,12 @@ const DIVERGED: &str = "other_history";
 
 /// Explains to operators why this server does not vote; `None` if it does. Runs under the replica lock, so it must not use a file.
 pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option<WaitingView> {
-    let Waiting { doubt, awaited } = replica.waiting()?;
+    let Waiting { awaited, .. } = replica.waiting()?;
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
-    let (reason, why) = match doubt {
-        Doubt::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
-        Doubt::Lost if replica.ordering().has_pending_restore() => {
+    let (reason, why) = match replica.ordering().doubt_cause()? {
+        DoubtCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
+        DoubtCause::Restored => {
             let why = format!(
                 "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore; otherwise the \
                  data of any member that was not restored replaces it",
@@ -35,14 +35,14 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
             );
             ("lost", why)
         }
-        Doubt::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
+        DoubtCause::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
             let text = "this member has no vote: it has no database. It will copy the leader's data. If no member has any and \
                         db.autocreate=false, create the empty file `initialize` in the dataDir of each, and start them again";
             return Some(WaitingView { reason: "lost", text: text.to_owned() });
         }
-        Doubt::Lost => ("lost", "it has no database".to_owned()),
-        Doubt::Damaged => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
-        Doubt::Differs => {
+        DoubtCause::Lost => ("lost", "it has no database".to_owned()),
+        DoubtCause::Damaged => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
+        DoubtCause::Differs => {
             let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);
             let text = format!(
                 "this member does not serve: the digest of its tree differs. The members compare their trees as soon as a quorum runs, and \
@@ -50,7 +50,7 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
             );
             return Some(WaitingView { reason: "differs", text });
         }
-        Doubt::OtherHistory => {
+        DoubtCause::OtherHistory => {
             let ordering = replica.ordering();
             let remedy = if ordering.membership().counts(ordering.own_id()) {
                 "stop the others, back up and then empty their data directories except for myid, and start them"

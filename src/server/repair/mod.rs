@@ -27,7 +27,7 @@ use crate::database::OnWrongTree;
 use crate::ids::Zxid;
 use crate::storage::directory::note_accepted_copy;
 use crate::storage::{IoContext, RealFileSystem, StorageError, whole_file};
-use crate::zab::Doubt;
+use crate::zab::KeepReason;
 
 /// After this many repairs within [`WINDOW`], further corruption makes the process exit.
 const REPAIRS_MAX: usize = 5;
@@ -147,8 +147,8 @@ impl Repairs {
 
     /// Records a repair in which the leader's snapshot replaces the data. After a digest mismatch, exits instead if self-repair is off or
     /// has run too often. For corrupt files, startup has already made those checks.
-    pub(super) fn replace_data(&self, doubt: Doubt) {
-        if doubt == Doubt::Differs {
+    pub(super) fn replace_data(&self, reason: KeepReason) {
+        if reason == KeepReason::Differs {
             let damage = "the digest of the tree differs from that of the other members";
             if !self.may_restart.load(SeqCst) {
                 end(&format_args!("{damage}, and paddock.selfRepair=false. Run `paddock repair --refetch`, then start the server again"));
@@ -156,7 +156,7 @@ impl Repairs {
             self.exit_if_too_often(&damage);
         }
         // Files from before a restore or a recovery are intact, and must not raise the alert for corruption.
-        if doubt != Doubt::OtherHistory {
+        if !matches!(reason, KeepReason::Unconfirmed | KeepReason::OtherHistory) {
             self.count();
         }
     }

@@ -56,6 +56,31 @@ pub enum Doubt {
     OtherHistory,
 }
 
+/// The released [`Doubt`] with one variant for each cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DoubtCause {
+    Empty,
+    /// The database is missing.
+    Lost,
+    /// The member was restored from a backup, and the restore has not taken effect.
+    Restored,
+    Damaged,
+    Differs,
+    OtherHistory,
+}
+
+impl DoubtCause {
+    pub(super) fn released(self) -> Doubt {
+        match self {
+            Self::Empty => Doubt::Empty,
+            Self::Lost | Self::Restored => Doubt::Lost,
+            Self::Damaged => Doubt::Damaged,
+            Self::Differs => Doubt::Differs,
+            Self::OtherHistory => Doubt::OtherHistory,
+        }
+    }
+}
+
 /// The status of a server that is waiting to recover its data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
@@ -101,7 +126,7 @@ enum Eligibility {
     /// The server is empty and has seen no sign that the ensemble has data, so it votes.
     New,
     /// The server may have lost acknowledged txns, and does not vote. The cause is `Empty`, `Lost` or `Damaged`.
-    Recovering(Doubt),
+    Recovering(DoubtCause),
     /// The server's history has diverged from the ensemble's, so it does not vote.
     Diverged,
     /// The server was restored from a backup, and votes only with members that have the same restore (`restore.rs`).
@@ -146,11 +171,13 @@ impl VoteEligibility {
         let is_blank = recovered.may_be_wiped && recovered.current_epoch <= Some(Epoch(0)) && recovered.last_zxid == Zxid::ZERO;
         let unusable = ReadableCopy { last: GIVEN_UP, ..ReadableCopy::default() };
         let (state, copy) = match (recovered.is_uninitialized, recovered.is_damaged) {
-            (true, true) => (Eligibility::Recovering(Doubt::Damaged), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable })),
-            (true, false) if recovered.may_be_wiped => (Eligibility::Recovering(Doubt::Lost), Some(ReadableCopy::default())),
-            (true, false) => (Eligibility::Recovering(Doubt::Lost), Some(unusable)),
+            (true, true) => {
+                (Eligibility::Recovering(DoubtCause::Damaged), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable }))
+            }
+            (true, false) if recovered.may_be_wiped => (Eligibility::Recovering(DoubtCause::Lost), Some(ReadableCopy::default())),
+            (true, false) => (Eligibility::Recovering(DoubtCause::Lost), Some(unusable)),
             // An empty server with an `acceptedEpoch` may have been recovering lost data, and a restart must not let it vote.
-            _ if is_blank && has_promised => (Eligibility::Recovering(Doubt::Empty), None),
+            _ if is_blank && has_promised => (Eligibility::Recovering(DoubtCause::Empty), None),
             _ if is_blank => (Eligibility::New, None),
             _ => (Eligibility::Eligible, None),
         };
@@ -162,8 +189,8 @@ impl VoteEligibility {
         let is_allowed = match (self.state, next) {
             (Eligibility::Restarting, _) | (_, Eligibility::New) => false,
             (_, Eligibility::Eligible) => self.copy.is_none(),
-            (_, Eligibility::Recovering(Doubt::Empty)) => self.state == Eligibility::New || self.has_abandoned,
-            (from, Eligibility::Recovering(doubt)) => from == Eligibility::Diverged && doubt == Doubt::Damaged && self.copy.is_some(),
+            (_, Eligibility::Recovering(DoubtCause::Empty)) => self.state == Eligibility::New || self.has_abandoned,
+            (from, Eligibility::Recovering(doubt)) => from == Eligibility::Diverged && doubt == DoubtCause::Damaged && self.copy.is_some(),
             (_, Eligibility::Diverged) => self.has_own_history(),
             (from, Eligibility::Pending) => from == Eligibility::Eligible && self.restored.is_some(),
             (_, Eligibility::Restarting) => self.copy.is_some_and(|copy| copy.last >= Zxid::ZERO),
@@ -174,7 +201,7 @@ impl VoteEligibility {
 
     pub(super) fn note_findings(&mut self, findings: &StartFindings, now_ms: i64) {
         assert!(
-            findings.copy.is_none() || self.state == Eligibility::Recovering(Doubt::Damaged),
+            findings.copy.is_none() || self.state == Eligibility::Recovering(DoubtCause::Damaged),
             "only damaged files have a readable part"
         );
         self.copy = findings.copy.or(self.copy);
@@ -193,7 +220,7 @@ impl VoteEligibility {
     }
 
     fn has_own_history(&self) -> bool {
-        matches!(self.state, Eligibility::Eligible | Eligibility::Recovering(Doubt::Damaged))
+        matches!(self.state, Eligibility::Eligible | Eligibility::Recovering(DoubtCause::Damaged))
     }
 
     pub(super) fn note_data(&mut self, has_data: bool) {
@@ -212,7 +239,7 @@ impl VoteEligibility {
     pub(super) fn hears_of_history(&mut self) -> bool {
         let is_new = self.state == Eligibility::New;
         if is_new {
-            self.enter(Eligibility::Recovering(Doubt::Empty));
+            self.enter(Eligibility::Recovering(DoubtCause::Empty));
         }
         is_new
     }
@@ -271,7 +298,7 @@ impl VoteEligibility {
     /// Clears the divergence, because a leader has confirmed that it has this server's last txn.
     pub(super) fn meets_own_history(&mut self) {
         if self.state == Eligibility::Diverged {
-            self.enter(if self.copy.is_some() { Eligibility::Recovering(Doubt::Damaged) } else { Eligibility::Eligible });
+            self.enter(if self.copy.is_some() { Eligibility::Recovering(DoubtCause::Damaged) } else { Eligibility::Eligible });
         }
     }
 
@@ -286,7 +313,7 @@ impl VoteEligibility {
 
     fn abandon_history(&mut self) {
         self.has_abandoned = true;
-        self.enter(Eligibility::Recovering(Doubt::Empty));
+        self.enter(Eligibility::Recovering(DoubtCause::Empty));
     }
 
     /// Handles `repair --give-up`. A diverged server abandons its history, and a recovering server stops waiting for missing data. Returns
@@ -313,13 +340,13 @@ impl VoteEligibility {
     }
 
     /// Why this server is not eligible to vote, or `None` if it is eligible.
-    pub(super) fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<DoubtCause> {
         match self.state {
             Eligibility::Eligible | Eligibility::New => None,
             Eligibility::Recovering(doubt) => Some(doubt),
-            Eligibility::Diverged => Some(Doubt::OtherHistory),
-            Eligibility::Pending => Some(Doubt::Lost),
-            Eligibility::Restarting => Some(Doubt::Damaged),
+            Eligibility::Diverged => Some(DoubtCause::OtherHistory),
+            Eligibility::Pending => Some(DoubtCause::Restored),
+            Eligibility::Restarting => Some(DoubtCause::Damaged),
         }
     }
 
@@ -385,10 +412,10 @@ impl VoteEligibility {
     pub(super) fn vote(&self, intact: Vote) -> Vote {
         let (zxid, peer_epoch) = match self.doubt() {
             None => return intact,
-            Some(Doubt::Empty) => (EMPTY, Epoch(0)),
+            Some(DoubtCause::Empty) => (EMPTY, Epoch(0)),
             // The backup may be from another ensemble, whose later epoch would make a leader reject this server.
-            Some(_) if self.is_pending() => (UNINITIALIZED, Epoch(1)),
-            Some(Doubt::Lost) => (UNINITIALIZED, intact.peer_epoch),
+            Some(DoubtCause::Restored) => (UNINITIALIZED, Epoch(1)),
+            Some(DoubtCause::Lost) => (UNINITIALIZED, intact.peer_epoch),
             // A nonzero epoch tells new servers that the ensemble has data, even if the epoch files are the corrupt ones.
             Some(_) => (UNINITIALIZED, intact.peer_epoch.max(Epoch(1))),
         };
@@ -401,7 +428,7 @@ impl VoteEligibility {
             None => (last, current_epoch),
             Some(_) if self.backs_best => (if self.has_given_up { GIVEN_UP } else { EMPTY }, current_epoch.and(Some(Epoch(0)))),
             // Report the real zxid without counting toward the quorum, so that the leader compares the histories again.
-            Some(Doubt::OtherHistory) if self.copy.is_none() => (last, None),
+            Some(DoubtCause::OtherHistory) if self.copy.is_none() => (last, None),
             Some(_) => (UNINITIALIZED, current_epoch),
         }
     }
@@ -411,8 +438,8 @@ impl VoteEligibility {
     pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<Doubt> {
         match self.state {
             _ if self.has_abandoned || self.is_pending() => Some(Doubt::OtherHistory),
-            Eligibility::Recovering(Doubt::Damaged) if is_shared && !self.backs_best => Some(Doubt::Damaged),
-            Eligibility::Recovering(Doubt::Damaged) => Some(Doubt::Lost),
+            Eligibility::Recovering(DoubtCause::Damaged) if is_shared && !self.backs_best => Some(Doubt::Damaged),
+            Eligibility::Recovering(DoubtCause::Damaged) => Some(Doubt::Lost),
             _ => None,
         }
     }
@@ -424,7 +451,7 @@ mod tests {
 
     #[test]
     fn a_first_epoch_makes_a_new_server_eligible_but_not_a_recovering_one() {
-        for (accepted, doubt) in [(0, None), (1, Some(Doubt::Empty))] {
+        for (accepted, doubt) in [(0, None), (1, Some(DoubtCause::Empty))] {
             let recovered = Recovered { accepted_epoch: Some(Epoch(accepted)), may_be_wiped: true, ..Recovered::default() };
             let mut eligibility = VoteEligibility::new(&recovered);
             eligibility.begins_history();

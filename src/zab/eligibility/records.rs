@@ -101,7 +101,7 @@ impl Zab {
     }
 
     /// The last surviving txn, if this server's new leader is recovering from a data loss that no operator has chosen by a restore.
-    pub(crate) fn recovers_from(&self) -> Option<Zxid> {
+    pub(in crate::zab) fn recovers_from(&self) -> Option<Zxid> {
         let last = self.core.history.last();
         let has_leader = match &self.role {
             ZabRole::Learning(learner) => !learner.withdraws_loss,
@@ -111,7 +111,7 @@ impl Zab {
         (has_leader && !is_restore && self.core.pending_loss() > Some(last)).then_some(last)
     }
 
-    /// The record of this member's restore, which the driver must store when it executes `StorageOp::StoreLoss`.
+    /// The record of this member's restore. A driver that does not use [`Self::disk_ops`] must store it with `StorageOp::StoreLoss`.
     #[must_use]
     pub fn restore_record(&self) -> Option<RestoreRecord> {
         self.core.eligibility.restore_record()
@@ -124,7 +124,7 @@ impl Zab {
     }
 
     /// Whether clients may have changed this server's tree.
-    pub(crate) fn has_client_data(&self) -> bool {
+    pub(in crate::zab) fn has_client_data(&self) -> bool {
         self.core.eligibility.has_data() != Some(false)
     }
 
