@@ -11,7 +11,7 @@ use super::leader::Leader;
 use super::learner::Learner;
 use super::master::handler::LearnerHandler;
 use super::output::Output;
-use super::wire::signal::{Signal, SignalKind};
+use super::wire::message::Message;
 use crate::ids::{Epoch, ServerId};
 
 /// Above this many stored memory limits, those of non-members are dropped, because unknown peers can connect with any number of ids.
@@ -55,8 +55,8 @@ pub(super) struct Ceilings {
 }
 
 impl Ceilings {
-    fn signal(&self, server: ServerId) -> SignalKind {
-        SignalKind::Ceiling(server, self.known.get(&server).copied())
+    fn signal(&self, server: ServerId) -> Message {
+        Message::Ceiling(server, self.known.get(&server).copied())
     }
 
     pub(super) fn tell_all(&self, handler: &LearnerHandler, epoch: Epoch, outputs: &mut Vec<Output>) {
@@ -129,8 +129,8 @@ impl Core {
     }
 
     /// Records another server's memory limit, if this message from the leader carries one.
-    pub(super) fn ceiling_from_leader(&mut self, kind: SignalKind) {
-        if let SignalKind::Ceiling(server, ceiling) = kind
+    pub(super) fn ceiling_from_leader(&mut self, message: Message) {
+        if let Message::Ceiling(server, ceiling) = message
             && server != self.own
         {
             self.put_ceiling(server, ceiling);
@@ -170,7 +170,7 @@ impl Learner {
 
     pub(super) fn report_ceiling(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock {
-            self.send(Signal::new(core.ceilings.signal(core.own), self.epoch).packet(), outputs);
+            self.send(core.ceilings.signal(core.own).packet(self.epoch), outputs);
         }
     }
 }
@@ -198,7 +198,7 @@ mod tests {
         core.ceiling_from_learner(&learner(3, 2), ServerId(2), of(500));
         assert_eq!(core.lowest_ceiling(false), Some((ServerId(2), 500)));
         core.forget_unreported_ceiling(&learner(4, 2));
-        core.ceiling_from_leader(SignalKind::Ceiling(ServerId(1), of(1)));
+        core.ceiling_from_leader(Message::Ceiling(ServerId(1), of(1)));
         assert_eq!(core.lowest_ceiling(false), Some((ServerId(1), 900)));
     }
 

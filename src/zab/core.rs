@@ -16,11 +16,11 @@ use super::input::{Input, LinkId};
 use super::learner::master_rotation::MasterRotation;
 use super::membership::{ConfigurationReader, Membership};
 use super::move_records::MoveRecords;
-use super::output::{FailoverOp, NetworkOp, Output, StorageOp};
+use super::output::{NetworkOp, Output, StorageOp};
 use super::timing::Timing;
 use super::vote_delay::{DelayReason, VoteDelay};
+use super::wire::message::Message;
 use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
-use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Once more peers than this are recorded as unreachable, non-voters are forgotten, because unknown peers can use any number of ids.
@@ -375,7 +375,7 @@ impl Core {
             eligibility: &self.eligibility,
             accepted_epoch: self.accepted_epoch,
             last_logged: self.history.last(),
-            restore_signal: self.restore_signal(),
+            restore_claim: self.restore_claim(),
             failed_elections: self.vote_delay.failed_elections,
             is_changeable: self.reader.is_some(),
             uses_observer_master: self.uses_observer_master(),
@@ -410,9 +410,8 @@ impl Core {
 
     /// Sends a vote that answers a peer, after the signals that the peer needs to interpret it.
     pub(super) fn reply(&self, to: ServerId, notification: Notification, outputs: &mut Vec<Output>) {
-        let loss = self.pending_loss().map(|record| Signal::new(SignalKind::Loss(record), Epoch(0)));
-        let signals = loss.into_iter().chain(self.restore_signal());
-        outputs.extend(signals.map(|signal| Output::Failover(FailoverOp::Signal { to, signal })));
+        let messages = self.pending_loss().map(Message::Loss).into_iter().chain(self.restore_claim().map(Message::Restored));
+        outputs.extend(messages.map(|message| message.output(to, Epoch(0))));
         outputs.push(Output::Network(NetworkOp::Notify { to, notification }));
     }
 

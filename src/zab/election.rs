@@ -24,13 +24,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use smart_default::SmartDefault;
 
-use super::eligibility::{DataReport, EMPTY, UNINITIALIZED, VoteEligibility, outranks};
+use super::eligibility::{DataReport, EMPTY, RestoreClaim, UNINITIALIZED, VoteEligibility, outranks};
 use super::membership::Membership;
-use super::output::{FailoverOp, NetworkOp, Output};
+use super::output::{NetworkOp, Output};
 use super::timing::Timing;
 use super::vote_delay::DelayReason;
+use super::wire::message::Message;
 use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
-use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// The longest resend interval on an observer, and on a voter that may have lost data. Both find a leader only from replies to their
@@ -55,7 +55,7 @@ pub(super) struct ElectionContext<'a> {
     pub(super) accepted_epoch: Epoch,
     pub(super) last_logged: Zxid,
     /// Names the restore from which this server's history starts.
-    pub(super) restore_signal: Option<Signal>,
+    pub(super) restore_claim: Option<RestoreClaim>,
     pub(super) failed_elections: u64,
     /// Reconfiguration is enabled.
     pub(super) is_changeable: bool,
@@ -221,10 +221,13 @@ impl Election {
 
     /// Sends the current vote to a voter. Reports on this server's data (such as data loss) can get lost, so they are resent first.
     pub(super) fn notify(&self, to: ServerId, context: &ElectionContext<'_>, outputs: &mut Vec<Output>) {
-        for signal in context.eligibility.signals(context.accepted_epoch, context.last_logged).filter(|_| self.initial != Vote::NONE) {
-            outputs.push(Output::Failover(FailoverOp::Signal { to, signal: Signal { stamp_ms: *context.round, ..signal } }));
+        let round = *context.round;
+        for message in
+            context.eligibility.signals(context.accepted_epoch, context.last_logged, round).filter(|_| self.initial != Vote::NONE)
+        {
+            outputs.push(message.output_before_vote(to, round));
         }
-        outputs.extend(context.restore_signal.map(|signal| Output::Failover(FailoverOp::Signal { to, signal })));
+        outputs.extend(context.restore_claim.map(|claim| Message::Restored(claim).output(to, Epoch(0))));
         outputs.push(Output::Network(NetworkOp::Notify { to, notification: self.notification(context) }));
     }
 

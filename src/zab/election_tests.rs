@@ -38,7 +38,7 @@ impl Voter {
             eligibility: &self.eligibility,
             accepted_epoch: Epoch(2),
             last_logged: Zxid::ZERO,
-            restore_signal: None,
+            restore_claim: None,
             failed_elections: 0,
             is_changeable: false,
             uses_observer_master: false,

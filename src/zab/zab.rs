@@ -25,7 +25,7 @@ use super::ceilings::Ceiling;
 use super::core::Core;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
-use super::eligibility::{Difference, DoubtCause, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
+use super::eligibility::{DataReport, Difference, DoubtCause, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
 use super::health::MoveCause;
 use super::input::{Input, LinkId, SyncId};
 use super::leader::lease::UNLIMITED;
@@ -39,8 +39,8 @@ use super::master::traffic::{ObserverTraffic, PacketCounts};
 use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange, StorageOp};
 use super::timing::Timing;
 use super::vote_delay::DelayReason;
+use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState, Vote};
-use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A vote that arrived at most this long before this server stopped leading or following still counts in the next election, because its
@@ -89,7 +89,9 @@ impl Zab {
                 return;
             }
             Input::Notification { from, notification } => self.notification(from, notification, now_ms, outputs),
-            Input::Signal { from, signal } => self.signalled(from, signal, now_ms, outputs),
+            Input::Signal { from, signal } => {
+                self.signalled(from, Message::decode(signal, Route::ElectionPort), signal.epoch, now_ms, outputs)
+            }
             Input::PeerReachable(peer) => {
                 self.greet(peer, outputs);
                 self.core.greet_with_pulse(peer, now_ms, outputs);
@@ -396,22 +398,22 @@ impl Zab {
     }
 
     /// Handles a voter's report of data loss, divergence or a digest mismatch.
-    fn recovery_signal(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    fn recovery_signal(&mut self, from: ServerId, message: Message, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let has_led = self.core.vote.leader == self.core.own && !self.is_serving();
-        match signal.kind {
-            SignalKind::OtherHistory { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
+        match message {
+            Message::OtherHistory { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
                 return self.vote_changed(now_ms);
             }
-            SignalKind::Tree(_) => self.core.eligibility.hears_of_restore(from, signal),
-            SignalKind::Differs(_) => self.core.digest_vote.note_report(),
+            Message::Restored(claim) => self.core.eligibility.hears_of_restore(from, claim),
+            Message::Differs(_) => self.core.digest_vote.note_report(),
             // Older Paddock servers found this leader's tree digest wrong, but would elect it again unless it delays its vote.
-            SignalKind::Upheld(_) if has_led && self.core.digest_vote.suspect() => {
+            Message::Upheld(_) if has_led && self.core.digest_vote.suspect() => {
                 self.end_role(Reason::Doubt, now_ms, outputs);
                 self.core.delay_vote(DelayReason::SuspectTree, now_ms);
             }
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
-            SignalKind::Holds(holding) if holding.has_given_up => {
+            Message::Holds { report: DataReport { holding, .. }, .. } if holding.has_given_up => {
                 // An empty server may receive this signal before any vote, and the sender does not repeat it after a restart.
                 if holding.last > Zxid::ZERO && !matches!(self.role, ZabRole::Leading(_) | ZabRole::Learning(_)) {
                     self.core.eligibility.hears_of_history();
@@ -423,7 +425,7 @@ impl Zab {
             _ => {}
         }
         if let ZabRole::Looking(election) = &mut self.role {
-            election.note_signal(from, signal);
+            election.note_signal(from, message);
         }
         Ok(())
     }
@@ -513,39 +515,39 @@ impl Zab {
 
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
-    fn signalled(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use SignalKind::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, SoleVoter, Tree, Upheld, WasStandalone};
-        if let Pulse(_) | Resigns | Check { .. } | Checked(_) = signal.kind {
-            return self.health_signal(from, signal, now_ms, outputs);
+    fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        use Message::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, Restored, SoleVoter, Upheld, WasStandalone};
+        if let Pulse { .. } | Resigns | Check { .. } | Checked { .. } = message {
+            return self.health_signal(from, message, epoch, now_ms, outputs);
         }
-        if let Holds(_) | SoleVoter | WasStandalone | Loss(_) | Tree(_) | OtherHistory { .. } | Differs(_) | Upheld(_) = signal.kind {
-            return if self.core.membership.is_participant(from) { self.recovery_signal(from, signal, now_ms, outputs) } else { Ok(()) };
+        if let Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | OtherHistory { .. } | Differs(_) | Upheld(_) =
+            message
+        {
+            return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
         }
-        if let SignalKind::PreVote(leader) = signal.kind {
-            if self.core.timing.leader_timeout_ms > 0 && self.has_lost(leader, signal.epoch) {
-                outputs.push(Output::Failover(FailoverOp::Signal { to: from, signal: Signal { kind: SignalKind::Agree, ..signal } }));
+        if let Message::PreVote { leader, sent_ms } = message {
+            if self.core.timing.leader_timeout_ms > 0 && self.has_lost(leader, epoch) {
+                outputs.push(Message::Agree { asked_ms: sent_ms }.output(from, epoch));
             }
             return Ok(());
         }
-        match (signal.kind, self.learner_link(from), &mut self.role) {
-            (SignalKind::Transfer(to), _, ZabRole::Leading(leader))
-                if signal.epoch == leader.epoch && self.core.membership.is_member(from) =>
-            {
+        match (message, self.learner_link(from), &mut self.role) {
+            (Message::Transfer(to), _, ZabRole::Leading(leader)) if epoch == leader.epoch && self.core.membership.is_member(from) => {
                 leader.now_ms = now_ms;
                 leader.transfer(to, from, &self.core, outputs)
             }
-            (SignalKind::Refused(refusal), _, ZabRole::Learning(learner)) if signal.epoch == learner.epoch && from == learner.leader => {
+            (Message::Refused(refusal), _, ZabRole::Learning(learner)) if epoch == learner.epoch && from == learner.leader => {
                 refusal.report(outputs);
                 Ok(())
             }
             (_, Some(link), ZabRole::Leading(leader)) => {
                 leader.now_ms = now_ms;
-                leader.signalled(link, signal, &self.core, outputs);
+                leader.signalled(link, message, epoch, &self.core, outputs);
                 Ok(())
             }
             (_, _, ZabRole::Learning(learner)) => {
                 learner.now_ms = now_ms;
-                learner.signalled(from, signal, &self.core, outputs)
+                learner.signalled(from, message, epoch, &self.core, outputs)
             }
             _ => Ok(()),
         }
@@ -594,7 +596,7 @@ impl Zab {
             && self.has_left_early
             && !matches!(reason, Reason::HandedOver { .. })
         {
-            leader.signal_end(Signal::new(SignalKind::Resigns, leader.epoch), outputs);
+            leader.signal_end(Message::Resigns, outputs);
         }
         self.leave(outputs);
         self.review_ended_role(reason, now_ms, outputs);

@@ -54,7 +54,7 @@ pub struct Holding {
 }
 
 /// A voter's report of how much data it still has, together with its `currentEpoch`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::zab) struct DataReport {
     pub(in crate::zab) holding: Holding,
     /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable, or the voter runs a release up to 0.5.0. A negative value

@@ -9,7 +9,7 @@ use super::super::output::{Output, Reason, StorageOp};
 use super::Doubt;
 use super::data_loss::may_be_discarded;
 use crate::ids::Zxid;
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 
 impl Core {
     /// The last txn of this server's history, or the last readable txn if its files are corrupt.
@@ -33,20 +33,20 @@ impl Learner {
         // The leader never sends a TRUNC below `floor`, so a server that cannot truncate its log sets `floor` to its last zxid.
         let floor = if core.untruncatable.is_some() || has_copy { last } else { core.history.floor() };
         if self.is_paddock && last > Zxid::ZERO && (has_copy || !self.needs_snapshot) {
-            self.send(Signal::new(SignalKind::Ends { floor, fingerprint: core.own_fingerprint(last) }, self.epoch).packet(), outputs);
+            self.send(Message::Ends { floor, fingerprint: core.own_fingerprint(last) }.packet(self.epoch), outputs);
         }
     }
 
     /// Handles a Paddock-specific message from the leader before UPTODATE. On an error, this learner disconnects from the leader.
-    pub(in crate::zab) fn compare(&mut self, signal: Signal, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        match signal.kind {
-            SignalKind::Common { zxid, fingerprint, is_established } if self.phase == LearnerPhase::Promised => {
+    pub(in crate::zab) fn compare(&mut self, message: Message, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+        match message {
+            Message::Common { zxid, fingerprint, is_established } if self.phase == LearnerPhase::Promised => {
                 let is_same = fingerprint.zip(core.own_fingerprint(zxid)).map(|(theirs, own)| theirs == own);
                 // If a client has written here, its createSession was committed, and every later leader of this ensemble has that txn. A
                 // leader that shares no txn with this server therefore has a different history.
                 let shares_nothing = zxid == Zxid::ZERO && fingerprint.is_some() && core.eligibility.has_data() == Some(true);
                 if is_same == Some(false) || shares_nothing {
-                    self.send(Signal::new(SignalKind::OtherHistory { is_established: false }, self.epoch).packet(), outputs);
+                    self.send(Message::OtherHistory { is_established: false }.packet(self.epoch), outputs);
                     core.eligibility.meets_other_history(self.leader, is_established, &core.membership);
                     return Err(Reason::OtherHistory);
                 }
@@ -59,24 +59,24 @@ impl Learner {
                     core.eligibility.meets_own_history();
                 }
             }
-            SignalKind::OtherHistory { is_established } if self.phase <= LearnerPhase::Promised => {
+            Message::OtherHistory { is_established } if self.phase <= LearnerPhase::Promised => {
                 core.eligibility.meets_other_history(self.leader, is_established, &core.membership);
                 return Err(Reason::OtherHistory);
             }
-            SignalKind::Loss(record) if self.phase == LearnerPhase::Promised && record.epoch() <= self.epoch => {
+            Message::Loss(record) if self.phase == LearnerPhase::Promised && record.epoch() <= self.epoch => {
                 self.withdraws_loss = false;
                 core.store_loss(record, outputs);
             }
-            SignalKind::Counts => self.leader_counts = true,
-            SignalKind::Tree(digest) => {
+            Message::Counts => self.leader_counts = true,
+            Message::LeaderTree(digest) => {
                 self.leader_tree = Some(digest);
                 if digest.zxid == core.history.delivered() {
                     outputs.push(Output::LeaderDigest(digest));
                 }
             }
-            SignalKind::HandOver(successor) => return Err(Reason::HandedOver { successor }),
-            SignalKind::RecordsMoves(since) => core.move_records.told(since, self.epoch),
-            kind => core.ceiling_from_leader(kind),
+            Message::HandOver { successor, .. } => return Err(Reason::HandedOver { successor }),
+            Message::RecordsMoves(since) => core.move_records.told(since, self.epoch),
+            message => core.ceiling_from_leader(message),
         }
         Ok(())
     }

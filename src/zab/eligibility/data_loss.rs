@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use super::super::core::Core;
 use super::super::membership::Membership;
 use super::super::output::{Output, StorageOp};
-use super::super::wire::signal::SignalKind;
+use super::super::wire::message::Message;
 use super::Candidacy;
 use crate::ids::{Epoch, ServerId, Zxid};
 
@@ -90,8 +90,8 @@ pub(in crate::zab) fn may_be_discarded(shared: Zxid, current_epoch: Epoch, epoch
 }
 
 /// Whether a voter that sends this signal before its vote may lack txns that it has acknowledged.
-pub(in crate::zab) fn reveals_loss(signal: SignalKind) -> bool {
-    matches!(signal, SignalKind::Holds(_) | SignalKind::Loss(_))
+pub(in crate::zab) fn reveals_loss(message: Message) -> bool {
+    matches!(message, Message::Holds { .. } | Message::Loss(_))
 }
 
 /// Whether an acknowledged txn may be missing from all of the `claims`. That is possible if the voters outside `intact` could have

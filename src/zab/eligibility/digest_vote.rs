@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::super::core::Core;
 use super::super::leader::{Leader, LeaderPhase};
 use super::super::learner::{Learner, LearnerPhase};
-use super::super::output::{FailoverOp, Output, Reason, SyncMode};
+use super::super::output::{Output, Reason, SyncMode};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::master::LearnerMaster;
 use crate::zab::master::handler::{LearnerHandler, Stage};
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 
 /// The digest of a tree after a txn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,9 +136,8 @@ impl Learner {
     /// Reports the mismatch to all voters, so that the next leader compares all digests. Older releases stop voting after a mismatch of
     /// their own, and need these reports to resume.
     fn tell_voters(&self, difference: Difference, core: &Core, outputs: &mut Vec<Output>) {
-        let signal = Signal::new(SignalKind::Differs(difference), self.epoch);
         let voters = core.membership.participants().into_iter().filter(|&to| to != core.own);
-        outputs.extend(voters.map(|to| Output::Failover(FailoverOp::Signal { to, signal })));
+        outputs.extend(voters.map(|to| Message::Differs(difference).output(to, self.epoch)));
     }
 
     /// Handles a digest mismatch under a leader that cannot compare the voters' digests. ZooKeeper sometimes sends a wrong digest
@@ -165,7 +164,7 @@ impl Learner {
     /// mismatch is also reported on the election port, but that report could arrive too late.
     pub(in crate::zab) fn request_digest_vote(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && core.digest_vote.is_open() {
-            self.send(Signal::new(SignalKind::Counts, self.epoch).packet(), outputs);
+            self.send(Message::CountRequest.packet(self.epoch), outputs);
         }
     }
 
@@ -239,7 +238,7 @@ impl Leader {
         let rivals = groups.values().filter_map(|group| group.best.map(|(is_clean, sid)| ((group.members.len(), is_clean), sid)));
         if let Some((_, successor)) = rivals.max().filter(|(strength, _)| *strength > (agreeing, !core.digest_vote.is_suspect)) {
             for handler in self.learners.values().filter(|handler| handler.stage >= Stage::Promised) {
-                handler.signal(SignalKind::HandOver(successor), self.epoch, outputs);
+                handler.signal(Message::HandOver { successor, cause: None }, self.epoch, outputs);
             }
             return Err(Reason::HandedOver { successor });
         }

@@ -20,12 +20,13 @@ pub(super) use best_copy::{Candidacy, DataReport, Winner, has_restored_quorum, j
 pub use best_copy::{Holding, ReadableCopy};
 pub use digest_vote::{Difference, Objection, TreeDigest};
 pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch};
+pub(super) use restore::RestoreClaim;
 pub use restore::RestoreRecord;
 
 use super::core::Recovered;
 use super::membership::Membership;
+use super::wire::message::Message;
 use super::wire::notification::Vote;
-use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// The last zxid that a server reports so that neither its vote nor its ACKEPOCH counts, as in ZooKeeper (ZOOKEEPER-261).
@@ -396,16 +397,16 @@ impl VoteEligibility {
     }
 
     /// Returns the messages sent before each vote to tell peers that this server has lost data, has diverged, or was the only voter.
-    pub(super) fn signals(&self, accepted_epoch: Epoch, last_logged: Zxid) -> impl Iterator<Item = Signal> {
-        let holds = self.report(last_logged).map(|report| Signal::new(SignalKind::Holds(report.holding), report.current_epoch));
+    pub(super) fn signals(&self, accepted_epoch: Epoch, last_logged: Zxid, round: i64) -> impl Iterator<Item = Message> {
+        let holds = self.report(last_logged).map(|report| Message::Holds { report, round });
         let is_sole = self.state == Eligibility::Eligible && self.sole_in == Some(accepted_epoch);
         // This signal makes voters without client writes count as empty.
         let has_other_data = self.is_diverged() || (self.is_pending() && self.has_data == Some(true));
-        let other_history = has_other_data.then_some(SignalKind::OtherHistory { is_established: false });
-        let ran_alone = (self.state == Eligibility::Eligible && self.ran_alone).then_some(SignalKind::WasStandalone);
+        let other_history = has_other_data.then_some(Message::OtherHistory { is_established: false });
+        let ran_alone = (self.state == Eligibility::Eligible && self.ran_alone).then_some(Message::WasStandalone);
         let flags =
-            [other_history, ran_alone, is_sole.then_some(SignalKind::SoleVoter), self.pending_loss(last_logged).map(SignalKind::Loss)];
-        holds.into_iter().chain(flags.into_iter().flatten().map(|kind| Signal::new(kind, Epoch(0))))
+            [other_history, ran_alone, is_sole.then_some(Message::SoleVoter { round }), self.pending_loss(last_logged).map(Message::Loss)];
+        holds.into_iter().chain(flags.into_iter().flatten())
     }
 
     /// Returns this server's vote for itself, normally `intact`. After possible data loss, a negative zxid makes the vote rank last.

@@ -151,7 +151,7 @@ impl State {
 
     fn reports_loss(&self, index: usize) -> bool {
         let server = self.servers[index];
-        self.eligibility(index).signals(Epoch(server.accepted.into()), self.last(server.log)).any(|signal| reveals_loss(signal.kind))
+        self.eligibility(index).signals(Epoch(server.accepted.into()), self.last(server.log), 1).any(reveals_loss)
     }
 
     /// The epoch that a server requires the next leader to exceed, if `winner` may lack txns.

@@ -13,8 +13,8 @@ use super::super::membership::Membership;
 use super::super::output::Output;
 use super::{Ballot, Elected, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::message::Message;
 use crate::zab::wire::notification::{ServerState, Vote};
-use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// How long an election after data loss waits for silent voters that are not required. This exceeds the one-second vote resend interval.
 const STRAGGLERS_MS: i64 = 1500;
@@ -34,17 +34,17 @@ impl Election {
         self.initial != Vote::NONE && self.initial.zxid < Zxid::ZERO && !self.has_heard_all && self.matched_ms.is_none()
     }
 
-    /// Records the message in which a peer describes its data before each vote. `stamp_ms` carries the peer's election round.
-    pub(in crate::zab) fn note_signal(&mut self, from: ServerId, signal: Signal) {
-        if reveals_loss(signal.kind) {
+    /// Records the message in which a peer describes its data before each vote.
+    pub(in crate::zab) fn note_signal(&mut self, from: ServerId, message: Message) {
+        if reveals_loss(message) {
             self.not_intact.insert(from);
         }
-        match signal.kind {
-            SignalKind::Holds(holding) => {
-                self.holdings.insert(from, (signal.stamp_ms, DataReport { holding, current_epoch: signal.epoch }));
+        match message {
+            Message::Holds { report, round } => {
+                self.holdings.insert(from, (round, report));
             }
-            SignalKind::SoleVoter => self.sole = Some((from, signal.stamp_ms)),
-            SignalKind::WasStandalone => self.ran_alone = Some(from),
+            Message::SoleVoter { round } => self.sole = Some((from, round)),
+            Message::WasStandalone => self.ran_alone = Some(from),
             _ => {}
         }
     }

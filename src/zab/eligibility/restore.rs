@@ -11,12 +11,8 @@ use std::collections::BTreeMap;
 use super::super::core::Core;
 use super::super::output::{Output, StorageOp};
 use super::super::wire::notification::Vote;
-use super::super::wire::signal::{Signal, SignalKind};
 use super::{Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
-
-/// The start time that a pending member sends.
-const NOT_STARTED: i64 = -1;
 
 /// What a restore left in a member's data directory. Times are wall clock times in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +48,16 @@ impl RestoreRecord {
     }
 }
 
+/// A voter's signal that names the restore from which its history starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::zab) struct RestoreClaim {
+    pub(in crate::zab) data: TreeDigest,
+    /// The voter's `currentEpoch`.
+    pub(in crate::zab) epoch: Epoch,
+    /// The wall clock time at which the history started, or `None` if the voter has not synchronized since its restore.
+    pub(in crate::zab) started_ms: Option<i64>,
+}
+
 /// A member's restore, and what the member knows about the restores of the voters.
 #[derive(Debug)]
 pub(super) struct RestoreState {
@@ -59,9 +65,9 @@ pub(super) struct RestoreState {
     /// The wall clock minus the monotonic clock.
     wall_offset_ms: i64,
     /// The signal of each voter that has the same restore.
-    peers: BTreeMap<ServerId, Signal>,
+    peers: BTreeMap<ServerId, RestoreClaim>,
     /// This member's signal at the start of the last election.
-    announced: Option<Signal>,
+    announced: Option<RestoreClaim>,
     /// This member has won the ranking of all voters, and has an ordinary vote in the next election.
     pub(super) has_won: bool,
 }
@@ -83,7 +89,7 @@ impl VoteEligibility {
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
     /// last election may have other data now.
     pub(in crate::zab) fn review_restore(&mut self, last: Zxid, current_epoch: Epoch) {
-        let announced = self.restore_signal(last, current_epoch);
+        let announced = self.restore_claim(last, current_epoch);
         let Some(restore) = &mut self.restored else { return };
         restore.announced = announced;
         let has_won = std::mem::take(&mut restore.has_won);
@@ -93,20 +99,20 @@ impl VoteEligibility {
     }
 
     /// The signal that tells pending members which restore this member's history starts from, and since when.
-    pub(in crate::zab) fn restore_signal(&self, last: Zxid, current_epoch: Epoch) -> Option<Signal> {
+    pub(in crate::zab) fn restore_claim(&self, last: Zxid, current_epoch: Epoch) -> Option<RestoreClaim> {
         let record = self.restore_record().filter(|_| self.doubt().is_none() || self.is_pending())?;
-        let stamp_ms = if record.is_pending(last, current_epoch) { NOT_STARTED } else { record.started_ms? };
+        let started_ms = if record.is_pending(last, current_epoch) { None } else { Some(record.started_ms?) };
         // A member stores a new leader's epoch before its vote shows that epoch. The earlier signal still matches the vote.
-        let announced = self.restored.as_ref()?.announced.filter(|announced| announced.stamp_ms == stamp_ms);
-        Some(announced.unwrap_or(Signal { kind: SignalKind::Tree(record.data), epoch: current_epoch.max(last.epoch()), stamp_ms }))
+        let announced = self.restored.as_ref()?.announced.filter(|announced| announced.started_ms == started_ms);
+        Some(announced.unwrap_or(RestoreClaim { data: record.data, epoch: current_epoch.max(last.epoch()), started_ms }))
     }
 
-    pub(in crate::zab) fn hears_of_restore(&mut self, from: ServerId, signal: Signal) {
+    pub(in crate::zab) fn hears_of_restore(&mut self, from: ServerId, claim: RestoreClaim) {
         let Some(restore) = &mut self.restored else { return };
-        if signal.kind == SignalKind::Tree(restore.record.data) {
+        if claim.data == restore.record.data {
             // Keep the earliest epoch of a start, so that an older vote of the same history still matches.
-            let earlier = restore.peers.get(&from).filter(|earlier| earlier.stamp_ms == signal.stamp_ms);
-            restore.peers.insert(from, earlier.copied().unwrap_or(signal));
+            let earlier = restore.peers.get(&from).filter(|earlier| earlier.started_ms == claim.started_ms);
+            restore.peers.insert(from, earlier.copied().unwrap_or(claim));
         } else {
             restore.peers.remove(&from);
         }
@@ -116,23 +122,23 @@ impl VoteEligibility {
     /// That start skips all earlier epochs, so a candidate belongs to the history if it has reached the epoch of one of its members.
     pub(in crate::zab) fn is_continued_by(&self, vote: &Vote) -> bool {
         let Some(RestoreState { record, peers, .. }) = &self.restored else { return false };
-        peers.iter().any(|(&sid, signal)| match signal.stamp_ms {
-            NOT_STARTED => {
+        peers.iter().any(|(&sid, claim)| match claim.started_ms {
+            None => {
                 // A later epoch means that the sender has synchronized since its signal, perhaps to other data with the same zxid.
-                let is_unchanged = vote.zxid == record.data.zxid && vote.peer_epoch <= signal.epoch;
+                let is_unchanged = vote.zxid == record.data.zxid && vote.peer_epoch <= claim.epoch;
                 sid == vote.leader && (vote.zxid == HOLDS_COPY || is_unchanged)
             }
-            started_ms => {
+            Some(started_ms) => {
                 let is_first_leader = sid == vote.leader && vote.zxid == HOLDS_COPY;
-                started_ms >= record.restored_ms && (is_first_leader || vote.peer_epoch >= signal.epoch)
+                started_ms >= record.restored_ms && (is_first_leader || vote.peer_epoch >= claim.epoch)
             }
         })
     }
 }
 
 impl Core {
-    pub(in crate::zab) fn restore_signal(&self) -> Option<Signal> {
-        self.eligibility.restore_signal(self.history.last(), self.current_epoch)
+    pub(in crate::zab) fn restore_claim(&self) -> Option<RestoreClaim> {
+        self.eligibility.restore_claim(self.history.last(), self.current_epoch)
     }
 
     /// The restored data, if this member has not synchronized since its restore.

@@ -242,9 +242,9 @@ impl Model {
             return own.has_same_restore(&theirs) && !self.makes(Mistake::MatchesNoPendingMember);
         }
         let vote = leader.vote(0);
-        if let Some(mut signal) = theirs.restore_signal(leader.last(), leader.current) {
-            signal.stamp_ms += if self.makes(Mistake::IgnoresTimes) { 9 } else { 0 };
-            own.hears_of_restore(vote.leader, signal);
+        if let Some(mut claim) = theirs.restore_claim(leader.last(), leader.current) {
+            claim.started_ms = claim.started_ms.map(|started_ms| started_ms + if self.makes(Mistake::IgnoresTimes) { 9 } else { 0 });
+            own.hears_of_restore(vote.leader, claim);
         }
         own.is_continued_by(&vote) && !self.makes(Mistake::MatchesNoStartedMember)
     }

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use crate::ids::Epoch;
 use crate::zab::wire::pulse::Pulse;
-use crate::zab::wire::signal::Signal;
 
 /// After this many missed health reports (one per second), a peer's last report is stale and its election connection is reopened.
 pub(super) const MISSES_MAX: u32 = 3;
@@ -27,7 +26,7 @@ enum PulseSupport {
 pub(super) struct Heard {
     pub(super) pulse: Pulse,
     epoch: Epoch,
-    stamp_ms: i64,
+    sent_ms: i64,
     came_ms: i64,
 }
 
@@ -76,7 +75,7 @@ impl Contact {
     }
 
     /// Records a received health report. Returns true for the first report on a connection, which needs an immediate reply.
-    pub(super) fn pulsed(&mut self, pulse: Pulse, signal: Signal, now_ms: i64, pulse_ms: i64) -> bool {
+    pub(super) fn pulsed(&mut self, pulse: Pulse, epoch: Epoch, sent_ms: i64, now_ms: i64, pulse_ms: i64) -> bool {
         if self.recent(now_ms, pulse_ms).is_none() || pulse.has_slow_disk {
             self.fit_since_ms = now_ms;
         }
@@ -86,7 +85,7 @@ impl Contact {
             }
             self.round_trips_ms.push_back(i64::from((now_ms as u32).wrapping_sub(pulse.echo) as i32).max(0));
         }
-        self.last = Some(Heard { pulse, epoch: signal.epoch, stamp_ms: signal.stamp_ms, came_ms: now_ms });
+        self.last = Some(Heard { pulse, epoch, sent_ms, came_ms: now_ms });
         self.is_linked = true;
         std::mem::replace(&mut self.support, PulseSupport::Yes) != PulseSupport::Yes
     }
@@ -109,7 +108,7 @@ impl Contact {
 
     /// Returns the timestamp to echo so that the peer can compute the round-trip time: the peer's last timestamp plus the time held here.
     pub(super) fn echo(&self, now_ms: i64) -> u32 {
-        self.last.map_or(0, |last| last.stamp_ms.wrapping_add(now_ms - last.came_ms) as u32)
+        self.last.map_or(0, |last| last.sent_ms.wrapping_add(now_ms - last.came_ms) as u32)
     }
 
     /// The peer's last health report, unless that report is stale.
@@ -136,11 +135,10 @@ impl Contact {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::zab::wire::signal::SignalKind;
 
     fn pulsed(contact: &mut Contact, echo: u32, now_ms: i64) -> bool {
         let pulse = Pulse { echo, ..Pulse::default() };
-        contact.pulsed(pulse, Signal { kind: SignalKind::Pulse(pulse), epoch: Epoch(1), stamp_ms: 7000 }, now_ms, 1000)
+        contact.pulsed(pulse, Epoch(1), 7000, now_ms, 1000)
     }
 
     #[test]

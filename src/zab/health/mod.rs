@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::core::Core;
 use super::output::{FailoverOp, Output};
 use super::vote_delay::DelayReason;
+use super::wire::message::Message;
 use super::wire::pulse::Pulse;
-use super::wire::signal::{Signal, SignalKind};
-use crate::ids::ServerId;
+use crate::ids::{Epoch, ServerId};
 use contact::Contact;
 use failures::FailedLeaderships;
 use placement::{MoveHistory, Placement};
@@ -204,14 +204,14 @@ impl Core {
         }
     }
 
-    pub(super) fn note_pulse(&mut self, from: ServerId, pulse: Pulse, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(super) fn note_pulse(&mut self, from: ServerId, pulse: Pulse, epoch: Epoch, sent_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) {
         if !self.membership.is_member(from) || from == self.own {
             return;
         }
         let contact = self.health.contacts.entry(from).or_default();
         // An unhealthy peer delays its vote until it hears of a leader, so a leader replies at once when that delay starts.
         let waits = self.health.told.has_epoch && !pulse.would_vote && contact.last.is_some_and(|last| last.pulse.would_vote);
-        if contact.pulsed(pulse, signal, now_ms, self.timing.pulse_ms) || waits {
+        if contact.pulsed(pulse, epoch, sent_ms, now_ms, self.timing.pulse_ms) || waits {
             self.send_pulses(Some(from), now_ms, outputs);
         }
     }
@@ -229,11 +229,8 @@ impl Core {
                 let was_there = voters.remove(&to);
                 let spares_receiver = is_ready && self.membership.contains_quorum(&voters);
                 voters.extend(was_there.then_some(to));
-                let kind = SignalKind::Pulse(Pulse { echo: contact.echo(now_ms), spares_receiver, ..own });
-                outputs.push(Output::Failover(FailoverOp::Signal {
-                    to,
-                    signal: Signal { kind, epoch: self.current_epoch, stamp_ms: now_ms },
-                }));
+                let pulse = Pulse { echo: contact.echo(now_ms), spares_receiver, ..own };
+                outputs.push(Message::Pulse { pulse, sent_ms: now_ms }.output(to, self.current_epoch));
             }
         }
     }

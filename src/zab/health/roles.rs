@@ -4,7 +4,7 @@
 //! voters have no quorum without this server, or after two health report intervals (seconds).
 
 use super::{Zab, ZabRole};
-use crate::ids::ServerId;
+use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
 use crate::zab::health::placement::Placement;
 use crate::zab::health::report::{Ailment, HealthReport};
@@ -12,7 +12,7 @@ use crate::zab::health::{MoveCause, Vitals};
 use crate::zab::leader::LeaderPhase;
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
 use crate::zab::vote_delay::DelayReason;
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 
 impl Zab {
     /// Changes the settings for automatic leadership transfers.
@@ -71,31 +71,38 @@ impl Zab {
         }
     }
 
-    pub(super) fn health_signal(&mut self, from: ServerId, signal: Signal, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        match (signal.kind, &mut self.role) {
-            (SignalKind::Pulse(pulse), _) => {
-                self.core.note_pulse(from, pulse, signal, now_ms, outputs);
+    pub(super) fn health_signal(
+        &mut self,
+        from: ServerId,
+        message: Message,
+        epoch: Epoch,
+        now_ms: i64,
+        outputs: &mut Vec<Output>,
+    ) -> Result<(), Reason> {
+        match (message, &mut self.role) {
+            (Message::Pulse { pulse, sent_ms }, _) => {
+                self.core.note_pulse(from, pulse, epoch, sent_ms, now_ms, outputs);
                 if !pulse.would_vote && self.core.membership.is_participant(from) {
                     self.stop_waiting_for(from, now_ms, outputs);
                 }
             }
-            (SignalKind::Resigns, role) => {
+            (Message::Resigns, role) => {
                 self.core.health.forget_leader(from, true);
                 if let ZabRole::Learning(learner) = role
                     && learner.leader == from
-                    && (learner.epoch == signal.epoch || learner.epoch.0 == 0)
+                    && (learner.epoch == epoch || learner.epoch.0 == 0)
                 {
                     return Err(Reason::LeaderResigned);
                 }
                 self.delay_vote_if_unhealthy(now_ms);
             }
-            (SignalKind::Check { is_large }, ZabRole::Learning(learner)) if learner.leader == from => {
+            (Message::Check { is_large, sent_ms }, ZabRole::Learning(learner)) if learner.leader == from => {
                 learner.now_ms = now_ms;
-                learner.answer_check(signal, is_large, outputs);
+                learner.answer_check(epoch, is_large, sent_ms, outputs);
             }
-            (SignalKind::Checked(silence_ms), ZabRole::Leading(leader)) if signal.epoch == leader.epoch => {
+            (Message::Checked { silence_ms, asked_ms }, ZabRole::Leading(leader)) if epoch == leader.epoch => {
                 leader.now_ms = now_ms;
-                return leader.checked(from, signal.stamp_ms, silence_ms.into(), &self.core);
+                return leader.checked(from, asked_ms, silence_ms.into(), &self.core);
             }
             _ => {}
         }
@@ -144,9 +151,8 @@ impl Zab {
                 core.health.may_be_at_fault = (reason == Reason::QuorumLost || has_waited) && core.is_replaceable(now_ms);
                 let has_failed = core.health.may_be_at_fault || matches!(reason, Reason::Resigned(_));
                 // Announce the resignation on the election port, because a learner would not notice that a stuck connection was closed.
-                let signal = Signal::new(SignalKind::Resigns, leader.epoch);
                 let told = core.membership.members().filter(|&sid| has_failed && core.health.sends_pulses(sid));
-                outputs.extend(told.map(|to| Output::Failover(FailoverOp::Signal { to, signal })));
+                outputs.extend(told.map(|to| Message::Resigns.output(to, leader.epoch)));
                 has_failed
             }
             ZabRole::Learning(learner) => {

@@ -16,7 +16,7 @@ fn healthy() -> Pulse {
 
 fn hear(core: &mut Core, from: i64, pulse: Pulse, epoch: i64, now_ms: i64) {
     let pulse = Pulse { echo: now_ms as u32, ..pulse };
-    core.note_pulse(ServerId(from), pulse, Signal::new(SignalKind::Pulse(pulse), Epoch(epoch)), now_ms, &mut Vec::new());
+    core.note_pulse(ServerId(from), pulse, Epoch(epoch), 0, now_ms, &mut Vec::new());
 }
 
 #[test]

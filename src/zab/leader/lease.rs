@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use smart_default::SmartDefault;
 
 use super::{Leader, LeaderPhase};
-use crate::ids::ServerId;
+use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
 use crate::zab::input::LinkId;
 use crate::zab::master::handler::{LearnerHandler, Stage};
 use crate::zab::output::{FailoverEvent, FailoverOp, Output};
 use crate::zab::timing::Timing;
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 
 /// The lease deadline of a server that needs no lease.
 pub(in crate::zab) const UNLIMITED: i64 = i64::MAX;
@@ -149,11 +149,11 @@ impl Leader {
             let Some(heartbeats) = &mut handler.heartbeats else { continue };
             let was_answered = heartbeats.sent(self.now_ms);
             let window_ms = if is_on { heartbeats.window_ms(&core.timing).try_into().unwrap_or(u32::MAX) } else { 0 };
-            let signal = Signal { kind: SignalKind::Heartbeat(window_ms), epoch: self.epoch, stamp_ms: self.now_ms };
+            let heartbeat = Message::Heartbeat { window_ms, sent_ms: self.now_ms };
             // Heartbeats use the election port, where no txns queue. After an unanswered heartbeat, the quorum port is used as well.
-            outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
+            outputs.push(heartbeat.output(to, self.epoch));
             if !was_answered {
-                handler.send(signal.packet(), outputs);
+                handler.send(heartbeat.packet(self.epoch), outputs);
             }
         }
         if is_on {
@@ -207,18 +207,18 @@ impl Leader {
     /// Handles a learner's heartbeat reply, its request to confirm its PING replies, or its announcement that it supports fast failover or
     /// leadership transfers.
     #[cold]
-    pub(in crate::zab) fn signalled(&mut self, link: LinkId, signal: Signal, core: &Core, outputs: &mut Vec<Output>) {
-        let Some(handler) = self.learners.get_mut(&link).filter(|_| signal.epoch == self.epoch) else { return };
-        match (signal.kind, &mut handler.heartbeats) {
-            (SignalKind::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),
-            (SignalKind::Willing(is_willing), _) => handler.is_willing = Some(is_willing),
+    pub(in crate::zab) fn signalled(&mut self, link: LinkId, message: Message, epoch: Epoch, core: &Core, outputs: &mut Vec<Output>) {
+        let Some(handler) = self.learners.get_mut(&link).filter(|_| epoch == self.epoch) else { return };
+        match (message, &mut handler.heartbeats) {
+            (Message::Hello, None) if core.timing.leader_timeout_ms > 0 => handler.heartbeats = Some(Box::default()),
+            (Message::Willing(is_willing), _) => handler.is_willing = Some(is_willing),
             // A receipt confirms the learner's PING replies, and so tells the learner that its sessions are alive. Send none after this
             // leader's lease has expired, because a new leader may already be expiring those sessions.
-            (SignalKind::Receipt(_), _) if self.now_ms <= self.lease.until_ms => {
-                handler.signal(SignalKind::Receipt(handler.pong_count), self.epoch, outputs);
+            (Message::ReceiptRequest, _) if self.now_ms <= self.lease.until_ms => {
+                handler.signal(Message::Receipt(handler.pong_count), self.epoch, outputs);
             }
-            (SignalKind::Grant(window_ms), Some(heartbeats)) if self.phase == LeaderPhase::Broadcasting => {
-                heartbeats.granted(signal.stamp_ms, window_ms, self.now_ms);
+            (Message::Grant { window_ms, asked_ms }, Some(heartbeats)) if self.phase == LeaderPhase::Broadcasting => {
+                heartbeats.granted(asked_ms, window_ms, self.now_ms);
                 self.count_grants(core, outputs);
             }
             _ => {}

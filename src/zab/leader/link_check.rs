@@ -9,13 +9,13 @@
 use std::collections::BTreeSet;
 
 use super::Leader;
-use crate::ids::ServerId;
+use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
 use crate::zab::health::MoveCause;
 use crate::zab::learner::Learner;
 use crate::zab::master::handler::LearnerHandler;
-use crate::zab::output::{FailoverOp, Output, Reason};
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::output::{Output, Reason};
+use crate::zab::wire::message::Message;
 
 /// After a quorum connection has delivered no data for `SUSPECT_BEATS` heartbeat intervals, the leader sends large test packets. After
 /// `STUCK_BEATS` intervals, the connection counts as stuck.
@@ -68,15 +68,15 @@ impl Leader {
             let Some(to) = handler.sid.filter(|_| !is_awaited) else { continue };
             let is_large = is_suspect && !std::mem::replace(&mut handler.check.has_sent_large, true);
             handler.check.asked_ms = Some(now_ms);
-            let signal = Signal { kind: SignalKind::Check { is_large }, epoch: self.epoch, stamp_ms: now_ms };
-            handler.send(signal.filler(is_large), outputs);
-            outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
+            let check = Message::Check { is_large, sent_ms: now_ms };
+            handler.send(check.signal(self.epoch).filler(is_large), outputs);
+            outputs.push(check.output(to, self.epoch));
         }
     }
 
     /// Handles a follower's report that its quorum connection has been silent for `silence_ms`. An error ends the leadership.
-    pub(in crate::zab) fn checked(&mut self, from: ServerId, stamp_ms: i64, silence_ms: i64, core: &Core) -> Result<(), Reason> {
-        let is_asked = |handler: &&mut LearnerHandler| handler.sid == Some(from) && handler.check.asked_ms == Some(stamp_ms);
+    pub(in crate::zab) fn checked(&mut self, from: ServerId, asked_ms: i64, silence_ms: i64, core: &Core) -> Result<(), Reason> {
+        let is_asked = |handler: &&mut LearnerHandler| handler.sid == Some(from) && handler.check.asked_ms == Some(asked_ms);
         let Some(handler) = self.learners.values_mut().find(is_asked) else { return Ok(()) };
         // A gap between replies above `gap_max_ms` means that one end paused, so the excess does not count as stuck time. A much longer gap
         // suggests packet loss on both ports, and resets the stuck time: TCP's back-off can then stall a connection for a second, and a
@@ -105,11 +105,11 @@ impl Leader {
 
 impl Learner {
     /// Writes a test packet to the quorum connection, and tells the leader on the election port how long that connection has been silent.
-    pub(in crate::zab) fn answer_check(&self, signal: Signal, is_large: bool, outputs: &mut Vec<Output>) {
-        if self.is_serving() && self.master.is_none() && signal.epoch == self.epoch {
-            self.send(signal.filler(is_large), outputs);
-            let kind = SignalKind::Checked((self.now_ms - self.heard_ms.max(self.busy_ms)).try_into().unwrap_or(u32::MAX));
-            outputs.push(Output::Failover(FailoverOp::Signal { to: self.leader, signal: Signal { kind, ..signal } }));
+    pub(in crate::zab) fn answer_check(&self, epoch: Epoch, is_large: bool, sent_ms: i64, outputs: &mut Vec<Output>) {
+        if self.is_serving() && self.master.is_none() && epoch == self.epoch {
+            self.send(Message::Check { is_large, sent_ms }.signal(epoch).filler(is_large), outputs);
+            let silence_ms = (self.now_ms - self.heard_ms.max(self.busy_ms)).try_into().unwrap_or(u32::MAX);
+            outputs.push(Message::Checked { silence_ms, asked_ms: sent_ms }.output(self.leader, epoch));
         }
     }
 }

@@ -31,9 +31,9 @@ use super::learner::REFUSAL_LIMIT_MS;
 use super::master::handler::{LearnerHandler, Stage};
 use super::master::{LearnerMaster, send_up_to_date};
 use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
+use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacketKind};
-use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 use acks::Acks;
 use epoch_count::{Discovery, HistorySummary};
@@ -443,9 +443,9 @@ impl Leader {
             }
             (Packet::Unknown { type_code, data, .. }, stage) if stage != Stage::Connected => {
                 // Ignore packets of unknown types, which a later release may send.
-                let Some(signal) = Signal::of_packet(type_code, data) else { return Ok(()) };
-                self.signalled(link, signal, core, outputs);
-                self.compared(link, signal.kind, core, outputs);
+                let Some((message, epoch)) = Message::of_packet(type_code, data, Route::FromLearner) else { return Ok(()) };
+                self.signalled(link, message, epoch, core, outputs);
+                self.compared(link, message, core, outputs);
                 if self.learners.contains_key(&link) { Ok(()) } else { self.lost_learner(core, outputs) }
             }
             // Session packets before UPTODATE are dropped, since the learner has no clients yet.

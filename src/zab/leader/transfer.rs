@@ -17,7 +17,7 @@ use crate::zab::health::MoveCause;
 use crate::zab::learner::Learner;
 use crate::zab::master::handler::{LearnerHandler, Stage};
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 
 /// In a leadership transfer, the successor and a quorum must respond within this time, because a lagging successor would block writes.
 pub const TRANSFER_LIMIT_MS: i64 = 1000;
@@ -203,18 +203,18 @@ impl Leader {
         assert!(!core.membership.is_changing(), "all members know the voters among which the successor leads");
         assert!(core.membership.is_participant(successor), "the successor has a vote");
         self.move_cause = Some(cause);
-        self.signal_end(Signal { kind: SignalKind::HandOver(successor), epoch: self.epoch, stamp_ms: cause as i64 }, outputs);
+        self.signal_end(Message::HandOver { successor, cause: Some(cause) }, outputs);
         Reason::HandedOver { successor }
     }
 
     /// Tells the learners on their quorum connections why this leadership ends, before those connections close.
-    pub(in crate::zab) fn signal_end(&mut self, signal: Signal, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn signal_end(&mut self, message: Message, outputs: &mut Vec<Output>) {
         // The lease must end first: it rests on the followers' promises not to vote, and this message frees them to vote.
         self.lease.give_up(outputs);
         for handler in
             self.learners.values().filter(|handler| handler.stage == Stage::Synced && handler.is_paddock && handler.is_willing.is_some())
         {
-            handler.send(signal.packet(), outputs);
+            handler.send(message.packet(self.epoch), outputs);
         }
     }
 
@@ -223,7 +223,7 @@ impl Leader {
         if asker == core.own {
             refusal.report(outputs);
         } else {
-            outputs.push(Output::Failover(FailoverOp::Signal { to: asker, signal: Signal::new(SignalKind::Refused(refusal), self.epoch) }));
+            outputs.push(Message::Refused(refusal).output(asker, self.epoch));
         }
     }
 }
@@ -232,7 +232,7 @@ impl Learner {
     /// Tells a Paddock leader that this server supports leadership transfers, and whether it would lead. Older releases ignore the packet.
     pub(in crate::zab) fn tell_willingness(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && self.master.is_none() {
-            self.send(Signal::new(SignalKind::Willing(!core.is_leaving), self.epoch).packet(), outputs);
+            self.send(Message::Willing(!core.is_leaving).packet(self.epoch), outputs);
         }
     }
 
@@ -243,8 +243,7 @@ impl Learner {
         } else if !self.is_paddock && self.master.is_none() {
             TransferRefusal::ForeignLeader.report(outputs);
         } else {
-            outputs
-                .push(Output::Failover(FailoverOp::Signal { to: self.leader, signal: Signal::new(SignalKind::Transfer(to), self.epoch) }));
+            outputs.push(Message::Transfer(to).output(self.leader, self.epoch));
         }
     }
 }

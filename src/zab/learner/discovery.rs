@@ -6,8 +6,8 @@ use crate::ids::{Epoch, Zxid};
 use crate::zab::core::Core;
 use crate::zab::eligibility::UNINITIALIZED;
 use crate::zab::output::{NetworkOp, Output, Reason, RoleChange};
+use crate::zab::wire::message::Message;
 use crate::zab::wire::packet::{Introduction, Packet};
-use crate::zab::wire::signal::{Signal, SignalKind};
 
 impl Learner {
     /// Connects to the leader or, on an observer, to the next observer master. An observer falls back to the leader if no follower answers
@@ -133,8 +133,8 @@ impl Learner {
         self.tell_end(core, outputs);
         // A restore that is about to be replaced costs the ensemble nothing, unless the leader needs this server for its quorum.
         if self.is_paddock && !(core.eligibility.is_pending() && last_zxid == UNINITIALIZED) {
-            for kind in core.pending_loss().map(SignalKind::Loss).into_iter().chain(restore.map(SignalKind::Tree)) {
-                self.send(Signal::new(kind, self.epoch).packet(), outputs);
+            for message in core.pending_loss().map(Message::Loss).into_iter().chain(restore.map(Message::UnusedRestore)) {
+                self.send(message.packet(self.epoch), outputs);
             }
         }
         self.request_digest_vote(core, outputs);
@@ -142,7 +142,7 @@ impl Learner {
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);
         if self.is_paddock && core.keeps_connections {
-            self.send(Signal::new(SignalKind::KeepsConnections, self.epoch).packet(), outputs);
+            self.send(Message::KeepsConnections.packet(self.epoch), outputs);
         }
         self.send(Packet::AckEpoch { last_zxid, current_epoch }, outputs);
         outputs.push(Output::Role(RoleChange::Discovered { epoch: self.epoch, took_ms: self.now_ms - self.began_ms }));

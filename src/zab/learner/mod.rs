@@ -29,9 +29,9 @@ use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
 use super::master::observer_master::ObserverMaster;
 use super::output::{NetworkOp, Output, Reason, SyncMode};
+use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacket, SessionPacketKind};
-use super::wire::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
 use ping_answers::PingAnswers;
 use suspicion::LeaderMonitor;
@@ -192,7 +192,7 @@ impl Learner {
     /// An observer master is not asked, because it forwards the active sessions only with its own next PING reply.
     pub(super) fn request_receipt(&self, outputs: &mut Vec<Output>) {
         if self.is_serving() && self.is_paddock && self.master.is_none() {
-            self.send(Signal::new(SignalKind::Receipt(0), self.epoch).packet(), outputs);
+            self.send(Message::ReceiptRequest.packet(self.epoch), outputs);
         }
     }
 
@@ -319,7 +319,7 @@ impl Learner {
             (LearnerPhase::Promising | LearnerPhase::Replacing { .. }, packet) => self.hold(packet),
             (LearnerPhase::Registered, Packet::LeaderInfo { epoch, is_paddock, .. }) => self.leader_info(epoch, is_paddock, core, outputs),
             (phase, Packet::Unknown { type_code, data, .. }) if phase != LearnerPhase::Serving => {
-                Signal::of_packet(type_code, data).map_or(Ok(()), |signal| self.compare(signal, core, outputs))
+                Message::of_packet(type_code, data, Route::FromLeader).map_or(Ok(()), |(message, _)| self.compare(message, core, outputs))
             }
             (LearnerPhase::Promised, _) if core.eligibility.is_diverged() => Err(Reason::OtherHistory),
             // The DIFF shows that the ensemble has data, so this empty server may have been wiped. It reconnects for a snapshot, because
@@ -369,20 +369,18 @@ impl Learner {
             }
             Packet::Unknown { type_code, data, .. } => {
                 // Ignore packets of unknown types, which a later release may send.
-                let Some(signal) = Signal::of_packet(type_code, data) else { return Ok(()) };
-                core.ceiling_from_leader(signal.kind);
-                if let SignalKind::Receipt(count) = signal.kind {
-                    self.ping_answers.receipt(count);
+                let Some((message, epoch)) = Message::of_packet(type_code, data, Route::FromLeader) else { return Ok(()) };
+                match message {
+                    Message::Receipt(count) => self.ping_answers.receipt(count),
+                    Message::HandOver { successor, cause } => {
+                        self.move_cause = cause;
+                        return Err(Reason::HandedOver { successor });
+                    }
+                    Message::Resigns => return Err(Reason::LeaderResigned),
+                    message => core.ceiling_from_leader(message),
                 }
-                if let SignalKind::HandOver(successor) = signal.kind {
-                    self.move_cause = MoveCause::of_number(signal.stamp_ms);
-                    return Err(Reason::HandedOver { successor });
-                }
-                if signal.kind == SignalKind::Resigns {
-                    return Err(Reason::LeaderResigned);
-                }
-                if let Some(grant) = self.heartbeat(signal, core, outputs) {
-                    self.send(grant.packet(), outputs);
+                if let Some(grant) = self.heartbeat(message, epoch, core, outputs) {
+                    self.send(grant.packet(epoch), outputs);
                 }
                 Ok(())
             }

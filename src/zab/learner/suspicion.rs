@@ -13,10 +13,10 @@
 use std::collections::BTreeMap;
 
 use super::{Learner, LearnerPhase};
-use crate::ids::ServerId;
+use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 
 /// A learner's failure detector for its leader.
 #[derive(Debug)]
@@ -62,25 +62,25 @@ impl Learner {
     /// Tells a Paddock leader that this server supports fast failover. Older releases ignore the packet.
     pub(super) fn say_hello(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && self.master.is_none() && core.timing.leader_timeout_ms > 0 {
-            self.send(Signal { kind: SignalKind::Hello, epoch: self.epoch, stamp_ms: 0 }.packet(), outputs);
+            self.send(Message::Hello.packet(self.epoch), outputs);
         }
     }
 
     /// Handles a leader's heartbeat, and returns the reply: a promise not to vote for the duration that the heartbeat requests.
     #[cold]
-    pub(super) fn heartbeat(&mut self, signal: Signal, core: &Core, outputs: &mut Vec<Output>) -> Option<Signal> {
-        let SignalKind::Heartbeat(asked_ms) = signal.kind else { return None };
+    pub(super) fn heartbeat(&mut self, message: Message, epoch: Epoch, core: &Core, outputs: &mut Vec<Output>) -> Option<Message> {
+        let Message::Heartbeat { window_ms, sent_ms } = message else { return None };
         let monitor = &mut self.monitor;
         let takes_part = self.phase >= LearnerPhase::Adopted && core.timing.leader_timeout_ms > 0;
-        if !takes_part || signal.epoch != self.epoch || signal.stamp_ms < monitor.stamp_ms {
+        if !takes_part || epoch != self.epoch || sent_ms < monitor.stamp_ms {
             return None;
         }
-        let window_ms = asked_ms.min(core.timing.sync_limit_ms().try_into().unwrap_or(u32::MAX));
-        monitor.stamp_ms = signal.stamp_ms;
+        let window_ms = window_ms.min(core.timing.sync_limit_ms().try_into().unwrap_or(u32::MAX));
+        monitor.stamp_ms = sent_ms;
         monitor.window_ms = window_ms.into();
         monitor.granted_until_ms = monitor.granted_until_ms.max(self.now_ms + monitor.window_ms);
         monitor.heard(self.now_ms, outputs);
-        Some(Signal { kind: SignalKind::Grant(window_ms), ..signal })
+        Some(Message::Grant { window_ms, asked_ms: sent_ms })
     }
 
     pub(in crate::zab) fn suspects(&self) -> bool {
@@ -127,8 +127,7 @@ impl Learner {
     /// If this server suspects that its leader has failed, asks the voter `to` whether it has lost the leader too (the pre-vote).
     pub(in crate::zab) fn ask(&self, to: ServerId, core: &Core, outputs: &mut Vec<Output>) {
         if self.suspects() && to != core.own && to != self.leader {
-            let signal = Signal { kind: SignalKind::PreVote(self.leader), epoch: self.epoch, stamp_ms: self.now_ms };
-            outputs.push(Output::Failover(FailoverOp::Signal { to, signal }));
+            outputs.push(Message::PreVote { leader: self.leader, sent_ms: self.now_ms }.output(to, self.epoch));
         }
     }
 
@@ -144,19 +143,22 @@ impl Learner {
     pub(in crate::zab) fn signalled(
         &mut self,
         from: ServerId,
-        signal: Signal,
+        message: Message,
+        epoch: Epoch,
         core: &Core,
         outputs: &mut Vec<Output>,
     ) -> Result<(), Reason> {
         if from == self.leader {
-            let grant = self.heartbeat(signal, core, outputs);
-            outputs.extend(grant.map(|signal| Output::Failover(FailoverOp::Signal { to: from, signal })));
+            let grant = self.heartbeat(message, epoch, core, outputs);
+            outputs.extend(grant.map(|grant| grant.output(from, epoch)));
             return Ok(());
         }
         let silence = &mut self.monitor.silence;
-        let was_asked = silence.suspected_ms.is_some_and(|since_ms| (since_ms..=self.now_ms).contains(&signal.stamp_ms));
-        if signal.kind == SignalKind::Agree && signal.epoch == self.epoch && was_asked && core.membership.is_participant(from) {
-            silence.agreed.insert(from, signal.stamp_ms);
+        if let Message::Agree { asked_ms } = message {
+            let was_asked = silence.suspected_ms.is_some_and(|since_ms| (since_ms..=self.now_ms).contains(&asked_ms));
+            if epoch == self.epoch && was_asked && core.membership.is_participant(from) {
+                silence.agreed.insert(from, asked_ms);
+            }
         }
         self.count_agreed(core)
     }

@@ -9,8 +9,8 @@ use crate::zab::core::Core;
 use crate::zab::history::follows;
 use crate::zab::master::observer_master::ObserverMaster;
 use crate::zab::output::{Output, Reason, RoleChange, SyncMode};
+use crate::zab::wire::message::Message;
 use crate::zab::wire::packet::Packet;
-use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// Maximum bytes of packets that a learner buffers while its disk is busy, since the leader keeps proposing while a snapshot is installed.
 /// The value equals the limit of a connection's send queue (`LINK_QUEUE_BYTES_MAX`).
@@ -200,7 +200,7 @@ impl Learner {
         core.has_seen_rollback = false;
         if let Some(objection) = self.objection {
             self.phase = LearnerPhase::Objecting;
-            return self.send(Signal::new(SignalKind::Objects(objection), self.epoch).packet(), outputs);
+            return self.send(Message::Objects(objection).packet(self.epoch), outputs);
         }
         self.phase = LearnerPhase::Adopted;
         self.send(Packet::Ack { zxid: self.epoch.zxid() }, outputs);

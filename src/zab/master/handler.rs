@@ -26,8 +26,8 @@ use crate::zab::leader::lease::Heartbeats;
 use crate::zab::leader::link_check::LinkCheck;
 use crate::zab::output::{CloseReason, NetworkOp, Output};
 use crate::zab::reconfiguration::inform_and_activate;
+use crate::zab::wire::message::Message;
 use crate::zab::wire::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
-use crate::zab::wire::signal::{Signal, SignalKind};
 
 /// A learner's progress through discovery and synchronization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,9 +147,9 @@ impl LearnerHandler {
         self.keeps_order = !info.is_paddock || info.serves_observers;
     }
 
-    pub(in crate::zab) fn signal(&self, kind: SignalKind, epoch: Epoch, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn signal(&self, message: Message, epoch: Epoch, outputs: &mut Vec<Output>) {
         if self.is_paddock {
-            self.send(Signal::new(kind, epoch).packet(), outputs);
+            self.send(message.packet(epoch), outputs);
         }
     }
 

@@ -18,8 +18,8 @@ use super::input::{HistorySlice, LinkId};
 use super::leader::{Leader, LeaderPhase};
 use super::output::{CloseReason, LearnerOp, Output};
 use super::reconfiguration::offered_configuration;
+use super::wire::message::Message;
 use super::wire::packet::Packet;
-use super::wire::signal::SignalKind;
 use crate::ids::{Epoch, ServerId, Zxid};
 use handler::{LearnerHandler, Stage};
 use synchronization::{Offer, Plan, choose};
@@ -73,7 +73,7 @@ pub(super) trait LearnerMaster {
         let epoch = self.epoch();
         let is_established = self.is_established();
         let Some(handler) = self.learners().get(&link) else { return };
-        handler.signal(SignalKind::OtherHistory { is_established }, epoch, outputs);
+        handler.signal(Message::OtherHistory { is_established }, epoch, outputs);
         if let Some(sid) = handler.sid.filter(|_| !is_established) {
             core.eligibility.meets_other_history(sid, false, &core.membership);
         }
@@ -81,11 +81,11 @@ pub(super) trait LearnerMaster {
     }
 
     /// Handles the Paddock-specific learner messages that a leader and an observer master treat alike, such as history comparison.
-    fn compared(&mut self, link: LinkId, kind: SignalKind, core: &mut Core, outputs: &mut Vec<Output>) {
+    fn compared(&mut self, link: LinkId, message: Message, core: &mut Core, outputs: &mut Vec<Output>) {
         let starting_epoch = (!self.is_established()).then(|| self.epoch());
-        match (kind, self.learners().get_mut(&link)) {
+        match (message, self.learners().get_mut(&link)) {
             // An established leader has a quorum without this learner, so the learner's loss is not the ensemble's.
-            (SignalKind::Loss(record), Some(handler)) if starting_epoch >= Some(record.epoch()) => {
+            (Message::Loss(record), Some(handler)) if starting_epoch >= Some(record.epoch()) => {
                 let is_voter = handler.sid.is_some_and(|sid| core.membership.counts(sid));
                 if is_voter && record.counter() == 0 && record > core.history.last() {
                     core.store_loss(record, outputs);
@@ -93,13 +93,13 @@ pub(super) trait LearnerMaster {
                     handler.is_rolled_back = true;
                 }
             }
-            (SignalKind::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
-            (SignalKind::Tree(restore), Some(handler)) => handler.restore = Some(restore),
-            (SignalKind::Counts, Some(_)) => core.digest_vote.note_report(),
-            (SignalKind::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
-            (SignalKind::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
-            (SignalKind::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
-            (SignalKind::Objects(objection), Some(handler)) if handler.stage == Stage::Syncing => {
+            (Message::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
+            (Message::UnusedRestore(restore), Some(handler)) => handler.restore = Some(restore),
+            (Message::CountRequest, Some(_)) => core.digest_vote.note_report(),
+            (Message::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
+            (Message::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
+            (Message::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
+            (Message::Objects(objection), Some(handler)) if handler.stage == Stage::Syncing => {
                 handler.objection = Some(objection);
                 handler.stage = Stage::Waiting;
                 self.synchronize(link, core, outputs);
@@ -113,7 +113,7 @@ pub(super) trait LearnerMaster {
         let epoch = self.epoch();
         let is_established = self.is_established();
         if let Some(handler) = self.learners().get(&link).filter(|handler| handler.end.is_some()) {
-            handler.signal(SignalKind::Common { zxid, fingerprint, is_established }, epoch, outputs);
+            handler.signal(Message::Common { zxid, fingerprint, is_established }, epoch, outputs);
         }
     }
 
@@ -123,7 +123,7 @@ pub(super) trait LearnerMaster {
         // A synchronization can be interrupted after the last delivered txn, so proposals do not make the record obsolete.
         let record = core.eligibility.pending_loss(core.history.delivered());
         if let Some((handler, record)) = self.learners().get(&link).zip(record) {
-            handler.signal(SignalKind::Loss(record), epoch, outputs);
+            handler.signal(Message::Loss(record), epoch, outputs);
         }
     }
 
@@ -433,7 +433,7 @@ pub(super) fn inform(handler: &mut LearnerHandler, first: usize, last: Zxid, out
 /// before UPTODATE, because an idle ensemble sends no later txn that would carry one.
 fn tell_digest(handler: &mut LearnerHandler, epoch: Epoch, core: &Core, outputs: &mut Vec<Output>) {
     if let Some(digest) = core.digest_vote.applied {
-        handler.signal(SignalKind::Tree(digest), epoch, outputs);
+        handler.signal(Message::LeaderTree(digest), epoch, outputs);
         handler.lacks_digest = digest.zxid < core.history.delivered();
     }
 }
@@ -464,11 +464,11 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
         handler.send(Packet::Commit { zxid: handler.sent }, outputs);
     }
     if core.digest_vote.applied.is_some() {
-        handler.signal(SignalKind::Counts, epoch, outputs);
+        handler.signal(Message::Counts, epoch, outputs);
     }
     tell_digest(handler, epoch, core, outputs);
     if let Some(since) = core.move_records.since(epoch) {
-        handler.signal(SignalKind::RecordsMoves(since), epoch, outputs);
+        handler.signal(Message::RecordsMoves(since), epoch, outputs);
     }
     core.ceilings.tell_all(handler, epoch, outputs);
     handler.told = core.history.delivered();

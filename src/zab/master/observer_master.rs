@@ -19,8 +19,8 @@ use crate::zab::core::Core;
 use crate::zab::input::{Input, LinkId};
 use crate::zab::leader::LearnerCounts;
 use crate::zab::output::{CloseReason, NetworkOp, Output};
+use crate::zab::wire::message::{Message, Route};
 use crate::zab::wire::packet::{Introduction, PROTOCOL_VERSION, Packet, SessionPacketKind};
-use crate::zab::wire::signal::Signal;
 
 #[derive(Debug)]
 pub(in crate::zab) struct ObserverMaster {
@@ -77,7 +77,9 @@ impl ObserverMaster {
                 outputs.push(Output::FromLearner(link, packet));
             }
             (Packet::Unknown { type_code, data, .. }, stage) if stage != Stage::Connected => {
-                Signal::of_packet(type_code, data).into_iter().for_each(|signal| self.compared(link, signal.kind, core, outputs));
+                if let Some((message, _)) = Message::of_packet(type_code, data, Route::FromLearner) {
+                    self.compared(link, message, core, outputs);
+                }
             }
             (Packet::Session(_), stage) if stage != Stage::Connected => {}
             _ => self.close(link, CloseReason::Misbehaved, outputs),

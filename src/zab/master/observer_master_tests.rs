@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::eligibility::TreeDigest;
-use crate::zab::wire::signal::{Signal, SignalKind};
+use crate::zab::wire::message::Message;
 use crate::zab::{
     CloseReason, Configuration, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet, Recovered,
     ServerState, SessionPacket, SessionPacketKind, Settings, StorageOp, Vote, Zab, fixture,
@@ -129,7 +129,7 @@ fn an_observer_gets_the_digest_again_if_the_first_was_old() {
     follower.introduced(true, zxid(3));
     follower.zab.applied(Some(digest(3)));
     follower.observer(Packet::Ack { zxid: zxid(0) });
-    assert_eq!(follower.told(), [Signal::new(SignalKind::Tree(digest(3)), Epoch(2)).packet(), Packet::UpToDate]);
+    assert_eq!(follower.told(), [Message::LeaderTree(digest(3)).packet(Epoch(2)), Packet::UpToDate]);
 }
 
 #[test]

@@ -124,13 +124,6 @@ fn flags(fingerprint: Option<u32>, is_established: bool) -> i64 {
 }
 
 impl Signal {
-    /// Creates a signal that needs no timestamp.
-    pub(in crate::zab) fn new(kind: SignalKind, epoch: Epoch) -> Self {
-        let stamp_ms =
-            if let SignalKind::Differs(difference) | SignalKind::Upheld(difference) = kind { difference.leader as i64 } else { 0 };
-        Self { kind, epoch, stamp_ms }
-    }
-
     /// Decodes a frame from the election port. Returns `None` unless the frame is a Paddock-specific message.
     #[must_use]
     pub fn decode(mut frame: &[u8]) -> Option<Self> {
@@ -248,7 +241,7 @@ impl Signal {
     }
 
     /// Extracts the signal from a `Packet::Unknown`, if it holds one.
-    pub(in crate::zab) fn of_packet(type_code: i32, data: Option<Bytes>) -> Option<Self> {
+    pub(super) fn of_packet(type_code: i32, data: Option<Bytes>) -> Option<Self> {
         Self::decode(&data.filter(|_| type_code == MARK)?)
     }
 }
