@@ -225,7 +225,8 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
 
 fn status_text(agent: &Agent) -> String {
     let roles = agent.candidacies.iter().map(|(name, candidacy)| format!("{name} {}", candidacy.state.lock().report.state.word()));
-    let serves = agent.config.serves.iter().map(|(name, serve)| format!("{name} {}", answers::serve(agent, serve).map_or("off", |_| "on")));
+    let serves =
+        agent.config.serve_rules.iter().map(|(name, serve)| format!("{name} {}", answers::serve(agent, serve).map_or("off", |_| "on")));
     let link = answers::fresh(agent, &agent.view()).err().unwrap_or("connected".to_owned());
     [link].into_iter().chain(roles).chain(serves).chain(agent.problems().pop()).collect::<Vec<_>>().join("; ")
 }

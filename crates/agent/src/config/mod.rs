@@ -1,4 +1,7 @@
 //! Loads and validates the agent's TOML configuration. Unknown keys are rejected, so that a typo cannot silently disable a setting.
+//!
+//! A new key needs its name in its table's list of keys, and a `pub(crate)` field that the table's parser fills. The top level is
+//! [`Config`], `[serve.NAME]` is `ServeRules`, and the other tables are in `role.rs` and `output.rs`.
 
 pub(crate) mod addresses;
 pub(crate) mod output;
@@ -56,6 +59,11 @@ pub struct Serve {
     pub same_site: bool,
 }
 
+/// The complete `[serve.NAME]` table. [`Serve`] was released as an exhaustive struct, so new keys get their fields here.
+pub(crate) struct ServeRules {
+    pub(crate) base: Serve,
+}
+
 /// A validated configuration.
 pub struct Config {
     /// The path of the configuration file.
@@ -85,6 +93,8 @@ pub struct Config {
     pub roles: BTreeMap<String, Role>,
     /// The `[serve.NAME]` tables. Each gives the conditions under which this host may run a service.
     pub serves: BTreeMap<String, Serve>,
+    /// The same tables with all their keys. The agent reads these, and `serves` is a copy for users of the library.
+    pub(crate) serve_rules: BTreeMap<String, ServeRules>,
     pub(crate) outputs: Outputs,
     /// The ACL for znodes that the agent creates.
     pub(crate) acl: Vec<Acl<'static>>,
@@ -109,7 +119,7 @@ impl Config {
         let ensemble = ensemble(&top)?;
         let listen = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an IP address and a port, such as 0.0.0.0:8123"));
         let ip = |text: &String| text.parse().map_err(|_| top.error("addresses", format!("{text:?} is not an IP address")));
-        Ok(Self {
+        let mut config = Self {
             name: host_name(&top)?,
             site: top.parsed("site", names::name)?,
             addresses: top.strings("addresses")?.unwrap_or_default().iter().map(ip).collect::<Result<_, _>>()?,
@@ -119,13 +129,16 @@ impl Config {
             root: root(&top)?,
             always_writes: top.choice("proof", &["auto", "write"])? == Some("write"),
             roles: roles(&top)?,
-            serves: serves(&top)?,
+            serves: BTreeMap::new(),
+            serve_rules: serve_rules(&top)?,
             outputs: Outputs::parse(&top, read_text)?,
             acl: acl(&top, &ensemble)?,
             ensemble,
             file: file.to_owned(),
             text: text.clone(),
-        })
+        };
+        config.serves = config.serve_rules.iter().map(|(name, rules)| (name.clone(), rules.base.clone())).collect();
+        Ok(config)
     }
 
     /// Formats an error with the file and line of a top-level key, for problems that are found after loading.
@@ -252,7 +265,7 @@ pub(crate) fn roles(top: &Section<'_>) -> Result<BTreeMap<String, Role>, String>
     Ok(roles)
 }
 
-fn serves(top: &Section<'_>) -> Result<BTreeMap<String, Serve>, String> {
+fn serve_rules(top: &Section<'_>) -> Result<BTreeMap<String, ServeRules>, String> {
     let mut serves = BTreeMap::new();
     for (name, section) in top.named_tables("serve")? {
         section.allow(&["needs", "same_site"])?;
@@ -264,7 +277,7 @@ fn serves(top: &Section<'_>) -> Result<BTreeMap<String, Serve>, String> {
         } else if top.table("role")?.is_some_and(|roles| roles.has(&name)) {
             return Err(top.error("serve", format!("{name} is also the name of a role, and may-serve takes both; rename one")));
         }
-        serves.insert(name, serve);
+        serves.insert(name, ServeRules { base: serve });
     }
     Ok(serves)
 }

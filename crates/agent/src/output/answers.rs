@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::Agent;
-use crate::config::Serve;
+use crate::config::ServeRules;
 use crate::config::role::{Recipe, Role};
 use crate::records::view::View;
 use crate::records::{Candidate, Condition};
@@ -31,7 +31,8 @@ pub(crate) fn fresh(agent: &Agent, view: &View) -> Answer {
     }
 }
 
-pub(crate) fn serve(agent: &Agent, serve: &Serve) -> Answer {
+pub(crate) fn serve(agent: &Agent, rules: &ServeRules) -> Answer {
+    let serve = &rules.base;
     let view = agent.view();
     let until = fresh(agent, &view)?;
     for role in &serve.needs {
@@ -102,7 +103,7 @@ pub(crate) enum SavedAnswer {
 /// even if the agent is killed.
 pub(crate) fn save(agent: &Agent) {
     let slot = agent.may_serve.lock();
-    let serves = agent.config.serves.iter().map(|(name, needs)| (name, serve(agent, needs)));
+    let serves = agent.config.serve_rules.iter().map(|(name, needs)| (name, serve(agent, needs)));
     let all = serves.chain(agent.config.roles.keys().map(|name| (name, writable(agent, name))));
     let all: BTreeMap<_, _> = all.map(|(name, answer)| (name, answer.map_or_else(SavedAnswer::No, SavedAnswer::YesUntil))).collect();
     agent.set_problem(FILE, slot.write(&all).err());

@@ -22,7 +22,9 @@ pub(crate) fn respond(agent: &Agent, request: &Request) -> Response {
         ["role", name, "writable"] if is_role(name) => reply(&view, Some(name), &answers::writable(agent, name)),
         ["role", name, "readable"] if is_role(name) => reply(&view, Some(name), &answers::readable(agent, name)),
         ["role", name] => reply(&view, Some(name), &answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until))),
-        ["serve", name] if agent.config.serves.contains_key(name) => reply(&view, None, &answers::serve(agent, &agent.config.serves[name])),
+        ["serve", name] if agent.config.serve_rules.contains_key(name) => {
+            reply(&view, None, &answers::serve(agent, &agent.config.serve_rules[name]))
+        }
         ["state"] => Response::json(200, &state(agent)),
         ["metrics"] => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics(agent)),
         _ => {
@@ -67,7 +69,7 @@ fn state(agent: &Agent) -> Value {
     });
     state["own"] = own.collect::<Map<_, _>>().into();
     state["serves"] =
-        config.serves.iter().map(|(name, serve)| (name.clone(), body(&answers::serve(agent, serve)))).collect::<Map<_, _>>().into();
+        config.serve_rules.iter().map(|(name, serve)| (name.clone(), body(&answers::serve(agent, serve)))).collect::<Map<_, _>>().into();
     state["name"] = json!(config.name);
     state["site"] = json!(config.site);
     state["problems"] = json!(agent.problems());
@@ -117,7 +119,7 @@ fn metrics(agent: &Agent) -> String {
     family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
     family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));
     let serves =
-        agent.config.serves.iter().map(|(name, serve)| (format!("{{name=\"{name}\"}}"), answers::serve(agent, serve).is_ok().into()));
+        agent.config.serve_rules.iter().map(|(name, serve)| (format!("{{name=\"{name}\"}}"), answers::serve(agent, serve).is_ok().into()));
     family("may_serve", "Whether this host may serve.", serves.collect());
     page
 }

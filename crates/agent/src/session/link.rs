@@ -397,7 +397,7 @@ impl Link<'_> {
         let report = HostReport {
             site: config.site.clone(),
             addresses: if config.addresses.is_empty() { self.ip.into_iter().collect() } else { config.addresses.clone() },
-            serves: config.serves.iter().map(|(name, serve)| (name.clone(), answers::serve(agent, serve).is_ok())).collect(),
+            serves: config.serve_rules.iter().map(|(name, serve)| (name.clone(), answers::serve(agent, serve).is_ok())).collect(),
             problems: agent.problems().into_iter().take(PROBLEMS_MAX).collect(),
         };
         if self.host_report.replace(json::bytes(&report)) != self.host_report {
