@@ -18,7 +18,7 @@ use super::node::Node;
 use super::repair::Repairs;
 use super::{settings, sweep};
 use crate::admin::{FourLetterWords, Word};
-use crate::config::{MemoryPlan, Settings};
+use crate::config::Settings;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{FetchingInbox, PeerInbox, QueueingInbox};
 use crate::net::{BRAKED_LAYER_BYTES_MAX, Connection, Context, Fetcher, IdleConnections, NetSettings};
@@ -141,7 +141,7 @@ impl DiskNode {
         let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &[], clock.now());
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
         let node =
-            Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None), MemoryPlan::of(&settings));
+            Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None), &settings.clone().into());
         let fetcher = Fetcher::start(&shared, &node.stats.fetches).expect("threads");
         let net = NetSettings { session_timeout_ms_min: 1, own_descriptors_from: i32::MAX, ..settings::net(&settings) };
         let context =

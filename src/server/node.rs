@@ -26,7 +26,7 @@ use super::queues::inbox::{ReplicaInbox, TurnRunner};
 use super::queues::log_queue::LogQueue;
 use super::repair::Repairs;
 use super::settings::SNAPSHOT_SLICE_BYTES;
-use crate::config::MemoryPlan;
+use crate::config::{Config, CurrentConfig, MemoryPlan};
 use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, SessionId, Zxid};
 use crate::net::peers::Peers;
@@ -51,6 +51,7 @@ pub(super) struct Node {
     pub(super) stats: Arc<ServerStats>,
     pub(super) audit: Audit,
     pub(super) repairs: Arc<Repairs>,
+    pub(super) config: CurrentConfig,
     pub(super) memory: MemoryPlan,
     pub(super) regulator: Regulator,
     /// An operator has turned the reports of digest mismatches off.
@@ -85,8 +86,10 @@ impl Node {
         event_writer: EventWriter<Arc<Connection>>,
         ensemble: Option<Ensemble>,
         repairs: Arc<Repairs>,
-        memory: MemoryPlan,
+        config: &Config,
     ) -> Arc<Self> {
+        let current = CurrentConfig::default();
+        current.set(config.clone());
         let stats = Arc::default();
         Arc::new_cyclic(|own| Self {
             inbox: ReplicaInbox::new(replica),
@@ -96,7 +99,8 @@ impl Node {
             ignores_digests: AtomicBool::new(false),
             stats,
             repairs,
-            memory,
+            config: current,
+            memory: MemoryPlan::of(config),
             regulator: Regulator::default(),
             clock,
             log: LogQueue::default(),

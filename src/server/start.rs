@@ -1,8 +1,8 @@
 //! Starts and stops a server.
 //!
 //! Startup has four steps. `open` reserves the client ports and locks the data directories. `recover` loads the tree, sessions and epochs.
-//! `assemble` creates the replica, writes the first snapshot and starts the log thread. `serve` joins the ensemble, starts the timers and
-//! accepts clients until a signal arrives.
+//! `assemble` creates the replica, writes the first snapshot and starts the log thread. `serve` applies the reloadable keys, joins the
+//! ensemble, starts the timers and accepts clients until a signal arrives.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -41,7 +41,7 @@ use super::repair::rewrite::RepairState;
 use super::repair::{Repairs, scrub};
 use super::{disk_store, http, memory, settings, sweep, timers};
 use crate::admin::CommandResponder;
-use crate::config::{Loaded, MemoryPlan, Settings, Values, settle_nearby};
+use crate::config::{Config, Loaded, Settings, Values, settle_nearby};
 use crate::database::{Journal, RestoredDatabase};
 use crate::findings;
 use crate::net::{Connection, Context, Fetcher, ReservedPort, peers, thread_limits};
@@ -71,7 +71,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
 }
 
 fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
-    let settings = loaded.settings.clone();
+    let settings = loaded.config();
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
@@ -142,7 +142,7 @@ fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<(ClientPorts<Reser
 fn assemble(
     data: Data,
     RecoveredData { database, store, member, findings, records, seed }: RecoveredData,
-    settings: &Settings,
+    settings: &Config,
     runtime: &Handle,
     started: Instant,
 ) -> Result<Server, StartError> {
@@ -196,7 +196,7 @@ fn assemble(
 }
 
 fn new_node(
-    settings: &Settings,
+    settings: &Config,
     data: &Data,
     seed: u64,
     database: RestoredDatabase,
@@ -225,11 +225,9 @@ fn new_node(
     if settings.ensemble.holds_connections {
         replica.hold_connections();
     }
-    replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
-    replica.set_placement(join::placement(settings));
     let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush())?;
-    let node = Node::new(replica, shared, clock, event_writer, ensemble, Arc::clone(&data.repairs), MemoryPlan::of(settings));
-    memory::begin(&node, settings);
+    let node = Node::new(replica, shared, clock, event_writer, ensemble, Arc::clone(&data.repairs), settings);
+    memory::begin(&node);
     Ok(node)
 }
 
@@ -270,25 +268,17 @@ fn config_files(fs: &Arc<dyn FileSystem>, settings: &Settings) -> Option<ConfigF
     settings.ensemble.reconfig_enabled.then(|| ConfigFiles::new(Arc::clone(fs), file, server_id(settings)))
 }
 
-/// Opens the ports and serves until the returned future is dropped.
-async fn serve(
-    server: &Server,
-    ports: ClientPorts<ReservedPort>,
+/// Creates the remaining parts that a reload changes, and applies the configuration in the same way as a reload.
+fn configure(
+    Server { node, data, .. }: &Server,
     credentials: &Credentials,
-    settings: &Settings,
-    started: Instant,
-    signal_view: &OnceLock<Arc<NodeView>>,
-    (source, hangup): (Source, Signal),
-) -> Result<(), StartError> {
-    let Server { node, data, received_snapshots, .. } = server;
-    let Credentials { certificates, logins } = credentials;
+    settings: &Config,
+    source: Source,
+) -> Result<Arc<Reloader>, StartError> {
     node.audit.open(settings)?;
     node.audit.server_started(true);
-    let ports = ports.listen(settings)?;
-    let view = signal_view.get_or_init(|| Arc::new(NodeView::new(Arc::clone(node), settings, &data.directories, &data.fs)));
-    super::operator::findings::start(node, view, settings)?;
-    certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
-    let words = Arc::new(CommandResponder::new(Arc::clone(view), settings::whitelist(settings)));
+    let view = Arc::new(NodeView::new(Arc::clone(node), settings, &data.directories, &data.fs));
+    let words = Arc::new(CommandResponder::new(Arc::clone(&view), settings::whitelist(settings)));
     let context = Context::new(
         Arc::clone(&node.shared),
         Arc::clone(node) as _,
@@ -297,19 +287,42 @@ async fn serve(
         Arc::clone(&node.stats),
         settings::net(settings),
         node.clock.monotonic(),
-    );
-    let reply_bytes_max = MemoryPlan::of(settings).reply_bytes_max as usize;
-    let fetcher = Fetcher::start(&node.shared, &node.stats.fetches)?;
-    let context = Arc::new(context.with_sasl(logins.clients.clone()).with_fetcher(fetcher.clone()).with_reply_bytes_max(reply_bytes_max));
-    context.set_tenants(&settings.tenants);
-    let reloader = Arc::new(Reloader {
+    )
+    .with_config(node.config.clone())
+    .with_sasl(credentials.logins.clients.clone())
+    .with_fetcher(Fetcher::start(&node.shared, &node.stats.fetches)?)
+    .with_reply_bytes_max(node.memory.reply_bytes_max as usize);
+    let reloader = Reloader {
         source: Mutex::new(source),
         node: Arc::clone(node),
-        view: Arc::clone(view),
-        context: Arc::clone(&context),
+        view,
+        context: Arc::new(context),
         words,
-        certificates: Arc::clone(certificates),
-    });
+        certificates: Arc::clone(&credentials.certificates),
+    };
+    reloader.apply(settings);
+    Ok(Arc::new(reloader))
+}
+
+/// Opens the ports and serves until the returned future is dropped.
+async fn serve(
+    server: &Server,
+    ports: ClientPorts<ReservedPort>,
+    credentials: &Credentials,
+    settings: &Config,
+    started: Instant,
+    signal_view: &OnceLock<Arc<NodeView>>,
+    (source, hangup): (Source, Signal),
+) -> Result<(), StartError> {
+    let Server { node, data, received_snapshots, .. } = server;
+    let certificates = &credentials.certificates;
+    let reloader = configure(server, credentials, settings, source)?;
+    let context = Arc::clone(&reloader.context);
+    let fetcher = context.fetcher.clone();
+    let ports = ports.listen(settings)?;
+    let view = signal_view.get_or_init(|| Arc::clone(&reloader.view));
+    super::operator::findings::start(node, view, settings)?;
+    certificates.watch(node, Duration::from_millis(settings.tls.check_interval_ms.into()))?;
     let _http = http::start(&server.snapshots, &reloader, settings)?;
     // Subscribe before joining, because the leader may immediately send a configuration that moves the client port.
     let moves = node.client_ports.subscribe();

@@ -12,7 +12,7 @@ use super::event_writer::EventWriter;
 use super::node::Node;
 use super::repair::Repairs;
 use super::settings;
-use crate::config::{MemoryPlan, Settings};
+use crate::config::{Config, Settings};
 use crate::database::DatabaseSettings;
 use crate::net::Connection;
 use crate::replica::{Replica, Restored, Shared};
@@ -37,7 +37,7 @@ impl TestNode {
 
     fn new(runtime: Option<&Handle>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let settings = Settings::embedded_default(dir.path());
+        let settings = Config::from(Settings::embedded_default(dir.path()));
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let directories = Arc::new(Directories::open(&fs, dir.path(), dir.path(), true).expect("free"));
         let (tree, sessions) = Restored::new(1, OwnerRules::default(), true).finish();
@@ -51,10 +51,6 @@ impl TestNode {
             Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
         });
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
-        Self {
-            dir,
-            node: Node::new(replica, shared, clock, event_writer, ensemble, Repairs::new(&settings, None), MemoryPlan::of(&settings)),
-            snapshots,
-        }
+        Self { dir, node: Node::new(replica, shared, clock, event_writer, ensemble, Repairs::new(&settings, None), &settings), snapshots }
     }
 }

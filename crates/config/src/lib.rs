@@ -2,6 +2,7 @@
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+mod config;
 mod ensemble;
 mod error;
 mod folders;
@@ -30,6 +31,7 @@ mod values;
 mod words;
 mod zoo_cfg;
 
+pub use config::{Config, CurrentConfig};
 pub use ensemble::MembersTextError;
 pub use error::{ConfigError, Problem, Reason, Refusal};
 pub use http::{HttpSettings, Written};

@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn only_the_prometheus_provider_opens_a_port() {
-        let mut settings = crate::Settings::new(std::path::Path::new("data"), 2181);
+        let mut settings = crate::Config::from(crate::Settings::new(std::path::Path::new("data"), 2181));
         for (class, is_known, has_port) in
             [(PROMETHEUS, true, true), ("org.example.Provider", false, false), (WITHOUT_PORT[0], true, false)]
         {

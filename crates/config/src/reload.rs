@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use super::config::Config;
 use super::error::Reason;
 use super::keys::{self, inert};
 use super::members::Members;
@@ -13,11 +14,15 @@ use super::zoo_cfg::{Loaded, may_be_secret};
 
 /// Every setting as it is written. Some are secrets, so `Debug` shows the keys alone.
 #[derive(Clone, Default)]
-pub struct Values(pub(super) BTreeMap<String, String>);
+pub struct Values {
+    pub(super) texts: BTreeMap<String, String>,
+    /// The parsed keys that [`Settings`] has no field for, because [`Loaded`] cannot gain a field either. Its `base` is unused.
+    pub(super) added: Box<Config>,
+}
 
 impl fmt::Debug for Values {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+        f.debug_set().entries(self.texts.keys()).finish()
     }
 }
 
@@ -51,14 +56,15 @@ impl Loaded {
     /// # Errors
     /// One message for each invalid value.
     pub fn reloaded(&self, new: &Self) -> Result<(Self, Changes), Vec<String>> {
-        let mut next = Self { notices: new.notices.clone(), ..self.clone() };
-        keys::take_reloadable(&mut next.settings, &new.settings);
+        let mut config = self.config();
+        let mut scratch = new.config();
+        keys::take_reloadable(&mut config, &scratch);
+        let mut next = Self::new(config, new.notices.clone(), self.values.texts.clone());
         let mut changes = Changes::default();
         let mut errors = contradictions(&next.settings);
-        let mut scratch = new.settings.clone();
-        for key in self.values.0.keys().chain(new.values.0.keys()).collect::<BTreeSet<_>>() {
-            let old = self.values.0.get(key);
-            let value = new.values.0.get(key);
+        for key in self.values.texts.keys().chain(new.values.texts.keys()).collect::<BTreeSet<_>>() {
+            let old = self.values.texts.get(key);
+            let value = new.values.texts.get(key);
             let name = as_typed(key).into_owned();
             let shown = |text: &String| if may_be_secret(key) || may_be_secret(text) { "***".into() } else { as_typed(text).into_owned() };
             let change = Change { key: name.clone(), old: old.map(shown), new: value.map(shown) };
@@ -73,8 +79,8 @@ impl Loaded {
                     Some(Err(Fault::Taken(_))) => errors.push(format!("{key}: {}", Reason::NotABoolean)),
                     Some(Ok(())) | None => changes.changed.push(change),
                 }
-                next.values.0.remove(key);
-                next.values.0.extend(value.map(|value| (key.clone(), value.clone())));
+                next.values.texts.remove(key);
+                next.values.texts.extend(value.map(|value| (key.clone(), value.clone())));
             } else if outcome.is_none() && (inert::find(key).is_some() || !keys::is_known(key)) {
                 changes.no_effect.push(name);
             } else if !self.is_reconfigured(key, new) {
@@ -88,7 +94,7 @@ impl Loaded {
     /// Whether the server itself has rewritten this key for a reconfiguration.
     fn is_reconfigured(&self, key: &str, new: &Self) -> bool {
         let is_port = matches!(key, "clientPort" | "clientPortAddress" | "secureClientPort" | "secureClientPortAddress");
-        let is_moved = (Members::owns(key) || is_port) && !new.values.0.contains_key(key);
+        let is_moved = (Members::owns(key) || is_port) && !new.values.texts.contains_key(key);
         self.settings.ensemble.reconfig_enabled && new.dynamic_file().is_some() && (is_moved || key == "dynamicConfigFile")
     }
 
@@ -101,7 +107,7 @@ impl Loaded {
     }
 
     fn dynamic_file(&self) -> Option<&String> {
-        self.values.0.get("dynamicConfigFile")
+        self.values.texts.get("dynamicConfigFile")
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Fields hold what was configured; values that follow from several fields are methods, so a raw and a derived value cannot be mixed up.
 //! Defaults are those of `QuorumPeerConfig` and of the classes that read the system property `zookeeper.<key>`.
+//!
+//! These structs are released and exhaustive. The field of a new key belongs in `config.rs`.
 
 use std::collections::BTreeSet;
 use std::fmt;

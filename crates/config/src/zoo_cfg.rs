@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use paddock_console::duration;
 use paddock_console::named_files;
 
+use super::config::Config;
 use super::error::{ConfigError, Problem, Reason, Refusal};
 use super::keys::inert;
 use super::members::{Members, Role};
@@ -34,6 +35,21 @@ pub struct Loaded {
     pub notices: Vec<Notice>,
     /// The values as written, which a reload compares.
     pub values: Values,
+}
+
+impl Loaded {
+    pub(super) fn new(mut config: Config, notices: Vec<Notice>, texts: BTreeMap<String, String>) -> Self {
+        let settings = std::mem::take(&mut config.base);
+        Self { settings, notices, values: Values { texts, added: Box::new(config) } }
+    }
+
+    /// Returns [`Self::settings`] together with the keys that it has no field for.
+    #[must_use]
+    pub fn config(&self) -> Config {
+        let mut config = Config::clone(&self.values.added);
+        config.base.clone_from(&self.settings);
+        config
+    }
 }
 
 /// The result of parsing a configuration file, which may be invalid.
@@ -109,7 +125,7 @@ pub fn examine(file: &Path, environment: &[(String, String)]) -> Result<Examined
     builder.complete();
     let Builder { settings, members, seen, problems, notices, .. } = builder;
     let values = seen.into_texts();
-    Ok(Examined { members, settings, values, problems, notices })
+    Ok(Examined { members, settings: settings.base, values, problems, notices })
 }
 
 /// Returns the error or notice for a setting whose effect differs from ZooKeeper's, or `None` if the effect is the same.
@@ -174,7 +190,7 @@ pub fn embedded(data_dir: &Path, environment: &[(String, String)]) -> Result<Loa
 }
 
 struct Builder {
-    settings: Settings,
+    settings: Config,
     whole: Origin,
     members: Members,
     /// Whether the membership is in a separate `dynamicConfigFile`.
@@ -189,7 +205,7 @@ struct Builder {
 impl Builder {
     fn new(settings: Settings, whole: Origin) -> Self {
         Self {
-            settings,
+            settings: settings.into(),
             whole,
             members: Members::default(),
             has_dynamic_file: false,
@@ -436,8 +452,7 @@ impl Builder {
         self.sort();
         self.settings.ensemble.members = self.members;
         if self.problems.is_empty() {
-            let values = Values(self.seen.into_texts());
-            Ok(Loaded { settings: self.settings, notices: self.notices, values })
+            Ok(Loaded::new(self.settings, self.notices, self.seen.into_texts()))
         } else {
             Err(ConfigError::Refused(Refusal { problems: self.problems, notices: self.notices }))
         }

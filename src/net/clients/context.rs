@@ -20,6 +20,7 @@ use super::tenants::lanes::LANE_COUNT;
 use super::threads;
 use super::word_queue::WordQueue;
 use crate::admin::FourLetterWords;
+use crate::config::CurrentConfig;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::fetcher::Fetcher;
 use crate::net::uptime::Uptime;
@@ -124,6 +125,8 @@ pub struct Context {
     pub settings: NetSettings,
     /// The current values of the settings that a configuration reload can change.
     pub limits: Limits,
+    /// The server's configuration, for keys that [`NetSettings`] has no field for. Reading it takes a lock that all connections share.
+    pub config: CurrentConfig,
     /// The monotonic clock.
     pub clock: Uptime,
     /// Loads znodes from the disk store. `None` with the memory store.
@@ -168,6 +171,7 @@ impl Context {
             table,
             stats,
             limits,
+            config: CurrentConfig::default(),
             reply_bytes_max: MULTI_READ_REPLY_BYTES_MAX,
             sasl: None,
             fetcher: None,
@@ -189,6 +193,12 @@ impl Context {
     #[must_use]
     pub fn with_reply_bytes_max(self, reply_bytes_max: usize) -> Self {
         Self { reply_bytes_max, ..self }
+    }
+
+    /// Shares the server's configuration, in place of the defaults.
+    #[must_use]
+    pub(crate) fn with_config(self, config: CurrentConfig) -> Self {
+        Self { config, ..self }
     }
 
     /// Sets the fetcher, which lets requests wait for disk store reads without holding the tree lock.

@@ -50,13 +50,12 @@ struct Regulation {
     given: Option<(Option<Ceiling>, u32)>,
 }
 
-/// Sets up memory measurement and the initial memory limits at startup.
-pub(super) fn begin(node: &Node, settings: &Settings) {
+/// Sets up memory measurement at startup.
+pub(super) fn begin(node: &Node) {
     match gauge(node.memory) {
         Ok(gauge) => node.stats.budget.set(node.memory.budget_bytes as usize, node.memory.buffer_bytes_min as usize, Box::new(gauge)),
         Err(error) => tracing::warn!(%error, "cannot read memory usage from /proc: paddock.memory is not enforced for the whole process"),
     }
-    node.set_memory_limits(settings);
 }
 
 /// Returns the function that measures the process's memory and paces the allocator accordingly.

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::view::NodeView;
 use crate::admin::CommandResponder;
-use crate::config::{self, Change, Changes, Level, Loaded, MemoryPlan, Settings};
+use crate::config::{self, Change, Changes, Config, Level, Loaded, MemoryPlan};
 use crate::net::Context;
 use crate::net::peers::PeerSettings;
 use crate::server::audit::Operator;
@@ -70,11 +70,10 @@ impl Reloader {
         let read = source.file.as_ref().map(|file| config::load(file, &config::environment())).transpose();
         let new = read.map_err(|error| error.to_string().lines().map(str::to_owned).collect::<Vec<_>>())?;
         let (next, changes) = source.running.reloaded(new.as_ref().unwrap_or(&source.running))?;
-        let filter = configured_filter(next.settings.logs.level.as_deref()).map_err(|error| vec![error])?;
+        configured_filter(next.settings.logs.level.as_deref()).map_err(|error| vec![error])?;
         // This is the last step that can fail and the first with a side effect, which keeps the reload atomic.
         self.node.audit.open(&next.settings).map_err(|error| vec![error.to_string()])?;
-        set_filter(filter);
-        self.apply(&next.settings);
+        self.apply(&next.config());
         let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
         source.running = next;
         let certificates = self.certificates.refresh(&self.node.stats.metrics);
@@ -88,24 +87,30 @@ impl Reloader {
         Ok(report)
     }
 
-    fn apply(&self, settings: &Settings) {
+    /// Puts a configuration into force, at startup and after a reload. Every copy of a reloadable key, and every value derived from one,
+    /// must be set here. The caller must hold no lock.
+    pub(in crate::server) fn apply(&self, settings: &Config) {
         let node = &self.node;
+        node.config.set(settings.clone());
+        // A reload has rejected an invalid level, and startup has warned about it.
+        if let Ok(filter) = configured_filter(settings.logs.level.as_deref()) {
+            set_filter(filter);
+        }
         self.context.limits.set(&settings::net(settings));
         self.context.set_tenants(&settings.tenants);
         self.words.set_whitelist(settings::whitelist(settings));
         node.with_replica(|replica| {
             replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);
+            replica.set_placement(join::placement(settings));
+            replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
             if settings.ensemble.is_member {
                 replica.set_timing(join::timing(settings));
-                replica.set_placement(join::placement(settings));
-                replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
             }
         });
         node.set_memory_limits(settings);
         if let Some(peers) = node.peers() {
             peers.set_limits(&PeerSettings::new(settings, join::server_id(settings)));
         }
-        self.view.set_settings(settings);
     }
 }
 

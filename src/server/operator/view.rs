@@ -7,8 +7,6 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::SystemTime;
 
-use parking_lot::Mutex;
-
 use super::backlog;
 use super::directory_size::DirectorySize;
 use super::limits;
@@ -20,7 +18,7 @@ use crate::admin::view::{
     WaitingView, WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView, Word};
-use crate::config::Settings;
+use crate::config::{Config, Settings};
 use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
 use crate::server::clock::until_next;
@@ -40,7 +38,6 @@ const HISTORY_INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
 
 pub(in crate::server) struct NodeView {
     node: Arc<Node>,
-    settings: Mutex<Arc<Settings>>,
     fs: Arc<dyn FileSystem>,
     snap_dir: PathBuf,
     log_dir: PathBuf,
@@ -61,7 +58,6 @@ impl NodeView {
         Self {
             repair_command: node.repairs.command(),
             node,
-            settings: Mutex::new(Arc::new(settings.clone())),
             fs: Arc::clone(fs),
             snap_dir: directories.snap_dir().to_path_buf(),
             log_dir: directories.log_dir().to_path_buf(),
@@ -93,12 +89,8 @@ impl NodeView {
     }
 
     /// The settings in force.
-    pub(in crate::server) fn settings(&self) -> Arc<Settings> {
-        Arc::clone(&self.settings.lock())
-    }
-
-    pub(super) fn set_settings(&self, settings: &Settings) {
-        *self.settings.lock() = Arc::new(settings.clone());
+    pub(in crate::server) fn settings(&self) -> Arc<Config> {
+        self.node.config.get()
     }
 
     /// Logs the server's role, last zxid, client counts and queue lengths. SIGQUIT triggers this.

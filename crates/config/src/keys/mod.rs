@@ -1,6 +1,6 @@
 //! The configuration keys. The parser, the spelling hints, the reload and docs/reference/keys.md all come from one table.
 //!
-//! A new key is a field of [`Settings`] and a row in `table.rs`. `UPDATE_KEYS_PAGE=1 cargo test -p paddock-config` then rewrites the page.
+//! A new key is a field of [`Config`] and a row in `table.rs`. `UPDATE_KEYS_PAGE=1 cargo test -p paddock-config` then rewrites the page.
 
 pub(super) mod inert;
 #[cfg(test)]
@@ -12,8 +12,8 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use super::config::Config;
 use super::members::Members;
-use super::settings::Settings;
 use super::tenants;
 use super::values::Outcome;
 use table::TABLE;
@@ -38,15 +38,15 @@ struct Key {
     about: &'static str,
     default: DefaultValue,
     /// Applies a value, given the key and the value. Returns `None` if the value alone changes no setting.
-    set: fn(&mut Settings, &str, &str) -> Option<Outcome>,
+    set: fn(&mut Config, &str, &str) -> Option<Outcome>,
     /// Copies the key's field into the settings of a running server; `None` if the key needs a restart.
-    reload: Option<fn(&mut Settings, &Settings)>,
+    reload: Option<fn(&mut Config, &Config)>,
     /// The name of the key's field and its value, if it has one field.
     #[cfg(test)]
-    field: fn(&mut Settings, &str) -> Option<(&'static str, String)>,
+    field: fn(&mut Config, &str) -> Option<(&'static str, String)>,
 }
 
-/// The documented default of a key. The actual defaults come from [`Settings::new`], and a test checks that both agree.
+/// The documented default of a key. The actual defaults come from [`Config::default`], and a test checks that both agree.
 #[cfg_attr(not(test), expect(dead_code, reason = "only the generator of the page and the tests read the default"))]
 enum DefaultValue {
     /// Omitting the key is equivalent to setting this value.
@@ -82,7 +82,7 @@ pub(super) fn reloads(key: &str) -> bool {
 }
 
 /// Sets the key. Returns `None` for a key that is unknown, has no effect, or is read together with others by `zoo_cfg.rs`.
-pub(super) fn set(settings: &mut Settings, key: &str, value: &str) -> Option<Outcome> {
+pub(super) fn set(settings: &mut Config, key: &str, value: &str) -> Option<Outcome> {
     (find(key)?.set)(settings, key, value)
 }
 
@@ -97,7 +97,7 @@ pub(super) fn names() -> impl Iterator<Item = String> {
 }
 
 /// Copies the fields of all keys that reload.
-pub(super) fn take_reloadable(running: &mut Settings, new: &Settings) {
+pub(super) fn take_reloadable(running: &mut Config, new: &Config) {
     all().filter_map(|key| key.reload).for_each(|reload| reload(running, new));
 }
 

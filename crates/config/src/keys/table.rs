@@ -6,9 +6,10 @@
 //! ```
 //!
 //! * `DEFAULT` is `Is("value")`, or `Unset("description")` if no value is equivalent to omitting the key.
-//! * `Reload` makes a reload copy the field. The server must then read it again: see `src/server/operator/reload.rs`.
-//! * `FIELD` is a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key says, and `tenant` for the
-//!   tenant that the key names.
+//! * `Reload` makes a reload copy the field. The server reads it from [`CurrentConfig`](crate::CurrentConfig) for each use, or
+//!   copies it in `Reloader::apply`, which also runs at startup.
+//! * `FIELD` is a field of [`Config`](crate::Config), or a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key
+//!   says, and `tenant` for the tenant that the key names.
 //! * `PARSER` converts the text to the field's value, and decides whether an invalid value prevents startup: see `values.rs`.
 //! * A key without a single field has `_ = SETTER`, a function of the settings and the text.
 

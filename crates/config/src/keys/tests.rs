@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::*;
+use crate::Settings;
 
 /// Sample values. Every key with an effect accepts at least one of them that differs from its default.
 const SAMPLES: [&str; 20] = [
@@ -31,8 +32,8 @@ const SAMPLES: [&str; 20] = [
 ];
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
-fn defaults() -> Settings {
-    Settings::new(Path::new(""), 0)
+fn defaults() -> Config {
+    Settings::new(Path::new(""), 0).into()
 }
 
 fn spelled() -> impl Iterator<Item = (&'static Key, String)> {
@@ -40,7 +41,7 @@ fn spelled() -> impl Iterator<Item = (&'static Key, String)> {
 }
 
 /// The settings with a value of this key that is accepted and is not the default.
-fn changed(name: &str) -> Option<Settings> {
+fn changed(name: &str) -> Option<Config> {
     SAMPLES.iter().find_map(|value| {
         let mut settings = defaults();
         (set(&mut settings, name, value) == Some(Ok(())) && settings != defaults()).then_some(settings)
