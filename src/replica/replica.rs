@@ -195,6 +195,12 @@ impl Replica {
         self.common.settings.rules.enforce_quota = enforce_quota;
     }
 
+    /// Describes the settings in force, without the seed.
+    #[cfg(test)]
+    pub(crate) fn applied_settings(&self) -> String {
+        format!("{:?} {}", ReplicaSettings { seed: 0, ..self.common.settings.clone() }, self.common.zab.applied_settings())
+    }
+
     /// Expires a session at an operator's request. Returns false if the session is unknown, or if this server is not the leader.
     pub(crate) fn expire_at_next_tick(&mut self, session: SessionId) -> bool {
         self.common.sessions.force_expiry(session)

@@ -25,7 +25,7 @@ use super::ports::port_changes::PortChanges;
 use super::queues::inbox::{ReplicaInbox, TurnRunner};
 use super::queues::log_queue::LogQueue;
 use super::repair::Repairs;
-use super::settings::SNAPSHOT_SLICE_BYTES;
+use super::settings::{SNAPSHOT_SLICE_BYTES, replay_window_ms};
 use crate::config::{Config, CurrentConfig, MemoryPlan};
 use crate::database::{State, TreeWalk};
 use crate::ids::{Epoch, SessionId, Zxid};
@@ -208,7 +208,22 @@ impl Node {
     pub(super) fn reload(&self, state: State) {
         let now = self.clock.now();
         self.reload_count.fetch_add(1, SeqCst);
-        self.with_replica(|replica| replica.reload(state, now));
+        self.with_replica(|replica| {
+            replica.reload(state, now);
+            self.update_replay_window(replica);
+        });
+    }
+
+    /// Sets how long the tree keeps watch events. Call it after a change of the configuration, and after replacing the tree, which was
+    /// built with the startup settings. Existing sessions count too, because they keep their timeout when `maxSessionTimeout` is lowered.
+    pub(super) fn update_replay_window(&self, replica: &Replica) {
+        let config = self.config.get();
+        if config.limits.watch_replay_bytes == 0 {
+            return;
+        }
+        let sessions = [replica.sessions()].into_iter().chain(replica.local_sessions()).flat_map(SessionTable::cells);
+        let timeout_ms_max = sessions.map(|session| session.timeout_ms()).fold(config.session.max_session_timeout_ms(), i32::max);
+        self.shared.tree.write().keep_events_for(replay_window_ms(timeout_ms_max));
     }
 
     /// Disconnects all clients, installs a restored tree and returns the old tree. Later leaders must use an epoch above `epoch`.
@@ -216,6 +231,7 @@ impl Node {
         self.reload_count.fetch_add(1, SeqCst);
         self.table.all().iter().filter(|connection| connection.end_service()).for_each(|connection| connection.leave());
         let old = replica.restored_with_sessions(tree, &sessions, self.ensemble.as_ref().map(|_| epoch), self.clock.now());
+        self.update_replay_window(replica);
         self.inbox.with_inputs(|inbox| {
             inbox.retain(|input| !matches!(input, Input::Request(_) | Input::Reap { .. } | Input::Zab(zab::Input::Persisted(_))));
             inbox.insert(0, Input::Zab(zab::Input::Tick));

@@ -132,9 +132,14 @@ pub(crate) fn database(settings: &Settings) -> DatabaseSettings {
         kept: if settings.ensemble.is_member { kept_history(settings) } else { NOTHING_KEPT },
         watch_replay: (settings.limits.watch_replay_bytes > 0).then(|| ReplayLimits {
             bytes_max: usize::try_from(settings.limits.watch_replay_bytes).unwrap_or(usize::MAX),
-            age_ms_max: 2 * i64::from(settings.session.max_session_timeout_ms()),
+            age_ms_max: replay_window_ms(settings.session.max_session_timeout_ms()),
         }),
     }
+}
+
+/// How long watch events are kept for replay, if no session has a longer timeout than `timeout_ms_max`.
+pub(super) fn replay_window_ms(timeout_ms_max: i32) -> i64 {
+    2 * i64::from(timeout_ms_max)
 }
 
 /// The limits of the in-memory cache of committed txns, from which learners are synchronized.

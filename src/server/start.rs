@@ -107,7 +107,7 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartE
     join::leave(&server.node);
     ForbidFileCalls::begin_shutdown();
     runtime.shutdown_background();
-    server.stop(join::timing(&settings).stall_limit_ms());
+    server.stop();
     served
 }
 
@@ -359,8 +359,9 @@ fn start_timers(node: &Arc<Node>, data: &Data, settings: &Settings, fetcher: Opt
 
 impl Server {
     /// Waits for the log thread to write its queue, then flushes the disk store. Exits the process if a file call blocks for
-    /// `stall_limit_ms`, which is safe because all acknowledged txns are already durable.
-    fn stop(self, stall_limit_ms: i64) {
+    /// the stall limit, which is safe because all acknowledged txns are already durable.
+    fn stop(self) {
+        let stall_limit_ms = join::timing(&self.node.config.get()).stall_limit_ms();
         self.node.log.stop();
         while !self.log_thread.is_finished() {
             if let wait_ms = self.node.disk.wait_ms()
@@ -380,3 +381,7 @@ impl Server {
         tracing::info!("stopped");
     }
 }
+
+#[cfg(test)]
+#[path = "reload_tests.rs"]
+mod reload_tests;

@@ -469,6 +469,11 @@ impl DataTree {
         self.recent_events = limits.map(|limits| Box::new(RecentEvents::new(limits, self.last_zxid)));
     }
 
+    /// Changes how long events are kept, if any are.
+    pub(crate) fn keep_events_for(&mut self, age_ms_max: i64) {
+        self.recent_events.iter_mut().for_each(|events| events.set_age_max(age_ms_max));
+    }
+
     /// The events that are kept, if any are.
     #[must_use]
     pub fn recent_events(&self) -> Option<&RecentEvents> {

@@ -148,9 +148,19 @@ impl RecentEvents {
         Self { limits, closed, closed_bytes: 0, open, kept_after: after, kept_after_ms: 0, clock_ms: 0, last_time_ms: i64::MAX }
     }
 
+    #[cfg(test)]
+    pub(crate) fn limits(&self) -> ReplayLimits {
+        self.limits
+    }
+
     /// Discards all events, and records those of txns newer than `after`.
     pub(super) fn restart(&mut self, after: Zxid) {
         *self = Self::new(self.limits, after);
+    }
+
+    /// Changes how long events are kept, without discarding any now.
+    pub(super) fn set_age_max(&mut self, age_ms_max: i64) {
+        self.limits.age_ms_max = age_ms_max;
     }
 
     /// Advances the clock to the next txn's time.

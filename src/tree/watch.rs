@@ -391,6 +391,11 @@ impl WatchTable {
         assert_eq!([self.data_count, self.child_count, self.recursive_count], counts, "watches by table");
     }
 
+    #[cfg(test)]
+    pub(crate) fn limits(&self) -> WatchLimits {
+        self.limits
+    }
+
     /// Sets the limits.
     pub fn set_limits(&mut self, limits: WatchLimits) {
         self.limits = limits;

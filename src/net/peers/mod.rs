@@ -212,9 +212,17 @@ impl Peers {
         self.quorum.probe_leader(stamp_ms, Duration::from_millis(limit_ms.unsigned_abs()));
     }
 
-    /// Applies reloaded settings: the quorum connection timeouts and the observer queue limit.
+    /// Applies reloaded settings: the connection timeouts and the observer queue limit.
     pub fn set_limits(&self, settings: &PeerSettings) {
-        self.quorum.set_limits(settings);
+        self.election.set_limits(settings);
+        self.quorum.update_limits();
+    }
+
+    /// Describes the settings in force, without the members' addresses.
+    #[cfg(test)]
+    pub(crate) fn applied_settings(&self) -> String {
+        let settings = PeerSettings { members: Addresses::new(), ..(*self.election.current_settings()).clone() };
+        format!("{settings:?} {:?}", self.quorum.silence_limit_ms())
     }
 
     /// Caps each learner's output queue at `bytes`, which the caller derives from the available memory.

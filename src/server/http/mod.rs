@@ -45,7 +45,7 @@ pub(super) struct Services {
     pub(super) node: Arc<Node>,
     pub(super) view: Arc<NodeView>,
     pub(super) context: Arc<Context>,
-    /// The settings at startup, without later reloads.
+    /// The settings at startup, without later reloads. Read reloadable keys from `node.config`.
     pub(super) settings: Settings,
     /// The runtime of the client connections.
     pub(super) clients: Handle,

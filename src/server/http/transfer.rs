@@ -206,7 +206,7 @@ async fn has_older_member(services: &Services) -> bool {
 
 fn restore_from(services: &Services, upload: &NamedTempFile, has_older_member: bool) -> Response {
     let started = Instant::now();
-    match restore::run(&services.node, &services.snapshots, &services.settings, upload.path(), has_older_member) {
+    match restore::run(&services.node, &services.snapshots, &services.node.config.get(), upload.path(), has_older_member) {
         Ok((zxid, kept)) => {
             services.node.stats.metrics.summaries.restore_time.record(started.elapsed().as_millis() as i64);
             answer("restore", fields! { "last_zxid": zxid.0 }).with_header("previous_data", kept.display().to_string())

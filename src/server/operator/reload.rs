@@ -101,6 +101,7 @@ impl Reloader {
         self.words.set_whitelist(settings::whitelist(settings));
         node.with_replica(|replica| {
             replica.set_limits(MemoryPlan::of(settings).sessions_max as usize, settings.tree.enforce_quota);
+            node.update_replay_window(replica);
             replica.set_placement(join::placement(settings));
             replica.limit_syncs(settings.ensemble.snap_syncs_max, settings.ensemble.diff_syncs_max);
             if settings.ensemble.is_member {

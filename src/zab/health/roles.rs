@@ -20,6 +20,13 @@ impl Zab {
         self.core.health.placement = placement;
     }
 
+    /// Describes the settings in force that can change after the start.
+    #[cfg(test)]
+    pub(crate) fn applied_settings(&self) -> String {
+        let core = &self.core;
+        format!("{:?}", (core.timing, core.health.placement, core.snap_syncs_max, core.diff_syncs_max, self.own_ceiling()))
+    }
+
     /// The health of the members, as this server knows it.
     #[must_use]
     pub fn health(&self, now_ms: i64) -> HealthReport {

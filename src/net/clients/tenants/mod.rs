@@ -343,6 +343,15 @@ impl Tenants {
         self.generation.fetch_add(1, Relaxed);
     }
 
+    /// Describes the settings in force, and the tenant that owns `path`.
+    #[cfg(test)]
+    pub(crate) fn applied_settings(&self, path: &[u8]) -> String {
+        let table = self.table.lock();
+        let limits = |tenant: &Tenant| (tenant.name.clone(), tenant.rate.load(Relaxed), tenant.watches.as_ref().map(|quota| quota.max()));
+        let tenants = Vec::from_iter(table.entries.iter().map(|entry| limits(&entry.tenant)));
+        format!("{:?}", (table.is_fair, table.window_cost_max, tenants, table.rules.of_path(path).map(|tenant| &tenant.name)))
+    }
+
     fn generation(&self) -> u64 {
         self.generation.load(Relaxed)
     }

@@ -40,7 +40,7 @@ pub(in crate::net::peers) async fn receive_greeting(
     address: SocketAddr,
     pending: PendingHandshake,
 ) {
-    let limit = Duration::from_millis(election.settings.handshake_timeout_ms);
+    let limit = Duration::from_millis(election.current_settings().handshake_timeout_ms);
     let Some((socket, mut reader)) = tls::accept(&election, stream, address, limit).await else { return };
     let mut bytes = BytesMut::new();
     let greeting = timeout(limit, read_greeting(&mut reader, &mut bytes)).await;

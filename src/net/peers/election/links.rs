@@ -34,7 +34,9 @@ use crate::zab::{Input, Notification, Signal, SignalKind};
 
 /// All election connections of a server.
 pub(in crate::net::peers) struct ElectionLinks {
+    /// The settings at startup. Read the timeouts that a reload changes from [`Self::current_settings`].
     pub(in crate::net::peers) settings: Arc<PeerSettings>,
+    reloaded: Mutex<Arc<PeerSettings>>,
     pub(in crate::net::peers) names: Arc<Names>,
     pub(in crate::net::peers) inquiries: Inquiries,
     /// A random number that identifies this process in replies to check connections.
@@ -67,6 +69,7 @@ impl ElectionLinks {
     ) -> Self {
         let runtime = Handle::current();
         Self {
+            reloaded: Mutex::new(Arc::clone(&settings)),
             settings,
             names,
             inquiries: Inquiries::default(),
@@ -78,6 +81,21 @@ impl ElectionLinks {
             counter: AtomicU64::new(0),
             unreached_loopback: Mutex::default(),
         }
+    }
+
+    /// The most recently reloaded settings, whose timeouts apply to new election and quorum connections.
+    pub(in crate::net::peers) fn current_settings(&self) -> Arc<PeerSettings> {
+        Arc::clone(&self.reloaded.lock())
+    }
+
+    pub(in crate::net::peers) fn set_limits(&self, new: &PeerSettings) {
+        *self.reloaded.lock() = Arc::new(PeerSettings {
+            handshake_timeout_ms: new.handshake_timeout_ms,
+            leader_connect_timeout_ms: new.leader_connect_timeout_ms,
+            silence_limit_ms: new.silence_limit_ms,
+            observer_queue_bytes_max: new.observer_queue_bytes_max,
+            ..(*self.settings).clone()
+        });
     }
 
     /// Changes the members: connects to new ones, and closes connections to removed ones.

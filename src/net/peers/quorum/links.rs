@@ -39,8 +39,6 @@ const FIRST_LEARNER: u64 = 1 << 32;
 /// All quorum connections of a server.
 pub(in crate::net::peers) struct QuorumLinks {
     pub(in crate::net::peers) settings: Arc<PeerSettings>,
-    /// The most recently reloaded settings, whose timeouts apply to new connections.
-    reloaded: Mutex<Arc<PeerSettings>>,
     silence_limit_ms: Arc<AtomicU64>,
     pub(in crate::net::peers) inbox: Arc<dyn PeerInbox>,
     pub(in crate::net::peers) snapshots: Arc<dyn SnapshotFactory>,
@@ -125,7 +123,6 @@ impl QuorumLinks {
         let learner_queue_bytes_max = Arc::new(AtomicUsize::new(settings.queue_bytes_max));
         let quorum = Arc::new(Self {
             silence_limit_ms: Arc::new(AtomicU64::new(settings.silence_limit_ms)),
-            reloaded: Mutex::new(Arc::clone(&settings)),
             settings,
             inbox,
             snapshots,
@@ -308,14 +305,12 @@ impl QuorumLinks {
     }
 
     pub(super) fn current_settings(&self) -> Arc<PeerSettings> {
-        Arc::clone(&self.reloaded.lock())
+        self.election.current_settings()
     }
 
-    pub(in crate::net::peers) fn set_limits(&self, new: &PeerSettings) {
-        let &PeerSettings { leader_connect_timeout_ms, silence_limit_ms, observer_queue_bytes_max, .. } = new;
-        let settings = PeerSettings { leader_connect_timeout_ms, silence_limit_ms, observer_queue_bytes_max, ..(*self.settings).clone() };
-        *self.reloaded.lock() = Arc::new(settings);
-        self.silence_limit_ms.store(silence_limit_ms, Relaxed);
+    /// Applies the current settings to the open connections.
+    pub(in crate::net::peers) fn update_limits(&self) {
+        self.silence_limit_ms.store(self.current_settings().silence_limit_ms, Relaxed);
         self.update_queue_limits(&self.table.lock());
     }
 
