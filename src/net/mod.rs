@@ -15,11 +15,11 @@ pub(crate) mod thread_limits;
 mod tls;
 mod uptime;
 
+pub(crate) use clients::Reading;
 pub use clients::{
     ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, ForeignWrites, IdleConnections, Inbox, Limits,
     Namespaces, NetSettings, ServerStats, Tenants, ThrottleSettings, TurnWaker, namespace,
 };
-pub(crate) use clients::{Reading, read_ahead_bytes_max};
 pub use fetcher::{BRAKED_LAYER_BYTES_MAX, FetchStats, Fetcher, Priority};
 pub use listener::{Listener, ReservedPort, reserve};
 pub use tls::Incoming;

@@ -40,7 +40,7 @@ pub use keys::RELOADABLE_KEYS;
 pub use logs::LogSettings;
 pub use members::{HostPort, Member, MemberAddress, MemberError, Members, Role, parse_member};
 pub use memory::limit_bytes as system_memory_bytes;
-pub use memory_plan::{DEFAULT_SESSIONS_MAX, MemoryPlan};
+pub use memory_plan::{DEFAULT_SESSIONS_MAX, MemoryPlan, read_ahead_bytes_max};
 pub use metrics::MetricsSettings;
 pub use nearby::{DataNearby, IGNORE_NEARBY_NAME, check_nearby, holds_data, holds_logs, holds_snapshots, look_nearby, settle_nearby};
 pub use notice::{Level, Notice, Origin};

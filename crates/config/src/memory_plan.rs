@@ -139,6 +139,29 @@ pub(super) fn complete(settings: &mut Settings) -> Vec<(&'static str, Fault)> {
     is_too_high.then_some(("paddock.maxTreeBytes", Fault::Taken(text))).into_iter().collect()
 }
 
+/// Returns how much input a connection with a full socket reads ahead. kazoo reads only one message for each request that it sends, and
+/// reads nothing while it sends. The server must therefore accept several of the largest requests before the socket has space again.
+#[must_use]
+pub fn read_ahead_bytes_max(frame_bytes_max: usize) -> usize {
+    frame_bytes_max.saturating_mul(4).max(32 << 20)
+}
+
+/// Warns if `paddock.maxInputBytes` keeps a single connection from reading ahead in full, and a higher value would help.
+pub(super) fn check_input(settings: &Settings) -> Vec<(&'static str, Fault)> {
+    let limits = &settings.limits;
+    let frame_bytes = limits.jute_max_buffer_bytes.max(limits.java_max_buffer_bytes);
+    // A blocked client gets two thirds of half of the limit. The factor is 4 instead of 3, because buffers have spare capacity.
+    let wanted_bytes = 4 * read_ahead_bytes_max(frame_bytes as usize) as u64;
+    let enough_bytes = wanted_bytes.min(MemoryPlan::of(settings).budget_bytes);
+    let text = format!(
+        "is too small for reading ahead: a client that blocks while it sends, such as kazoo with a large asynchronous batch, can hang \
+         until its session times out. Remove the key, or set at least paddock.maxInputBytes={}MiB",
+        enough_bytes.div_ceil(MIB)
+    );
+    let is_too_low = limits.configured_input_bytes_max.is_some_and(|bytes| bytes < enough_bytes);
+    is_too_low.then_some(("paddock.maxInputBytes", Fault::Taken(text))).into_iter().collect()
+}
+
 /// The warning for a server that may use `host_bytes`, where ZooKeeper had a heap of `heap_bytes`. The heap size does not become the limit,
 /// because that could reject data that fits today. The suggested limit allows a tree as large as the heap.
 pub(super) fn heap_warning(heap_bytes: u64, host_bytes: u64) -> Option<String> {
@@ -210,6 +233,23 @@ mod tests {
         let text = warnings("paddock.memory=256MiB\npaddock.maxTreeBytes=250MiB");
         assert!(text.contains("zoo.cfg:2") && text.contains("the server has 256 MiB"), "{text}");
         assert!(warnings("paddock.memory=900T").contains("that this process may use"));
+    }
+
+    #[test]
+    fn an_input_limit_that_is_too_small_for_reading_ahead_gets_a_warning() {
+        let warning = |lines: &str| load(lines).unwrap().notices.into_iter().find(|notice| notice.key == "paddock.maxInputBytes");
+        for (base, enough) in
+            [("paddock.memory=4GiB", 128), ("paddock.memory=4GiB\njute.maxbuffer=52428800", 800), ("paddock.memory=128MiB", 98)]
+        {
+            let remedy = format!("paddock.maxInputBytes={enough}MiB");
+            for low in [0, 1_000_000, enough * MIB - 1] {
+                let notice = warning(&format!("{base}\npaddock.maxInputBytes={low}")).unwrap();
+                assert!(notice.level == crate::Level::Warn && notice.text.ends_with(&remedy), "{notice}");
+            }
+            assert_eq!(warning(&format!("{base}\n{remedy}")), None);
+            assert_eq!(warning(base), None);
+            assert!(plan(base).input_bytes_max >= enough * MIB, "removing the key is enough too");
+        }
     }
 
     #[test]

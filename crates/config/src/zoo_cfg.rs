@@ -419,6 +419,7 @@ impl Builder {
         self.check_with(sasl::complete);
         self.check_with(store::complete);
         self.check_with(memory_plan::complete);
+        self.check_with(|settings| memory_plan::check_input(settings));
         self.check_with(|settings| super::tenants::idle_entries(settings));
         self.check_presence(names_secure_port);
         self.check_paths();

@@ -24,7 +24,6 @@ mod word_queue;
 
 pub(crate) use budget::Reading;
 pub use connection::Connection;
-pub(crate) use connection::task::read_ahead_bytes_max;
 pub use connection_throttle::{DropSettings, ThrottleSettings};
 pub use context::{Context, Inbox, NetSettings};
 pub use idle_connections::IdleConnections;

@@ -1,7 +1,6 @@
 //! Lists the server's configured and built-in limits for `mntr`. `docs/reference/limits.md` explains each limit.
 
-use crate::config::{MemoryPlan, Settings};
-use crate::net::read_ahead_bytes_max;
+use crate::config::{MemoryPlan, Settings, read_ahead_bytes_max};
 use crate::proto::limits as fixed;
 use crate::request::close_session::DISK_STORE_SHARE;
 use crate::server::settings::{frame_bytes_max, outstanding_max, size_limits, sockets_before_handshake_max};

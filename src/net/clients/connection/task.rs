@@ -20,6 +20,7 @@ use super::pause::Pause;
 use super::requests::Wait;
 use super::wake::TaskWaker;
 use super::{Connection, Phase};
+use crate::config::read_ahead_bytes_max;
 use crate::findings::{self, Code};
 use crate::net::clients::context::Context;
 use crate::net::clients::memory_use::FREE_BYTES;
@@ -51,12 +52,6 @@ const STARTING_INPUT_BYTES: usize = 2 << 20;
 
 /// How much input a throttled connection reads ahead. Its backlog can keep the session of a hung client alive, so it must stay short.
 const THROTTLED_INPUT_BYTES_MAX: usize = 1 << 20;
-
-/// Returns how much input a connection with a full socket reads ahead. kazoo reads only one message for each request that it sends, and
-/// reads nothing while it sends. The server must therefore accept several of the largest requests before the socket has space again.
-pub(crate) fn read_ahead_bytes_max(frame_bytes_max: usize) -> usize {
-    frame_bytes_max.saturating_mul(4).max(32 << 20)
-}
 
 /// Starts the task that serves `connection`. `tls` is the result of the TLS handshake, if there was one.
 pub(in crate::net::clients) fn start(connection: &Arc<Connection>, stream: io::Result<TcpStream>, tls: Option<Box<Decrypter>>) {

@@ -95,7 +95,15 @@ fn reading_ahead_has_a_limit_per_connection() {
     client.socket.set_write_timeout(Some(Duration::from_millis(300))).expect("an option");
     assert_eq!(client.socket.write_all(&pings(2, MIB)).map_err(|error| error.kind()), Err(ErrorKind::WouldBlock));
     assert!(fixture.context.stats.input.bytes() < 35 * MIB);
-    assert_eq!(task::read_ahead_bytes_max(50 * MIB), 200 * MIB);
+    assert_eq!(crate::config::read_ahead_bytes_max(50 * MIB), 200 * MIB);
+}
+
+/// The configuration warns about a lower `paddock.maxInputBytes`, and recommends this one.
+#[test]
+fn the_recommended_input_limit_is_enough_for_reading_ahead() {
+    let fixture = Fixture::new(NetSettings { input_bytes_max: 128 * MIB, ..settings() });
+    let mut client = BlockedClient::new(&fixture, 2 * MIB);
+    client.socket.write_all(&pings(32, MIB)).expect("the server reads ahead");
 }
 
 /// Makes a connection look as if its socket had been full for `ms`. With a negative time, a busy machine cannot make it look stalled.
