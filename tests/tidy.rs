@@ -1,5 +1,7 @@
 //! Rules of the code that the compiler does not check: direction of imports, sizes, banned calls.
 
+#[path = "tidy/growth.rs"]
+mod growth;
 #[path = "tidy/reading.rs"]
 mod reading;
 
@@ -41,6 +43,9 @@ const DIVIDED: [&str; 8] =
 
 /// Crates that must work with any ZooKeeper-compatible server, and so know neither this server nor its configuration.
 const CLIENT_CRATES: [&str; 3] = ["bench", "client", "shell"];
+
+/// Each command has an `Arguments`, and each state machine an `Input`. Both `Mark` types are released, so neither can be renamed.
+const QUALIFIED_BY_MODULE: [&str; 3] = ["Arguments", "Input", "Mark"];
 
 struct Source {
     path: PathBuf,
@@ -179,8 +184,6 @@ fn crates_know_nothing_of_the_server() {
 /// Searching for a type name should find a single definition.
 #[test]
 fn a_type_name_has_one_meaning_in_its_crate() {
-    // Each command has an `Arguments`, and each state machine an `Input`. Both `Mark` types are released, so neither can be renamed.
-    const QUALIFIED_BY_MODULE: [&str; 3] = ["Arguments", "Input", "Mark"];
     let (mut seen, mut complaints) = (BTreeMap::new(), Vec::new());
     let sources = all_sources(&["src", "crates"]);
     for source in sources.iter().filter(|source| !source.is_test() && !source.path.ends_with("main.rs")) {
