@@ -5,7 +5,7 @@ use std::io;
 use serde_json::Value;
 
 use crate::client::admin_server::{AUTHORIZATION, Address};
-use crate::client::transport::is_tls_refusal;
+use crate::client::cause::ConnectionCause;
 use crate::console::characters::escaped;
 
 /// Works with every configuration, including Kerberos.
@@ -24,7 +24,7 @@ pub(crate) enum AdminFailure<'a> {
 
 /// Whether a TLS handshake has failed because the port speaks plain HTTP.
 pub(super) fn is_plaintext_port(error: &io::Error) -> bool {
-    ["does not speak TLS", "port speaks TLS"].iter().any(|sign| error.to_string().contains(sign))
+    ConnectionCause::of(error).is_some_and(ConnectionCause::is_plaintext_port)
 }
 
 /// Returns the cause and the remedy, without the address.
@@ -41,16 +41,16 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
     let (status, body, if_unknown) = match failure {
         AdminFailure::Response { status, body, if_unknown } => (status, body, if_unknown),
         AdminFailure::Connection(error) => {
-            let advice = match error.to_string() {
+            let advice = match ConnectionCause::of(error) {
                 _ if address.is_local() || error.kind() == io::ErrorKind::TimedOut => "Check the server with `paddock status`".to_owned(),
                 _ if is_plaintext_port(error) => {
                     format!("If the AdminServer has no HTTPS, give --admin-server http://{host}, or {locally}")
                 }
-                why if is_tls_refusal(&why) => format!(
+                Some(cause) if cause.is_tls_refusal() => format!(
                     "Check --tls-ca and --tls-cert, or {locally}. With separate CAs, --tls-ca must include the servers' CA. ZooKeeper and \
                      older Paddock versions accept only a server's certificate"
                 ),
-                why if why.contains("not HTTP") => format!("If this is an AdminServer with HTTPS, {use_https}"),
+                Some(ConnectionCause::NotHttp) => format!("If this is an AdminServer with HTTPS, {use_https}"),
                 _ => format!(
                     "Name a member's AdminServer, not its client port, with --admin-server. It may be disabled, and by default it \
                      listens only on loopback; in that case, {locally}"
@@ -124,6 +124,22 @@ mod tests {
         ] {
             let text = explain(&address, AdminFailure::Response { status, body: body.as_bytes(), if_unknown: "too old" });
             assert!(text.contains(expected) && text.contains("too old") == (expected == "too old"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_fallback_to_http_and_the_advice_follow_the_cause_and_not_the_message() {
+        let address = Address::parse("zk1", &Default::default()).expect("valid");
+        let misleading = "TLS: the peer does not speak TLS, not HTTP";
+        for (error, falls_back, expected) in [
+            (ConnectionCause::NotTls.error("reworded"), true, "--admin-server http://zk1"),
+            (ConnectionCause::ClosedInHandshake.error("reworded"), true, "--admin-server http://zk1"),
+            (ConnectionCause::TlsFailed.error(misleading), false, "Check --tls-ca"),
+            (ConnectionCause::NotHttp.error("reworded"), false, "--admin-server https://zk1"),
+            (io::Error::other(misleading), false, "Name a member's AdminServer"),
+        ] {
+            let text = explain(&address, AdminFailure::Connection(&error));
+            assert!(text.contains(expected) && is_plaintext_port(&error) == falls_back, "{text}");
         }
     }
 }

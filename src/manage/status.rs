@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 use super::top::printable;
 use super::{admin_request, examine, local_findings};
 use crate::admin::top::printable_json;
+use crate::client::cause::ConnectionCause;
 use crate::client::connect_args::{ConnectArguments, SERVER_VARIABLE};
 use crate::client::servers::{self, Host};
 use crate::client::socket::Socket;
 use crate::client::target::{self, Usage};
 use crate::client::tls_args::TlsArguments;
-use crate::client::transport::{Transport, is_tls_refusal};
+use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
 use crate::config::Examined;
 use crate::console;
@@ -102,11 +103,23 @@ impl HistoryReach {
     }
 }
 
+/// Why a server has not reported its mode.
+struct NoMode {
+    why: String,
+    cause: Option<ConnectionCause>,
+}
+
+impl From<String> for NoMode {
+    fn from(why: String) -> Self {
+        Self { why, cause: None }
+    }
+}
+
 /// The result of querying one server.
 struct Asked {
     host: Host,
     is_tls: bool,
-    answer: Result<SrvrAnswer, String>,
+    answer: Result<SrvrAnswer, NoMode>,
     /// Whether the port is open, but TLS has failed.
     is_denied: bool,
     /// How far back deletions can be undone on this server, if known.
@@ -183,23 +196,31 @@ impl Asked {
         };
         let is_tls = transport.as_ref().map_or(is_tls, Transport::is_tls);
         let is_open = || Socket::open(&host, &Transport::default(), Instant::now() + CONNECT_TIMEOUT).is_ok();
-        let answer = transport.clone().and_then(|transport| ask(&host, &transport, arguments, &mut findings)).or_else(|why| {
+        let answer = transport.clone().map_err(NoMode::from).and_then(|transport| ask(&host, &transport, arguments, &mut findings));
+        let answer = answer.or_else(|NoMode { why, cause }| {
             // A health check may have no certificate that the server accepts.
             if is_tls && arguments.live && is_open() {
                 return Ok(SrvrAnswer::Runs("Running; its mode is unknown."));
             }
-            let lacks_certificate = arguments.tls.tls_cert.is_none() && why.contains("the peer refused the connection");
-            let advice =
-                if lacks_certificate && !why.contains("--tls-cert") { ". Give a client's certificate with --tls-cert" } else { "" };
-            examined.filter(|_| lacks_certificate).and_then(ask_local_socket).ok_or(why + advice)
+            let is_alert = matches!(cause, Some(ConnectionCause::CertificateAlert | ConnectionCause::OtherAlert));
+            let lacks_certificate = arguments.tls.tls_cert.is_none() && is_alert;
+            // The message of a certificate alert already names the option.
+            let advice = if lacks_certificate && cause == Some(ConnectionCause::OtherAlert) {
+                ". Give a client's certificate with --tls-cert"
+            } else {
+                ""
+            };
+            examined.filter(|_| lacks_certificate).and_then(ask_local_socket).ok_or(NoMode { why: why + advice, cause })
         });
-        let is_denied = answer.as_ref().is_err_and(|why| is_tls_refusal(why) || (transport.is_err() && is_open()));
+        let is_denied = answer
+            .as_ref()
+            .is_err_and(|error| error.cause.is_some_and(ConnectionCause::is_tls_refusal) || (transport.is_err() && is_open()));
         let is_paddock = matches!(answer, Ok(SrvrAnswer::Serves { kind: Kind::Paddock(_), .. }));
         let of_server = || HistoryReach::of_server(&host, transport.as_ref().ok()?);
         let is_wanted = is_paddock && arguments.wants_details();
         let reach = is_wanted.then(|| examined.and_then(HistoryReach::of_files).or_else(of_server)).flatten();
         if let Some(examined) = examined.filter(|_| arguments.wants_details()) {
-            let port_error = answer.as_ref().err().filter(|_| !is_denied).map(|why| format!("{host}: {why}"));
+            let port_error = answer.as_ref().err().filter(|_| !is_denied).map(|error| format!("{host}: {}", error.why));
             let local = local_findings::collect(examined, port_error.as_deref());
             // The port reports some problems a few seconds before the file does, but with less detail.
             findings.retain(|short| local.iter().all(|long| long.rsplit(' ').next() != short.rsplit(' ').next()));
@@ -212,7 +233,7 @@ impl Asked {
         match &self.answer {
             Ok(SrvrAnswer::Refuses(why)) => Some(why),
             Ok(_) => None,
-            Err(why) => Some(why),
+            Err(error) => Some(&error.why),
         }
     }
 
@@ -239,7 +260,7 @@ impl Asked {
             Ok(SrvrAnswer::Serves { mode, .. }) => format!("{text}Mode: {}\n", printable(mode)),
             Ok(SrvrAnswer::Runs(line)) => format!("{text}{line}\n"),
             _ if is_running && with_version => text + "Error contacting service. It is running, but reports no mode.\n",
-            Err(why) if with_version && !self.is_tls && self.findings.is_empty() && words::suggests_tls(why) => {
+            Err(NoMode { cause: Some(ConnectionCause::MayRequireTls), .. }) if with_version && !self.is_tls && self.findings.is_empty() => {
                 text + "Error contacting service. Its port is open; if it requires TLS, give --tls-ca and --tls-cert.\n"
             }
             _ => text + "Error contacting service. It is probably not running.\n",
@@ -303,16 +324,17 @@ fn ask_local_socket(examined: &Examined) -> Option<SrvrAnswer> {
 }
 
 /// Asks for the mode, and stores the findings that the client port reveals in `findings`.
-fn ask(host: &Host, transport: &Transport, arguments: &Status, findings: &mut Vec<String>) -> Result<SrvrAnswer, String> {
+fn ask(host: &Host, transport: &Transport, arguments: &Status, findings: &mut Vec<String>) -> Result<SrvrAnswer, NoMode> {
     let mut ask_findings = || {
         if arguments.wants_details() {
             *findings = public_findings(host, transport);
         }
     };
-    match words::ask_host(host, transport, "srvr") {
+    let (answer, cause) = words::ask_host_with_cause(host, transport, "srvr");
+    match answer {
         Answer::Text(text) => {
             let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key));
-            let mode = value("Mode: ").ok_or("its answer to srvr has no mode: no ZooKeeper-compatible server")?;
+            let mode = value("Mode: ").ok_or_else(|| "its answer to srvr has no mode: no ZooKeeper-compatible server".to_owned())?;
             let kind = Kind::parse(value("Zookeeper version: ").unwrap_or_default());
             if matches!(kind, Kind::Paddock(_)) && mode != "standalone" {
                 ask_findings();
@@ -325,7 +347,7 @@ fn ask(host: &Host, transport: &Transport, arguments: &Status, findings: &mut Ve
             Ok(SrvrAnswer::Refuses(NOT_SERVING))
         }
         Answer::NotAllowed => Ok(SrvrAnswer::Refuses("the server is running, but its 4lw.commands.whitelist does not allow srvr")),
-        Answer::None(why) => Err(why),
+        Answer::None(why) => Err(NoMode { why, cause }),
     }
 }
 

@@ -353,4 +353,32 @@ mod tests {
         let nobody = Address::parse(&format!("127.0.0.1:{}", paddock_test_ports::free_port()), &TlsArguments::default()).expect("valid");
         assert!(Exchange::open(&nobody, "POST", "scrub", PATIENCE).is_err());
     }
+
+    #[test]
+    fn the_cause_of_a_failure_passes_through_the_http_client() {
+        use crate::cause::ConnectionCause;
+
+        let (address, _server) = serve("", "nonsense\r\n\r\n");
+        let error = address.fetch("/", PATIENCE, 4).map(drop).expect_err("no answer");
+        assert_eq!(ConnectionCause::of(&error), Some(ConnectionCause::NotHttp));
+
+        let tls = TlsArguments { tls_ca: Some("../tls/fixtures/rsa.der".into()), ..TlsArguments::default() };
+        for (answer, cause) in [
+            (&b""[..], ConnectionCause::ClosedInHandshake),
+            (b"HTTP/1.1 400 Bad Request\r\n\r\n", ConnectionCause::NotTls),
+            (&[0x15, 3, 3, 0, 2, 2, 48], ConnectionCause::CertificateAlert),
+        ] {
+            let port = TcpListener::bind("127.0.0.1:0").expect("a port");
+            let address = Address::parse(&format!("https://{}", port.local_addr().expect("bound")), &tls).expect("valid");
+            let server = thread::spawn(move || {
+                let mut link = port.accept().expect("a connection").0;
+                link.write_all(answer).expect("sent");
+                link.shutdown(std::net::Shutdown::Write).expect("open");
+                let _ = io::copy(&mut link, &mut io::sink());
+            });
+            let error = Exchange::open_anonymous(&address, "identity", PATIENCE).map(drop).expect_err("no handshake");
+            assert_eq!(ConnectionCause::of(&error), Some(cause), "{error}");
+            server.join().expect("no panic");
+        }
+    }
 }

@@ -14,8 +14,9 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, BodyReader, Error, Proxy};
 
+use super::cause::ConnectionCause;
 use super::socket::late;
-use super::transport::{CLOSED_IN_HANDSHAKE, Transport, refusal};
+use super::transport::{Transport, closed_in_handshake, refusal};
 
 /// Includes the proxy and TLS handshakes.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -101,7 +102,7 @@ pub(crate) fn explained(error: Error) -> io::Error {
     match error {
         Error::Timeout(_) => late(),
         Error::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => io::Error::other("the response is truncated"),
-        Error::Protocol(_) | Error::LargeResponseHeader(..) => io::Error::other("the answer is not HTTP"),
+        Error::Protocol(_) | Error::LargeResponseHeader(..) => ConnectionCause::NotHttp.error("the answer is not HTTP"),
         Error::BadUri(_) => io::Error::other("the URL is not valid"),
         error => error.into_io(),
     }
@@ -144,7 +145,7 @@ impl TlsLink {
             match link.receive(details.timeout) {
                 Ok(true) => {}
                 Err(Error::Io(error)) if error.kind() != io::ErrorKind::ConnectionReset => return Err(error.into()),
-                Ok(false) | Err(Error::Io(_)) => return Err(io::Error::other(refusal(CLOSED_IN_HANDSHAKE)).into()),
+                Ok(false) | Err(Error::Io(_)) => return Err(io::Error::other(closed_in_handshake()).into()),
                 Err(error) => return Err(error),
             }
         }
@@ -169,7 +170,7 @@ impl TlsLink {
         if let Err(error) = self.tls.process_new_packets() {
             // Send the TLS alert, so that the server can log the cause.
             let _ = self.flush(timeout);
-            return Err(refusal(&paddock_tls::explain(&io::Error::other(error))).into());
+            return Err(refusal(error).into());
         }
         Ok(count > 0)
     }

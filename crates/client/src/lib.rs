@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod admin_server;
+pub mod cause;
 pub mod connect_args;
 mod connection;
 pub mod event;

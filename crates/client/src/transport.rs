@@ -5,10 +5,11 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use paddock_tls::rustls::{ClientConfig, ClientConnection};
+use paddock_tls::rustls::{self, ClientConfig, ClientConnection};
 
-pub(crate) const CLOSED_IN_HANDSHAKE: &str =
-    "it closed the connection in the handshake; check that the port speaks TLS, and see the server's log";
+use super::cause::ConnectionCause;
+
+const CLOSED_IN_HANDSHAKE: &str = "it closed the connection in the handshake; check that the port speaks TLS, and see the server's log";
 
 /// The TLS and SASL settings for connections to servers. The default is plain TCP without SASL.
 #[derive(Clone, Debug, Default)]
@@ -102,7 +103,7 @@ impl Read for Stream {
             })?;
             if count == 0 {
                 // ZooKeeper may close without close_notify. Frames have a length prefix, so truncation is still detected.
-                return if tls.is_handshaking() { Err(refusal(CLOSED_IN_HANDSHAKE)) } else { Ok(0) };
+                return if tls.is_handshaking() { Err(closed_in_handshake()) } else { Ok(0) };
             }
             let mut records = &buffer[..count];
             let mut plain = Vec::new();
@@ -111,7 +112,7 @@ impl Read for Stream {
                 let state = tls.process_new_packets().map_err(|error| {
                     // Send the TLS alert, so that the server can log the cause.
                     let _ = tls.write_tls(&mut self.tcp);
-                    refusal(&paddock_tls::explain(&io::Error::other(error)))
+                    refusal(error)
                 })?;
                 let start = plain.len();
                 plain.resize(start + state.plaintext_bytes_to_read(), 0);
@@ -144,13 +145,20 @@ impl Write for Stream {
 }
 
 /// Whether the text of a connection error says that one side has refused the TLS handshake. The server is then running and responsive.
+///
+/// Prefer [`ConnectionCause::is_tls_refusal`], which does not depend on the wording.
 #[must_use]
 pub fn is_tls_refusal(why: &str) -> bool {
     why.contains("TLS: ") && !why.contains(CLOSED_IN_HANDSHAKE)
 }
 
-pub(crate) fn refusal(why: &str) -> io::Error {
-    let is_about_ours = why.contains("the peer refused") && why.contains("certificate");
-    let option = if is_about_ours { ". Commands take their certificate from --tls-cert" } else { "" };
-    io::Error::new(io::ErrorKind::InvalidData, format!("TLS: {why}{option}"))
+pub(crate) fn closed_in_handshake() -> io::Error {
+    ConnectionCause::ClosedInHandshake.error(format!("TLS: {CLOSED_IN_HANDSHAKE}"))
+}
+
+pub(crate) fn refusal(error: rustls::Error) -> io::Error {
+    let cause = ConnectionCause::of_tls(&error);
+    let why = paddock_tls::explain(&io::Error::other(error));
+    let option = if cause == ConnectionCause::CertificateAlert { ". Commands take their certificate from --tls-cert" } else { "" };
+    cause.error(format!("TLS: {why}{option}"))
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use super::cause::ConnectionCause;
 use super::servers::Host;
 use super::socket::Socket;
 use super::transport::Transport;
@@ -30,27 +31,35 @@ pub enum Answer {
 /// Sends a word and reads the answer.
 #[must_use]
 pub fn ask(addresses: &[SocketAddr], word: &str) -> Answer {
-    answer(word, &|deadline| Socket::connect(addresses, deadline))
+    answer(word, &|deadline| Socket::connect(addresses, deadline)).0
 }
 
 /// Like [`ask`], but takes a host name and supports TLS.
 #[must_use]
 pub fn ask_host(host: &Host, transport: &Transport, word: &str) -> Answer {
+    ask_host_with_cause(host, transport, word).0
+}
+
+/// Like [`ask_host`], but also returns the cause of an [`Answer::None`], if it is known.
+#[must_use]
+pub fn ask_host_with_cause(host: &Host, transport: &Transport, word: &str) -> (Answer, Option<ConnectionCause>) {
     paddock_dial::wait_for_any(&[host.name.as_str()], Instant::now() + paddock_dial::LOOKUP_LIMIT);
     answer(word, &|deadline| Socket::open(host, transport, deadline))
 }
 
 /// Whether the text of an [`Answer::None`] says that the port is open, but has reacted as a TLS port does to plaintext.
+///
+/// Prefer [`ConnectionCause::MayRequireTls`], which does not depend on the wording.
 #[must_use]
 pub fn suggests_tls(why: &str) -> bool {
     why.contains(MAY_REQUIRE_TLS)
 }
 
-fn answer(word: &str, connect: &dyn Fn(Instant) -> io::Result<Socket>) -> Answer {
+fn answer(word: &str, connect: &dyn Fn(Instant) -> io::Result<Socket>) -> (Answer, Option<ConnectionCause>) {
     let deadline = Instant::now() + TIMEOUT;
-    match connect(deadline).and_then(|socket| exchange(socket, word, deadline)) {
-        Ok(bytes) => classify(&bytes),
-        Err(error) => Answer::None(error.to_string()),
+    match connect(deadline).and_then(|socket| exchange(socket, word, deadline)).and_then(|bytes| classify(&bytes)) {
+        Ok(answer) => (answer, None),
+        Err(error) => (Answer::None(error.to_string()), ConnectionCause::of(&error)),
     }
 }
 
@@ -61,21 +70,21 @@ fn exchange(mut socket: Socket, word: &str, deadline: Instant) -> io::Result<Vec
     Ok(answer)
 }
 
-fn classify(bytes: &[u8]) -> Answer {
+fn classify(bytes: &[u8]) -> io::Result<Answer> {
     let text = String::from_utf8_lossy(bytes);
     if text.contains("is not executed because it is not in the whitelist") {
-        return Answer::NotAllowed;
+        return Ok(Answer::NotAllowed);
     }
     if text.contains("not currently serving requests") {
-        return Answer::NotServing;
+        return Ok(Answer::NotServing);
     }
     if bytes.is_empty() {
-        return Answer::None(format!("it closed the connection without an answer; {MAY_REQUIRE_TLS}"));
+        return Err(ConnectionCause::MayRequireTls.error(format!("it closed the connection without an answer; {MAY_REQUIRE_TLS}")));
     }
     if text.chars().any(|c| c.is_control() && !c.is_whitespace()) {
-        return Answer::None(format!("its answer is not text; {MAY_REQUIRE_TLS}"));
+        return Err(ConnectionCause::MayRequireTls.error(format!("its answer is not text; {MAY_REQUIRE_TLS}")));
     }
-    Answer::Text(text.into_owned())
+    Ok(Answer::Text(text.into_owned()))
 }
 
 #[cfg(test)]
@@ -88,11 +97,14 @@ mod tests {
 
     #[test]
     fn responses_are_classified() {
-        assert_eq!(classify(b"imok"), Answer::Text("imok".to_owned()));
-        assert_eq!(classify(b"mntr is not executed because it is not in the whitelist.\n"), Answer::NotAllowed);
-        assert_eq!(classify(b"This ZooKeeper instance is not currently serving requests\n"), Answer::NotServing);
-        assert!(matches!(classify(b""), Answer::None(_)));
-        assert!(matches!(classify(&[0x15, 3, 3, 0, 2, 2, 80]), Answer::None(_)));
+        assert_eq!(classify(b"imok").expect("an answer"), Answer::Text("imok".to_owned()));
+        assert_eq!(classify(b"mntr is not executed because it is not in the whitelist.\n").expect("an answer"), Answer::NotAllowed);
+        assert_eq!(classify(b"This ZooKeeper instance is not currently serving requests\n").expect("an answer"), Answer::NotServing);
+        for bytes in [&[][..], &[0x15, 3, 3, 0, 2, 2, 80]] {
+            let error = classify(bytes).expect_err("no answer");
+            assert_eq!(ConnectionCause::of(&error), Some(ConnectionCause::MayRequireTls));
+            assert!(suggests_tls(&error.to_string()), "{error}");
+        }
     }
 
     #[test]

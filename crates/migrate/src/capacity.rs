@@ -4,9 +4,9 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use paddock_client::cause::ConnectionCause;
 use paddock_client::servers::Host;
-use paddock_client::transport::{Transport, is_tls_refusal};
-use paddock_client::words;
+use paddock_client::transport::Transport;
 use paddock_config::{Examined, MemoryPlan, Settings};
 
 use super::finding::{Level, Report};
@@ -57,7 +57,7 @@ pub fn compare_through(examined: &Examined, own: Host, transport: &Transport) ->
             let mut member = Member::new(host.to_string());
             for word in ["srvr", "mntr"] {
                 if member.silence.is_none() {
-                    member.take(word, words::ask_host(&host, &transport, word));
+                    member.ask(&host, &transport, word);
                 }
             }
             let _ = sender.send(member);
@@ -70,7 +70,8 @@ pub fn compare_through(examined: &Examined, own: Host, transport: &Transport) ->
     let mut report = Report::default();
     judge(&members, &examined.settings, &mut report);
     let told = report.findings.iter().filter(|finding| finding.level >= Level::Caution);
-    let refusal = members.iter().filter_map(|member| member.silence.as_ref()).find(|why| is_tls_refusal(why));
+    let refused = members.iter().find(|member| member.silence_cause.is_some_and(ConnectionCause::is_tls_refusal));
+    let refusal = refused.and_then(|member| member.silence.as_ref());
     let refusal = refusal.filter(|_| members.iter().all(|member| member.silence.is_some()));
     let skipped = refusal.map(|why| format!("the limits were not compared with the running ensemble: {why}. Set PADDOCK_TLS_CERT"));
     Comparison { remarks: told.map(|finding| finding.text.clone()).chain(skipped).collect(), is_exceeded: !report.is_go() }

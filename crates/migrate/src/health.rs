@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use paddock_client::cause::ConnectionCause;
 use paddock_proto::ids::{ServerId, Zxid};
 
 use super::finding::{Level, Report};
@@ -78,7 +79,7 @@ fn judge_serving(survey: &Survey, report: &mut Report) {
             (_, None) if let Some(why) = &member.denial => {
                 report.add(Level::Stop, &member.name(), format!("cannot be checked: {why}. {}", super::verify::CHECK_CREDENTIALS));
             }
-            (Some(why), None) if paddock_client::words::suggests_tls(why) => {
+            (Some(why), None) if member.silence_cause == Some(ConnectionCause::MayRequireTls) => {
                 report.add(Level::Stop, &member.name(), format!("does not answer: {why}. If it does, give --tls-ca and --tls-cert"));
             }
             (Some(why), None) => {

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use paddock_client::words::Answer;
+use paddock_client::cause::ConnectionCause;
+use paddock_client::servers::Host;
+use paddock_client::transport::Transport;
+use paddock_client::words::{self, Answer};
 use paddock_proto::ids::{ServerId, Zxid};
 
 use super::facts::{Status, Table, digests};
@@ -21,6 +24,8 @@ pub struct Member {
     pub id: Option<ServerId>,
     /// Why the member does not respond, if it does not.
     pub silence: Option<String>,
+    /// The cause of `silence`, if it is known.
+    pub silence_cause: Option<ConnectionCause>,
     /// Whether the member reported that it is not serving requests.
     pub is_without_role: bool,
     /// Whether the server accepted a session, or `None` if that was not tried.
@@ -48,6 +53,16 @@ impl Member {
     #[must_use]
     pub fn new(address: String) -> Self {
         Self { address, ..Self::default() }
+    }
+
+    /// Sends a four-letter word to `host`, and records the response.
+    pub fn ask(&mut self, host: &Host, transport: &Transport, word: &'static str) {
+        let (answer, cause) = words::ask_host_with_cause(host, transport, word);
+        let was_silent = self.silence.is_some();
+        self.take(word, answer);
+        if self.silence.is_some() && !was_silent {
+            self.silence_cause = cause;
+        }
     }
 
     /// Records the response to a four-letter word.

@@ -93,11 +93,11 @@ fn ask_once(host: &Host, transport: &Transport) -> Member {
     let mut member = Member::new(host.to_string());
     for word in WORDS {
         if member.silence.is_none() && member.knows(word) {
-            member.take(word, words::ask_host(host, transport, word));
+            member.ask(host, transport, word);
         }
     }
     if member.status.is_none() && member.silence.is_none() && !member.is_without_role {
-        member.take("stat", words::ask_host(host, transport, "stat"));
+        member.ask(host, transport, "stat");
     }
     if member.id.is_none() && !member.is_without_role {
         let opened = queries::open(host, transport, SESSION_TIMEOUT);

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 
 use crate::backup::args::DataPaths;
 use crate::backup::{BackupError, Result};
+use crate::client::cause::ConnectionCause;
 use crate::client::servers::Host;
 use crate::client::session::{Session, SessionError};
-use crate::client::transport::{Transport, is_tls_refusal};
+use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
 use crate::ids::Zxid;
 use crate::server::is_without_leader;
@@ -61,15 +62,17 @@ fn check_once(source: &DataPaths, access: &Access) -> std::result::Result<Curren
         Ok(access) => access,
         Err(why) => return by_files(Ok(Currency::Unknown(why.clone()))),
     };
-    let without_service = || match words::ask_host(host, transport, "srvr") {
-        Answer::Text(text) if text.contains("Mode: read-only") => Some(Err(format!("{host} is in read-only mode"))),
-        Answer::NotServing if source.leader_serves => Some(Err(format!("{host} runs, but does not serve"))),
-        Answer::NotServing => Some(Ok(Currency::Unknown(format!("{host} accepts no clients, and may be a leader with leaderServes=no")))),
-        Answer::None(why) if is_tls_refusal(&why) => {
+    let without_service = || match words::ask_host_with_cause(host, transport, "srvr") {
+        (Answer::Text(text), _) if is_read_only(&text) => Some(Err(format!("{host} is in read-only mode"))),
+        (Answer::NotServing, _) if source.leader_serves => Some(Err(format!("{host} runs, but does not serve"))),
+        (Answer::NotServing, _) => {
+            Some(Ok(Currency::Unknown(format!("{host} accepts no clients, and may be a leader with leaderServes=no"))))
+        }
+        (Answer::None(why), cause) if cause.is_some_and(ConnectionCause::is_tls_refusal) => {
             Some(Ok(Currency::Unknown(format!("{host} requires the TLS options of a client, such as --tls-cert: {why}"))))
         }
-        Answer::None(why) => Some(Ok(Currency::Unknown(format!("it is stopped, or {host} does not answer: {why}")))),
-        Answer::Text(_) | Answer::NotAllowed => None,
+        (Answer::None(why), _) => Some(Ok(Currency::Unknown(format!("it is stopped, or {host} does not answer: {why}")))),
+        (Answer::Text(_) | Answer::NotAllowed, _) => None,
     };
     if let Some(found) = without_service() {
         return by_files(found);
@@ -89,6 +92,11 @@ fn check_once(source: &DataPaths, access: &Access) -> std::result::Result<Curren
             )))
         })),
     }
+}
+
+/// Reads the mode from a response to `srvr`, whose format is ZooKeeper's.
+fn is_read_only(srvr: &str) -> bool {
+    srvr.contains("Mode: read-only")
 }
 
 /// The last txn of the member after a `sync`.

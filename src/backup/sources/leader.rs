@@ -24,10 +24,11 @@ use crate::backup::folder::Partial;
 use crate::backup::manifest::SavedEpochs;
 use crate::backup::state::{self, LOG_OPTIONS};
 use crate::backup::{BackupError, Result, SourceDetails};
+use crate::client::cause::ConnectionCause;
 use crate::client::servers::Host;
 use crate::client::session::{Session, SessionError};
 use crate::client::socket::Socket;
-use crate::client::transport::{Transport, is_tls_refusal};
+use crate::client::transport::Transport;
 use crate::config::{Members, Role};
 use crate::console;
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -136,12 +137,14 @@ fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Res
         match LeaderConnection::open(host, transport) {
             Ok(found) if leader.as_ref().is_none_or(|(epoch, _)| found.0 > *epoch) => leader = Some(found),
             Ok(_) => {}
-            Err(error) => silent.push(format!("{host}: {error}")),
+            Err(error) => silent.push((host, error)),
         }
     }
     let Some((_, mut link)) = leader else {
-        let causes = silent.join("; ");
-        let problem = if is_tls_refusal(&causes) { "the TLS handshake fails" } else { "no leader answers" };
+        let causes = silent.iter().map(|(host, error)| format!("{host}: {error}")).collect::<Vec<_>>().join("; ");
+        let known: Vec<_> = silent.iter().filter_map(|(_, error)| ConnectionCause::of(error)).collect();
+        let is_refused = known.iter().any(|cause| cause.is_tls_refusal()) && !known.contains(&ConnectionCause::ClosedInHandshake);
+        let problem = if is_refused { "the TLS handshake fails" } else { "no leader answers" };
         return Err(BackupError::Unavailable(format!(
             "{problem} on a quorum port ({causes}). Use --quorum to give other addresses. A secured quorum port accepts only the \
              credentials of a server: use --admin-server, or {ON_THE_HOST}"
@@ -165,7 +168,7 @@ impl LeaderConnection {
         let socket = Socket::open(host, transport, Instant::now() + CONNECT_TIMEOUT)?;
         let mut link = Self { name: host.to_string(), socket, input: Vec::new(), start: 0 };
         if let Some(client) = transport.sasl() {
-            link.log_in(client, &host.name).map_err(io::Error::other)?;
+            link.log_in(client, &host.name)?;
         }
         // A negative id cannot collide with a member's id.
         let sid = Some(ServerId(-1 - i64::from(fastrand::u32(..))));
@@ -186,15 +189,16 @@ impl LeaderConnection {
         Ok((epoch, link))
     }
 
-    fn log_in(&mut self, client: &paddock_sasl::Client, host: &str) -> std::result::Result<(), paddock_sasl::Error> {
-        let (mut exchange, token) = client.start_before(Port::Quorum, host, Some(Instant::now() + SILENCE_MAX))?;
+    fn log_in(&mut self, client: &paddock_sasl::Client, host: &str) -> io::Result<()> {
+        let (mut exchange, token) =
+            client.start_before(Port::Quorum, host, Some(Instant::now() + SILENCE_MAX)).map_err(io::Error::other)?;
         let mut next = Some(quorum::Packet::in_progress(token));
         while let Some(packet) = next {
             self.socket.send(&packet.encode(), Instant::now() + SILENCE_MAX)?;
             next = loop {
-                if let Some((received, length)) = quorum::Packet::decode(&self.input[self.start..])? {
+                if let Some((received, length)) = quorum::Packet::decode(&self.input[self.start..]).map_err(io::Error::other)? {
                     self.start += length;
-                    break received.answer(&mut exchange)?;
+                    break received.answer(&mut exchange).map_err(io::Error::other)?;
                 }
                 self.read()?;
             };

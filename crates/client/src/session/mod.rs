@@ -39,11 +39,12 @@ use paddock_proto::records::client::{
 use paddock_proto::records::data::{Acl, Stat};
 use smart_default::SmartDefault;
 
+use super::cause::ConnectionCause;
 use super::connection::Connection;
 use super::event::{Event, Events, below};
 use super::frames::{self, Reply, Request, Ticket};
 use super::servers::Host;
-use super::transport::{Transport, is_tls_refusal};
+use super::transport::Transport;
 use super::watches::Kind;
 use connect::{Handshake, Server};
 
@@ -185,7 +186,7 @@ impl SessionError {
         match self {
             Self::Sasl { .. } | Self::AuthFailed { .. } => true,
             Self::Refused { code, .. } => matches!(*code, ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH | ErrorCode::NO_AUTH),
-            Self::CannotConnect { source, .. } => is_tls_refusal(&source.to_string()),
+            Self::CannotConnect { source, .. } => ConnectionCause::of(source).is_some_and(ConnectionCause::is_tls_refusal),
             _ => false,
         }
     }
