@@ -2,9 +2,10 @@
 
 use std::io;
 
+use paddock_http::RefusalCode;
 use serde_json::Value;
 
-use crate::client::admin_server::{AUTHORIZATION, Address};
+use crate::client::admin_server::{AUTHORIZATION, Address, AnswerHead};
 use crate::client::cause::ConnectionCause;
 use crate::console::characters::escaped;
 
@@ -17,9 +18,40 @@ pub(crate) enum AdminFailure<'a> {
     /// An unexpected response. `if_unknown` is the explanation for a server that does not have the route.
     Response {
         status: u16,
+        code: Option<RefusalCode>,
         body: &'a [u8],
         if_unknown: &'a str,
     },
+}
+
+impl<'a> AdminFailure<'a> {
+    pub(crate) fn response(head: &AnswerHead, body: &'a [u8], if_unknown: &'a str) -> Self {
+        Self::Response { status: head.status, code: head.get(RefusalCode::HEADER).and_then(RefusalCode::parse), body, if_unknown }
+    }
+}
+
+/// Infers the code of a response that has none from the text of ZooKeeper, a proxy, or Paddock up to 0.7.0. `reason` is the message in a
+/// JSON body, and `text` is the start of the body.
+fn code_of_other_server(status: u16, reason: Option<&str>, text: &str) -> Option<RefusalCode> {
+    match (status, reason) {
+        (400, None) if text.contains("HTTPS") => Some(RefusalCode::HttpsOnly),
+        (403, None) if text.contains("admin.allowedHosts") => Some(RefusalCode::UnknownHost),
+        (400, Some(reason)) if reason.contains("is unknown or given twice") => Some(RefusalCode::UnknownParameter),
+        (401 | 403, Some(reason)) if reason.contains("only a super user may") || reason.contains("must belong to a super user") => {
+            Some(RefusalCode::SuperUserOnly)
+        }
+        _ => None,
+    }
+}
+
+/// Whether `reason` is ZooKeeper's message for an unknown command, which Paddock repeats because scripts match it.
+fn is_unknown_to_zookeeper(reason: &str) -> bool {
+    reason.starts_with("Unknown command")
+}
+
+/// Version 0.2.0 treats an unknown route as a znode path.
+fn is_unknown_to_version_0_2_0(reason: &str) -> bool {
+    reason.starts_with("data over HTTP")
 }
 
 /// Whether a TLS handshake has failed because the port speaks plain HTTP.
@@ -38,8 +70,8 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
     // The default address needs no URL, and certificates rarely name it.
     let url = if host == super::ADMIN_DEFAULT { "no http:// URL".to_owned() } else { format!("--admin-server https://{host}") };
     let use_https = format!("give --tls-ca, --tls-cert and {url}, or {locally}");
-    let (status, body, if_unknown) = match failure {
-        AdminFailure::Response { status, body, if_unknown } => (status, body, if_unknown),
+    let (status, code, body, if_unknown) = match failure {
+        AdminFailure::Response { status, code, body, if_unknown } => (status, code, body, if_unknown),
         AdminFailure::Connection(error) => {
             let advice = match ConnectionCause::of(error) {
                 _ if address.is_local() || error.kind() == io::ErrorKind::TimedOut => "Check the server with `paddock status`".to_owned(),
@@ -62,17 +94,17 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
     let document: Value = serde_json::from_slice(body).unwrap_or_default();
     let reason = document["message"].as_str().or(document["error"].as_str()).map(|reason| escaped(reason, false));
     let text = String::from_utf8_lossy(&body[..body.len().min(300)]);
+    let code = code.or_else(|| code_of_other_server(status, reason.as_deref(), &text));
     match (status, reason) {
-        (400, None) if text.contains("HTTPS") => format!("this port takes only HTTPS: {use_https}"),
-        (403, None) if text.contains("admin.allowedHosts") => escaped(text.trim(), false).into_owned(),
-        // Version 0.2.0 treats an unknown route as a znode path.
-        (_, Some(reason)) if reason.starts_with("Unknown command") || reason.starts_with("data over HTTP") => if_unknown.to_owned(),
+        _ if code == Some(RefusalCode::HttpsOnly) => format!("this port takes only HTTPS: {use_https}"),
+        _ if code == Some(RefusalCode::UnknownHost) => escaped(text.trim(), false).into_owned(),
+        (_, Some(reason)) if is_unknown_to_zookeeper(&reason) || is_unknown_to_version_0_2_0(&reason) => if_unknown.to_owned(),
         _ if document["error"] == "DISABLED" => format!("history over HTTP is off; set admin.changes.enabled=true, or {locally}"),
         (401 | 403, reason) => {
             let reason = reason.as_deref().unwrap_or("Not authorized");
-            format!("{reason}. {}. Without credentials, or with Kerberos, {locally}", login_advice(address, reason))
+            format!("{reason}. {}. Without credentials, or with Kerberos, {locally}", login_advice(address, code))
         }
-        (400, Some(reason)) if reason.contains("is unknown or given twice") => {
+        (_, Some(reason)) if code == Some(RefusalCode::UnknownParameter) => {
             format!("{reason}. The server's version is too old for this: {locally}")
         }
         (_, Some(reason)) if status != 404 || document["command"].is_string() => reason.into_owned(),
@@ -81,15 +113,14 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
     }
 }
 
-fn login_advice(address: &Address, reason: &str) -> String {
+fn login_advice(address: &Address, code: Option<RefusalCode>) -> String {
     let is_set = |name: &str| std::env::var_os(name).is_some();
     let has_password = ["PADDOCK_AUTH", "PADDOCK_SASL_PASSWORD", "PADDOCK_SASL_PASSWORD_FILE"].into_iter().any(is_set);
     let form = match has_password && !is_set("PADDOCK_AUTH") {
         true => "'sasl BASE64', with USER:PASSWORD in Base64, or 'digest USER:PASSWORD' for a digest user",
         false => "'digest USER:PASSWORD'",
     };
-    let needs_super_user = ["only a super user may", "must belong to a super user"].iter().any(|words| reason.contains(words));
-    let alternative = if needs_super_user { "" } else { "as a user with all permissions on / or " };
+    let alternative = if code == Some(RefusalCode::SuperUserOnly) { "" } else { "as a user with all permissions on / or " };
     if is_set(AUTHORIZATION) {
         format!("Correct or unset {AUTHORIZATION}, which replaces all other credentials and has the form {form}")
     } else if has_password && !address.offers_password() {
@@ -122,7 +153,7 @@ mod tests {
             (404, "<html>", "too old"),
             (200, r#"{"error": "Unknown command: top"}"#, "too old"),
         ] {
-            let text = explain(&address, AdminFailure::Response { status, body: body.as_bytes(), if_unknown: "too old" });
+            let text = explain(&address, AdminFailure::Response { status, code: None, body: body.as_bytes(), if_unknown: "too old" });
             assert!(text.contains(expected) && text.contains("too old") == (expected == "too old"), "{text}");
         }
     }
@@ -141,5 +172,27 @@ mod tests {
             let text = explain(&address, AdminFailure::Connection(&error));
             assert!(text.contains(expected) && is_plaintext_port(&error) == falls_back, "{text}");
         }
+    }
+
+    #[test]
+    fn a_reworded_refusal_with_a_code_gets_the_same_advice_as_the_text_of_an_older_release() {
+        let address = Address::parse("zk1", &Default::default()).expect("valid");
+        let json = |message: &str| serde_json::json!({ "message": message }).to_string();
+        let advice = |status, code, body: &str| {
+            explain(&address, AdminFailure::Response { status, code, body: body.as_bytes(), if_unknown: "no route" })
+        };
+        for (status, code, is_json, old) in [
+            (400, "https-only", false, "this port takes only HTTPS"),
+            (403, "unknown-host", false, "\"zk1\" is not a known name of this server; add it to admin.allowedHosts"),
+            (400, "unknown-parameter", true, "zxid is unknown or given twice; this request takes since"),
+            (403, "super-user-only", true, "while / is open only a super user may read it"),
+            (403, "super-user-only", true, "a client's certificate or SASL password must belong to a super user"),
+        ] {
+            let body = |message: &str| if is_json { json(message) } else { message.to_owned() };
+            let reworded = advice(status, RefusalCode::parse(code), &body("reworded"));
+            assert_eq!(reworded.replace("reworded", old), advice(status, None, &body(old)));
+            assert_ne!(reworded, advice(status, None, &body("reworded")));
+        }
+        assert_eq!(advice(403, None, &json("data over HTTP is off; set admin.data.enabled=true")), "no route");
     }
 }

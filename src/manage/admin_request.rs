@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::client::admin_server::{Address, Exchange};
+use crate::client::admin_server::{Address, AnswerHead, Exchange};
 use crate::locate::{AdminFailure, explain};
 
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -30,26 +30,26 @@ pub(super) fn send_within(addresses: &[Address], method: &str, target: &str, sil
     Err(failures.join("\n"))
 }
 
-fn read(mut exchange: Exchange) -> io::Result<(u16, Vec<u8>)> {
-    let status = exchange.head()?.status;
+fn read(mut exchange: Exchange) -> io::Result<(AnswerHead, Vec<u8>)> {
+    let head = exchange.head()?;
     let mut body = Vec::new();
     while body.len() < RESPONSE_BYTES_MAX && exchange.read()? {
         body.append(&mut exchange.input);
     }
-    Ok((status, body))
+    Ok((head, body))
 }
 
 fn response(address: &Address, exchange: Exchange, method: &str, command: &str) -> Result<Value, String> {
-    let (status, body) = read(exchange).map_err(|error| {
+    let (head, body) = read(exchange).map_err(|error| {
         // With TLS 1.3, the refusal of a client certificate arrives after the request was sent.
         let may_have_run = method == "POST" && error.kind() != io::ErrorKind::InvalidData;
         explain(address, AdminFailure::Connection(&error)) + if may_have_run { ". The command may still have succeeded" } else { "" }
     })?;
     let document: Value = serde_json::from_slice(&body).unwrap_or_default();
-    if status == 200 && document["error"].is_null() && document["command"] == command {
+    if head.status == 200 && document["error"].is_null() && document["command"] == command {
         return Ok(document);
     }
     let if_unknown =
         &format!("the server has no command {command}. It is ZooKeeper, an earlier Paddock or another program; name another member");
-    Err(explain(address, AdminFailure::Response { status, body: &body, if_unknown }))
+    Err(explain(address, AdminFailure::response(&head, &body, if_unknown)))
 }

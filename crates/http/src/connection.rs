@@ -20,7 +20,7 @@ use crate::listener::{IdleSince, Port};
 use crate::request::Origin;
 use crate::response::Content;
 use crate::socket::{Socket, Stream};
-use crate::{Handler, Options, Request, Response, budget, tls};
+use crate::{Handler, Options, RefusalCode, Request, Response, budget, tls};
 
 /// The size limit for the request line and headers. Jetty allows 8 KiB, but znode paths and single sign-on cookies can be longer.
 const HEAD_BYTES_MAX: usize = 32 << 10;
@@ -75,7 +75,9 @@ async fn answer(port: Arc<Port>, stream: Box<dyn Stream>, origin: Origin, idle_s
         let request = Request::new(request, origin.clone(), idle_timeout);
         async move {
             let response = match request.and_then(|request| port.guard.admit(request)) {
-                _ if !is_admitted => Response::text(400, "this port takes only HTTPS").with_header("connection", "close"),
+                _ if !is_admitted => Response::text(400, "this port takes only HTTPS")
+                    .with_refusal_code(Some(RefusalCode::HttpsOnly))
+                    .with_header("connection", "close"),
                 Ok(request) => port.handler.handle(request).await,
                 Err(refusal) => refusal,
             };

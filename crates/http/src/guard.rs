@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use crate::{Method, Options, Request, Response};
+use crate::{Method, Options, RefusalCode, Request, Response};
 
 /// Domains that no public site can use. Kubernetes uses `svc` for services.
 const PRIVATE_DOMAINS: [&str; 5] = ["localhost", "*.localhost", "*.internal", "*.home.arpa", "*.svc"];
@@ -35,7 +35,7 @@ impl Guard {
         let takes_any_host = !request.is_from_browser() && (!self.is_strict || is_probe || is_multicast_name(&host_name(host)));
         if !takes_any_host && !self.knows(&host_name(host)) {
             let text = format!("{:?} is not a known name of this server; add it to admin.allowedHosts", host_name(host));
-            return Err(Response::text(403, text));
+            return Err(Response::text(403, text).with_refusal_code(Some(RefusalCode::UnknownHost)));
         }
         let is_link_to_start = request.method == Method::Get && request.path == "/" && request.header("origin").is_none();
         if is_cross_site(&request, host) && !is_link_to_start {

@@ -6,6 +6,7 @@ mod budget;
 mod connection;
 mod guard;
 mod listener;
+mod refusal_code;
 mod request;
 mod response;
 mod socket;
@@ -18,6 +19,7 @@ use std::pin::Pin;
 
 pub use connection::serve_local;
 pub use listener::Options;
+pub use refusal_code::RefusalCode;
 pub use request::{Method, Request};
 pub use response::Response;
 pub use thread::{HttpThread, blocking};

@@ -8,7 +8,7 @@ use hyper::header::{HeaderName, HeaderValue};
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use tokio::sync::mpsc;
 
-use crate::blocking;
+use crate::{RefusalCode, blocking};
 
 /// Size of one read for a streamed body.
 const CHUNK_BYTES: usize = 128 << 10;
@@ -81,6 +81,13 @@ impl Response {
     #[must_use]
     pub fn with_header(mut self, name: &'static str, value: impl AsRef<str>) -> Self {
         self.headers.push(header(name, value.as_ref()));
+        self
+    }
+
+    /// Adds the header that tells programs why the request was refused, if there is a code.
+    #[must_use]
+    pub fn with_refusal_code(mut self, code: Option<RefusalCode>) -> Self {
+        self.headers.extend(code.map(|code| header(RefusalCode::HEADER, code.name())));
         self
     }
 }

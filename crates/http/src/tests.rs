@@ -47,6 +47,12 @@ async fn on_a_non_loopback_port_only_browsers_need_a_known_host_name() {
 }
 
 #[tokio::test]
+async fn a_refusal_names_its_code_in_a_header() {
+    let response = exchange(&["other.example"], "Host: zk.example", "").await;
+    assert!(response.to_lowercase().contains("\r\npaddock-refusal: unknown-host\r\n"), "{response}");
+}
+
+#[tokio::test]
 async fn body_size_is_limited_and_header_injection_is_prevented() {
     assert!(exchange(&[], "Content-Length: 8", "a\r\nX: ü").await.contains("echo: a%0D%0AX: %C3%BC\r\n"));
     assert!(exchange(&[], "Content-Length: 9", "").await.starts_with("HTTP/1.1 413"));

@@ -1,6 +1,6 @@
 //! Failure of a request: an HTTP status, a name for programs and a message for people.
 
-use paddock_http::Response;
+use paddock_http::{RefusalCode, Response};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::Zxid;
 use serde_json::json;
@@ -14,6 +14,7 @@ pub struct Error {
     status: u16,
     name: &'static str,
     message: String,
+    refusal_code: Option<RefusalCode>,
     /// Position of the operation that failed in a multi.
     pub(crate) index: Option<usize>,
     /// The zxid at which the znode was found to be missing.
@@ -32,7 +33,13 @@ impl Error {
     /// A failure that has no error code in the client protocol.
     #[must_use]
     pub fn new(status: u16, name: &'static str, message: &str) -> Self {
-        Self { status, name, message: message.to_owned(), index: None, zxid: None }
+        Self { status, name, message: message.to_owned(), refusal_code: None, index: None, zxid: None }
+    }
+
+    /// Sets the code that tells programs why the request was refused.
+    #[must_use]
+    pub fn with_refusal_code(self, refusal_code: Option<RefusalCode>) -> Self {
+        Self { refusal_code, ..self }
     }
 
     pub(crate) fn bad_request(message: &str) -> Self {
@@ -81,6 +88,12 @@ impl Error {
         self.status
     }
 
+    /// The code that tells programs why the request was refused, if there is one.
+    #[must_use]
+    pub fn refusal_code(&self) -> Option<RefusalCode> {
+        self.refusal_code
+    }
+
     /// The text for people.
     #[must_use]
     pub fn message(&self) -> &str {
@@ -94,10 +107,11 @@ impl Error {
         if let Some(index) = self.index {
             body["index"] = index.into();
         }
-        match self.zxid {
+        let response = match self.zxid {
             Some(zxid) => crate::json::response(self.status, body, zxid),
             None => Response::json(self.status, &body),
-        }
+        };
+        response.with_refusal_code(self.refusal_code)
     }
 }
 

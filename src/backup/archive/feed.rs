@@ -70,7 +70,7 @@ pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Re
         let log_after = match head.status {
             200 => None,
             410 => zxid_of(&serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default()["oldest"]),
-            status => return Err(failure(member, status, &body, Zxid::ZERO)),
+            _ => return Err(failure(member, &head, &body, Zxid::ZERO)),
         };
         Ok(MemberCopy { id: copy_of(&head), log_after: log_after.unwrap_or_default() })
     });
@@ -113,7 +113,7 @@ fn request(member: &Address, cursor: FeedCursor, limit: &str, silence_max: Durat
     let unavailable = |why: &dyn std::fmt::Display| silent(member, why);
     let (head, body) = fetch(member, after, limit, silence_max)?;
     if head.status != 200 {
-        return Err(failure(member, head.status, &body, after));
+        return Err(failure(member, &head, &body, after));
     }
     let applied = head
         .get("paddock-applied")
@@ -143,9 +143,10 @@ fn request(member: &Address, cursor: FeedCursor, limit: &str, silence_max: Durat
     })
 }
 
-fn failure(member: &Address, status: u16, body: &[u8], after: Zxid) -> FeedFailure {
+fn failure(member: &Address, head: &AnswerHead, body: &[u8], after: Zxid) -> FeedFailure {
+    let status = head.status;
     let if_unknown = "it has no such route. Behind a proxy with the prefix /zk, use HOST:PORT/zk/commands";
-    let why = explain(member, AdminFailure::Response { status, body, if_unknown });
+    let why = explain(member, AdminFailure::response(head, body, if_unknown));
     let fault = FeedFault::of_status(status);
     let text = match status {
         409 => format!("{member} has not reached transaction {after}"),

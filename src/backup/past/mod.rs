@@ -107,7 +107,7 @@ fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Re
     match head.status {
         200 if answer.is_object() => Ok(answer),
         200 => Err(failure(FeedFault::Silent, "the answer is not JSON")),
-        status => Err(failure(FeedFault::of_status(status), &explain(member, AdminFailure::Response { status, body: &body, if_unknown }))),
+        status => Err(failure(FeedFault::of_status(status), &explain(member, AdminFailure::response(&head, &body, if_unknown)))),
     }
 }
 

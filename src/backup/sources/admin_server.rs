@@ -81,10 +81,10 @@ pub(in crate::backup) fn download(address: &Address, path: &Path) -> std::result
         200 => {}
         429 => return Err(DownloadError::TooSoon(address.to_string())),
         503 => return Err(failed(&"admin.snapshot.enabled=false, or the server is not serving requests")),
-        status => {
+        _ => {
             while exchange.read().unwrap_or(false) {}
             let if_unknown = "it does not have the `snapshot` command. ZooKeeper has it from 3.9 on";
-            return Err(failed(&explain(address, AdminFailure::Response { status, body: &exchange.input, if_unknown })));
+            return Err(failed(&explain(address, AdminFailure::response(&head, &exchange.input, if_unknown))));
         }
     }
     let begun = head.get("last_zxid").and_then(parse_zxid);

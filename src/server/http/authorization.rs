@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use paddock_http::{Request, Response};
+use paddock_http::{RefusalCode, Request, Response};
 
+use super::commands::failure;
 use super::{Services, steps};
 use crate::config::{ClientAuth, Settings};
 use crate::findings::{self, Code};
@@ -74,9 +75,21 @@ const WRONG_HOST: Refusal = Refusal {
     reason: "Not authorized: the certificate does not name the host that connects (ssl.clientHostnameVerification)",
 };
 
+impl Refusal {
+    fn code(self) -> Option<RefusalCode> {
+        [LOG_IS_CLOSED, CLIENT_IS_NOT_SUPER].contains(&self).then_some(RefusalCode::SuperUserOnly)
+    }
+
+    /// The response of a refused AdminServer command.
+    pub(super) fn response(self, command: &str) -> Response {
+        failure(self.status, command, self.reason).with_refusal_code(self.code())
+    }
+}
+
 impl From<Refusal> for paddock_web::Error {
     fn from(refusal: Refusal) -> Self {
         Self::new(refusal.status, if refusal.status == 401 { "LOGIN_REQUIRED" } else { "NO_AUTH" }, refusal.reason)
+            .with_refusal_code(refusal.code())
     }
 }
 
@@ -394,5 +407,12 @@ mod tests {
             let acl = AclList::new(vec![AclEntry { perms: perms::ALL & !missing, who: who[0].clone() }]);
             assert_eq!(allows_all(&acl, &who), missing == 0, "{missing}");
         }
+    }
+
+    #[test]
+    fn only_refusals_that_no_acl_can_lift_have_the_super_user_code() {
+        let code = |refusal| paddock_web::Error::from(refusal).refusal_code();
+        assert_eq!([LOG_IS_CLOSED, CLIENT_IS_NOT_SUPER].map(code), [Some(RefusalCode::SuperUserOnly); 2]);
+        assert_eq!([CLIENT_IS_NOT_NAMED, NOT_AUTHORIZED].map(code), [None; 2]);
     }
 }

@@ -107,7 +107,7 @@ pub(super) async fn report(command: &str, request: &Request, make: impl Future<O
             report["error"] = Value::Null;
             blocking(move || Response::new(200, "application/json", crate::admin::top::printable_json(&report))).await
         }
-        Err(error) => failure(error.status(), command, error.message()),
+        Err(error) => failure(error.status(), command, error.message()).with_refusal_code(error.refusal_code()),
     }
 }
 

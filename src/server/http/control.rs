@@ -72,7 +72,7 @@ impl Control {
         }
         let identities = match require_control(&services, &request).await {
             Ok(identities) => identities,
-            Err(refusal) => return failure(refusal.status, name, refusal.reason),
+            Err(refusal) => return refusal.response(name),
         };
         let body = match action {
             ControlAction::Shed => match request.body(SHED_BODY_BYTES_MAX).await {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use paddock_http::{Method, Request, Response, blocking};
+use paddock_http::{Method, RefusalCode, Request, Response, blocking};
 use paddock_web::Error;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -57,7 +57,10 @@ impl Parameters<'_> {
         let pairs = self.0.query_pairs();
         let is_wrong = |name: &String| !known.contains(&name.as_str()) || pairs.iter().filter(|(other, _)| other == name).count() > 1;
         match pairs.iter().find(|(name, _)| is_wrong(name)) {
-            Some((name, _)) => Err(bad(&format!("{name:.50} is unknown or given twice; this request takes {}", known.join(", ")))),
+            Some((name, _)) => {
+                let message = format!("{name:.50} is unknown or given twice; this request takes {}", known.join(", "));
+                Err(bad(&message).with_refusal_code(Some(RefusalCode::UnknownParameter)))
+            }
             None => Ok(()),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use paddock_http::{HttpThread, Request, Response};
 
 use super::Services;
-use super::commands::{Commands, failure, name_in, report};
+use super::commands::{Commands, name_in, report};
 use super::control::Control;
 use super::history::HistoryRoutes;
 use super::web::{Web, top};
@@ -33,7 +33,7 @@ impl Router {
     pub(super) async fn route(&self, request: Request) -> Response {
         let name = name_in(&self.services, &request.path);
         if let Err(refusal) = super::authorization::limit_clients(&self.services, self.web.hosts.as_ref(), &request, name).await {
-            return name.map_or_else(|| paddock_web::Error::from(refusal).response(), |name| failure(refusal.status, name, refusal.reason));
+            return name.map_or_else(|| paddock_web::Error::from(refusal).response(), |name| refusal.response(name));
         }
         match request.path.as_str() {
             "/metrics" => super::metrics::page(&self.services, request).await,

@@ -110,7 +110,7 @@ impl Transfers {
     pub(super) async fn snapshot(&self, request: &Request) -> Response {
         match require_transfer(&self.services, request, "snapshot").await {
             Ok(identities) => self.snapshot_for(request, identities).await,
-            Err(refusal) => failure(refusal.status, name_in(&self.services, &request.path).unwrap_or("snapshot"), refusal.reason),
+            Err(refusal) => refusal.response(name_in(&self.services, &request.path).unwrap_or("snapshot")),
         }
     }
 
@@ -128,7 +128,7 @@ impl Transfers {
         let services = Arc::clone(&self.services);
         let identities = match require_transfer(&services, &request, "restore").await {
             Ok(identities) => identities,
-            Err(refusal) => return failure(refusal.status, name_in(&services, &request.path).unwrap_or("restore"), refusal.reason),
+            Err(refusal) => return refusal.response(name_in(&services, &request.path).unwrap_or("restore")),
         };
         let limited_count = &services.node.stats.metrics.counters.restore_rate_limited_count;
         let turn = match self.restores.permit(&services, &request, identities, limited_count) {
