@@ -33,6 +33,7 @@ use crate::history::records::quoted;
 use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, ACCEPTED_COPY_NAME, RESTORE_DIR, VERSION_DIR, WAITING_NAME, noted_log_dir};
+use crate::storage::waiting_note::WAITING_LOSS_NAME;
 use crate::storage::{
     FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
     restore_record, umask_for_copy,
@@ -45,7 +46,7 @@ const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_serv
 /// Name prefixes that are also allowed, such as those of rotated audit and writer logs, and of data that was moved aside.
 const HARMLESS_PREFIXES: [&str; 5] = [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY];
 /// Status files that describe the old data. A restore deletes them.
-const OUTDATED: [&str; 4] = [WAITING_NAME, ACCEPTED_COPY_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
+const OUTDATED: [&str; 5] = [WAITING_NAME, WAITING_LOSS_NAME, ACCEPTED_COPY_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
 /// The maximum number of file names in the error for a non-empty directory.
 const LISTED_MAX: usize = 5;
 

@@ -308,8 +308,6 @@ pub const ACCEPT_LOSS_NAME: &str = "paddock.accept-loss";
 /// The file in `dataDir` in which a server explains why it is not voting and which servers it is waiting for.
 pub const WAITING_NAME: &str = "paddock.waiting";
 
-/// Introduces the possible loss in [`WAITING_NAME`]. `paddock repair` prints what follows on a line of its own.
-pub(crate) const GIVES_UP: &str = "That gives up ";
 /// The content of [`ACCEPT_LOSS_NAME`] if the operator has not allowed the server to discard diverged data.
 pub(crate) const KEEPS_HISTORY: &str = "keep the history";
 

@@ -25,6 +25,7 @@ mod store_identity;
 mod store_link;
 #[cfg(test)]
 mod tests;
+pub(crate) mod waiting_note;
 mod watched;
 pub mod whole_file;
 

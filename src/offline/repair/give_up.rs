@@ -8,8 +8,9 @@ use crate::config::Settings;
 use crate::ids::ServerId;
 use crate::offline::args::RepairArguments;
 use crate::offline::failure::{DAMAGED, OK, ToolError};
-use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, VERSION_DIR, waiting_line};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR};
 use crate::storage::kept_files::DAMAGED_FOLDER;
+use crate::storage::waiting_note::WaitingNote;
 use crate::storage::{FileSystem, divergence, whole_file};
 
 const UNKNOWN_LOSS: &str = "acknowledged writes that no running member can read";
@@ -30,12 +31,14 @@ pub(super) fn run(
         return Err(ToolError::Arguments(format!("there is no directory {}: check dataDir and its mount", data_dir.display())));
     }
     let path = data_dir.join(ACCEPT_LOSS_NAME);
-    let line = waiting_line(data_dir);
+    let note = WaitingNote::read(data_dir);
     let leaves_history = divergence::is_stored(fs, &data_dir.join(VERSION_DIR), ServerId(settings.ensemble.server_id))?;
-    let (problem, loss) = match (leaves_history, line.as_deref()) {
+    let (problem, loss) = match (leaves_history, note.as_ref()) {
         // The line may be older than the marker, and name a smaller loss.
-        (true, line) => (line.unwrap_or("this member's data has diverged"), "all writes of this member; its files are kept"),
-        (false, Some(line)) => line.split_once(GIVES_UP).unwrap_or((line, UNKNOWN_LOSS)),
+        (true, note) => {
+            (note.map_or("this member's data has diverged", |note| &note.line), "all writes of this member; its files are kept")
+        }
+        (false, Some(note)) => (note.problem.as_str(), note.loss.as_deref().unwrap_or(UNKNOWN_LOSS)),
         (false, None) => ("this member has not reported that it is waiting for other members", UNKNOWN_LOSS),
     };
     let remedy = match leaves_history {
@@ -43,7 +46,7 @@ pub(super) fn run(
         false => "the most up-to-date running replica becomes leader, with all of its readable data; the other files are kept".to_owned(),
     };
     let step = RepairStep {
-        problem: problem.trim_end().to_owned(),
+        problem: problem.to_owned(),
         remedy,
         loss: Some(loss.to_owned()),
         is_optional: false,

@@ -10,7 +10,8 @@ use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
-use crate::storage::directory::{ACCEPT_LOSS_NAME, GIVES_UP, KEEPS_HISTORY, VERSION_DIR, WAITING_NAME};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WAITING_NAME};
+use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
 use crate::zab::{self, DoubtCause, ReadableCopy, Stake, Waiting};
 
@@ -22,6 +23,11 @@ const DIVERGED: &str = "other_history";
 
 /// Explains to operators why this server does not vote; `None` if it does. Runs under the replica lock, so it must not use a file.
 pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option<WaitingView> {
+    explain(replica, repair_command).map(|(reason, note)| WaitingView { reason, text: note.line })
+}
+
+/// Returns the [`WaitingView::reason`] and the explanation.
+fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
     let Waiting { awaited, .. } = replica.waiting()?;
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
@@ -38,7 +44,7 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
         DoubtCause::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
             let text = "this member has no vote: it has no database. It will copy the leader's data. If no member has any and \
                         db.autocreate=false, create the empty file `initialize` in the dataDir of each, and start them again";
-            return Some(WaitingView { reason: "lost", text: text.to_owned() });
+            return Some(("lost", WaitingNote::new(text.to_owned(), None)));
         }
         DoubtCause::Lost => ("lost", "it has no database".to_owned()),
         DoubtCause::Damaged => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
@@ -48,7 +54,7 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
                 "this member does not serve: the digest of its tree differs. The members compare their trees as soon as a quorum runs, and \
                  wait {seconds} s at most for the others. Recovery is automatic and needs no command"
             );
-            return Some(WaitingView { reason: "differs", text });
+            return Some(("differs", WaitingNote::new(text, None)));
         }
         DoubtCause::OtherHistory => {
             let ordering = replica.ordering();
@@ -62,40 +68,56 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
             let text = format!(
                 "this member has no vote: the other members have another history, as after a restore or after most disks were lost. Its data \
                  has diverged, and a restart does not change that. If this member's data is correct, {remedy}. If the data of the others is \
-                 correct, run {give_up} here. {GIVES_UP}all writes of this member, up to transaction {}; its files are kept",
-                stake.own
+                 correct, run {give_up} here."
             );
-            return Some(WaitingView { reason: DIVERGED, text });
+            let loss = format!("all writes of this member, up to transaction {}; its files are kept", stake.own);
+            return Some((DIVERGED, WaitingNote::new(text, Some(loss))));
         }
     };
-    Some(WaitingView { reason, text: format!("this member has no vote: {why}. {}", recovery_advice(&awaited, &stake, &give_up)) })
+    let (advice, loss) = recovery_advice(&awaited, &stake, &give_up);
+    Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
 }
 
-fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str) -> String {
+/// Returns the advice, and the possible loss if the advice offers to force recovery.
+fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str) -> (String, Option<String>) {
     let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
-    let loss = format!("{GIVES_UP}any write after transaction {last}, the last on the most up-to-date replica ({best})");
+    let loss = format!("any write after transaction {last}, the last on the most up-to-date replica ({best})");
     if !awaited.is_empty() {
         let ids = awaited.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
         let members = if awaited.len() == 1 { format!("member {ids}") } else { format!("members {ids}") };
-        return format!(
+        let advice = format!(
             "It waits for {members}, which may have acknowledged writes. The wait ends when all voters run, or a quorum that has its data. \
-             If they cannot be recovered, run {give_up}. {loss}"
+             If they cannot be recovered, run {give_up}."
         );
+        return (advice, Some(loss));
     }
     let Some((sid, hidden)) = stake.hidden else {
-        return "It copies the data from a leader, or becomes the leader if it has the most up-to-date copy".to_owned();
+        return ("It copies the data from a leader, or becomes the leader if it has the most up-to-date copy".to_owned(), None);
     };
     let extent = if hidden == ReadableCopy::UNKNOWN { "later transactions".to_owned() } else { format!("transactions up to {hidden}") };
-    format!(
+    let advice = format!(
         "The files of member {sid} are damaged or not mounted, and may hold {extent}, which no member can read. The wait ends when they are \
-         mounted or repaired, and that member is started again. Otherwise run {give_up}. {loss}"
-    )
+         mounted or repaired, and that member is started again. Otherwise run {give_up}."
+    );
+    (advice, Some(loss))
 }
 
 /// Whether an operator has forced recovery with `paddock repair --give-up`, which writes the file `accept_loss`. If the command ran before
 /// this server's data was found to have diverged, it does not count as consent to discard that data.
 fn is_recovery_forced(accept_loss: &Path, reason: &str) -> bool {
     std::fs::read_to_string(accept_loss).is_ok_and(|text| reason != DIVERGED || text.trim() != KEEPS_HISTORY)
+}
+
+/// Writes or removes the files that explain the wait. The loss is written first, so that a reader of the line finds it.
+fn publish(data_dir: &Path, note: Option<&WaitingNote>) {
+    let line = note.map(|note| format!("{}\n", note.line).into_bytes());
+    for (name, content) in [(WAITING_LOSS_NAME, note.and_then(WaitingNote::loss_record)), (WAITING_NAME, line)] {
+        // Ignore write errors: recovery must continue on a read-only disk, and the text is also logged.
+        let _ = match content {
+            Some(content) => std::fs::write(data_dir.join(name), content),
+            None => std::fs::remove_file(data_dir.join(name)),
+        };
+    }
 }
 
 /// Starts the thread that reports why this server does not vote. A tokio task is unsuitable, because file calls can block indefinitely.
@@ -109,7 +131,7 @@ fn watch(node: &Node, data_dir: &Path) {
     let repair_command = node.repairs.command();
     let note = data_dir.join(WAITING_NAME);
     let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
-    let _ = std::fs::remove_file(&note);
+    publish(data_dir, None);
     let snap_dir = data_dir.join(VERSION_DIR);
     let mut has_run_alone = ran_alone::read(&RealFileSystem, &snap_dir).is_some();
     let own = node.view_replica(|replica| replica.ordering().own_id());
@@ -118,31 +140,27 @@ fn watch(node: &Node, data_dir: &Path) {
     let mut was_missing = false;
     let mut decided = None;
     while !node.is_stopping() {
-        let (waiting, is_serving) = node.view_replica(|replica| (view(replica, &repair_command), replica.is_serving()));
+        let (waiting, is_serving) = node.view_replica(|replica| (explain(replica, &repair_command), replica.is_serving()));
         if let Some(last) = node.view_replica(|replica| replica.ordering().accepted_copy()) {
-            let _ = std::fs::remove_file(&note);
+            publish(data_dir, None);
             node.repairs.start_with_copy(data_dir, last);
         }
         // `repair --give-up` acts on the divergence marker, so the advice to run that command must wait until the log thread has stored it.
-        if waiting.as_ref().is_some_and(|waiting| waiting.reason == DIVERGED) && !has_marker() {
+        if waiting.as_ref().is_some_and(|(reason, _)| *reason == DIVERGED) && !has_marker() {
             thread::sleep(POLL);
             continue;
         }
-        let text = waiting.as_ref().map(|waiting| waiting.text.clone());
+        let text = waiting.as_ref().map(|(_, note)| note.line.clone());
         if text != told || was_missing {
-            // Ignore write errors: recovery must continue on a read-only disk, and the text is also logged.
-            let _ = match &text {
-                Some(text) => std::fs::write(&note, format!("{text}\n")),
-                None => std::fs::remove_file(&note),
-            };
+            publish(data_dir, waiting.as_ref().map(|(_, note)| note));
         }
         // The log thread removes the file when a recovery seems complete, so wait for one more poll before writing it again.
         was_missing = text.is_some() && !note.exists();
         if text != told {
             match &waiting {
                 // Every new member is empty for a moment. If that lasts, the finding `not-voting` warns.
-                Some(WaitingView { reason: "empty", text }) => tracing::info!("{text}"),
-                other => other.iter().for_each(|waiting| tracing::warn!("{}", waiting.text)),
+                Some(("empty", note)) => tracing::info!("{}", note.line),
+                other => other.iter().for_each(|(_, note)| tracing::warn!("{}", note.line)),
             }
             told = text;
         }
@@ -156,9 +174,9 @@ fn watch(node: &Node, data_dir: &Path) {
             if accept_loss.exists() {
                 let _ = remove_if_there(&RealFileSystem, data_dir, ACCEPT_LOSS_NAME);
             }
-        } else if let Some(waiting) = waiting.filter(|waiting| is_recovery_forced(&accept_loss, waiting.reason)) {
+        } else if let Some((reason, _)) = waiting.filter(|(reason, _)| is_recovery_forced(&accept_loss, reason)) {
             // Submit each `--give-up` only once. Zab then stops waiting for unreachable servers; a repeat could skip further servers.
-            let decision = Some((waiting.reason, accept_loss.metadata().and_then(|file| file.modified()).ok()));
+            let decision = Some((reason, accept_loss.metadata().and_then(|file| file.modified()).ok()));
             if std::mem::replace(&mut decided, decision) != decision {
                 tracing::warn!(file = %accept_loss.display(), "an operator has forced recovery: acknowledged writes may be lost");
                 node.submit(vec![Input::Zab(zab::Input::GiveUp)]);
@@ -172,5 +190,20 @@ fn watch(node: &Node, data_dir: &Path) {
 pub(crate) async fn ended(node: &Node) {
     while node.view_replica(Replica::waiting).is_some() {
         tokio::time::sleep(SERVING_POLL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loss_is_published_and_removed_with_the_line() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let note = WaitingNote { line: "reworded".to_owned(), ..WaitingNote::new("It waits.".to_owned(), Some("one write".to_owned())) };
+        publish(dir.path(), Some(&note));
+        assert_eq!(WaitingNote::read(dir.path()), Some(note));
+        publish(dir.path(), None);
+        assert_eq!(dir.path().read_dir().expect("readable").count(), 0);
     }
 }

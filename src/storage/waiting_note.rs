@@ -1,0 +1,82 @@
+//! The explanation of why a member does not vote, with the loss that forcing its recovery would accept.
+//!
+//! `paddock.waiting` holds the explanation as one line, for operators and older releases. `paddock.waiting-loss` holds its parts, for
+//! `paddock repair --give-up`. The parts count only while they quote the current line, because an older release rewrites only the line.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::directory::waiting_line;
+use super::{RealFileSystem, whole_file};
+
+pub(crate) const WAITING_LOSS_NAME: &str = "paddock.waiting-loss";
+const RECORD_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WaitingNote {
+    /// The whole explanation.
+    pub line: String,
+    /// The explanation without the loss.
+    pub problem: String,
+    pub loss: Option<String>,
+}
+
+impl WaitingNote {
+    pub fn new(problem: String, loss: Option<String>) -> Self {
+        let line = loss.as_ref().map_or_else(|| problem.clone(), |loss| format!("{problem} That gives up {loss}"));
+        Self { line, problem, loss }
+    }
+
+    /// The content of [`WAITING_LOSS_NAME`], or `None` if that file is not needed.
+    pub fn loss_record(&self) -> Option<Vec<u8>> {
+        self.loss.as_ref().and_then(|_| serde_json::to_vec(self).ok())
+    }
+
+    /// Returns `None` if the member has not reported that it waits.
+    pub fn read(data_dir: &Path) -> Option<Self> {
+        let line = waiting_line(data_dir)?;
+        let record = whole_file::read(&RealFileSystem, &data_dir.join(WAITING_LOSS_NAME), RECORD_BYTES_MAX).unwrap_or_default();
+        let recorded = serde_json::from_slice::<Self>(&record).ok().filter(|note| note.line == line);
+        Some(recorded.unwrap_or_else(|| Self::of_older_release(line)))
+    }
+
+    /// Releases up to 0.7.0 write only the line.
+    fn of_older_release(line: String) -> Self {
+        match line.split_once("That gives up ") {
+            Some((problem, loss)) => Self { problem: problem.trim_end().to_owned(), loss: Some(loss.to_owned()), line },
+            None => Self::new(line, None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::directory::WAITING_NAME;
+    use super::*;
+
+    fn read(line: &str, record: Option<Vec<u8>>) -> WaitingNote {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join(WAITING_NAME), format!("{line}\n")).expect("writable");
+        if let Some(record) = record {
+            std::fs::write(dir.path().join(WAITING_LOSS_NAME), record).expect("writable");
+        }
+        WaitingNote::read(dir.path()).expect("a note")
+    }
+
+    #[test]
+    fn the_loss_is_known_however_the_line_is_worded() {
+        let note = WaitingNote { line: "reworded".to_owned(), ..WaitingNote::new("It waits.".to_owned(), Some("one write".to_owned())) };
+        assert_eq!(read("reworded", note.loss_record()), note);
+    }
+
+    #[test]
+    fn the_line_of_an_older_release_counts_over_an_outdated_or_corrupt_record() {
+        let outdated = WaitingNote::new("It waited.".to_owned(), Some("one write".to_owned())).loss_record();
+        for record in [None, outdated, Some(b"{".to_vec())] {
+            let note = read("It waits. That gives up two writes", record.clone());
+            assert_eq!(note, WaitingNote::new("It waits.".to_owned(), Some("two writes".to_owned())));
+            assert_eq!(read("It waits.", record), WaitingNote::new("It waits.".to_owned(), None));
+        }
+    }
+}
