@@ -176,9 +176,9 @@ impl Operator {
         // rebuild has ended.
         std::thread::sleep(POLL_INTERVAL);
         let root = self.config.root.clone();
-        let problems = Reader::default().hosts(self.session(), &root)?.remove(&host).and_then(Result::ok).unwrap_or_default().problems;
-        let why = problems.iter().find_map(|problem| problem.strip_prefix(&format!("rebuild of {}:", self.name)));
-        Err(self.failure(&format!("{host} was not rebuilt{}", why.map(|why| format!(":{why}")).unwrap_or_default())))
+        let report = Reader::default().hosts(self.session(), &root)?.remove(&host).and_then(Result::ok).unwrap_or_default();
+        let why = report.rebuild_faults_of(&self.name).error;
+        Err(self.failure(&format!("{host} was not rebuilt{}", why.map(|why| format!(": {why}")).unwrap_or_default())))
     }
 
     pub fn pause(&mut self, is_paused: bool) -> Result<String, Failure> {

@@ -148,6 +148,7 @@ fn lines(view: &View, is_verbose: bool) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::records::position::Position;
+    use crate::records::reason::{self, ReasonCode, RebuildFaults};
     use crate::records::{HostReport, Term};
 
     const SET: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562:4-5,8a94f357-aab4-11df-86ab-c80aa9429562:9";
@@ -179,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_lagging_standby_gets_a_remedy() {
-        let mut view = diverged(advice::LAGS, Some(7));
+        let mut view = diverged(reason::LAGS, Some(7));
         view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().state = Condition::Standby;
         assert!(lines(&view, false).concat().ends_with("raise max_lag"));
     }
@@ -188,17 +189,38 @@ mod tests {
     fn only_commands_that_can_work_are_advised() {
         assert_eq!(commands(&diverged("rows", Some(7))), ["paddock agent rebuild db"]);
         assert_eq!(commands(&diverged("rows", None)), ["paddock agent promote db --accept-loss"]);
-        assert!(commands(&diverged(advice::UNFINISHED_REBUILD, None)).is_empty());
-        assert!(commands(&diverged(advice::NO_REBUILD_HOOK, Some(7))).is_empty());
+        assert!(commands(&diverged(reason::UNFINISHED_REBUILD, None)).is_empty());
+        assert!(commands(&diverged(reason::NO_REBUILD_HOOK, Some(7))).is_empty());
         for token in [None, Some(7)] {
-            assert_eq!(commands(&diverged(advice::AWAITS_MEND, token)), ["paddock agent mend db"]);
+            assert_eq!(commands(&diverged(reason::AWAITS_MEND, token)), ["paddock agent mend db"]);
         }
-        let mut paused = diverged(advice::HARMLESS, None);
+        let mut paused = diverged(reason::HARMLESS, None);
         paused.roles.get_mut("db").unwrap().is_paused = true;
         assert_eq!(commands(&paused), ["paddock agent resume db"]);
         let mut uncopied = diverged("rows", Some(7));
-        let problems = vec![format!("service of db: {}: shop.old", advice::UNCOPIED)];
+        let problems = vec![format!("service of db: {}: shop.old", reason::UNCOPIED)];
         uncopied.hosts.insert("db1".to_owned(), Ok(HostReport { problems, ..HostReport::default() }));
         assert!(commands(&uncopied).is_empty());
+    }
+
+    #[test]
+    fn a_reworded_reason_with_a_code_gets_the_same_advice_as_the_phrase_of_an_older_agent() {
+        let remedy = |view: &View| advice::of_role(view, "db", &view.roles["db"]).remove(0).remedy;
+        for (code, phrase, token) in [
+            (ReasonCode::UnfinishedRebuild, reason::UNFINISHED_REBUILD, None),
+            (ReasonCode::Lags, reason::LAGS, Some(7)),
+            (ReasonCode::MendsItself, reason::HARMLESS, Some(7)),
+            (ReasonCode::AwaitsMend, reason::AWAITS_MEND, None),
+            (ReasonCode::NoRebuildHook, reason::NO_REBUILD_HOOK, Some(7)),
+        ] {
+            let mut view = diverged("reworded", token);
+            assert_ne!(remedy(&view), remedy(&diverged(phrase, token)));
+            view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().reason_code = Some(code);
+            assert_eq!(remedy(&view), remedy(&diverged(phrase, token)));
+        }
+        let mut view = diverged("rows", Some(7));
+        let rebuild_faults = Some([("db".to_owned(), RebuildFaults { has_uncopied_tables: true, error: None })].into());
+        view.hosts.insert("db1".to_owned(), Ok(HostReport { rebuild_faults, ..HostReport::default() }));
+        assert!(remedy(&view).unwrap().starts_with("convert all tables"));
     }
 }

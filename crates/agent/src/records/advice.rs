@@ -4,16 +4,9 @@
 use serde::Serialize;
 
 use super::position::Position;
+use super::reason::ReasonCode;
 use super::view::{RoleView, View};
 use super::{Candidate, Condition};
-
-/// Agents publish these phrases in their reports, and the remedy depends on them.
-pub(crate) const UNFINISHED_REBUILD: &str = "its rebuild was not finished";
-pub(crate) const LAGS: &str = "it lags more than max_lag";
-pub(crate) const HARMLESS: &str = "these transactions change no data";
-pub(crate) const AWAITS_MEND: &str = "they changed no data, so paddock agent mend repairs this host without a rebuild or data loss";
-pub(crate) const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
-pub(crate) const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
 
 #[derive(Serialize)]
 pub(crate) struct Advice<'a> {
@@ -33,32 +26,31 @@ pub(crate) fn of_role<'a>(view: &View, name: &str, role: &'a RoleView) -> Vec<Ad
 
 fn remedy(view: &View, name: &str, role: &RoleView, host: &str) -> Option<String> {
     let report = &role.candidates[host];
-    let reason = report.reason.as_deref()?;
-    if report.state == Condition::Diverged && reason.contains(AWAITS_MEND) {
+    let code = report.code()?;
+    if report.state == Condition::Diverged && code == ReasonCode::AwaitsMend {
         return Some(format!("on {host}, run `paddock agent mend {name}`; this keeps its data, but discards its binary log"));
-    } else if role.is_paused && (report.state == Condition::Standby || reason.contains(HARMLESS)) {
+    } else if role.is_paused && (report.state == Condition::Standby || code == ReasonCode::MendsItself) {
         return Some(format!("run `paddock agent resume {name}` when the maintenance is over"));
-    } else if reason.starts_with(LAGS) {
+    } else if code == ReasonCode::Lags {
         return Some("wait until it catches up; check its load and its long transactions, or raise max_lag".to_owned());
     } else if report.state != Condition::Diverged {
         return None;
     }
     let holder = &role.term.as_ref()?.host;
-    let holder_problems = view.hosts.get(holder).into_iter().flatten().flat_map(|report| &report.problems);
-    let mut service_problems = holder_problems.filter(|problem| problem.starts_with(&format!("service of {name}:")));
+    let holder_report = view.hosts.get(holder).and_then(|report| report.as_ref().ok());
     let rebuild = format!("on {host}, run `paddock agent rebuild {name}`; this replaces its data with a copy from {holder}");
     Some(match role.active() {
         None if role.token.is_some() || role.candidates.values().any(Candidate::is_ready) => {
             "this host can be repaired once the role has an active holder".to_owned()
         }
-        None if reason.contains(UNFINISHED_REBUILD) => format!("bring {holder} back, because this host's data is incomplete"),
+        None if code == ReasonCode::UnfinishedRebuild => format!("bring {holder} back, because this host's data is incomplete"),
         None => format!(
             "bring {holder} back; or, on {host}, run `paddock agent promote {name} --accept-loss`; that abandons the writes that only \
              {holder} has"
         ),
-        Some(_) if reason.contains(HARMLESS) => "the agent repairs this automatically, and reports any failure".to_owned(),
-        Some(_) if reason.contains(NO_REBUILD_HOOK) => format!("replace the data on {host} with a copy from {holder}"),
-        Some(_) if service_problems.any(|problem| problem.contains(UNCOPIED)) => {
+        Some(_) if code == ReasonCode::MendsItself => "the agent repairs this automatically, and reports any failure".to_owned(),
+        Some(_) if code == ReasonCode::NoRebuildHook => format!("replace the data on {host} with a copy from {holder}"),
+        Some(_) if holder_report.is_some_and(|report| report.rebuild_faults_of(name).has_uncopied_tables) => {
             format!("convert all tables on {holder} to InnoDB, so that this host can be rebuilt")
         }
         Some(_) => rebuild,

@@ -4,6 +4,7 @@ pub(crate) mod advice;
 pub(crate) mod json;
 pub mod names;
 pub mod position;
+pub mod reason;
 pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use names::Address;
 use position::Position;
+use reason::{ReasonCode, RebuildFaults};
 
 /// The session timeouts that the agent supports.
 pub const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
@@ -205,6 +207,9 @@ pub struct Candidate {
     /// Why the candidate cannot be promoted, if anything prevents it.
     #[serde(deserialize_with = "json::optional_line")]
     pub reason: Option<String>,
+    /// The kind of `reason`. Agents up to 0.7.0 omit this field.
+    #[serde(default, deserialize_with = "json::word_or_none", skip_serializing_if = "Option::is_none")]
+    pub reason_code: Option<ReasonCode>,
     /// The number of the last term in which this host was master. `None` if this host remembers no such term, or if a later master was
     /// chosen without comparing the two hosts' data.
     #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
@@ -246,6 +251,9 @@ pub struct HostReport {
     /// Problems that need an operator's attention.
     #[serde(deserialize_with = "json::lines")]
     pub problems: Vec<String>,
+    /// The problems that prevent rebuilds, by role. Agents up to 0.7.0 omit this field.
+    #[serde(default, deserialize_with = "json::by_name_or_none", skip_serializing_if = "Option::is_none")]
+    pub rebuild_faults: Option<BTreeMap<String, RebuildFaults>>,
 }
 
 /// An action that an operator can request for the host in [`Request::host`].

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
+use crate::records::reason::Reason;
 use crate::records::{Action, Candidate, Condition, HostReport, Request, Term, advice};
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
@@ -44,7 +45,7 @@ impl RoleView {
         if let Some(report) = self.candidates.get_mut(&term.host).filter(|report| report.state == Condition::Active) {
             report.state = Condition::Failed;
             report.is_synchronous = None;
-            report.reason = Some("its lease has expired; check its agent's log, and its connection to the ensemble".to_owned());
+            report.set_reason(Some(Reason::other("its lease has expired; check its agent's log, and its connection to the ensemble")));
         }
     }
 

@@ -19,6 +19,7 @@ use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::records::names::Address;
 use crate::records::position::Position;
+use crate::records::reason::{Reason, ReasonCode};
 use crate::records::view::RoleView;
 use crate::records::{Action, Request, Term};
 use crate::service::{Call, Errant, Probe, Replication, Service};
@@ -449,9 +450,9 @@ impl Service for FakeService {
     fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Errant, String> {
         let database = &self.enter("divergence", call)?.databases[self.host];
         Ok(match call.term.and_then(|term| database.data_position().beyond(&term.start, term.origin)) {
-            Some(list) => Errant::diverged(list),
+            Some(list) => Errant::diverged(Reason::other(list)),
             None if database.has_flushed => Errant {
-                divergence: database.has_ordered_gtids.then(|| "flushed".to_owned()),
+                divergence: database.has_ordered_gtids.then(|| Reason::new(ReasonCode::AwaitsMend, "flushed")),
                 data_position: Some(database.data_position()),
                 needs_mend: true,
             },

@@ -30,6 +30,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::agent::{Agent, warn};
 use crate::config::role::Role;
+use crate::records::reason::Reason;
 use crate::system::slot::SharedFile;
 use guard::GuardState;
 use rule::{Machine, Phase};
@@ -128,7 +129,7 @@ impl Candidacy {
         let result = change(&mut state);
         if let Err(why) = self.save(&state) {
             state.machine.resign();
-            state.report.reason = Some(why);
+            state.report.set_reason(Some(Reason::other(why)));
         }
         result
     }

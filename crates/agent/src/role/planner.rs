@@ -30,6 +30,7 @@ use super::succession::{self, Obstacle};
 use crate::config::role::Role;
 use crate::records::names::one_line;
 use crate::records::position::Position;
+use crate::records::reason::{Reason, ReasonCode};
 use crate::records::view::RoleView;
 use crate::records::{Action, CHANGES_MAX, Candidate, Cause, Condition, Term};
 use crate::service::{Errant, Probe, Replication};
@@ -157,7 +158,7 @@ pub(super) struct Planner<'a> {
     backoff: Option<(Moment, String)>,
     failures: u32,
     /// Describes this host's errant transactions, which the master lacks.
-    divergence: Option<String>,
+    divergence: Option<Reason>,
     /// Since when this host has had errant transactions that `mend` can reconcile. `mend_at` is the earliest time for the next attempt.
     mendable_since: Option<Moment>,
     mend_at: Moment,
@@ -284,7 +285,7 @@ impl<'a> Planner<'a> {
     }
 
     pub fn fail(&mut self, state: &mut State, error: &RoundError) {
-        self.set(Condition::Failed, Some(&error.to_string()));
+        self.set(Condition::Failed, Some(Reason::other(error.to_string())));
         self.report.lag = None;
         state.machine.resign();
     }
@@ -296,10 +297,10 @@ impl<'a> Planner<'a> {
         // only when all their peers report `Standby`, so reporting `Starting` makes the other hosts wait.
         if self.is_adopted_writer && report.state == Condition::Standby {
             report.state = Condition::Starting;
-            report.reason = Some(format!(
+            report.set_reason(Some(Reason::other(format!(
                 "this database still accepts writes as the existing master; {}",
                 report.reason.as_deref().unwrap_or("it will hold the role in the first term")
-            ));
+            ))));
         }
         let old = std::mem::replace(&mut state.report, report);
         if state.report.differs(&old) {
@@ -325,18 +326,18 @@ impl<'a> Planner<'a> {
         self.effects.push(Effect::Log(level, text));
     }
 
-    fn set(&mut self, condition: Condition, reason: Option<&str>) {
-        let short = reason.map(one_line);
-        if self.report.state != condition || self.report.reason != short {
+    fn set(&mut self, condition: Condition, reason: Option<Reason>) {
+        let short = reason.as_ref().map(|reason| Reason::new(reason.code, one_line(&reason.text)));
+        if self.report.state != condition || self.report.reason.as_ref() != short.as_ref().map(|reason| &reason.text) {
             let level = match condition {
                 Condition::Failed => Level::ERROR,
                 Condition::Diverged => Level::WARN,
                 _ => Level::INFO,
             };
-            self.log(level, format!("{}{}", condition.word(), reason.map(|why| format!(": {why}")).unwrap_or_default()));
+            self.log(level, format!("{}{}", condition.word(), reason.map(|why| format!(": {}", why.text)).unwrap_or_default()));
         }
         self.report.state = condition;
-        self.report.reason = short;
+        self.report.set_reason(short);
         self.report.is_synchronous.take_if(|_| condition != Condition::Active);
     }
 }
@@ -449,7 +450,7 @@ impl Planner<'_> {
     /// Stops reporting the host as active, since `demote` may take long.
     pub fn announce_demotion(&mut self, state: &mut State) {
         if self.report.state == Condition::Active {
-            self.set(Condition::Starting, Some("it is being demoted"));
+            self.set(Condition::Starting, Some(Reason::other("it is being demoted")));
             self.publish(state);
         }
     }
@@ -557,7 +558,7 @@ impl Planner<'_> {
         if is_current && (is_asked || (is_due && !state.known.is_passed_over)) {
             self.rebuild_request = asked;
             self.report.lag = None;
-            self.set(Condition::Rebuilding, self.divergence.clone().as_deref());
+            self.set(Condition::Rebuilding, self.divergence.clone());
             self.publish(state);
             Some(Repair::Rebuild)
         } else if self.divergence.is_some() {
@@ -591,7 +592,7 @@ impl Planner<'_> {
     pub fn end_repair(&mut self, state: &mut State, now: Moment, repair: Repair, has_succeeded: bool) {
         match repair {
             Repair::Rebuild => {
-                self.report.reason = None;
+                self.report.set_reason(None);
                 self.report.rebuilt = self.rebuild_request.unwrap_or_default();
                 self.rebuild_pause = if has_succeeded { self.role.timeout } else { (2 * self.rebuild_pause).min(REBUILD_PAUSE_MAX) };
                 self.rebuild_at = now + self.rebuild_pause;
@@ -618,19 +619,20 @@ impl Planner<'_> {
         self.backoff.take_if(|(until, _)| at.now >= *until);
         let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| {
             let cause = probe.follow_obstacle.as_ref().filter(|_| matches!(why, Obstacle::NotReplicating(_)));
-            format!("{why}{}{}", probe.remark, cause.map(|cause| format!("; {cause}")).unwrap_or_default())
+            let code = if matches!(why, Obstacle::Lags(_)) { ReasonCode::Lags } else { ReasonCode::Other };
+            Reason::new(code, format!("{why}{}{}", probe.remark, cause.map(|cause| format!("; {cause}")).unwrap_or_default()))
         });
         match (self.divergence.clone(), self.backoff.clone()) {
             // Add no hint without an active master, because the hints recommend a rebuild from the master.
-            (Some(what), _) if self.view.active().is_none() => self.set(Condition::Diverged, Some(&what)),
-            (Some(what), _) if state.known.is_passed_over => self.set(Condition::Diverged, Some(&(what + PASSED_OVER_HINT))),
+            (Some(what), _) if self.view.active().is_none() => self.set(Condition::Diverged, Some(what)),
+            (Some(what), _) if state.known.is_passed_over => self.set(Condition::Diverged, Some(what.with_hint(PASSED_OVER_HINT))),
             (Some(what), _) if self.role.rebuilds_itself && self.rebuild_cooldown.is_some() && self.mendable_since.is_none() => {
-                self.set(Condition::Diverged, Some(&(what + REBUILD_FUTILE_HINT)));
+                self.set(Condition::Diverged, Some(what.with_hint(REBUILD_FUTILE_HINT)));
             }
-            (Some(what), _) => self.set(Condition::Diverged, Some(&what)),
-            (_, Some((_, why))) => self.set(Condition::Failed, Some(&why)),
-            _ if at.is_leaving => self.set(Condition::Standby, Some("its agent is shutting down")),
-            _ => self.set(Condition::Standby, obstacle.as_deref()),
+            (Some(what), _) => self.set(Condition::Diverged, Some(what)),
+            (_, Some((_, why))) => self.set(Condition::Failed, Some(Reason::other(why))),
+            _ if at.is_leaving => self.set(Condition::Standby, Some(Reason::other("its agent is shutting down"))),
+            _ => self.set(Condition::Standby, obstacle),
         }
         let accepts_loss = self.view.asked(Action::AcceptLoss).is_some_and(|request| request.host == self.name) && self.backoff.is_none();
         let turn_at = state.machine.claim_at().map(|free| free + succession::claim_delay(self.role, &self.view, self.name, &self.report));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::known_term::{KnownTerm, is_foreign_address};
 use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
+use crate::records::reason::{Reason, RebuildFaults};
 use crate::records::view::RoleView;
 use crate::records::{Candidate, Condition, Term};
 use crate::session::reader::Versions;
@@ -18,6 +19,8 @@ pub(crate) struct State {
     pub machine: Machine,
     /// This host's latest status as a candidate for master, which the session thread writes to the ensemble.
     pub report: Candidate,
+    /// What prevents rebuilds, which the session thread adds to the host's report.
+    pub rebuild_faults: RebuildFaults,
     pub promotions: u64,
     pub demotions: u64,
     pub fences: u64,
@@ -154,10 +157,12 @@ impl State {
     /// Returns the status that this host publishes as a candidate for master. While the ensemble's record of the master is missing or
     /// outdated, the host reports `Failed`, so that other hosts do not choose a master based on outdated data.
     pub(crate) fn public_report(&self) -> Candidate {
-        match &self.record_loss {
-            Some(record_loss) => Candidate { state: Condition::Failed, reason: Some(record_loss.why.clone()), ..self.report.clone() },
-            None => self.report.clone(),
+        let mut report = self.report.clone();
+        if let Some(record_loss) = &self.record_loss {
+            report.state = Condition::Failed;
+            report.set_reason(Some(Reason::other(&record_loss.why)));
         }
+        report
     }
 
     /// Handles a session expiry by treating the master as unknown until a new session has read the election's znodes.

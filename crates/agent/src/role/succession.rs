@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::config::role::Role;
-use crate::records::advice::LAGS;
 use crate::records::names::Address;
 use crate::records::position::Position;
+use crate::records::reason::LAGS;
 use crate::records::view::RoleView;
 use crate::records::{Action, Candidate, Condition, Recovery, Term};
 

@@ -14,6 +14,7 @@ use crate::agent::{Agent, log_at};
 use crate::output::answers;
 use crate::records::Condition;
 use crate::records::names::one_line;
+use crate::records::reason::Reason;
 use crate::service::{Call, Probe, Service};
 use crate::system::clock::Moment;
 
@@ -157,7 +158,7 @@ impl<'a> Worker<'a> {
         let progress = |text: &str| {
             let report = &mut candidacy.state.lock().report;
             if matches!(report.state, Condition::Rebuilding | Condition::Standby) {
-                report.reason = Some(one_line(text));
+                report.set_reason(Some(Reason::other(one_line(text))));
                 agent.wake_session();
             }
         };
@@ -205,6 +206,7 @@ impl<'a> Worker<'a> {
         let probe = self.call(|service, call| service.probe(call));
         let answer = probe.as_ref().ok();
         if let Some(probe) = answer {
+            self.candidacy.state.lock().rebuild_faults.has_uncopied_tables = probe.has_uncopied_tables;
             self.agent.set_problem(&format!("service of {}", self.candidacy.role.name), probe.warning.clone());
         }
         self.agent.set_problem(&format!("configuration of {}", self.candidacy.role.name), self.planner.lossless_mismatch());
@@ -287,7 +289,9 @@ impl<'a> Worker<'a> {
                 if result.is_ok() {
                     self.decide(|planner, _, at| planner.copied(at.now));
                 }
-                self.agent.set_problem(&format!("rebuild of {}", self.candidacy.role.name), result.as_ref().err().map(ToString::to_string));
+                let error = result.as_ref().err().map(ToString::to_string);
+                self.candidacy.state.lock().rebuild_faults.error = error.as_deref().map(one_line);
+                self.agent.set_problem(&format!("rebuild of {}", self.candidacy.role.name), error);
                 result
             }
         };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::fake::{NAMES, Pair, S, TICK, World};
 use super::guard::GuardState;
 use super::worker::WorkerContext;
+use crate::records::reason::ReasonCode;
 use crate::records::{Action, Condition};
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
@@ -200,6 +201,19 @@ fn a_standby_that_becomes_writable_is_demoted() {
 }
 
 #[test]
+fn the_code_of_a_divergence_is_published_and_withdrawn_with_its_message() {
+    let mut pair = settled("");
+    pair.world().databases[B].has_ordered_gtids = true;
+    pair.world().databases[B].has_flushed = true;
+    pair.until(is_in(B, Condition::Diverged));
+    assert_eq!(reason(&pair, B), "flushed");
+    assert_eq!(pair.world().view.candidates["b"].reason_code, Some(ReasonCode::AwaitsMend));
+    pair.world().databases[B].has_flushed = false;
+    pair.until(|world| world.view.candidates["b"].is_ready());
+    assert_eq!(pair.world().view.candidates["b"].reason_code, None);
+}
+
+#[test]
 fn a_diverged_host_neither_follows_nor_rebuilds_until_it_is_asked() {
     let mut pair = diverged("");
     pair.run(S * 3);
@@ -221,9 +235,11 @@ fn an_automatic_rebuild_waits_while_the_role_is_paused_and_after_a_failure() {
     pair.world().view.is_paused = false;
     pair.run(S);
     assert_eq!(pair.agent(A).problems.lock()["rebuild of db"].as_deref(), Some("rebuild failed"));
+    assert_eq!(pair.agent(A).candidacy.state.lock().rebuild_faults.error.as_deref(), Some("rebuild failed"));
     pair.run(Duration::from_secs(1340));
     pair.world().databases[A].failing.clear();
     pair.until(is_in_sync(A));
+    assert_eq!(pair.agent(A).candidacy.state.lock().rebuild_faults.error, None);
     let pauses: Vec<u64> = calls(&pair, A, "rebuild").windows(2).map(|two| two[1].since(two[0]).as_secs()).collect();
     assert_eq!(pauses, [12, 24, 48, 96, 192, 384, 600], "a passing fault must not leave the pair without a standby for long");
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::{Call, Errant, Probe, Replication, Service};
 use crate::config::role::Role;
-use crate::records::advice::NO_REBUILD_HOOK;
 use crate::records::position::Position;
+use crate::records::reason::{NO_REBUILD_HOOK, Reason, ReasonCode};
 use crate::role::rule::Lease;
 use crate::system::process::{Output, Program, Running};
 
@@ -102,8 +102,11 @@ impl Service for Hooks {
     fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Errant, String> {
         match self.output("rejoin", call)? {
             Some(output) if output.status.code() == Some(DIVERGED) => {
-                let remark = if self.programs.contains_key("rebuild") { String::new() } else { format!("; {NO_REBUILD_HOOK}") };
-                Ok(Errant::diverged(format!("only this host has: {}{remark}", output.stdout.trim())))
+                let text = format!("only this host has: {}", output.stdout.trim());
+                Ok(Errant::diverged(match self.programs.contains_key("rebuild") {
+                    true => Reason::other(text),
+                    false => Reason::new(ReasonCode::NoRebuildHook, format!("{text}; {NO_REBUILD_HOOK}")),
+                }))
             }
             Some(output) => output.success().map(|_| Errant::default()).map_err(|why| format!("hook rejoin {why}")),
             None => Ok(Errant::default()),

@@ -14,6 +14,7 @@ use crate::config::role::{Recipe, Role};
 use crate::records::Term;
 use crate::records::names::Address;
 use crate::records::position::Position;
+use crate::records::reason::Reason;
 use crate::role::rule::Lease;
 
 /// The context of a call to a [`Service`].
@@ -56,6 +57,8 @@ pub(crate) struct Probe {
     pub remark: String,
     /// A misconfiguration that an operator should fix, although the service works.
     pub warning: Option<String>,
+    /// Whether the database has tables that prevent other hosts from copying it.
+    pub has_uncopied_tables: bool,
     pub is_writable: Option<bool>,
     pub instance: u64,
     /// The id that identifies this database server's own transactions.
@@ -76,7 +79,7 @@ pub(crate) struct Probe {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Errant {
     /// Describes the transactions if they prevent replication and promotion.
-    pub divergence: Option<String>,
+    pub divergence: Option<Reason>,
     /// If the transactions change no data, the standby's position without them.
     pub data_position: Option<Position>,
     /// Whether the transactions change no data, and `mend` has not reconciled them yet.
@@ -84,7 +87,7 @@ pub(crate) struct Errant {
 }
 
 impl Errant {
-    pub fn diverged(description: String) -> Self {
+    pub fn diverged(description: Reason) -> Self {
         Self { divergence: Some(description), ..Self::default() }
     }
 }

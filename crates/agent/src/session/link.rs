@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::{Agent, log, warn};
 use crate::config::Config;
 use crate::output::answers;
+use crate::records::reason::RebuildFaults;
 use crate::records::view::View;
 use crate::records::{HostReport, json};
 use crate::role::rule::Lease;
@@ -394,11 +395,13 @@ impl Link<'_> {
     fn update_host_report(&mut self) {
         let agent = self.agent;
         let config = &self.agent.config;
+        let faults = agent.candidacies.iter().map(|(role, candidacy)| (role.clone(), candidacy.state.lock().rebuild_faults.clone()));
         let report = HostReport {
             site: config.site.clone(),
             addresses: if config.addresses.is_empty() { self.ip.into_iter().collect() } else { config.addresses.clone() },
             serves: config.serve_rules.iter().map(|(name, serve)| (name.clone(), answers::serve(agent, serve).is_ok())).collect(),
             problems: agent.problems().into_iter().take(PROBLEMS_MAX).collect(),
+            rebuild_faults: Some(faults.filter(|(_, faults)| *faults != RebuildFaults::default()).take(PROBLEMS_MAX).collect()),
         };
         if self.host_report.replace(json::bytes(&report)) != self.host_report {
             agent.wake();

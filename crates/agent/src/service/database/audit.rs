@@ -7,7 +7,7 @@ use super::client::{Client, Row};
 use super::process::{Options, ServerProcess};
 use super::{Call, Database};
 use crate::agent::log_at;
-use crate::records::advice::UNCOPIED;
+use crate::records::reason::UNCOPIED;
 use crate::system::clock::Moment;
 
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -19,6 +19,8 @@ pub(super) struct Audit {
     /// that wait for a standby.
     running: Option<Client>,
     found: Vec<String>,
+    /// Whether `found` warns about tables that prevent a copy.
+    pub(super) has_uncopied_tables: bool,
     options: Option<Options>,
     /// The error from the last attempt to persist `super_read_only`, which makes MySQL start read-only. The next attempt is at
     /// `persist_at`.
@@ -134,6 +136,7 @@ impl Database {
                 Ok(Some(row)) => {
                     self.audit.found = self.findings(&row, self.audit.options.as_ref());
                     let uncopied = Some(row.text("uncopied")).filter(|names| !names.is_empty());
+                    self.audit.has_uncopied_tables = uncopied.is_some();
                     self.audit
                         .found
                         .extend(uncopied.map(|names| format!("{UNCOPIED}: {names}; convert them with ALTER TABLE on the master")));
@@ -179,5 +182,20 @@ mod tests {
         }
         assert!(database.audit.due <= Moment::now() + database.role.timeout);
         assert_eq!(database.warnings(), ["earlier"]);
+    }
+
+    #[test]
+    fn tables_that_prevent_a_copy_are_reported_as_a_fault_and_as_a_warning() {
+        for (row, expected) in [("uncopied=shop.old", true), ("uncopied=", false)] {
+            let mut host = Scripted::new("mariadb", &format!("audit) row {row}"));
+            let database = &mut host.database;
+            database.poll_audit(true, &Call::PLAIN);
+            database.audit.due = Moment(u64::MAX);
+            while database.audit.running.is_some() {
+                database.poll_audit(false, &Call::PLAIN);
+            }
+            assert_eq!(database.audit.has_uncopied_tables, expected);
+            assert_eq!(database.warnings().concat().contains(UNCOPIED), expected);
+        }
     }
 }

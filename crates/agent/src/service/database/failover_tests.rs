@@ -6,9 +6,10 @@ use std::time::Duration;
 use super::client::QueryError;
 use super::fake::{PATIENCE, Scripted, check, row};
 use super::process::ServerProcess;
+use crate::records::Candidate;
 use crate::records::Term;
-use crate::records::advice::UNFINISHED_REBUILD;
 use crate::records::names::Address;
+use crate::records::reason::UNFINISHED_REBUILD;
 use crate::role::rule::Lease;
 use crate::service::{Call, Replication, Service};
 use crate::system::clock::Moment;
@@ -328,7 +329,9 @@ fn mariadb_discards_its_binary_log_only_if_the_errant_transactions_changed_no_da
         let mut host = Scripted::new("mariadb", &format!("position) row position=0-2-5,0-1-6 {status};; *EVENTS*) {log}"));
         let term = host.term("0-2-5");
         let probe = host.database.probe(&during(&term)).unwrap();
-        assert!(host.database.divergence(&during(&term), &probe).unwrap().divergence.is_some());
+        let divergence = host.database.divergence(&during(&term), &probe).unwrap().divergence.unwrap();
+        let as_older_agent = Candidate { reason: Some(divergence.text), ..Candidate::default() };
+        assert_eq!(as_older_agent.code(), Some(divergence.code), "the message and the code agree");
         check(host.database.mend(&during(&term), has_holder), expected);
         assert_eq!(host.ran(&["end_sessions", "drop_errant"]).join(" "), statements);
     }

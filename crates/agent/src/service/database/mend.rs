@@ -13,9 +13,9 @@ use std::time::Duration;
 use super::client::NO_LOCAL_FILES;
 use super::{Call, Database};
 use crate::records::Term;
-use crate::records::advice::{AWAITS_MEND, HARMLESS, UNFINISHED_REBUILD};
 use crate::records::names::one_line;
 use crate::records::position::Position;
+use crate::records::reason::{AWAITS_MEND, HARMLESS, Reason, ReasonCode, UNFINISHED_REBUILD};
 use crate::service::{Errant, Probe};
 use crate::system::clock::Moment;
 use crate::system::process::{Group, POLL, wait_readable};
@@ -192,17 +192,18 @@ impl Database {
 
     pub(super) fn find_errant(&mut self, call: &Call<'_>, probe: &Probe) -> Result<Errant, String> {
         if self.is_unfinished() {
-            return Ok(Errant::diverged(UNFINISHED_REBUILD.to_owned()));
+            return Ok(Errant::diverged(Reason::new(ReasonCode::UnfinishedRebuild, UNFINISHED_REBUILD)));
         }
         let Some(term) = call.term.filter(|term| term.origin != probe.origin) else { return Ok(Errant::default()) };
         let shared = self.judge(term, probe, call)?;
-        let remark = if self.role.rebuilds_itself { HARMLESS } else { AWAITS_MEND };
+        let (code, remark) =
+            if self.role.rebuilds_itself { (ReasonCode::MendsItself, HARMLESS) } else { (ReasonCode::AwaitsMend, AWAITS_MEND) };
         Ok(match &self.verdict {
             None => Errant::default(),
-            Some(Verdict { list, gtids: Err(_), .. }) => Errant::diverged(format!("only this host has: {list}")),
+            Some(Verdict { list, gtids: Err(_), .. }) => Errant::diverged(Reason::other(format!("only this host has: {list}"))),
             Some(Verdict { list, gtids: Ok(gtids), injected, .. }) => Errant {
                 // MySQL replicates despite errant GTIDs, and passes them on if it is promoted. MariaDB stops at the reused sequence number.
-                divergence: self.is_mariadb().then(|| format!("only this host has: {list}; {remark}")),
+                divergence: self.is_mariadb().then(|| Reason::new(code, format!("only this host has: {list}; {remark}"))),
                 data_position: Some(shared),
                 needs_mend: *injected < gtids.len(),
             },

@@ -80,6 +80,7 @@ impl Database {
             replication: self.replication(),
             remark: if call.token.is_some() { self.remark() } else { self.remark_advising("rebuild this host once there is a master") },
             warning: Some(self.warnings().join("; ")).filter(|text| !text.is_empty()),
+            has_uncopied_tables: self.audit.has_uncopied_tables,
             is_writable: Some(is_writable),
             instance,
             follow_obstacle: self.follow_obstacle(call)?,
