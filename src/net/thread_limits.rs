@@ -34,12 +34,16 @@ fn exit_if_a_worker_is_refused() {
     let starter = thread::current().id();
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        if thread::current().id() == starter && panic.payload_as_str().is_some_and(|text| text.contains("can't spawn worker thread")) {
+        if thread::current().id() == starter && panic.payload_as_str().is_some_and(is_refused_tokio_worker) {
             crate::console::message(format_args!("paddock: cannot start: {}", explain(&Errno::AGAIN.into())));
             process::exit(1);
         }
         previous(panic);
     }));
+}
+
+fn is_refused_tokio_worker(panic_message: &str) -> bool {
+    panic_message.contains("can't spawn worker thread")
 }
 
 /// The text of `error`, followed by the thread limits if it is the error with which the kernel refuses a thread.

@@ -155,6 +155,13 @@ pub fn is_flag_difference(notice: &Notice, environment: &[(String, String)]) -> 
     reading.is_ok_and(|reading| reading.difference.as_ref() == Some(&notice.text))
 }
 
+/// Whether the variables that the server reads have a JVM option that starts with `name`, such as `-javaagent:exporter.jar`.
+#[must_use]
+pub fn has_jvm_option(environment: &[(String, String)], name: &str) -> bool {
+    let read = |variable| flags::read(variable, value(environment, variable).unwrap_or_default()).ok();
+    SERVER_VARIABLES.into_iter().filter_map(read).flat_map(|reading| reading.options).any(|option| option.starts_with(name))
+}
+
 /// The key of `zoo.cfg` that a system property sets, if any.
 #[must_use]
 pub fn key_of_property(property: &str) -> Option<&str> {

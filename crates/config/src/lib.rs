@@ -35,7 +35,7 @@ pub use config::{Config, CurrentConfig};
 pub use ensemble::MembersTextError;
 pub use error::{ConfigError, Problem, Reason, Refusal};
 pub use http::{HttpSettings, Written};
-pub use jvm_flags::{environment, is_flag_difference, key_of_property};
+pub use jvm_flags::{environment, has_jvm_option, is_flag_difference, key_of_property};
 pub use keys::RELOADABLE_KEYS;
 pub use logs::LogSettings;
 pub use members::{HostPort, Member, MemberAddress, MemberError, Members, Role, parse_member};

@@ -109,12 +109,13 @@ pub fn named(container: &Container) -> Result<Option<Style>, Stop> {
 /// Detects the style, and returns it with the deciding clue. Each clue in turn narrows the candidates to those that match it best. The
 /// weakest clue applies only if the command starts a server.
 pub fn recognize(container: &Container, is_server: bool) -> Result<(Style, &'static str), Stop> {
+    const DATA_CLUE: &str = "its data";
     // Confluent's image cannot have run without a client port variable.
     let could_run = |style| style != Style::Confluent || confluent::has_port(container);
     let is_telling = |(name, value): &(&str, &str)| *name != bitnami::ANONYMOUS && !confluent::is_usual(name, value);
     let clues: [(&str, &dyn Fn(Style) -> usize); 6] = [
         ("its configuration file", &|style| style.existing_file(container).is_some().into()),
-        ("its data", &|style| style.holds_data(container).into()),
+        (DATA_CLUE, &|style| style.holds_data(container).into()),
         ("its volume", &|style| (could_run(style) && container.keeps(&style.dirs(container).data)).into()),
         ("its variables", &|style| style.demands(container).len()),
         ("its variables", &|style| if could_run(style) { style.variables(container).filter(is_telling).count() } else { 0 }),
@@ -127,7 +128,7 @@ pub fn recognize(container: &Container, is_server: bool) -> Result<(Style, &'sta
         if let [style] = left[..] {
             return Ok((style, name));
         }
-        if name == "its data" && best == Some(1) {
+        if name == DATA_CLUE && best == Some(1) {
             check_one_place(container, &left)?;
         }
     }

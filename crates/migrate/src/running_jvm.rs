@@ -26,7 +26,7 @@ pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report)
     }
     for argument in &arguments {
         let (flag, value) = argument.split_once('=').unwrap_or((argument, ""));
-        if flag.starts_with("-javaagent:") && !examined.notices.iter().any(|notice| notice.text.starts_with(flag)) {
+        if flag.starts_with("-javaagent:") && !config::has_jvm_option(environment, flag) {
             report.add(Level::Caution, ABOUT, format!("ZooKeeper runs with {flag}; Paddock runs no Java agent, and has its own /metrics"));
         }
         let Some(key) = flag.strip_prefix("-D").and_then(config::key_of_property) else { continue };

@@ -102,7 +102,8 @@ fn details(change: &ChangeRecord) -> Vec<String> {
         "set" => value_diff::lines(data(before).as_deref(), data(after).as_deref()),
         _ => {
             let [old, new] = [before, after].map(|content| data(content).filter(|data| !data.is_empty()));
-            let acl = acl('+', after).filter(|line| line != "+ ACL world:anyone:cdrwa");
+            let is_open = change.after.acl.as_ref().is_some_and(|entries| *entries == ["world:anyone:cdrwa"]);
+            let acl = acl('+', after).filter(|_| !is_open);
             value_diff::lines(old.as_deref(), new.as_deref()).into_iter().chain(acl).collect()
         }
     }

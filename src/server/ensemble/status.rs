@@ -44,6 +44,15 @@ impl MemberStatus {
         self.serving.is_none_or(|role| role != ServerState::Leading && zxid.epoch() <= self.epoch)
     }
 
+    /// The value that the AdminServer reports as `zabstate`.
+    pub(crate) fn phase(&self) -> &'static str {
+        match (self.serving, self.synchronizing) {
+            (Some(_), _) => "broadcast",
+            (None, Some(_)) => "synchronization",
+            (None, None) => "election",
+        }
+    }
+
     /// The value that `mntr` reports as `peer_state`.
     pub(crate) fn name(&self) -> &'static str {
         match (self.serving, self.synchronizing) {

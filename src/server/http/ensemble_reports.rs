@@ -97,7 +97,7 @@ pub(super) fn zab_state(services: &Services) -> Fields {
         "last_zxid": zxid.to_string(),
         "zab_epoch": zxid.epoch().0,
         "zab_counter": zxid.counter(),
-        "zabstate": status.name().split_once(" - ").map_or("election", |(_, phase)| phase),
+        "zabstate": status.phase(),
     }
 }
 

@@ -106,10 +106,16 @@ fn logger(background_error: Arc<OnceLock<String>>) -> InfoLogger {
             return tracing::trace!(text, "RocksDB");
         }
         tracing::debug!(text, "RocksDB");
-        if let Some((_, reason)) = text.split_once(" error: ").filter(|(what, _)| what.contains("Waiting after background")) {
-            background_error.get_or_init(|| reason.split("Accumulated").next().unwrap_or(reason).trim_end_matches([',', ' ']).to_owned());
+        if let Some(reason) = background_error_in(text) {
+            background_error.get_or_init(|| reason.to_owned());
         }
     })
+}
+
+/// Returns the cause of a failed flush or compaction, if a line of RocksDB's log reports one.
+fn background_error_in(line: &str) -> Option<&str> {
+    let (_, reason) = line.split_once(" error: ").filter(|(what, _)| what.contains("Waiting after background"))?;
+    Some(reason.split("Accumulated").next().unwrap_or(reason).trim_end_matches([',', ' ']))
 }
 
 /// Classifies an error by its text, which is all that RocksDB's C API provides.

@@ -59,8 +59,12 @@ pub(super) fn read(input: impl Read, text_bytes_max: usize, each: &mut dyn FnMut
         Ok(()) => return Ok(()),
         Err(error) => error.to_string(),
     };
-    let hint = HINTS.iter().find(|(start, _)| why.starts_with(start)).map_or("", |(_, hint)| hint);
+    let hint = hint_for_serde_json(&why);
     Err(shortened(why) + hint)
+}
+
+fn hint_for_serde_json(message: &str) -> &'static str {
+    HINTS.iter().find(|(start, _)| message.starts_with(start)).map_or("", |(_, hint)| hint)
 }
 
 fn shortened(message: String) -> String {

@@ -21,6 +21,11 @@ const BOLD: &str = "\x1b[1m";
 const DIM: &str = "\x1b[2m";
 const PLAIN: &str = "\x1b[0m";
 
+/// The line editor passes only the text of the prompt, whose format is zkCli's.
+fn is_connected_in_zkcli_prompt(prompt: &str) -> bool {
+    prompt.contains("(CONNECTED)")
+}
+
 /// Provides completion, hints and highlighting to rustyline.
 #[derive(Clone)]
 pub struct LineHelper {
@@ -91,7 +96,7 @@ impl Highlighter for LineHelper {
 
     /// Shows the connection state in green if it is CONNECTED, and in yellow otherwise.
     fn highlight_prompt<'b, 's: 'b, 'p: 'b>(&'s self, prompt: &'p str, _: bool) -> Cow<'b, str> {
-        let colour = if prompt.contains("(CONNECTED)") { GREEN } else { YELLOW };
+        let colour = if is_connected_in_zkcli_prompt(prompt) { GREEN } else { YELLOW };
         match (prompt.rfind('('), prompt.rfind(')')) {
             (Some(open), Some(close)) if self.has_colours && open < close => {
                 Cow::Owned(format!("{}{colour}{}{PLAIN}{}", &prompt[..=open], &prompt[open + 1..close], &prompt[close..]))

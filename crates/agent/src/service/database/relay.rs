@@ -189,8 +189,7 @@ impl Database {
                 advanced_at = Moment::now();
             }
             // MariaDB keeps reporting the received position after an operator has discarded the relay log.
-            let is_exhausted = self.status.text("Slave_SQL_Running_State").contains("has read all relay log")
-                && Moment::now() >= advanced_at + self.role.timeout;
+            let is_exhausted = self.has_read_relay_log() && Moment::now() >= advanced_at + self.role.timeout;
             if self.is_unfinished() {
                 return Err(UNFINISHED_REBUILD.to_owned());
             } else if applied.covers(&received) || (accepts_loss && !self.is_applier_paused() && (is_exhausted || !self.is_applying())) {

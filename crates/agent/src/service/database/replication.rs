@@ -52,6 +52,11 @@ impl Database {
         }
     }
 
+    /// Whether the database says that its applier has reached the end of the relay log.
+    pub(super) fn has_read_relay_log(&self) -> bool {
+        self.status.text("Slave_SQL_Running_State").contains("has read all relay log")
+    }
+
     /// Whether the source has purged the binary logs that this server needs.
     pub(super) fn needs_copy(&self) -> bool {
         ["1236", "13114"].contains(&self.status.text("Last_IO_Errno")) && self.status.text("Last_IO_Error").contains("purged")
