@@ -83,6 +83,19 @@ fn a_batch_of_syncs_needs_at_most_one_round_of_pings() {
 }
 
 #[test]
+fn a_confirmation_pings_no_observer() {
+    for index in [LEADER, 3] {
+        let mut ensemble = Ensemble::serving(3, 2).keeping(&[]);
+        ensemble.open(index, 1, TIMEOUT_MS);
+        ensemble.touches.clear();
+        ensemble.request_delays(index, &[SYNC]);
+        let mut pinged: Vec<usize> = ensemble.touches.iter().map(|(learner, _)| *learner).collect();
+        pinged.sort_unstable();
+        assert_eq!(pinged, [1, 2]);
+    }
+}
+
+#[test]
 fn a_forwarded_sync_neither_confirms_nor_waits_for_the_sync_of_another_server() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
     ensemble.open(LEADER, 1, TIMEOUT_MS);

@@ -6,7 +6,7 @@ use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
 use crate::zab::core::Core;
 use crate::zab::history::follows;
-use crate::zab::master::handler::Stage;
+use crate::zab::master::handler::{LearnerHandler, Stage};
 use crate::zab::master::{LearnerMaster, inform};
 use crate::zab::output::{Output, Reason};
 use crate::zab::wire::packet::Packet;
@@ -102,14 +102,24 @@ impl Leader {
         if is_exhausted && core.history.undelivered_count() == 0 { Err(Reason::EpochExhausted) } else { Ok(()) }
     }
 
-    /// Pings the learners. A learner takes a PING as proof that its sessions are alive, so PINGs are deferred while this leader's lease has
-    /// expired: a new leader may exist and be expiring those sessions.
+    /// Pings all learners.
     pub(in crate::zab) fn ping(&mut self, outputs: &mut Vec<Output>) {
+        self.ping_where(|_| true, outputs);
+    }
+
+    /// Pings the learners whose replies can confirm this leadership.
+    pub(super) fn ping_followers(&mut self, outputs: &mut Vec<Output>) {
+        self.ping_where(|handler| !handler.is_observer, outputs);
+    }
+
+    /// A learner takes a PING as proof that its sessions are alive, so PINGs are deferred while this leader's lease has expired: a new
+    /// leader may exist and be expiring those sessions. `is_wanted` must accept every follower, because confirmations count rounds.
+    fn ping_where(&mut self, is_wanted: fn(&LearnerHandler) -> bool, outputs: &mut Vec<Output>) {
         if self.now_ms > self.lease.until_ms {
             self.lease.owes_ping = true;
             return;
         }
-        for handler in self.learners.values_mut().filter(|handler| handler.is_forwarding()) {
+        for handler in self.learners.values_mut().filter(|handler| handler.is_forwarding() && is_wanted(handler)) {
             handler.send(Packet::Session(handler.ping(self.last_proposed)), outputs);
             // Before UPTODATE a learner does not answer PINGs.
             if handler.stage == Stage::Synced {

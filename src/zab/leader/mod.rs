@@ -251,7 +251,7 @@ impl Leader {
         }
         // A `sync` is waiting for a quorum of PING replies. Ping this follower now, because the followers already pinged may leave.
         if self.confirmations.is_waiting() && !is_observer {
-            self.ping(outputs);
+            self.ping_followers(outputs);
         }
     }
 

@@ -41,7 +41,7 @@ struct PendingConfirmation {
 pub(super) struct Confirmations {
     /// The requests of each learner, and under `None` the leader's own. A queue is answered in order, and is never empty.
     queues: BTreeMap<Option<LinkId>, VecDeque<PendingConfirmation>>,
-    /// How often the leader has pinged all its synchronized learners.
+    /// How often the leader has pinged all its synchronized followers.
     rounds: u64,
     /// A request lacks a quorum, and no round has been started since it arrived.
     needs_round: bool,
@@ -52,13 +52,13 @@ impl Confirmations {
         !self.queues.is_empty()
     }
 
-    /// Records that every synchronized learner has been sent one PING.
+    /// Records that every synchronized follower has been sent one PING.
     pub(super) fn pinged(&mut self) {
         self.rounds += 1;
         self.needs_round = false;
     }
 
-    /// Whether a learner has answered `round` or a later round. Even ZooKeeper answers each PING after UPTODATE, in order.
+    /// Whether a follower has answered `round` or a later round. Even ZooKeeper answers each PING after UPTODATE, in order.
     fn is_answered(&self, round: u64, handler: &LearnerHandler) -> bool {
         let unanswered = handler.ping_count - handler.pong_count;
         handler.pong_count > 0 && round + unanswered <= self.rounds
@@ -91,10 +91,10 @@ impl Leader {
         self.confirmations.queues.entry(from).or_default().push_back(pending);
     }
 
-    /// Answers the requests that need no further confirmation, and pings the learners for the rest.
+    /// Answers the requests that need no further confirmation, and pings the followers for the rest.
     pub(in crate::zab) fn confirm_queued(&mut self, core: &Core, outputs: &mut Vec<Output>) {
         if self.confirmations.needs_round {
-            self.ping(outputs);
+            self.ping_followers(outputs);
         }
         self.release_syncs(core, outputs);
     }
