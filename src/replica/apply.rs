@@ -13,7 +13,7 @@ use super::role::Role;
 use super::shared::Shared;
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::proto::error_code::ErrorCode;
-use crate::proto::txn::{Body, Txn, TxnHeader};
+use crate::proto::txn::{Body, Txn};
 use crate::request::reply::as_requested;
 use crate::tree::acl::AclList;
 use crate::tree::apply::{Applied, Observer};
@@ -91,7 +91,7 @@ impl Replica {
         let zxid = Zxid(txn.header.zxid);
         assert!(zxid > tree.last_zxid(), "txns are applied in zxid order: {zxid} after {}", tree.last_zxid());
         debug_assert!(follows(tree.last_zxid(), zxid), "no txn is left out: {zxid} after {}", tree.last_zxid());
-        self.answer_earlier_syncs(&txn.header, &mut View { tree, watches: WatchAccess::Held(watches) }, effects);
+        self.answer_earlier_syncs(txn, &mut View { tree, watches: WatchAccess::Held(watches) }, effects);
         let applied = tree.apply(txn, &mut Fire { watches, effects });
         self.common.check_digest(tree, txn, now, effects);
         let closed = self.apply_to_sessions(tree, txn, now);
@@ -114,15 +114,22 @@ impl Replica {
     }
 
     /// Answers the syncs that a txn completes. The txn is applied afterwards, because a read between a sync and a write is answered with
-    /// the sync, and must not see the write.
-    fn answer_earlier_syncs(&mut self, header: &TxnHeader, view: &mut View<'_>, effects: &mut impl Effects) {
+    /// the sync, and must not see the write. Closes a connection whose pending write may or may not have produced the txn.
+    fn answer_earlier_syncs(&mut self, txn: &Txn<'_>, view: &mut View<'_>, effects: &mut impl Effects) {
         match &mut self.role {
-            Role::Leading(leading) => leading.answer_before(Zxid(header.zxid), view, effects),
-            Role::Learning(learning) if !self.common.is_tree_rejected() => learning.unanswered.answer_before(header, view, effects),
+            Role::Leading(leading) => leading.answer_before(Zxid(txn.header.zxid), view, effects),
+            Role::Learning(learning) if learning.unanswered.must_check(txn) && !self.common.is_tree_rejected() => {
+                // A ZooKeeper observer master lets stale writes succeed (U18 in docs/internals/java-defects.md).
+                let trusts_success = !self.common.zab.is_behind_follower();
+                if let Some(connection) = learning.unanswered.answer_before(txn, trusts_success, &self.common, view, effects) {
+                    effects.close(connection);
+                }
+            }
             Role::Learning(_) | Role::Idle { .. } | Role::ReadOnly(_) => {}
         }
-        if !self.kept.is_empty() {
-            self.kept.unanswered.answer_before(header, view, effects);
+        // No connection is kept after it was served through a ZooKeeper observer master.
+        if self.kept.unanswered.must_check(txn) && self.kept.unanswered.answer_before(txn, true, &self.common, view, effects).is_some() {
+            self.close_kept(SessionId(txn.header.client_id), CloseCause::Uncertain, effects);
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jute::{Encode, Reader, writer};
 
+use super::leader::moves::CLAIM_CXID;
 use super::leader::propose::RequestId;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::op_code::OpCode;
@@ -47,6 +48,11 @@ impl Forwarded {
     /// A write that makes any leader log an error txn: SESSIONMOVED or SESSIONEXPIRED where they apply, and otherwise BADARGUMENTS.
     pub(super) fn failing(session: SessionId, cxid: i32) -> Self {
         Self { session, cxid, op: OpCode::DELETE, body: DeleteRequest { path: Some("/".into()), version: -1 }.to_vec().into() }
+    }
+
+    /// Whether this write, which arrived without identities, is an observer master's substitute for a write from an abandoned connection.
+    pub(super) fn is_substitute(&self) -> bool {
+        self.cxid != CLAIM_CXID && *self == Self::failing(self.session, self.cxid)
     }
 
     pub(super) fn id(&self) -> RequestId {

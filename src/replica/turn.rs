@@ -122,6 +122,9 @@ impl Replica {
     }
 
     fn resume_session(&mut self, claim: Claim, takes_read_only: bool, step: &mut Step<'_, impl Effects>) {
+        if matches!(self.role, Role::Learning(_)) {
+            self.end_unsettled_local(claim.session, step.effects);
+        }
         let common = &mut self.common;
         match &mut self.role {
             Role::Leading(leading) => LeaderTurn { leading, common, step }.resume_session(claim),

@@ -152,6 +152,11 @@ impl Zab {
         }
     }
 
+    /// Whether observers are configured to observe through followers.
+    pub(crate) fn has_observer_masters(&self) -> bool {
+        self.core.has_observer_masters
+    }
+
     /// Whether this is an observer that observes through a follower.
     #[must_use]
     pub fn is_behind_follower(&self) -> bool {

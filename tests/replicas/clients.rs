@@ -51,6 +51,7 @@ struct Client {
     /// The pending requests with their xids, oldest first.
     asked: VecDeque<(i32, PendingRequest)>,
     asked_ms: i64,
+    /// The xid of the last request. As in kazoo, the xids restart on each connection.
     xid: i32,
     seen: Zxid,
     /// The zxid of the last reply.
@@ -64,6 +65,8 @@ pub struct Clients {
     of: BTreeMap<ConnectionId, usize>,
     pub session_ms: i32,
     pub reconfigs: Reconfigs,
+    /// This many clients send the same xids on one short connection after the other.
+    pub restless_count: usize,
     next_slot: u32,
     next_name: u64,
     /// Names of persistent znodes whose creation was acknowledged.
@@ -81,6 +84,7 @@ impl Clients {
             of: BTreeMap::new(),
             session_ms: SESSION_TICKS[(seed / 2 % 3) as usize] * TICK_MS as i32,
             reconfigs: Reconfigs::Any,
+            restless_count: 0,
             next_slot: 0,
             next_name: 0,
             acknowledged: BTreeSet::new(),
@@ -158,6 +162,7 @@ impl Clients {
         let connection = ConnectionId { slot: self.next_slot, generation: 0 };
         self.of.insert(connection, index);
         self.clients[index].connection = Some((node, connection));
+        self.clients[index].xid = 0;
         world.connect_client(node, connection);
         world.say(|| format!("{node} gets the connection {} of {:?}", connection.slot, self.clients[index].session));
         let input = match self.clients[index].session {
@@ -171,6 +176,9 @@ impl Clients {
     }
 
     fn ask(&mut self, index: usize, node: usize, connection: ConnectionId, world: &mut World) {
+        if index < self.restless_count {
+            return self.ask_once(index, node, connection, world);
+        }
         if world.random.chance(2) {
             return self.hang_up(index, world);
         }
@@ -199,6 +207,25 @@ impl Clients {
         }
     }
 
+    /// Pipelines a sync, a read and a write, and then reconnects. The write is often delayed until the next connection reuses its xid.
+    fn ask_once(&mut self, index: usize, node: usize, connection: ConnectionId, world: &mut World) {
+        if self.clients[index].xid > 0 {
+            return self.hang_up(index, world);
+        }
+        self.clients[index].asked_ms = world.now;
+        let sync = self.request(index, connection, self.sync());
+        world.receive(node, connection, sync);
+        self.read(index, node, connection, world);
+        let sent = self.write(index, connection, world);
+        if world.random.chance(50) {
+            let at = world.now + world.random.between(0, TICK_MS);
+            world.at(at, Event::Late { node, connection, sent });
+            self.give_up(index);
+        } else {
+            world.receive(node, connection, sent);
+        }
+    }
+
     fn read(&mut self, index: usize, node: usize, connection: ConnectionId, world: &mut World) {
         let read = requests::read(&mut world.random);
         let session = self.clients[index].cell.as_ref().expect("it has a session").id();
@@ -208,13 +235,9 @@ impl Clients {
 
     /// Builds a random write, sync or session close.
     fn write(&mut self, index: usize, connection: ConnectionId, world: &mut World) -> Sent {
-        let session = Arc::clone(self.clients[index].cell.as_ref().expect("it has a session"));
-        let (op, body, asked) = match world.random.between(0, 99) {
+        let request = match world.random.between(0, 99) {
             0 => (OpCode::CLOSE_SESSION, Vec::new(), PendingRequest::Close),
-            1..25 => {
-                let body = records::SyncRequest { path: Some("/".into()) }.to_vec();
-                (OpCode::SYNC, body, PendingRequest::Sync { known: self.acknowledged.clone(), since: self.newest })
-            }
+            1..25 => self.sync(),
             _ => {
                 self.next_name += 1;
                 let parts = match &self.reconfigs {
@@ -228,6 +251,16 @@ impl Clients {
                 (op, body, PendingRequest::Write { parts, since: self.newest })
             }
         };
+        self.request(index, connection, request)
+    }
+
+    fn sync(&self) -> (OpCode, Vec<u8>, PendingRequest) {
+        let body = records::SyncRequest { path: Some("/".into()) }.to_vec();
+        (OpCode::SYNC, body, PendingRequest::Sync { known: self.acknowledged.clone(), since: self.newest })
+    }
+
+    fn request(&mut self, index: usize, connection: ConnectionId, (op, body, asked): (OpCode, Vec<u8>, PendingRequest)) -> Sent {
+        let session = Arc::clone(self.clients[index].cell.as_ref().expect("it has a session"));
         let (xid, identities) = (self.number(index, asked), [Identity::new("ip", "10.0.0.1")].into());
         Sent::Write(Request { connection, session, xid, op, body: body.into(), identities })
     }
@@ -238,6 +271,9 @@ impl Clients {
             client.closing = client.session;
         }
         client.xid += 1;
+        if let (PendingRequest::Write { parts, .. }, Some(session)) = (&asked, client.session) {
+            self.promises.sent.entry(session).or_default().push_back((client.xid, parts.clone()));
+        }
         client.asked.push_back((client.xid, asked));
         client.xid
     }

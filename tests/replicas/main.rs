@@ -27,11 +27,13 @@ use paddock::ids::ServerId;
 use paddock::replica::Input;
 use paddock::zab::{self, ServerState};
 use random::Random;
-use world::{Event, Variant, World, names};
+use world::{Event, TICK_MS, Variant, World, names};
 
 const FIXED_SEEDS: u64 = 8;
 /// Duration of the faults, ms.
 const FAULTS_MS: i64 = 12_000;
+/// Duration of a run with restless clients, ms.
+const RESTLESS_MS: i64 = 7_000;
 /// Time in which all servers must serve again, and sessions without a client expire, ms.
 const REST_MS: i64 = 20_000;
 
@@ -98,6 +100,25 @@ fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     finish(&mut world, clients)
 }
 
+/// Like [`run`], but most clients keep abandoning writes, and learners often lag. Other faults are rare.
+fn run_restless(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
+    let mut world = World::new(seed, variant, trace);
+    let mut clients = Clients::new(seed, 8);
+    clients.restless_count = 5;
+    world.at(500, Event::Workload);
+    for until in (1000..RESTLESS_MS).step_by(40) {
+        run_to(&mut world, &mut clients, until, (false, true));
+        let node = world.random.between(0, world.nodes.len() as i64 - 1) as usize;
+        let delay_ms = world.random.between(0, TICK_MS / 2);
+        world.lag(node, delay_ms);
+        if until % 2000 == 0 {
+            world.turn(node, vec![Input::Zab(zab::Input::TransferLeader(None))]);
+            world.break_a_link(node);
+        }
+    }
+    finish(&mut world, clients)
+}
+
 /// Ends all faults, and checks everything that the clients were told.
 fn finish(world: &mut World, mut clients: Clients) -> [usize; 5] {
     world.heal();
@@ -138,6 +159,11 @@ fn environment(name: &str) -> Option<u64> {
 #[test]
 fn client_guarantees_hold_under_faults() {
     check_seeds("under_faults", Variant { changes: false, has_disk_stores: false, has_harm: false });
+}
+
+#[test]
+fn client_guarantees_hold_when_xids_are_reused() {
+    check_seeds_with("xids", Variant { changes: false, has_disk_stores: false, has_harm: false }, run_restless);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use paddock::proto::txn::{Body, Txn};
 use paddock::tree::data_tree::DataTree;
 use paddock::tree::watch::EventType;
 
-use crate::requests::CONFIG;
+use crate::requests::{CONFIG, Part};
 
 /// Precedes the sequence number in a sequential znode's name, and occurs in no other name.
 pub const SEQUENTIAL: char = 'q';
@@ -30,6 +30,25 @@ pub struct Done {
     pub asked_by: (SessionId, i32),
     pub created: Vec<String>,
     pub is_idle: bool,
+    /// Whether the txn is the outcome of a client's write, and not a refusal because of the session.
+    pub is_ordered: bool,
+    /// The path of each change, with the data if the change sets it.
+    changes: Vec<(String, Option<Vec<u8>>)>,
+}
+
+impl Done {
+    /// Whether the txn can be the outcome of this write. A failed write leaves only its cxid, which other connections use too.
+    pub fn fits(&self, xid: i32, parts: &[Part]) -> bool {
+        let writes = parts.iter().filter(|part| !matches!(part, Part::Check { .. }));
+        let fits = |(part, (path, data)): (&Part, &(String, Option<Vec<u8>>))| match part {
+            Part::Create { .. } => self.created.contains(path) && path.starts_with(part.path()),
+            Part::Set { data: asked, .. } => path == part.path() && data.as_ref() == Some(asked),
+            Part::Delete { .. } => path == part.path() && data.is_none() && self.created.is_empty(),
+            Part::Check { .. } | Part::Reconfig { .. } => path == part.path(),
+        };
+        let is_whole = self.changes.is_empty() || writes.clone().count() == self.changes.len();
+        self.asked_by.1 == xid && is_whole && writes.zip(&self.changes).all(fits)
+    }
 }
 
 pub struct Model {
@@ -39,8 +58,6 @@ pub struct Model {
     /// Every path that was ever created.
     pub created: BTreeSet<String>,
     ended: BTreeSet<i64>,
-    /// The cxid of each session's newest request that was carried out.
-    newest_cxids: BTreeMap<i64, i32>,
     change_count: usize,
     /// The committed members; empty before the first reconfiguration.
     members: Vec<u8>,
@@ -76,7 +93,6 @@ impl Model {
             changes: BTreeMap::new(),
             created: BTreeSet::new(),
             ended: BTreeSet::new(),
-            newest_cxids: BTreeMap::new(),
             change_count: 0,
             members: Vec::new(),
             member_changes: 0,
@@ -86,19 +102,25 @@ impl Model {
     pub fn apply(&mut self, zxid: Zxid, payload: &[u8]) -> Done {
         let txn = Txn::decode(payload).expect("a txn");
         let (session, before) = (txn.header.client_id, self.change_count);
-        let mut done = Done { asked_by: (SessionId(session), txn.header.cxid), created: Vec::new(), is_idle: true };
-        self.check_order(zxid, &txn);
+        let asked_by = (SessionId(session), txn.header.cxid);
+        let mut done = Done { asked_by, created: Vec::new(), is_idle: true, is_ordered: self.is_ordered(&txn), changes: Vec::new() };
         for body in parts(txn) {
             match body {
                 Body::Create(create) => {
                     let path = create.path.expect("a path").into_owned();
                     let owner = if create.ephemeral { session } else { 0 };
                     self.create(zxid, &path, owner, create.data.unwrap_or_default().into_owned());
+                    done.changes.push((path.clone(), None));
                     done.created.push(path);
                 }
-                Body::Delete(delete) => self.delete(zxid, &delete.path.expect("a path")),
+                Body::Delete(delete) => {
+                    let path = delete.path.expect("a path");
+                    self.delete(zxid, &path);
+                    done.changes.push((path.into_owned(), None));
+                }
                 Body::SetData(set) => {
                     let path = set.path.expect("a path");
+                    done.changes.push((path.to_string(), Some(set.data.as_deref().unwrap_or_default().to_vec())));
                     if path == CONFIG {
                         // The model ignores this znode's version, and no simulated client watches it.
                         self.members = set.data.unwrap_or_default().into_owned();
@@ -124,19 +146,11 @@ impl Model {
         done
     }
 
-    /// Checks that each session's requests are committed once and in order. Simulated clients keep increasing their xid across connections.
-    fn check_order(&mut self, zxid: Zxid, txn: &Txn<'_>) {
+    fn is_ordered(&self, txn: &Txn<'_>) -> bool {
         let for_the_session = [ErrorCode::SESSION_MOVED, ErrorCode::SESSION_EXPIRED, ErrorCode::BAD_ARGUMENTS];
         let is_refused = matches!(&txn.body, Body::Error(error) if for_the_session.contains(&ErrorCode(error.err)));
-        let (session, cxid) = (txn.header.client_id, txn.header.cxid);
         // Skip closed sessions: with local sessions enabled, the leader treats them as local, as ZooKeeper does.
-        if cxid > 0 && !is_refused && !self.ended.contains(&session) && !matches!(txn.body, Body::CloseSession(_)) {
-            let newest = self.newest_cxids.insert(session, cxid);
-            assert!(
-                newest < Some(cxid),
-                "{zxid}: each request once, in the order of its session: {session:#x} has {cxid} after {newest:?}"
-            );
-        }
+        txn.header.cxid > 0 && !is_refused && !self.ended.contains(&txn.header.client_id) && !matches!(txn.body, Body::CloseSession(_))
     }
 
     fn create(&mut self, zxid: Zxid, path: &str, owner: i64, data: Vec<u8>) {

@@ -1,5 +1,6 @@
 //! Checks ZooKeeper's client guarantees by comparing all replies and watch events with the committed history.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::iter::Peekable;
 
 use paddock::ids::{SessionId, Zxid};
@@ -42,6 +43,8 @@ pub struct Quiet {
 
 #[derive(Default)]
 pub struct Promises {
+    /// The writes that each session sent, with their xids, in order.
+    pub sent: BTreeMap<SessionId, VecDeque<(i32, Vec<Part>)>>,
     pub writes: Vec<Written>,
     pub reads: Vec<(Zxid, Read, Found)>,
     pub fired: Vec<Fired>,
@@ -90,12 +93,21 @@ impl Written {
     }
 
     fn check_after(&self, done: &Done) {
-        assert_eq!(done.asked_by, self.asked_by, "{}: the answer to {:?} is that of another txn", self.zxid, self.parts);
+        let is_own = done.asked_by == self.asked_by && done.fits(self.asked_by.1, &self.parts);
+        assert!(is_own, "{}: the answer to {:?} is that of another txn", self.zxid, self.parts);
         match &self.outcome {
             Ok(created) => assert_eq!(done.created, *created, "{}: what was acknowledged is what is committed", self.zxid),
             Err(_) => assert!(done.is_idle, "{}: a failed write leaves nothing: {:?}", self.zxid, self.parts),
         }
     }
+}
+
+/// Checks that a txn belongs to one of the session's remaining writes, and removes that write and the earlier ones.
+fn check_order(remaining: &mut VecDeque<(i32, Vec<Part>)>, zxid: Zxid, done: &Done) {
+    let Some(own) = remaining.iter().position(|(xid, parts)| done.fits(*xid, parts)) else {
+        panic!("{zxid}: each request once, in the order of its session: {:?} is repeated or late", done.asked_by)
+    };
+    remaining.drain(..=own);
 }
 
 fn check_read(model: &Model, (zxid, read, found): &(Zxid, Read, Found)) {
@@ -133,6 +145,9 @@ impl Promises {
             answered.iter().for_each(|written| written.check_before(&model));
             let done = model.apply(*zxid, payload);
             answered.iter().for_each(|written| written.check_after(&done));
+            if let Some(remaining) = self.sent.get_mut(&done.asked_by.0).filter(|_| done.is_ordered) {
+                check_order(remaining, *zxid, &done);
+            }
             for (_, session) in take_until(&mut closed, |(closed, _)| closed <= zxid) {
                 assert!(model.owned_by(session.0).is_empty(), "{zxid}: a session that was closed owns ephemerals");
             }

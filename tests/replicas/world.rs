@@ -512,6 +512,13 @@ impl World {
         }
     }
 
+    /// Delays the next packets that a learner gets from its leader or observer master.
+    pub fn lag(&mut self, node: usize, delay_ms: i64) {
+        for link in self.links.iter_mut().filter(|link| link.learner.0 == node) {
+            link.arrivals[0] = link.arrivals[0].max(self.now + delay_ms);
+        }
+    }
+
     /// Isolates a server, without breaking its connections.
     pub fn unplug(&mut self, node: usize) {
         self.say(|| format!("{node} is unplugged"));

@@ -175,8 +175,10 @@ impl Replica {
                 }
             }
         }
+        // A local session can still have pending writes from older connections. They stay in the queue, so that their txns cannot be
+        // mistaken for those of newer requests. Resubmitting them has no effect, because their connections are superseded.
         for (request, awaits) in unanswered {
-            if self.kept.connections.get(&request.session.id()).is_some_and(|kept| kept.connection == request.connection) {
+            if self.kept.connections.contains_key(&request.session.id()) {
                 self.kept.unanswered.push(request, awaits, step);
             }
         }
@@ -305,8 +307,16 @@ impl Replica {
         }
     }
 
+    /// Ends a local session whose client reconnects while its suspended connection has unanswered requests. A local session would resume
+    /// at once, although those requests may still produce txns with the cxids of the new connection.
+    pub(in crate::replica) fn end_unsettled_local(&mut self, session: SessionId, effects: &mut impl Effects) {
+        if self.kept.unanswered.has_session(session) && self.common.local_sessions.table().get(session).is_some() {
+            self.close_kept(session, CloseCause::Uncertain, effects);
+        }
+    }
+
     /// Closes the session's suspended connection, if any. A local session ends together with that connection.
-    fn close_kept(&mut self, session: SessionId, cause: CloseCause, effects: &mut impl Effects) {
+    pub(in crate::replica) fn close_kept(&mut self, session: SessionId, cause: CloseCause, effects: &mut impl Effects) {
         let Some(connection) = self.kept.connections.get(&session).map(|kept| kept.connection) else { return };
         self.kept.forget(session, connection);
         if self.common.local_sessions.table().connection(session) == Some(connection) {

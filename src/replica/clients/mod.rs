@@ -4,4 +4,5 @@ pub(super) mod handshakes;
 pub(super) mod isolation;
 pub(super) mod kept;
 pub(super) mod local_sessions;
+mod stale_txns;
 pub(super) mod unanswered;

@@ -1,15 +1,19 @@
 //! Matches applied txns to the pending requests of this server's clients by session and cxid, like ZooKeeper's `CommitProcessor`.
 //!
-//! A session's txns arrive in request order, so only its oldest pending write can match. That txn also completes the syncs before the
-//! write, even if the leader's SYNC replies are late or lost: it was proposed after their calls, so it follows every write that they must see.
+//! A session's txns arrive in request order, so only its oldest pending write can match. If that write produced the txn, the txn also
+//! completes the syncs before the write, even if their SYNC replies are late or lost: it was proposed after their calls. A txn that may
+//! belong to an abandoned connection (`stale_txns.rs`) must never complete a sync, because it can be older than the call.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::local_sessions;
-use crate::ids::SessionId;
+use super::stale_txns::{is_error, may_be_stale};
+use crate::ids::{ConnectionId, SessionId};
+use crate::proto::error_code::ErrorCode;
 use crate::proto::op_code::OpCode;
-use crate::proto::txn::TxnHeader;
+use crate::proto::txn::{Txn, TxnHeader};
 use crate::replica::apply::answer_write;
+use crate::replica::common::Common;
 use crate::replica::effects::{Effects, View};
 use crate::replica::input::Request;
 use crate::replica::step::{ReplyWithoutTxn, Step};
@@ -59,6 +63,10 @@ impl Unanswered {
         self.queues.keys()
     }
 
+    pub(super) fn has_session(&self, session: SessionId) -> bool {
+        self.queues.contains_key(&session)
+    }
+
     pub(in crate::replica) fn sync_count(&self) -> usize {
         self.sync_count
     }
@@ -86,19 +94,50 @@ impl Unanswered {
         }
     }
 
+    /// Whether [`Self::answer_before`] has anything to check for this txn.
+    #[inline]
+    pub(in crate::replica) fn must_check(&self, txn: &Txn<'_>) -> bool {
+        self.sync_count > 0 || is_error(&txn.body, ErrorCode::BAD_ARGUMENTS)
+    }
+
     /// Answers the syncs before the write that produced a txn. The txn must not be applied yet.
-    pub(in crate::replica) fn answer_before(&mut self, header: &TxnHeader, view: &mut View<'_>, effects: &mut impl Effects) {
-        if self.sync_count == 0 {
-            return;
-        }
-        let Some(queue) = self.queues.get_mut(&SessionId(header.client_id)) else { return };
+    ///
+    /// If the txn may belong to a stale write with the same cxid, the outcome of the pending write is unknown. That write is then dropped,
+    /// and the caller must close the returned connection. `trusts_success` is false if even a stale write can succeed.
+    #[must_use]
+    pub(in crate::replica) fn answer_before(
+        &mut self,
+        txn: &Txn<'_>,
+        trusts_success: bool,
+        common: &Common,
+        view: &mut View<'_>,
+        effects: &mut impl Effects,
+    ) -> Option<ConnectionId> {
+        let session = SessionId(txn.header.client_id);
+        let queue = self.queues.get_mut(&session)?;
         let oldest_write = queue.iter().position(|(_, awaits)| matches!(awaits, Awaits::Txn { .. }));
-        let Some(write) = oldest_write.filter(|&write| is_txn_of(header, &queue[write].0)) else { return };
+        let write = oldest_write.filter(|&write| is_txn_of(&txn.header, &queue[write].0))?;
+        let is_uncertain = match &queue[write] {
+            // Only this server forwards the writes of a local session.
+            _ if common.local_sessions.table().get(session).is_some() => false,
+            (request, _) if write == 0 => common.is_substitute(&txn.body, request),
+            _ => !trusts_success || may_be_stale(&txn.body),
+        };
+        if is_uncertain {
+            let (request, _) = queue.remove(write)?;
+            // The replies that waited only for this write are dropped with the connection.
+            while queue.pop_front_if(|(_, awaits)| matches!(awaits, Awaits::Predecessor(_))).is_some() {}
+            if queue.is_empty() {
+                self.queues.remove(&session);
+            }
+            return Some(request.connection);
+        }
         for (_, awaits) in queue.range_mut(..write).filter(|(_, awaits)| awaits.is_sync()) {
             *awaits = Awaits::Predecessor(ReplyWithoutTxn::Synced);
             self.sync_count -= 1;
         }
         answer_ready(queue, view, effects);
+        None
     }
 
     /// Answers the request that produced the applied txn, and any following requests that need no txn. Returns false if none matches.
@@ -135,7 +174,7 @@ fn answer_ready(queue: &mut Queue, view: &mut View<'_>, effects: &mut impl Effec
     }
 }
 
-/// Whether the request produced this txn. The cxid is not enough: server-generated txns use 0, and so may a client's first request.
+/// Whether the request can have produced this txn. The cxid is not enough: server-generated txns use 0, and so may a client's first request.
 fn is_txn_of(header: &TxnHeader, request: &Request) -> bool {
     let op = OpCode(header.type_);
     header.cxid == request.xid && op != OpCode::CREATE_SESSION && (op != OpCode::CLOSE_SESSION || request.op == OpCode::CLOSE_SESSION)

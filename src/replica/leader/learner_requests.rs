@@ -139,14 +139,18 @@ impl<E> LeaderTurn<'_, '_, E> {
 
     fn write(&mut self, link: LinkId, request: &Forwarded, packet: &SessionPacket) {
         let decoded = match (request.op.kind(), self.check_session(request.session, link)) {
+            // No other error may hide a session move, because the session's new server would take that error for the result of a request.
+            (OpKind::Write, Err(error)) | (_, Err(error @ ErrorCode::SESSION_MOVED)) => Err(error),
             // Only writes may be logged, even if a learner forwards another operation (ZOOKEEPER-2623).
             (OpKind::Read | OpKind::Immediate | OpKind::Invalid, _) => Err(ErrorCode::UNIMPLEMENTED),
-            (OpKind::Write, Err(error)) => Err(error),
             (OpKind::Write, Ok(())) => decode::decode(request.op, &request.body).map_err(|_| ErrorCode::MARSHALLING_ERROR),
         };
         match decoded {
             Ok(write) => {
                 let identities = self.common.last_client.identities(packet);
+                if identities.is_empty() && request.is_substitute() {
+                    return self.propose_error(request.id(), ErrorCode::SESSION_MOVED);
+                }
                 let requester = Requester { identities: &identities, request_bytes: request.body.len() };
                 self.propose_write(request.id(), requester, write);
             }

@@ -63,7 +63,7 @@ impl Common {
     }
 }
 
-/// Identifies a request across the ensemble. The txn header carries both fields.
+/// Names a request in its txn's header. Two connections of a session can use the same cxid (`clients/stale_txns.rs`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::replica) struct RequestId {
     pub(in crate::replica) session: SessionId,

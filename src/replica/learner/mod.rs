@@ -243,7 +243,11 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     fn revalidated(&mut self, packet: &SessionPacket, verdicts: &mut Vec<(SessionId, Verdict)>) {
         let Some((session, is_valid)) = session_packets::read_validity(packet) else { return };
         let record = session_packets::read_zxid(packet);
-        let (connection, timeout_ms) = match self.learning.validations.pop(session) {
+        let receiver = self.learning.validations.pop(session);
+        if !is_valid {
+            self.forget_unknown_route(session);
+        }
+        let (connection, timeout_ms) = match receiver {
             Some(ValidationFor::Own(Some(connection), timeout_ms)) => (connection, timeout_ms),
             Some(ValidationFor::Kept) => {
                 if is_valid {

@@ -43,6 +43,10 @@ impl PendingValidations {
         self.0.entry(session).or_default().push_back(receiver);
     }
 
+    pub(super) fn has_session(&self, session: SessionId) -> bool {
+        self.0.contains_key(&session)
+    }
+
     pub(in crate::replica) fn pop(&mut self, session: SessionId) -> Option<ValidationFor> {
         let pending = self.0.get_mut(&session)?;
         let receiver = pending.pop_front();
@@ -105,16 +109,24 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
     }
 
     /// Routes a session to an observer, or to this server if `to` is `None`. Call this before asking the leader, which cannot tell this
-    /// server's connections from its observers' and would keep accepting requests from the old connection.
+    /// server's connections from its observers' and would keep accepting requests from the old connection. The session may be unknown
+    /// here, because the leader can be ahead of this server.
     pub(super) fn route(&mut self, session: SessionId, to: Option<LinkId>) {
-        if self.common.sessions.get(session).is_some() {
-            self.learning.routes.moved(session, to);
-        }
+        self.learning.routes.moved(session, to);
         if let Some(old) = to.and_then(|_| self.common.sessions.bind(session, None)) {
             self.step.effects.close(old);
         }
     }
 
+    /// Removes the route of an unknown session after the leader's last reply about it, because no closeSession may follow to remove it.
+    pub(super) fn forget_unknown_route(&mut self, session: SessionId) {
+        if self.common.sessions.get(session).is_none() && !self.learning.validations.has_session(session) {
+            self.learning.routes.ended(session);
+        }
+    }
+
+    /// Forwards an observer's request. The observer waits for a txn with the session and cxid of each write, so a write that must not
+    /// reach the leader is replaced with one that is certain to fail.
     fn relay_request(&mut self, link: LinkId, packet: &SessionPacket) {
         let now = self.step.now;
         let Some(request) = Forwarded::read(packet) else {
@@ -124,13 +136,16 @@ impl<E: Effects> LearnerTurn<'_, '_, E> {
         if request.op == OpCode::SYNC {
             // The body needs no validation: the observer waits for a reply in any case, and a sync changes nothing.
             self.learning.syncs.push_back(SyncFor::Observer(link));
-        } else if !is_valid_write(&request) || !self.learning.routes.allows(&request, link) {
-            // The observer waits for a txn with this session and cxid, so substitute a write that is certain to fail.
+        } else if !self.learning.routes.allows(&request, link) {
+            // Without identities, the leader recognizes the substitute for a stale write.
             return self.common.forward(&Forwarded::failing(request.session, request.cxid), now);
         }
         // Re-encode the identities, because a ZooKeeper leader fails on a null list or a null string.
         let ids: Vec<_> = packet.authinfo.iter().flat_map(AuthInfo::ids).collect();
         let authinfo = AuthInfo::of(ids.iter().map(|(scheme, id)| (&scheme[..], &id[..])));
+        if request.op != OpCode::SYNC && !is_valid_write(&request) {
+            return self.common.tell_leader(Forwarded::failing(request.session, request.cxid).packet(authinfo), now);
+        }
         let authinfo = (request.op != OpCode::CREATE_SESSION).then_some(authinfo);
         self.common
             .tell_leader(SessionPacket { kind: SessionPacketKind::Request, zxid: Zxid(-1), data: packet.data.clone(), authinfo }, now);

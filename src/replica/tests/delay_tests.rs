@@ -111,7 +111,7 @@ fn a_forwarded_sync_neither_confirms_nor_waits_for_the_sync_of_another_server() 
     assert_eq!(ensemble.told(LEADER, 1), [Told::Synced(1, None)]);
 }
 
-/// A leader may send the commit of a later write before its SYNC reply, which then belongs to a sync that is already answered.
+/// An older leader may send the commit of a later write before its SYNC reply, which then belongs to a sync that is already answered.
 #[test]
 fn a_late_reply_does_not_answer_a_newer_sync() {
     let mut ensemble = Ensemble::serving(3, 0).keeping(&[]);
@@ -121,10 +121,11 @@ fn a_late_reply_does_not_answer_a_newer_sync() {
     ensemble.acks_wait = true;
     ensemble.turn(FOLLOWER, requests);
     ensemble.run();
-    ensemble.held.insert(FOLLOWER);
+    ensemble.syncs_wait = true;
     ensemble.release_in_one_turn(LEADER);
     ensemble.stop(LEADER);
     ensemble.turn(FOLLOWER, newer);
+    ensemble.syncs_wait = false;
     ensemble.release();
     assert_eq!(ensemble.told(FOLLOWER, 1), [Told::Done(1), Told::Synced(2, None), Told::Done(3)]);
 }

@@ -11,4 +11,5 @@ mod local_session_tests;
 mod observer_master_tests;
 mod old_member_tests;
 mod size_limit_tests;
+mod stale_write_tests;
 mod testing;

@@ -106,7 +106,7 @@ fn an_observer_master_forwards_writes_only_from_the_sessions_current_server() {
             assert!(ensemble.nodes[master].outside.closed.contains(&connection(before)), "the old connection is closed");
         } else {
             ensemble.request(last, before, 100, OpCode::CREATE, create(&format!("{path}-late"), 0));
-            assert_eq!(ensemble.told(last, before).last(), Some(&Told::Failed(100, ErrorCode::BAD_ARGUMENTS)), "{path}");
+            assert!(ensemble.nodes[last].outside.closed.contains(&connection(before)), "{path}");
         }
         ensemble.request(next, slot, 200, OpCode::CREATE, create(path, 0));
         assert_eq!(ensemble.told(next, slot), [Told::Done(200)]);

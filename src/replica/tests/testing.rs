@@ -44,6 +44,8 @@ pub(super) enum Told {
 pub(super) struct Outside {
     pub(in crate::replica) outputs: Vec<Output>,
     pub(super) told: BTreeMap<ConnectionId, Vec<Told>>,
+    /// The last applied zxid at each reply to a `sync` on a connection that was not closed.
+    pub(super) synced_at: Vec<Zxid>,
     /// The codes of the parts of the last multi that failed.
     pub(super) failed_parts: Vec<ErrorCode>,
     /// The op codes of the create results in the last multi.
@@ -88,7 +90,10 @@ impl Effects for Outside {
         self.outputs.push(Output::Role(change));
     }
 
-    fn reply(&mut self, _: &mut View<'_>, connection: ConnectionId, xid: i32, applied: &Applied<'_>) {
+    fn reply(&mut self, view: &mut View<'_>, connection: ConnectionId, xid: i32, applied: &Applied<'_>) {
+        if matches!(applied, Applied::Synced(_)) && !self.closed.contains(&connection) {
+            self.synced_at.push(view.tree.last_zxid());
+        }
         let told = match applied {
             Applied::Failed(error) => Told::Failed(xid, *error),
             Applied::Synced(path) => Told::Synced(xid, path.map(str::to_owned)),
@@ -183,6 +188,10 @@ pub(super) struct Ensemble {
     pub(in crate::replica) held: BTreeSet<usize>,
     /// Whether ACKs of proposals are held back.
     pub(super) acks_wait: bool,
+    /// Whether SYNC replies are held back. Later commits then overtake them, as they can under a leader up to release 0.7.0.
+    pub(super) syncs_wait: bool,
+    /// The leader treats an observer master's substitute for a stale write like a client's write, as ZooKeeper and release 0.7.0 do.
+    pub(super) ignores_substitutes: bool,
     /// These servers identify themselves as ZooKeeper, and have its txn size limit.
     pub(super) java: BTreeSet<usize>,
     /// These servers send election notifications and LEADERINFO packets as ZooKeeper 3.4 does.
@@ -231,13 +240,15 @@ impl Ensemble {
         Self::start(local_sessions, false, voters, observers)
     }
 
-    fn start(local_sessions: LocalSessions, has_observer_masters: bool, voters: usize, observers: usize) -> Self {
+    pub(super) fn start(local_sessions: LocalSessions, has_observer_masters: bool, voters: usize, observers: usize) -> Self {
         let mut ensemble = Self {
             nodes: Vec::new(),
             inbox: VecDeque::new(),
             links: Vec::new(),
             held: BTreeSet::new(),
             acks_wait: false,
+            syncs_wait: false,
+            ignores_substitutes: false,
             java: BTreeSet::new(),
             java_34: BTreeSet::new(),
             last_proposal: Vec::new(),
@@ -343,8 +354,13 @@ impl Ensemble {
 
     pub(super) fn run(&mut self) {
         while let Some((index, input)) = self.inbox.pop_front() {
-            let waits = match input {
+            let waits = match &input {
                 _ if self.stopped.contains(&index) => true,
+                Input::Zab(zab::Input::LeaderPacket(_, Packet::Session(packet)))
+                    if self.syncs_wait && packet.kind == SessionPacketKind::Sync =>
+                {
+                    true
+                }
                 Input::Zab(zab::Input::LeaderPacket(..)) => self.held.contains(&index),
                 Input::Zab(zab::Input::LearnerPacket(_, Packet::Ack { .. })) => self.acks_wait,
                 _ => false,
@@ -382,6 +398,12 @@ impl Ensemble {
         self.held.clear();
         self.acks_wait = false;
         self.let_through();
+    }
+
+    /// Stops delaying the leader's packets, and discards the delayed ones. The caller must break their connections.
+    pub(super) fn lose_delayed_packets(&mut self) {
+        self.held.clear();
+        self.waiting.clear();
     }
 
     /// Delivers the messages that waited and are no longer held back.
@@ -533,6 +555,12 @@ impl Ensemble {
                 }
                 if let Packet::FollowerInfo(info) = &mut packet {
                     info.is_paddock &= !self.java.contains(&index);
+                }
+                if let Packet::Session(packet) = &mut packet
+                    && self.ignores_substitutes
+                    && packet.authinfo == Some(AuthInfo::none())
+                {
+                    packet.authinfo = Some(AuthInfo::of([("ip", "127.0.0.1")].into_iter()));
                 }
                 if let Packet::Session(packet) = &packet
                     && packet.kind == SessionPacketKind::Ping

@@ -69,8 +69,6 @@ pub(in crate::zab) struct LearnerHandler {
     pub(in crate::zab) is_observer: bool,
     pub(in crate::zab) is_paddock: bool,
     pub(in crate::zab) reads_secure_ports: bool,
-    /// Whether `sync` replies and commits must reach the learner in the order in which it forwarded the requests.
-    keeps_order: bool,
     /// The last zxid that the learner reported in ACKEPOCH.
     pub(in crate::zab) last_zxid: Zxid,
     /// The lowest zxid to which the learner may be truncated, and the checksum of its last txn. `None` if it reported neither.
@@ -126,7 +124,7 @@ const PING_GRAIN_MS: i64 = 10;
 
 impl LearnerHandler {
     pub(in crate::zab) fn new(link: LinkId, now_ms: i64) -> Self {
-        Self { link, keeps_order: true, heard_ms: now_ms, busy_ms: now_ms, serves_since_ms: now_ms, followed_ms: now_ms, ..Self::default() }
+        Self { link, heard_ms: now_ms, busy_ms: now_ms, serves_since_ms: now_ms, followed_ms: now_ms, ..Self::default() }
     }
 
     pub(in crate::zab) fn check(&self) {
@@ -144,7 +142,6 @@ impl LearnerHandler {
         self.is_observer = is_observer;
         self.is_paddock = info.is_paddock;
         self.reads_secure_ports = info.reads_secure_ports;
-        self.keeps_order = !info.is_paddock || info.serves_observers;
     }
 
     pub(in crate::zab) fn signal(&self, message: Message, epoch: Epoch, outputs: &mut Vec<Output>) {
@@ -284,13 +281,11 @@ impl LearnerHandler {
     // A ZooKeeper learner matches commits and `sync` replies to its clients' requests by order alone (`CommitProcessor`). If the commit of
     // a later write overtakes a `sync` reply, the learner takes it for another server's write and never answers a client again.
 
-    // A Paddock learner matches by session and cxid, but needs the same order if it serves observers, which may run ZooKeeper.
+    // A Paddock learner matches by session and cxid, and needs the same order to tell a write's txn from that of an abandoned connection.
 
     /// Records that the learner forwarded a `sync` when `last_proposed` was the latest proposal.
     pub(in crate::zab) fn sync_began(&mut self, last_proposed: Zxid) {
-        if self.keeps_order {
-            self.syncs.push_back(last_proposed);
-        }
+        self.syncs.push_back(last_proposed);
     }
 
     /// Sends the reply to a learner's request. If commits are queued behind an unanswered `sync`, only a `sync` reply may overtake them.
@@ -355,13 +350,7 @@ mod tests {
     }
 
     fn handler(is_paddock: bool) -> LearnerHandler {
-        LearnerHandler {
-            is_paddock,
-            keeps_order: !is_paddock,
-            stage: Stage::Synced,
-            told: Zxid(0x1_0000_0009),
-            ..LearnerHandler::new(LinkId(1), 0)
-        }
+        LearnerHandler { is_paddock, stage: Stage::Synced, told: Zxid(0x1_0000_0009), ..LearnerHandler::new(LinkId(1), 0) }
     }
 
     #[test]
@@ -396,18 +385,13 @@ mod tests {
         assert_eq!(outputs, [commit(1), commit(2), commit(3)]);
         java.sync_ended(&mut outputs);
         assert_eq!(outputs[3..], [commit(4)]);
-        let mut paddock = LearnerHandler { told: zxid(0), ..handler(true) };
-        paddock.proposed(zxid(2), 0);
-        paddock.sync_began(zxid(1));
-        paddock.commit(zxid(2), &mut outputs);
-        assert_eq!(outputs[4..], [commit(2)], "it knows its clients' writes by name");
     }
 
     /// The follower may relay to ZooKeeper observers, which need the commits that a `sync` covers before the reply to that `sync`.
     #[test]
     fn an_observer_master_gets_commits_and_sync_replies_in_order() {
         let mut outputs = Vec::new();
-        let mut follower = LearnerHandler { told: zxid(0), keeps_order: true, ..handler(true) };
+        let mut follower = LearnerHandler { told: zxid(0), ..handler(true) };
         follower.proposed(zxid(9), 0);
         follower.sync_began(zxid(3));
         follower.sync_began(zxid(3));
