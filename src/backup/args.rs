@@ -136,6 +136,10 @@ pub struct RestoreArguments {
     /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks.
     #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
     pub keep_sessions: bool,
+    /// Lets a majority of restored members discard the newer writes of the other members. A point before the source's last transaction
+    /// implies this. Otherwise restored members wait if they reach a voter with newer writes.
+    #[arg(long, conflicts_with_all = ["keep_sessions", "path"])]
+    pub rollback: bool,
     /// Prints the result as JSON.
     #[arg(long)]
     pub json: bool,

@@ -16,6 +16,8 @@ pub(super) struct BackupChoice {
     pub(super) backup: StoredBackup,
     /// The last txn to restore.
     pub(super) zxid: Zxid,
+    /// The last txn of the chosen backup or of the newest candidate, whichever is later.
+    pub(super) source_end: Zxid,
     pub(super) notes: Vec<String>,
 }
 
@@ -34,11 +36,12 @@ pub(super) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
         let evidence = other.loss_evidence(&backups[position + 1..]);
         notes.extend(evidence.map(|evidence| format!("{} is not used, but {}", other.path.display(), evidence.describe())));
     }
+    let source_end = backups[index].manifest.last.max(backups[backups.len() - 1].manifest.last);
     let backup = backups.swap_remove(index);
     let folder = if backup.path == path { containing(path) } else { Some(path) };
     let newest = folder.and_then(|folder| list(folder).ok()?.pop()).filter(|newest| *newest != backup.path);
     notes.extend(newest.map(|newest| format!("the newest backup, {}, is not used", newest.display())));
-    Ok(BackupChoice { backup, zxid, notes })
+    Ok(BackupChoice { backup, zxid, source_end, notes })
 }
 
 /// Returns the readable backups, oldest first, and a note for each unreadable backup.

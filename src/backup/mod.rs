@@ -18,6 +18,7 @@ mod members;
 mod new_epoch;
 mod past;
 mod restore;
+mod restore_intent;
 mod running_server;
 mod sources;
 mod state;

@@ -21,6 +21,7 @@ use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
 use super::past::go_back;
+use super::restore_intent::RestoreIntent;
 use super::running_server::{self, old_data};
 use super::sources::log_copy;
 use super::state::{self, LoadedState, SnapshotSections, StateSummary};
@@ -70,7 +71,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     // This check comes first, because the next one advises moving files away.
     drop(as_caller(|| running_server::exclude(&target))?);
     check_empty(&target)?;
-    let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, umask, remarks } =
+    let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks } =
         as_caller(|| match Archive::open(source)? {
             Some(archive) => from_archive(source, &archive, limit),
             None => from_backups(source, limit),
@@ -83,11 +84,12 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     let epoch = new.as_ref().map_or(of_backup, |new| new.epoch);
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
     console::status(format_args!("writing {}", target.data_dir.display()));
+    let intent = RestoreIntent::of(arguments, limit != Moment::End && has_later_txns);
     match is_member {
-        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, arguments.keep_sessions, umask, &target)?,
-        false => write(state, epoch.zxid().max(summary.last), &epochs, arguments.keep_sessions, umask, &target)?,
+        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, intent, umask, &target)?,
+        false => write(state, epoch.zxid().max(summary.last), &epochs, intent, umask, &target)?,
     }
-    let mut notes = notes(&target, summary.last, arguments.keep_sessions);
+    let mut notes = notes(&target, summary.last, intent);
     notes.extend(new.map(|new| epoch_note(new.epoch, new.record())));
     notes.extend(remarks);
     if let Moment::Zxid(asked) = limit
@@ -128,13 +130,15 @@ struct RestoreOrigin {
     description: String,
     /// When the servers had this state.
     time_ms: Option<i64>,
+    /// Whether the source continues after this state.
+    has_later_txns: bool,
     /// The permission bits that the restored data must not have.
     umask: u32,
     remarks: Vec<String>,
 }
 
 fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
-    let BackupChoice { backup: stored, zxid, notes: remarks } = choose(source, limit)?;
+    let BackupChoice { backup: stored, zxid, source_end, notes: remarks } = choose(source, limit)?;
     let backup = stored.path.clone();
     let manifest = &stored.manifest;
     console::status(format_args!("checking {}", backup.display()));
@@ -146,7 +150,8 @@ fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
     // Prefer the txn's time, because a recent backup of a stopped server has an old state.
     let time_ms = stored.time_of(state.summary().last).or(times::parse(&manifest.started).filter(|_| zxid == manifest.last));
     let umask = umask_for_copy(&backup.join(manifest::NAME)) | umask_for_copy(&stored.log_dir());
-    Ok(RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, umask, remarks })
+    let has_later_txns = source_end > state.summary().last;
+    Ok(RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks })
 }
 
 fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<RestoreOrigin> {
@@ -159,6 +164,7 @@ fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<Resto
         of_backup: archive.highest_epoch(),
         description: point.timeline,
         time_ms: Some(point.time_ms),
+        has_later_txns: point.has_later_txns,
         umask: archive.umask_for_copy(),
         remarks: point.notes.into_iter().chain(archive.take_over_note()).collect(),
     })
@@ -282,7 +288,8 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 }
 
 /// Writes the database to a temporary directory, verifies it by reading it back, and renames it into place.
-fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, umask: u32, target: &DataPaths) -> Result<()> {
+fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, umask: u32, target: &DataPaths) -> Result<()> {
+    let keeps_sessions = intent == RestoreIntent::Move;
     let final_dir = target.options().snap_dir;
     let temporary = target.data_dir.join(RESTORE_DIR);
     let prepared = options(&temporary);
@@ -309,7 +316,7 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, keeps_sessions: bool, um
         if !keeps_sessions {
             let data = TreeDigest { zxid: at, value: expected.digest };
             let record = RestoreRecord::new(data, Epoch(epochs.current.unwrap_or(0)), now_ms());
-            restore_record::store(&RealFileSystem, &prepared.snap_dir, &record)?;
+            restore_record::store(&RealFileSystem, &prepared.snap_dir, &RestoreRecord { is_rollback: intent.is_rollback(), ..record })?;
         }
         let found = summarize(&prepared, expected.last)?;
         if found != expected {
@@ -373,24 +380,10 @@ fn epoch_note(Epoch(epoch): Epoch, is_recorded: bool) -> String {
 }
 
 /// Returns the operator's remaining steps after the restore.
-fn notes(target: &DataPaths, last: Zxid, keeps_sessions: bool) -> Vec<String> {
-    let sessions = match keeps_sessions {
-        true => "the sessions continue. If any server has run since the backup, restore again without --keep-sessions",
-        false => {
-            "Paddock 0.6.0 or later ends all sessions when it starts on this data. Older versions and ZooKeeper do not, so stop all \
-             clients before you start one of those"
-        }
-    };
-    let option = if keeps_sessions { "--keep-sessions".to_owned() } else { format!("--to-zxid {last}") };
-    let mut notes = vec![sessions.to_owned()];
+fn notes(target: &DataPaths, last: Zxid, intent: RestoreIntent) -> Vec<String> {
+    let mut notes = vec![intent.sessions_note().to_owned()];
     if target.member_count > 0 {
-        let outcome =
-            if keeps_sessions { "Start no member with other data" } else { "Intact members replace a restore that no majority has" };
-        notes.push(format!(
-            "this server is one of {} members: restore the same backup with {option} on every other member, and then start \
-             them. {outcome}: see docs/operating/backup.md",
-            target.member_count
-        ));
+        notes.push(intent.members_note(target.member_count, last));
         if !target.data_dir.join("myid").exists() {
             notes.push(format!("write this server's id into {}", target.data_dir.join("myid").display()));
         }

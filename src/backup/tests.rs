@@ -83,6 +83,7 @@ impl Place {
     fn restore(&self, backup: &Path, target: &str, to_zxid: Option<&str>, to_time: Option<&str>) -> Result<BackupReport> {
         restore::restore(&RestoreArguments {
             keep_sessions: false,
+            rollback: false,
             backup: Some(backup.to_path_buf()),
             config: None,
             data_dir: Some(self.path(target)),
@@ -212,6 +213,34 @@ fn a_backup_is_restored_to_any_transaction() {
     fs::rename(place.path("end/version-2"), place.path("end/version-2.before")).expect("movable");
     place.restore(&backups, "end", Some("6"), None).expect("restored");
     assert_eq!(place.last("end"), 6);
+}
+
+#[test]
+fn only_an_earlier_point_or_the_option_consents_to_a_rollback() {
+    use crate::storage::restore_record::{self, Stored};
+    let place = Place::new(5);
+    place.join();
+    place.back_up(None).expect("an intact source");
+    let older = place.newest();
+    place.append(6, 9);
+    place.back_up(None).expect("an intact source");
+    let is_rollback = |source_and_options: &str| {
+        // Data that was moved aside is no consent, although it has later txns.
+        if place.path("new").exists() {
+            let _ = fs::remove_dir_all(place.path("new/version-2.before"));
+            fs::rename(place.path("new/version-2"), place.path("new/version-2.before")).expect("movable");
+        }
+        restore::restore(&place.parse(&format!("{source_and_options} --data-dir @new"))).expect("restored");
+        let stored = restore_record::read(&RealFileSystem, &place.path("new/version-2")).expect("readable");
+        matches!(stored, Stored::Intact(record) if record.is_rollback)
+    };
+    let older = older.display();
+    for line in ["@backups", "@backups --to-zxid 9", &format!("{older}"), &format!("{older} --to-zxid 5")] {
+        assert!(!is_rollback(line), "{line}");
+    }
+    for options in ["--rollback", "--to-zxid 8", "--to-zxid 5", "--before-zxid 9", "--to-time 2026-01-01T00:00:07Z"] {
+        assert!(is_rollback(&format!("@backups {options}")), "{options}");
+    }
 }
 
 #[test]

@@ -17,6 +17,8 @@
 
 #[path = "eligibility/matching.rs"]
 mod matching;
+#[path = "eligibility/newer_voter.rs"]
+mod newer_voter;
 #[path = "eligibility/ranking.rs"]
 mod ranking;
 
@@ -281,6 +283,11 @@ impl Election {
         let awaits_signals =
             context.eligibility.is_pending() && !self.heard.contains_key(&from) && !context.eligibility.is_continued_by(&ballot.vote);
         self.heard.entry(from).or_insert((ballot.election_epoch, ballot)).1 = ballot;
+        if self.matched_ms.is_some() && self.newer_voter(context).is_some() {
+            self.begin_round(*context.round + 1, self.initial, now_ms, context, outputs);
+        }
+        // Members that cannot reach the newer voter may have chosen this server, which must not lead without its own consent.
+        let declines_lead = context.eligibility.is_pending() && self.matched_ms.is_none() && ballot.vote.leader == context.own;
         match notification.state {
             ServerState::Looking => {
                 // The sender has lost its leader, so drop its old vote. ZooKeeper keeps that vote, and so can follow a deposed leader.
@@ -288,7 +295,7 @@ impl Election {
                 self.looking(from, ballot, now_ms, context, outputs)
             }
             ServerState::Observing => None,
-            ServerState::Following | ServerState::Leading if awaits_signals => None,
+            ServerState::Following | ServerState::Leading if awaits_signals || declines_lead => None,
             // This ballot replaces the sender's previous one, and may complete a quorum in the current round.
             ServerState::Following | ServerState::Leading => {
                 self.out_of_election(from, ballot, now_ms, context).or_else(|| self.conclude(now_ms, context))

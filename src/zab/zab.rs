@@ -706,6 +706,8 @@ impl Zab {
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
+        let newer_voter = election.newer_voter(&self.core.election_context());
+        self.core.store_newer_voter(newer_voter, outputs);
         self.core.eligibility.clock.now_ms = now_ms;
         let is_pending = self.core.eligibility.is_pending();
         let accepted = self.core.accepted_epoch;

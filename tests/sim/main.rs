@@ -205,6 +205,16 @@ fn a_restore_takes_effect_only_with_a_quorum() {
     check_seed_count(60, world::survivor::restores::run);
 }
 
+#[test]
+fn a_restore_needs_no_consent_unless_it_discards_the_writes_of_a_voter() {
+    check_seed_count(20, world::survivor::restores::run_with_least_consent);
+}
+
+#[test]
+fn a_restored_quorum_waits_for_consent_beside_a_voter_with_later_txns() {
+    check_seed_count(30, world::survivor::restores::run_seeded);
+}
+
 /// With this seed, a restored member starts while the second leader since the restore is synchronizing its followers.
 #[test]
 fn a_late_member_recognizes_its_restore_during_a_leader_change() {

@@ -1,6 +1,7 @@
 //! An operator restores, wipes or forgets each server, twice in a row. Servers then crash at any disk write, and election messages get lost.
 //!
-//! The outcome must depend only on the disks: a quorum's identical restore wins, and otherwise the intact voters do.
+//! The outcome must depend only on the disks: a quorum's identical restore wins, and otherwise the intact voters do. Without consent to a
+//! rollback, a restored quorum that meets an intact voter waits for the operator.
 
 use paddock::ids::{Epoch, Zxid};
 use paddock::zab::{Input, KeepReason};
@@ -19,6 +20,34 @@ enum Action {
 
 /// Runs one seed. Returns the numbers of events, committed txns and reconfigurations (always 0).
 pub fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_incidents(seed, trace, true)
+}
+
+/// The same, but the operator consents to a rollback only if a restored quorum must win against an intact server.
+pub fn run_with_least_consent(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_incidents(seed, trace, false)
+}
+
+/// A quorum is restored from an old backup without consent to a rollback, while the other servers keep running.
+pub fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let mut world = World::with_survivors(seed, trace);
+    world.network.keeps_order = true;
+    let all: Vec<usize> = (0..world.nodes.len()).collect();
+    world.restart_some_of(&all);
+    world.await_service(&all);
+    world.await_writes();
+    let backups = [world.checkers.committed().clone()];
+    world.await_writes();
+    let survivors: Vec<usize> = all.iter().copied().filter(|&node| world.may_lead(node)).collect();
+    let survivor = world.random.pick(&survivors).expect("there is a voter");
+    let seeded: Vec<usize> = all.iter().copied().filter(|&node| node != survivor).collect();
+    if world.is_quorum(&seeded) {
+        world.play_seeding(survivor, &seeded, &backups);
+    }
+    world.finish_restores(&all)
+}
+
+fn run_incidents(seed: u64, trace: bool, always_consents: bool) -> (u64, usize, usize) {
     let mut world = World::with_survivors(seed, trace);
     world.network.keeps_order = seed.is_multiple_of(2);
     let all: Vec<usize> = (0..world.nodes.len()).collect();
@@ -35,12 +64,10 @@ pub fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
     for _ in 0..2 {
         world.await_writes();
         let actions = world.choose_actions(backups.len());
-        world.play_restores(&actions, &backups, &all);
+        let is_rollback = always_consents || (actions.contains(&Action::Keep) && !world.is_quorum(&nodes_with(&actions, Action::Keep)));
+        world.play_restores(&actions, &backups, &all, is_rollback);
     }
-    world.stop_workload();
-    world.wait_until("all servers have the same data", World::is_at_rest);
-    all.iter().for_each(|&node| world.checkers.at_rest(node, &world.nodes[node].state));
-    (world.event_count, world.checkers.committed().len(), 0)
+    world.finish_restores(&all)
 }
 
 fn nodes_with(actions: &[Action], action: Action) -> Vec<usize> {
@@ -48,6 +75,66 @@ fn nodes_with(actions: &[Action], action: Action) -> Vec<usize> {
 }
 
 impl World {
+    fn finish_restores(&mut self, all: &[usize]) -> (u64, usize, usize) {
+        self.stop_workload();
+        self.wait_until("all servers have the same data", World::is_at_rest);
+        all.iter().for_each(|&node| self.checkers.at_rest(node, &self.nodes[node].state));
+        (self.event_count, self.checkers.committed().len(), 0)
+    }
+
+    fn play_seeding(&mut self, survivor: usize, seeded: &[usize], backups: &[State]) {
+        let all: Vec<usize> = (0..self.nodes.len()).collect();
+        let actions: Vec<Action> = all.iter().map(|&node| if node == survivor { Action::Keep } else { Action::Restore(0) }).collect();
+        self.change_disks(&actions, backups, false);
+        self.restart(survivor);
+        let history = self.nodes[survivor].disk.readable();
+        assert!(history.len() > backups[0].len(), "the survivor has later txns");
+        let spread_ms = self.random.pick(&[1, 50, 3000]).expect("there are some");
+        for &node in seeded {
+            let delay_ms = self.random.between(0, spread_ms);
+            self.after(delay_ms + 1, Event::Restart { node });
+        }
+        self.expect_no_service(&all, 8000);
+        // Neither the survivor's absence nor a restart is consent.
+        self.crash(survivor, true);
+        self.restart_some_of(seeded);
+        self.expect_no_service(&all, 6000);
+        match self.random.between(0, 2) {
+            0 => {
+                self.restart(survivor);
+                let pause_ms = self.random.between(100, 5000);
+                self.expect_no_service(&all, pause_ms);
+                self.checkers.forget_all_but(&[history]);
+                self.give_up_on_one_of(seeded);
+            }
+            1 => {
+                self.nodes[survivor].disk.was_lost = true;
+                self.checkers.restore(&backups[0]);
+                self.give_up_on_one_of(seeded);
+                self.await_service(seeded);
+                self.nodes[survivor].disk.wipe();
+            }
+            _ => {
+                self.checkers.restore(&backups[0]);
+                self.nodes[survivor].disk = Disk::restored(&backups[0], &self.nodes[survivor].disk, 0, self.now);
+            }
+        }
+        self.restart(survivor);
+        self.await_service(&all);
+        self.await_writes();
+    }
+
+    fn give_up_on_one_of(&mut self, nodes: &[usize]) {
+        let voters: Vec<usize> = nodes.iter().copied().filter(|&node| self.may_lead(node)).collect();
+        let node = self.random.pick(&voters).expect("there is a voter");
+        self.input(node, Input::GiveUp);
+    }
+
+    fn expect_no_service(&mut self, nodes: &[usize], duration_ms: i64) {
+        let serves = self.reaches(duration_ms, |world| nodes.iter().any(|&node| world.all_serve(&[node])));
+        assert!(!serves, "a restored quorum waits for consent: {}", self.describe());
+    }
+
     fn choose_actions(&mut self, backups: usize) -> Vec<Action> {
         let choices: Vec<Action> = (0..backups).map(Action::Restore).chain([Action::Keep, Action::Keep, Action::Wipe]).collect();
         loop {
@@ -61,10 +148,10 @@ impl World {
         }
     }
 
-    fn play_restores(&mut self, actions: &[Action], backups: &[State], all: &[usize]) {
+    fn play_restores(&mut self, actions: &[Action], backups: &[State], all: &[usize], is_rollback: bool) {
         self.say(|| format!("the operator acts: {actions:?}"));
         let old_epoch = self.served_epoch();
-        self.change_disks(actions, backups);
+        self.change_disks(actions, backups, is_rollback);
         let intact = nodes_with(actions, Action::Keep);
         let old_histories: Vec<State> = intact.iter().map(|&node| self.nodes[node].disk.readable()).collect();
         let old_writes = self.checkers.committed().clone();
@@ -107,7 +194,7 @@ impl World {
         }
     }
 
-    fn change_disks(&mut self, actions: &[Action], backups: &[State]) {
+    fn change_disks(&mut self, actions: &[Action], backups: &[State], is_rollback: bool) {
         for (node, &action) in actions.iter().enumerate() {
             if action != Action::Keep || self.random.chance(50) {
                 self.crash(node, true);
@@ -118,7 +205,10 @@ impl World {
             match action {
                 Action::Keep => node.disk.kept.clear(),
                 Action::Wipe => node.disk.wipe(),
-                Action::Restore(backup) => node.disk = Disk::restored(&backups[backup], &node.disk, self.random.between(0, 1), self.now),
+                Action::Restore(backup) => {
+                    node.disk = Disk::restored(&backups[backup], &node.disk, self.random.between(0, 1), self.now);
+                    node.disk.restore.iter_mut().for_each(|record| record.is_rollback = is_rollback);
+                }
             }
         }
     }

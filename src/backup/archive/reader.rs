@@ -36,6 +36,8 @@ pub(in crate::backup) struct ArchivePoint {
     /// The time of the last txn, or of the base snapshot if no txn follows it.
     pub(in crate::backup) time_ms: i64,
     pub(in crate::backup) timeline: String,
+    /// Whether the archive continues after this point.
+    pub(in crate::backup) has_later_txns: bool,
     /// Other timelines that the operator may have meant, and corruption that did not affect the result.
     pub(in crate::backup) notes: Vec<String>,
 }
@@ -103,7 +105,9 @@ impl Archive {
                     loaded?;
                     let (last, time_ms) = self.advance((line, *end), base, moment, target)?;
                     notes.extend(self.alternatives(line));
-                    return Ok(ArchivePoint { last, time_ms, timeline: format!("timeline {}", Self::describe(line, *end)), notes });
+                    let timeline = format!("timeline {}", Self::describe(line, *end));
+                    let has_later_txns = self.lines.iter().any(|(other, its_end)| other.id >= line.id && its_end.last > last);
+                    return Ok(ArchivePoint { last, time_ms, timeline, has_later_txns, notes });
                 }
             }
         }

@@ -141,6 +141,15 @@ fn time_of(count: usize) -> Moment {
 }
 
 #[test]
+fn only_a_point_before_the_last_txn_has_later_txns() {
+    let written = archive_of_twelve_txns();
+    let archive = Archive::open(written.dir.path()).expect("readable").expect("an archive");
+    let has_later_txns = |moment| archive.state_at(moment).expect("restorable").1.has_later_txns;
+    assert_eq!([Moment::End, time_of(12), Moment::Zxid(Zxid(SECOND_EPOCH + 3))].map(has_later_txns), [false; 3]);
+    assert_eq!([time_of(11), Moment::Zxid(Zxid(9)), Moment::Before(Zxid(SECOND_EPOCH + 3))].map(has_later_txns), [true; 3]);
+}
+
+#[test]
 fn every_restore_point_has_exactly_its_txns() {
     let written = archive_of_twelve_txns();
     for count in 0..=12 {

@@ -58,7 +58,7 @@ fn files_of(backup: &Path) -> Files {
 
 impl HistorySource for Backups {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
-        let BackupChoice { backup, zxid, mut notes } = choose(&self.0, moment).map_err(|error| error.to_string())?;
+        let BackupChoice { backup, zxid, mut notes, .. } = choose(&self.0, moment).map_err(|error| error.to_string())?;
         // `history` and `undo` rebuild the states before txns that they have already shown.
         if !matches!(moment, Moment::Before(_)) {
             notes.push(format!("reading {}, taken at {}", backup.path.display(), backup.manifest.started));

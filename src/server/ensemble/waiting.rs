@@ -31,12 +31,16 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     let Waiting { awaited, .. } = replica.waiting()?;
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
+    let pending = replica.ordering().restore_record().filter(|_| replica.ordering().has_pending_restore());
+    if let Some(newer) = pending.and_then(|record| record.newer_voter) {
+        return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up)));
+    }
     let (reason, why) = match replica.ordering().doubt_cause()? {
         DoubtCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
         DoubtCause::Restored => {
             let why = format!(
-                "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore; otherwise the \
-                 data of any member that was not restored replaces it",
+                "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore and none of them \
+                 reports newer writes. Without that majority, the data of any member that was not restored replaces it",
                 stake.own
             );
             ("lost", why)
@@ -78,10 +82,29 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
 }
 
+/// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
+fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up: &str) -> WaitingNote {
+    let ways = match stake.best {
+        _ if awaited.contains(&newer) => format!("To keep the newer writes, start member {newer}. To discard them, run {give_up}"),
+        Some((_, last)) if last > stake.own => {
+            format!("To roll back, repeat the restore with --rollback on each restored member. To keep the newer writes, run {give_up}")
+        }
+        // The voter cannot become the leader, because it has no weight.
+        _ => format!("To keep the newer writes, back up member {newer} and restore that backup. To roll back, run {give_up}"),
+    };
+    let text =
+        format!("this member has no vote: it was restored to transaction {}, but member {newer} has newer writes. {ways}.", stake.own);
+    WaitingNote::new(text, Some(forced_loss(stake)))
+}
+
+fn forced_loss(stake: &Stake) -> String {
+    let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
+    format!("any write after transaction {last}, the last on the most up-to-date replica ({best})")
+}
+
 /// Returns the advice, and the possible loss if the advice offers to force recovery.
 fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str) -> (String, Option<String>) {
-    let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
-    let loss = format!("any write after transaction {last}, the last on the most up-to-date replica ({best})");
+    let loss = forced_loss(stake);
     if !awaited.is_empty() {
         let ids = awaited.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
         let members = if awaited.len() == 1 { format!("member {ids}") } else { format!("members {ids}") };

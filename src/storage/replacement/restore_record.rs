@@ -1,16 +1,21 @@
 //! Reads and writes `paddock.restored`, which keeps a restored member from outvoting intact members (`zab/eligibility/restore.rs`).
 //!
 //! The file names the data that the restore wrote. Any synchronization changes that data or its epoch, so the file never needs to be deleted.
+//!
+//! Whether the restore may roll back other voters is in a second file, because version 0.7.0 takes any further field for corruption.
 
 use std::path::Path;
 
-use crate::ids::{Epoch, Zxid};
+use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
-use crate::storage::whole_file;
+use crate::storage::{remove_if_there, whole_file};
 use crate::zab::{RestoreRecord, TreeDigest};
 
 pub(crate) const NAME: &str = "paddock.restored";
+const ROLLBACK_NAME: &str = "paddock.rollback";
+const CONFIRMED: &str = "confirmed";
+const NEWER_VOTER: &str = "newer-voter ";
 const BYTES_MAX: usize = 256;
 
 /// The content of the file.
@@ -22,7 +27,13 @@ pub(crate) enum Stored {
 }
 
 pub(crate) fn store(fs: &dyn FileSystem, snap_dir: &Path, record: &RestoreRecord) -> Result<(), StorageError> {
-    whole_file::write(fs, &snap_dir.join(NAME), line(record).as_bytes())
+    whole_file::write(fs, &snap_dir.join(NAME), line(record).as_bytes())?;
+    let rollback = match record.newer_voter {
+        _ if record.is_rollback => format!("{CONFIRMED}\n"),
+        Some(sid) => format!("{NEWER_VOTER}{sid}\n"),
+        None => return remove_if_there(fs, snap_dir, ROLLBACK_NAME).map(drop),
+    };
+    whole_file::write(fs, &snap_dir.join(ROLLBACK_NAME), rollback.as_bytes())
 }
 
 pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Stored, StorageError> {
@@ -30,12 +41,16 @@ pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Stored, Stora
     if !fs.exists(&path).context("look for", &path)? {
         return Ok(Stored::Missing);
     }
-    let bytes = whole_file::read(fs, &path, BYTES_MAX).unwrap_or_default();
-    Ok(parse(&String::from_utf8_lossy(&bytes)).map_or(Stored::Corrupt, Stored::Intact))
+    let text = |path: &Path| String::from_utf8_lossy(&whole_file::read(fs, path, BYTES_MAX).unwrap_or_default()).into_owned();
+    let Some(record) = parse(&text(&path)) else { return Ok(Stored::Corrupt) };
+    // A missing or corrupt file gives no consent.
+    let rollback = text(&snap_dir.join(ROLLBACK_NAME));
+    let newer_voter = rollback.trim_end().strip_prefix(NEWER_VOTER).and_then(|sid| sid.parse().ok()).map(ServerId);
+    Ok(Stored::Intact(RestoreRecord { is_rollback: rollback.trim_end() == CONFIRMED, newer_voter, ..record }))
 }
 
 fn line(record: &RestoreRecord) -> String {
-    let RestoreRecord { data, current_epoch, restored_ms, started_ms } = record;
+    let RestoreRecord { data, current_epoch, restored_ms, started_ms, .. } = record;
     let started = started_ms.map_or("-".to_owned(), |ms| ms.to_string());
     let fields = format!("{} {:#x} {} {restored_ms} {started}", data.zxid, data.value, current_epoch.0);
     format!("{fields} {:#x}\n", crc32fast::hash(fields.as_bytes()))
@@ -49,6 +64,8 @@ fn parse(text: &str) -> Option<RestoreRecord> {
         current_epoch: Epoch(epoch.parse().ok()?),
         restored_ms: restored.parse().ok()?,
         started_ms: started.parse().ok(),
+        is_rollback: false,
+        newer_voter: None,
     };
     (line(&record).trim_end() == text.trim_end()).then_some(record)
 }
@@ -56,6 +73,20 @@ fn parse(text: &str) -> Option<RestoreRecord> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn consent_and_the_newer_voter_read_back_and_leave_the_released_file_unchanged() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let fs = &crate::storage::RealFileSystem;
+        let plain = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 5);
+        for record in [RestoreRecord { is_rollback: true, ..plain }, RestoreRecord { newer_voter: Some(ServerId(3)), ..plain }, plain] {
+            store(fs, dir.path(), &record).expect("writable");
+            assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(record));
+            assert_eq!(std::fs::read_to_string(dir.path().join(NAME)).expect("readable"), line(&plain));
+        }
+        std::fs::write(dir.path().join(ROLLBACK_NAME), "confirmeb").expect("writable");
+        assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(plain));
+    }
 
     #[test]
     fn a_record_reads_back_and_any_changed_byte_is_detected() {

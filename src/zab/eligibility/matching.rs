@@ -55,6 +55,9 @@ impl Election {
         context: &mut ElectionContext<'_>,
         outputs: &mut Vec<Output>,
     ) -> Option<Elected> {
+        if self.withholds_restore(now_ms, context) {
+            return None;
+        }
         if self.initial.zxid == UNINITIALIZED {
             self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
             self.begin_round(*context.round, self.initial, now_ms, context, outputs);

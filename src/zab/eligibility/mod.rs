@@ -381,7 +381,7 @@ impl VoteEligibility {
             (_, None) => (EMPTY, Zxid::ZERO),
         };
         let current_epoch = match self.restore_record() {
-            Some(record) if self.is_pending() => record.identity(),
+            Some(record) if self.is_pending() && !self.yields_restore() => record.identity(),
             _ => self.copy().map_or(Epoch(0), |copy| copy.current_epoch),
         };
         Some(DataReport { holding: Holding { last, hidden, has_given_up: self.has_given_up }, current_epoch })

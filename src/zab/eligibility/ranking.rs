@@ -61,7 +61,12 @@ impl Election {
 
     fn present(&self, sid: ServerId) -> Option<Present> {
         let (first_round, ballot) = *self.heard.get(&sid).filter(|(_, ballot)| ballot.state == ServerState::Looking)?;
-        let claim = match ballot.vote.zxid {
+        Some(Present { sid, first_round, ballot, claim: self.claim(sid, &ballot)? })
+    }
+
+    /// The data behind a LOOKING voter's ballot, or `None` if its report has not arrived.
+    pub(super) fn claim(&self, sid: ServerId, ballot: &Ballot) -> Option<Candidacy> {
+        Some(match ballot.vote.zxid {
             UNINITIALIZED | HOLDS_COPY => Candidacy::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
             // Older releases send this zxid after an operator has told them to discard their data.
             GIVEN_UP => Candidacy::Copy(DataReport {
@@ -69,8 +74,7 @@ impl Election {
                 current_epoch: Epoch(0),
             }),
             _ => Candidacy::Vote(ballot.vote),
-        };
-        Some(Present { sid, first_round, ballot, claim })
+        })
     }
 
     /// The other voters that are unreachable or have not reported their data.
@@ -136,6 +140,9 @@ impl Election {
     pub(super) fn rank_replicas(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
         if let Some(matching) = self.matching_quorum(context) {
             return self.vote_for_restore(matching, now_ms, context, outputs);
+        }
+        if self.awaits_newer_voter(now_ms, context, outputs) {
+            return None;
         }
         let report = context.eligibility.report(context.last_logged)?;
         let holding = report.holding;

@@ -1,7 +1,7 @@
 //! Decides when a member may use the data that `paddock restore` gave it (docs/internals/recovery.md, "Restored members").
 //!
 //! One restored member may be a mistake, so it is *pending*: it has no ordinary vote, and ranks below every intact member. A majority with
-//! the same restore is the operator's decision, and elects a leader regardless of the other members (`matching.rs`).
+//! the same restore elects a leader (`matching.rs`), unless that would discard later txns without consent (`newer_voter.rs`).
 //!
 //! A pending member may also support a history that started from its restore, but only one that started after this member was restored.
 //! Otherwise the restore may have erased txns of that history which this member had acknowledged.
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::super::core::Core;
 use super::super::output::{Output, StorageOp};
 use super::super::wire::notification::Vote;
-use super::{Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
+use super::{Candidacy, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// What a restore left in a member's data directory. Times are wall clock times in ms.
@@ -26,13 +26,18 @@ pub struct RestoreRecord {
     pub restored_ms: i64,
     /// When the member joined a leader whose history starts from this restore.
     pub started_ms: Option<i64>,
+    /// The operator has shown that the restore may discard the later txns of other voters.
+    pub is_rollback: bool,
+    /// A voter that had later txns when a quorum with this restore met it. It is stored, so that no restart ends the wait for consent.
+    pub newer_voter: Option<ServerId>,
 }
 
 impl RestoreRecord {
     /// Describes a restore that no leader has used yet.
     #[must_use]
     pub fn new(data: TreeDigest, current_epoch: Epoch, restored_ms: i64) -> Self {
-        Self { data, current_epoch: current_epoch.max(data.zxid.epoch()), restored_ms, started_ms: None }
+        let current_epoch = current_epoch.max(data.zxid.epoch());
+        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false, newer_voter: None }
     }
 
     /// Whether a member with this history has not synchronized since the restore. The answer must follow from the data, because ZooKeeper
@@ -84,6 +89,32 @@ impl VoteEligibility {
     /// Whether this member has no vote because its restore has not taken effect.
     pub(in crate::zab) fn is_pending(&self) -> bool {
         self.state == Eligibility::Pending
+    }
+
+    /// The record of a pending restore that must not discard the later txns of other voters.
+    pub(in crate::zab) fn unconfirmed_restore(&self) -> Option<RestoreRecord> {
+        self.restore_record().filter(|record| self.is_pending() && !record.is_rollback)
+    }
+
+    /// Whether the operator has ended the wait for consent with `repair --give-up`. The member then matches no other, so that the ranking
+    /// chooses the most recent data.
+    pub(in crate::zab) fn yields_restore(&self) -> bool {
+        self.has_given_up && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
+    }
+
+    /// A voter whose txns an unconfirmed restore would discard. `claims` are those of the reachable voters. A voter that was newer before
+    /// remains so until its own claim shows otherwise.
+    ///
+    /// Any higher zxid counts, because only the voter's old logs could show that its history is unrelated to the restore.
+    pub(in crate::zab) fn newer_voter(&self, claims: &[(ServerId, Candidacy)]) -> Option<ServerId> {
+        let record = self.unconfirmed_restore()?;
+        let holder = |(sid, claim): &(ServerId, Candidacy)| match claim {
+            Candidacy::Vote(vote) => (vote.zxid > record.data.zxid && !self.is_continued_by(vote)).then_some(vote.leader),
+            // Diverged and restored voters report the zxid 1.
+            Candidacy::Copy(report) => (report.holding.last > record.data.zxid.max(Zxid(1))).then_some(*sid),
+        };
+        let is_disproved = |voter: &ServerId| claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
+        record.newer_voter.into_iter().chain(claims.iter().filter_map(holder)).find(|voter| !is_disproved(voter))
     }
 
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
@@ -147,16 +178,29 @@ impl Core {
         record.is_pending(self.history.last(), self.current_epoch).then_some(record.data)
     }
 
-    /// Stores whether the next leader's history starts from this member's restore. If it does, the member is an ordinary voter under that
-    /// leader. Otherwise the member stays pending until the leader's snapshot has replaced its data.
-    pub(in crate::zab) fn settle_restore(&mut self, takes_effect: bool, now_ms: i64, outputs: &mut Vec<Output>) {
+    /// Stores the voter that keeps this member from voting for its restore, or that there is none any more.
+    pub(in crate::zab) fn store_newer_voter(&mut self, newer_voter: Option<ServerId>, outputs: &mut Vec<Output>) {
+        if let Some(record) = self.eligibility.unconfirmed_restore() {
+            self.store_restore(RestoreRecord { newer_voter, ..record }, outputs);
+        }
+    }
+
+    fn store_restore(&mut self, record: RestoreRecord, outputs: &mut Vec<Output>) {
         let loss = self.pending_loss().unwrap_or(self.history.last());
         let Some(restore) = &mut self.eligibility.restored else { return };
-        let started_ms = takes_effect.then_some(now_ms + restore.wall_offset_ms);
-        if std::mem::replace(&mut restore.record.started_ms, started_ms) != started_ms {
+        if std::mem::replace(&mut restore.record, record) != record {
             self.eligibility.loss_record = Some(loss);
             outputs.push(Output::Storage(StorageOp::StoreLoss(Some(loss))));
         }
+    }
+
+    /// Stores whether the next leader's history starts from this member's restore. If it does, the member is an ordinary voter under that
+    /// leader. Otherwise the member stays pending until the leader's snapshot has replaced its data.
+    pub(in crate::zab) fn settle_restore(&mut self, takes_effect: bool, now_ms: i64, outputs: &mut Vec<Output>) {
+        let Some(restore) = &self.eligibility.restored else { return };
+        let started_ms = takes_effect.then_some(now_ms + restore.wall_offset_ms);
+        let newer_voter = restore.record.newer_voter.filter(|_| !takes_effect);
+        self.store_restore(RestoreRecord { started_ms, newer_voter, ..restore.record }, outputs);
         if takes_effect {
             self.eligibility.enter(Eligibility::Eligible);
         }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::Action::{Early, EarlyByOldRelease, Foreign, Keep, Late, Wipe};
+use self::Action::{Early, EarlyByOldRelease, Foreign, Keep, Late, Seed, Wipe};
 use self::Phase::{ForcedRun, Incident, Run};
 use super::data_loss::{applies, epoch_after_loss, has_gap_between, may_be_discarded};
 use super::{Candidacy, RestoreRecord, TreeDigest, VoteEligibility, Winner, judge};
@@ -25,7 +25,7 @@ const QUORUMS: [&[usize]; 4] = [ALL, &[0, 1], &[0, 2], &[1, 2]];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Violation {
     MajorityLosesWrite,
-    /// An intact disk loses a write, although no majority was restored and nothing was forced.
+    /// An intact disk loses a write, although the operator has not consented and the disk's server was not absent.
     SurvivorLosesWrite,
     RestoreIsUndone,
     SessionsSurviveLoss,
@@ -51,6 +51,10 @@ enum Mistake {
     GapFromCurrentEpoch,
     TrustsEqualLossRecord,
     WithdrawsLossEarly,
+    MajorityIsConsent,
+    ForgetsNewerVoter,
+    AwaitsEveryVoter,
+    ForcingRollsBack,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +66,10 @@ struct Member {
     /// The restored zxid and the time of the restore. Times are numbers of incidents.
     restore: Option<(Zxid, i64)>,
     started: Option<i64>,
+    is_rollback: bool,
+    /// The restore record names a newer voter. Members have no ids here, so that voter is the one with `is_newer_voter`.
+    has_newer_voter: bool,
+    is_newer_voter: bool,
     /// Only for the checks: the incident that restored this disk, until a leader has synchronized it.
     restored_in: Option<i64>,
 }
@@ -81,11 +89,15 @@ impl Member {
 
     /// Starts the production code on this member's files.
     fn eligibility(&self) -> VoteEligibility {
+        self.eligibility_with(None)
+    }
+
+    fn eligibility_with(&self, newer_voter: Option<ServerId>) -> VoteEligibility {
         let mut eligibility = VoteEligibility::new(&Recovered { last_zxid: self.last(), may_be_wiped: true, ..Recovered::default() });
         eligibility.hears_of_history();
         if let Some((zxid, time)) = self.restore {
             let record = RestoreRecord::new(TreeDigest { zxid, value: 7 }, zxid.epoch(), time);
-            eligibility.note_restore(RestoreRecord { started_ms: self.started, ..record }, 0);
+            eligibility.note_restore(RestoreRecord { started_ms: self.started, is_rollback: self.is_rollback, newer_voter, ..record }, 0);
             eligibility.review_restore(self.last(), self.current);
         }
         eligibility
@@ -106,6 +118,8 @@ struct State {
     on_survivor: usize,
     /// A majority's restore that has not served yet.
     wanted: Vec<Zxid>,
+    /// A restored majority without consent has run together with a member that has later txns.
+    has_met_newer: bool,
     may_end_sessions: bool,
     top_epoch: Epoch,
     /// The highest epoch of at least ten hours ago, which the clock must protect.
@@ -121,6 +135,15 @@ impl State {
         MIDNIGHT_MS + self.hour * HOUR_MS
     }
 
+    /// Whether two members have the same restore, not both as a rollback, and the third has later txns and was not restored.
+    fn lacks_consent(&self) -> bool {
+        (0..3).any(|third| {
+            let [one, two, third] = [1, 2, 0].map(|step| &self.members[(third + step) % 3]);
+            let is_seeded = one.restored_in.is_some() && two.restored_in.is_some() && one.log == two.log;
+            is_seeded && !(one.is_rollback && two.is_rollback) && third.restored_in.is_none() && third.last() > one.last()
+        })
+    }
+
     /// Records what the operator may expect after an incident.
     fn assess(&mut self) {
         let intact: Vec<_> = self.members.iter().filter(|member| !member.log.is_empty() && member.restored_in.is_none()).collect();
@@ -131,7 +154,9 @@ impl State {
             logs.clone().find(|log| logs.clone().filter(|other| other == log).count() >= 2).cloned()
         };
         self.on_majority = held[1];
-        self.on_survivor = if of_majority(0).is_some() || self.on_survivor == 0 { 0 } else { held[0] };
+        let has_consent = of_majority(0).is_some() && !self.lacks_consent();
+        self.on_survivor = if has_consent || self.on_survivor == 0 { 0 } else { held[0] };
+        self.has_met_newer &= self.lacks_consent();
         self.wanted = of_majority(self.incidents).unwrap_or_default();
         self.may_end_sessions |= intact.len() < 2;
     }
@@ -151,6 +176,7 @@ impl State {
         violations.extend(checks.into_iter().filter_map(|(violation, is_found)| is_found.then_some(violation)));
         self.may_end_sessions &= self.members.iter().any(|member| member.restored_in.is_some() || member.pending_loss().is_some());
         self.acknowledged.extend(log);
+        self.has_met_newer = false;
         Self { served: log.to_vec(), on_majority: log.len(), on_survivor: log.len(), wanted: Vec::new(), ..self }
     }
 }
@@ -159,8 +185,10 @@ impl State {
 enum Action {
     Keep,
     Wipe,
-    /// Restores the first txn onto a new volume.
+    /// Restores the first txn onto a new volume, as a rollback.
     Early,
+    /// The same without the consent to a rollback.
+    Seed,
     /// The same with a release that writes no restore record.
     EarlyByOldRelease,
     /// Restores two txns, and keeps the old data in the directory.
@@ -249,6 +277,35 @@ impl Model {
         own.is_continued_by(&vote) && !self.makes(Mistake::MatchesNoStartedMember)
     }
 
+    /// Lets each running member that has a matching partner, or a stored newer voter, look for a voter with later txns.
+    fn review_newer_voters(&self, members: &mut [Member; 3], running: &[usize]) {
+        let sid = |index: usize| ServerId(index as i64 + 1);
+        let before = members.clone();
+        for &own in running {
+            let member = &before[own];
+            let others = || running.iter().copied().filter(move |&other| other != own);
+            let partners: Vec<_> = others().filter(|&other| self.matches(member, &before[other])).collect();
+            let remembers = member.has_newer_voter && !self.makes(Mistake::ForgetsNewerVoter);
+            let stored = (0..3).find(|&other| other != own && remembers && before[other].is_newer_voter);
+            let absent = (0..3).find(|other| !running.contains(other) && self.makes(Mistake::AwaitsEveryVoter));
+            let claims: Vec<_> = others().map(|other| (sid(other), self.claim(&before[other], other))).collect();
+            let has_started = partners.iter().any(|&other| !before[other].eligibility().is_pending());
+            let looks = !has_started && (stored.is_some() || !partners.is_empty()) && !self.makes(Mistake::MajorityIsConsent);
+            let newer = member.eligibility_with(stored.or(absent).map(sid)).newer_voter(&claims).filter(|_| looks);
+            members[own].has_newer_voter = newer.is_some();
+            newer.into_iter().for_each(|newer| members[newer.0 as usize - 1].is_newer_voter = true);
+        }
+        if members.iter().all(|member| !member.has_newer_voter) {
+            members.iter_mut().for_each(|member| member.is_newer_voter = false);
+        }
+    }
+
+    fn claim(&self, member: &Member, index: usize) -> Candidacy {
+        let vote = member.vote(index);
+        let report = member.eligibility().report(vote.zxid).filter(|_| !self.makes(Mistake::RanksByZxid));
+        report.map_or(Candidacy::Vote(vote), |report| Candidacy::of_report(vote.leader, report))
+    }
+
     /// Returns every possible result. Ties can go either way, so server ids do not matter.
     fn elect(&self, members: &[Member; 3], running: &[usize], is_forced: bool) -> Vec<Election> {
         let elections = |supports: &dyn Fn(usize, usize) -> bool, is_ranked| {
@@ -259,14 +316,16 @@ impl Model {
         let rank = members.each_ref().map(|member| member.eligibility().doubt().is_none().then(|| (member.current, member.last())));
         let is_best = |leader: usize| running.iter().all(|&index| rank[index] <= rank[leader]);
         let mut found = elections(&|index, leader| rank[index].is_some() && is_best(leader), false);
+        let may_vote = |index: usize| !members[index].has_newer_voter || (is_forced && self.makes(Mistake::ForcingRollsBack));
+        let matches = |index: usize, leader: usize| self.matches(&members[index], &members[leader]);
         if found.is_empty() {
-            found = elections(&|index, leader| self.matches(&members[index], &members[leader]), false);
+            found = elections(&|index, leader| matches(index, leader) && may_vote(index) && may_vote(leader), false);
         }
         let has_pending = running.iter().any(|&index| members[index].eligibility().is_pending());
         let may_rank = match self.mistake {
             Some(Mistake::NeverRanks) if has_pending => false,
             Some(Mistake::RanksOnlyAQuorum) if has_pending => true,
-            _ => running == ALL,
+            _ => running == ALL && elections(&matches, false).is_empty(),
         };
         if found.is_empty() && (may_rank || is_forced) {
             found = elections(&|_, leader| self.wins_ranking(members, running, leader), true);
@@ -277,9 +336,8 @@ impl Model {
     /// The candidate gets the highest id, so that it wins any tie.
     fn wins_ranking(&self, members: &[Member; 3], running: &[usize], candidate: usize) -> bool {
         let claim = |&index: &usize| {
-            let vote = members[index].vote((index + 2 - candidate) % 3);
-            let report = members[index].eligibility().report(vote.zxid).filter(|_| !self.makes(Mistake::RanksByZxid));
-            (vote.leader, report.map_or(Candidacy::Vote(vote), |report| Candidacy::of_report(vote.leader, report)))
+            let position = (index + 2 - candidate) % 3;
+            (members[index].vote(position).leader, self.claim(&members[index], position))
         };
         let (winner, _) = judge(&running.iter().map(claim).collect::<Vec<_>>(), &self.membership);
         let has_won = matches!(winner, Some(Winner::Copy(ServerId(3)) | Winner::Back(Vote { leader: ServerId(3), .. })));
@@ -320,6 +378,7 @@ impl Model {
         }
         if member.eligibility().is_pending() {
             disk.started = self.matches(member, leader).then_some(state.incidents);
+            disk.has_newer_voter &= disk.started.is_none();
         }
         disks.push((Stage::Records, disk.clone()));
         if member.log != leader.log {
@@ -377,13 +436,25 @@ impl Model {
         let mut states = vec![state.clone()];
         for running in QUORUMS {
             let mut before = state.clone();
-            let mut elections = self.elect(&state.members, running, false);
-            if elections.is_empty() && (any_two_serve || running == ALL) && state.members.iter().any(|member| !member.log.is_empty()) {
+            self.review_newer_voters(&mut before.members, running);
+            before.has_met_newer |= running == ALL && state.lacks_consent();
+            let are_seeded = state.lacks_consent() && running.iter().all(|&index| state.members[index].restored_in.is_some());
+            let is_unopposed = are_seeded && !before.has_met_newer;
+            let mut elections = self.elect(&before.members, running, false);
+            let must_serve = any_two_serve || is_unopposed || (running == ALL && !before.has_met_newer);
+            if elections.is_empty() && must_serve && state.members.iter().any(|member| !member.log.is_empty()) {
                 self.violations.push(Violation::NeedsOperator);
             }
+            if is_unopposed {
+                before.on_survivor = 0;
+            }
+            if elections.is_empty() {
+                states.push(before.clone());
+            }
             if elections.is_empty() && may_force {
-                before = State { wanted: Vec::new(), on_survivor: 0, may_end_sessions: true, ..before };
-                elections = self.elect(&state.members, running, true);
+                let on_survivor = if running == ALL { before.on_survivor } else { 0 };
+                before = State { wanted: Vec::new(), on_survivor, may_end_sessions: true, ..before };
+                elections = self.elect(&before.members, running, true);
             }
             states.extend(elections.iter().flat_map(|election| self.complete(&before, running, election, state.crashes < crashes)));
         }
@@ -393,8 +464,8 @@ impl Model {
     fn change_disk(&self, state: &State, old: &Member, action: Action) -> Member {
         let log = match action {
             Action::Keep => return old.clone(),
-            Action::Wipe => return Member::default(),
-            Action::Early | Action::EarlyByOldRelease => HISTORY[..1].to_vec(),
+            Action::Wipe => return Member { is_newer_voter: old.is_newer_voter, ..Member::default() },
+            Action::Early | Action::Seed | Action::EarlyByOldRelease => HISTORY[..1].to_vec(),
             Action::Late => HISTORY[..2].to_vec(),
             Action::Foreign => vec![Zxid::new(Epoch(5), 9)],
         };
@@ -403,7 +474,9 @@ impl Model {
         let accepted = beyond_lost_history(last.epoch(), state.now_ms()).max(next_step(moved_away));
         let current = if self.makes(Mistake::RestoreRaisesCurrentEpoch) { accepted } else { last.epoch() };
         let restore = (action != Action::EarlyByOldRelease && !self.makes(Mistake::RestoredMemberVotes)).then_some((last, state.incidents));
-        Member { log, accepted, current, loss: Some(last), restore, started: None, restored_in: Some(state.incidents) }
+        let empty = self.change_disk(state, old, Action::Wipe);
+        let is_rollback = action != Action::Seed;
+        Member { log, accepted, current, loss: Some(last), restore, is_rollback, restored_in: Some(state.incidents), ..empty }
     }
 
     fn incident(&self, state: &State, hours: i64, actions: &[Action]) -> Vec<State> {
@@ -465,12 +538,14 @@ fn path(layers: &[BTreeMap<State, usize>], mut index: usize) -> String {
     lines.join("\n")
 }
 
-const ANYTHING: &[Action] = &[Keep, Wipe, Early, Late, Foreign];
+const ANYTHING: &[Action] = &[Keep, Wipe, Early, Seed, Late, Foreign];
 const ONE_INCIDENT: Scenario = (&[Incident(1, ANYTHING), ForcedRun(1), ForcedRun(0)], false);
 const TWO_INCIDENTS: Scenario =
     (&[Incident(1, &[Keep, Wipe, Early]), ForcedRun(0), Incident(10, &[Keep, Wipe, Early, Late]), ForcedRun(0)], false);
 const SAME_BACKUP_TWICE: Scenario = (&[Incident(1, &[Keep, Early]), Run(1), Incident(1, &[Keep, Early]), Run(0)], false);
-const ALL_RESTORED: Scenario = (&[Incident(1, &[Early]), Run(2), Run(2), Run(0)], true);
+/// The operator seeds members, and may then restore or wipe any member again.
+const SEEDED: Scenario = (&[Incident(1, &[Keep, Seed]), Run(0), Incident(1, &[Keep, Wipe, Seed, Early]), Run(1), ForcedRun(0)], false);
+const ALL_RESTORED: Scenario = (&[Incident(1, &[Seed]), Run(2), Run(2), Run(0)], true);
 const OLD_RELEASE: Scenario = (&[Incident(1, &[Keep, EarlyByOldRelease]), Run(1), Incident(10, &[Keep, EarlyByOldRelease]), Run(0)], true);
 /// `make recovery-model` also checks these scenarios, which need an optimized build.
 const LARGE: [Scenario; 3] = [
@@ -482,7 +557,7 @@ const LARGE: [Scenario; 3] = [
 #[test]
 fn the_restore_rules_hold_in_every_state() {
     let large = LARGE.into_iter().filter(|_| std::env::var_os("MODEL_LARGE").is_some());
-    for scenario in [ONE_INCIDENT, TWO_INCIDENTS, SAME_BACKUP_TWICE, ALL_RESTORED, OLD_RELEASE].into_iter().chain(large) {
+    for scenario in [ONE_INCIDENT, TWO_INCIDENTS, SAME_BACKUP_TWICE, SEEDED, ALL_RESTORED, OLD_RELEASE].into_iter().chain(large) {
         let states = explore(None, scenario, |_| true).unwrap_or_else(|path| panic!("{scenario:?}: {path}"));
         println!("{scenario:?}: {states} states");
     }
@@ -505,6 +580,10 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::GapFromCurrentEpoch, SAME_BACKUP_TWICE, Violation::FilesAreNotKept),
         (Mistake::TrustsEqualLossRecord, OLD_RELEASE, Violation::SessionsSurviveLoss),
         (Mistake::WithdrawsLossEarly, OLD_RELEASE, Violation::SessionsSurviveLoss),
+        (Mistake::MajorityIsConsent, SEEDED, Violation::SurvivorLosesWrite),
+        (Mistake::ForgetsNewerVoter, SEEDED, Violation::SurvivorLosesWrite),
+        (Mistake::AwaitsEveryVoter, SEEDED, Violation::NeedsOperator),
+        (Mistake::ForcingRollsBack, SEEDED, Violation::SurvivorLosesWrite),
     ] {
         assert!(explore(Some(mistake), scenario, |found| *found == expected).is_err(), "{mistake:?} must cause {expected:?}");
     }
