@@ -123,6 +123,15 @@ class Deployment:
                     may_diverge.remove(machine)
             time.sleep(0.1)
 
+    def await_newer_writes(self, restored):
+        """Returns one of the restored voters, once all of them offer to keep another member's newer writes or to roll back."""
+        def offers_both(machine):
+            line = cluster.waiting_line(machine)
+            return "has newer writes" in line and "--rollback" in line and "--give-up" in line
+        wait_for(lambda: all(map(offers_both, restored)), "the reason for the wait", SECONDS)
+        assert not self.leader(), "a restored majority serves without consent"
+        return restored[0]
+
     def repair(self, machine, option):
         self.succeed("repair", "--config", machine.config_path, option, *CONSENT)
 

@@ -141,11 +141,25 @@ def forget_hosts(site, operator):
     before = site.state
     if operator.maybe():
         site.kill(forgotten)
-    operator.restore(majority, right)
+    # An earlier point shows by itself that the operator intends a rollback.
+    operator.restore(majority, right._replace(options=right.options or ("--rollback",)))
     operator.start()
     site.expect(right.state, keeps_sessions=False, may_diverge=forgotten)
     for machine in forgotten:
         site.expect_finding("data-loss", [machine], before)
+
+
+def seed_a_failed_majority(site, operator):
+    """The operator wants a repair, and restores the last backup instead of starting the new disks empty."""
+    backup = site.back_up(*KEEP)
+    site.write()
+    _, majority = operator.split()
+    site.lose_disks(majority)
+    operator.restore(majority, backup)
+    operator.start()
+    cluster.give_up(site.await_newer_writes([machine for machine in majority if machine in site.fleet.voting]))
+    site.expect(site.state, keeps_sessions=False)
+    operator.expect_replaced(majority, backup)
 
 
 def restore_the_wrong_state_on_a_minority(site, operator):
@@ -377,5 +391,5 @@ def possible(site):
     return [
         *found, *[forget_hosts, restore_the_wrong_state_on_a_minority, restore_only_a_minority, recover_although_a_backup_is_newer] * 2,
         restore_each_host_in_turn, restore_three_different_states, restore_into_the_wrong_directory, skip_the_restore_on_a_majority,
-        repeat_the_restore_after_the_start, give_up_on_hosts_that_return, force_a_stale_survivor,
+        repeat_the_restore_after_the_start, give_up_on_hosts_that_return, force_a_stale_survivor, seed_a_failed_majority,
     ]

@@ -44,7 +44,7 @@ def test_a_mistake_sequence_never_silently_costs_data(tmp_path, seed):
         play(site, chance, chance.choices(mistakes.possible(site), k=chance.choice([1, 1, 2, 2, 3])))
 
 
-@pytest.mark.parametrize("incident", [mistakes.forget_hosts, mistakes.recover_although_a_backup_is_newer])
+@pytest.mark.parametrize("incident", [mistakes.seed_a_failed_majority, mistakes.recover_although_a_backup_is_newer])
 def test_a_common_mistake_costs_no_data(tmp_path, incident):
     with Deployment(tmp_path) as site:
         play(site, random.Random(0), [incident])

@@ -1,11 +1,12 @@
 """Which data an ensemble serves after a complete or partial restore, also with ZooKeeper and earlier releases."""
+import shutil
 import time
 
 import pytest
 from testkit import cluster, wait_for
 
 from . import releases
-from .deployment import SECONDS, Deployment, findings
+from .deployment import SECONDS, Deployment, Source, findings
 
 pytestmark = pytest.mark.long
 
@@ -42,7 +43,7 @@ def test_a_restored_majority_wins_and_the_third_member_keeps_its_files(site, thi
     backup = outdated_backup(site)
     before = site.state
     *majority, forgotten = site.members
-    site.restore(majority, backup)
+    site.restore(majority, backup._replace(options=("--rollback",)))
     if third != "running":
         site.kill([forgotten])
     if third == "late":
@@ -51,6 +52,96 @@ def test_a_restored_majority_wins_and_the_third_member_keeps_its_files(site, thi
     site.start([forgotten, *majority])
     site.expect(backup.state, keeps_sessions=False, may_diverge=[forgotten])
     site.expect_finding("data-loss", [forgotten], before)
+
+
+def seed(site, count):
+    """Two disks fail, and `count` of the new disks get the last backup. Returns that backup and the intact member."""
+    backup = outdated_backup(site)
+    intact, *failed = site.members
+    site.lose_disks(failed)
+    site.restore(failed[:count], backup)
+    return backup, intact, failed
+
+
+@pytest.mark.parametrize("choice", ["keep", "rollback", "restore_all", "never_returns"])
+def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
+    backup, intact, seeded = seed(site, 2)
+    before = site.state
+    site.start(seeded)
+    site.await_newer_writes(seeded)
+    site.kill(site.members)
+    site.start(seeded)
+    cluster.expect_no_service(*seeded, seconds=6)
+    assert all(f"start member {intact.sid}" in cluster.waiting_line(machine) for machine in seeded)
+    if choice == "never_returns":
+        cluster.give_up(seeded[0])
+        site.expect(backup.state, keeps_sessions=False)
+        return
+    site.start([intact])
+    waiting = site.await_newer_writes(seeded)
+    if choice == "keep":
+        cluster.give_up(waiting)
+        site.expect(before, keeps_sessions=False)
+        site.expect_finding("restore-replaced", seeded, backup.state)
+        return
+    site.restore(*((seeded, backup._replace(options=("--rollback",))) if choice == "rollback" else ([intact], backup)))
+    site.start(site.members)
+    site.expect(backup.state, keeps_sessions=False, may_diverge=[intact])
+
+
+@pytest.mark.parametrize("intact_is", ["later", "gone"])
+def test_two_seeded_members_do_not_wait_for_an_absent_member(site, intact_is):
+    backup, intact, seeded = seed(site, 2)
+    before = site.state
+    site.kill([intact])
+    site.start(seeded)
+    site.expect(backup.state, keeps_sessions=False)
+    if intact_is == "later":
+        site.start([intact])
+        site.expect(site.state, keeps_sessions=True, may_diverge=[intact])
+        site.expect_finding("data-loss", [intact], before)
+
+
+@pytest.mark.parametrize("intact_is", ["running", "later", "gone"])
+def test_a_seeded_and_an_empty_member_keep_the_writes_of_an_intact_member(site, intact_is):
+    backup, intact, failed = seed(site, 1)
+    if intact_is != "running":
+        site.kill([intact])
+    site.start(failed)
+    if intact_is != "running":
+        cluster.expect_no_service(*failed)
+    if intact_is == "gone":
+        cluster.give_up(failed[0])
+    else:
+        site.start([intact])
+    site.expect(backup.state if intact_is == "gone" else site.state, keeps_sessions=False)
+
+
+def test_an_ensemble_returns_to_quarantined_files(site):
+    """The procedure of self-repair.md."""
+    backup = outdated_backup(site)
+    before = site.state
+    *majority, third = site.members
+    site.restore(majority, backup._replace(options=("--rollback",)))
+    site.start(majority)
+    site.expect(backup.state, keeps_sessions=False, may_diverge=[third])
+    shutil.copytree(third.data_dir / "version-2.damaged", site.folder / "old" / "version-2")
+    site.succeed("backup", "--data-dir", site.folder / "old", site.folder / "old-backups")
+    site.restore(site.members, Source(site.folder / "old-backups", (), before))
+    site.start(site.members)
+    site.expect(before, keeps_sessions=False)
+
+
+def test_members_that_are_restored_and_started_in_turn_report_no_replaced_restore(site):
+    backup = outdated_backup(site)
+    site.kill(site.members)
+    for count, machine in enumerate(site.members, 1):
+        site.restore([machine], backup)
+        site.start([machine])
+        if count > 1:
+            site.await_service()
+    site.expect(backup.state, keeps_sessions=False)
+    assert not any(machine.data_dir.joinpath("version-2", "paddock.restore-replaced").exists() for machine in site.members)
 
 
 @pytest.mark.parametrize("is_foreign", [False, True], ids=["own", "foreign"])
