@@ -9,15 +9,14 @@ use super::manifest::Manifest;
 use crate::ids::Zxid;
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::{RealFileSystem, read_txn, txn_time_ms};
-use crate::zab::data_loss::SKIPPED_EPOCHS;
+use crate::zab::data_loss::suggests_loss;
 
 /// An empty file in a backup. It records that a later backup had lower zxids, because retention eventually removes that evidence.
 pub(super) const KEEP_NAME: &str = "keep";
 
-/// Whether a restore or a recovery may lie between two zxids. Half of the usual gap is enough, because the lost history may have been some
-/// epochs ahead of the surviving data.
+/// Whether a restore or a recovery may lie between two zxids.
 pub(super) fn skips_epochs(earlier: Zxid, later: Zxid) -> bool {
-    later.epoch().0 - earlier.epoch().0 > SKIPPED_EPOCHS / 2
+    suggests_loss(earlier.epoch(), later.epoch())
 }
 
 /// A backup with a readable manifest.

@@ -12,7 +12,7 @@ use super::folder;
 use crate::console::{guarded, identity};
 use crate::ids::Epoch;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};
-use crate::storage::restored_epoch::{beyond_lost_history, next_step, of_repeated_restore};
+use crate::storage::restored_epoch::{after_gap, beyond_lost_history, of_repeated_restore};
 use crate::storage::{RealFileSystem, list_logs, list_snapshots, whole_file};
 
 /// The file that lists the last restore's epoch, followed by one line for each data directory restored with that epoch.
@@ -42,7 +42,7 @@ impl NewEpoch {
         let by_list = if targets.contains(&own.as_str()) { of_repeated_restore(listed, now_ms) } else { listed };
         // A standalone server has no epoch file, so only its log may show its last epoch.
         let of_old_data = moved_away(&target.data_dir).max(moved_away(&target.data_log_dir));
-        let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(next_step(of_old_data));
+        let epoch = beyond_lost_history(of_backup, now_ms).max(by_list).max(after_gap(of_old_data));
         if epoch != listed {
             targets.clear();
         }

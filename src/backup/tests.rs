@@ -307,7 +307,7 @@ fn members_get_the_same_new_epoch_and_a_later_one_from_the_next_restore() {
     fs::remove_file(place.path("backups/.restores")).expect("there");
     fs::rename(place.path("one/version-2"), place.path("one/version-2.before")).expect("movable");
     fs::write(place.path("one/paddock.accept-loss"), "").expect("writable");
-    assert_eq!(restore("one"), 400, "by the old data alone");
+    assert_eq!(restore("one"), 500, "more than 100 above the old data alone");
     assert!(!place.path("one/paddock.accept-loss").exists(), "it was meant for the old data");
 }
 

@@ -82,11 +82,16 @@ pub(crate) fn has_gap_between(earlier: Epoch, later: Epoch) -> bool {
     later.0 - earlier.0 > SKIPPED_EPOCHS
 }
 
-/// Whether a learner must keep its txns after `shared`, which the leader of `epoch` lacks, because a recovery may have discarded them. Half
-/// of the usual gap is enough, because the learner may have been some epochs ahead of the surviving data.
+/// Whether a restore or a recovery may lie between a history that ended in `earlier` and one in `later`. Half of the gap that they create
+/// is enough, because the lost history may have been some epochs ahead of the data from which the gap was measured.
+pub(crate) fn suggests_loss(earlier: Epoch, later: Epoch) -> bool {
+    later.0 - earlier.0 > SKIPPED_EPOCHS / 2
+}
+
+/// Whether a learner must keep its txns after `shared`, which the leader of `epoch` lacks, because a recovery may have discarded them.
 pub(in crate::zab) fn may_be_discarded(shared: Zxid, current_epoch: Epoch, epoch: Epoch) -> bool {
     let since = if shared > Zxid::ZERO { shared.epoch().min(current_epoch) } else { current_epoch };
-    epoch.0 - since.0 > SKIPPED_EPOCHS / 2
+    suggests_loss(since, epoch)
 }
 
 /// Whether a voter that sends this signal before its vote may lack txns that it has acknowledged.

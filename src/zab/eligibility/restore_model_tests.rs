@@ -11,7 +11,7 @@ use self::Phase::{ForcedRun, Incident, Run};
 use super::data_loss::{applies, epoch_after_loss, has_gap_between, may_be_discarded};
 use super::{Candidacy, RestoreRecord, TreeDigest, VoteEligibility, Winner, judge};
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::storage::restored_epoch::{beyond_lost_history, next_step, of_clock};
+use crate::storage::restored_epoch::{after_gap, beyond_lost_history, of_clock};
 use crate::zab::{Membership, Recovered, Vote, fixture};
 
 const HISTORY: [Zxid; 3] = [Zxid(0x1_0000_0002), Zxid(0x1_0000_0003), Zxid(0x2_0000_0002)];
@@ -471,7 +471,7 @@ impl Model {
         };
         let last = log[log.len() - 1];
         let moved_away = if action == Action::Late { old.accepted } else { Epoch(0) };
-        let accepted = beyond_lost_history(last.epoch(), state.now_ms()).max(next_step(moved_away));
+        let accepted = beyond_lost_history(last.epoch(), state.now_ms()).max(after_gap(moved_away));
         let current = if self.makes(Mistake::RestoreRaisesCurrentEpoch) { accepted } else { last.epoch() };
         let restore = (action != Action::EarlyByOldRelease && !self.makes(Mistake::RestoredMemberVotes)).then_some((last, state.incidents));
         let empty = self.change_disk(state, old, Action::Wipe);
