@@ -19,6 +19,7 @@ use super::move_records::MoveRecords;
 use super::output::{NetworkOp, Output, StorageOp};
 use super::timing::Timing;
 use super::vote_delay::{DelayReason, VoteDelay};
+use super::wire::lineage::Lineage;
 use super::wire::message::Message;
 use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -113,6 +114,10 @@ pub(super) struct Core {
     pub(super) untruncatable: Option<Epoch>,
     /// The leader lacks txns that clients may have seen committed. The local files are therefore quarantined before SNAP replaces them.
     pub(super) has_seen_rollback: bool,
+    /// This server has itself seen some of those txns committed.
+    pub(super) has_lost_commits: bool,
+    /// The epoch of the last leader that has described its history, and that description.
+    pub(super) lineage: Option<(Epoch, Lineage)>,
     /// The newest txn known to be committed by a quorum: it is never truncated.
     pub(super) committed: Zxid,
     pub(super) round: i64,
@@ -169,6 +174,8 @@ impl Core {
             installing: None,
             untruncatable: None,
             has_seen_rollback: false,
+            has_lost_commits: false,
+            lineage: None,
             committed: Zxid::ZERO,
             round: 0,
             vote: Vote::NONE,

@@ -83,6 +83,11 @@ pub enum KeepReason {
 pub enum Discarded {
     /// A restore that has not taken effect.
     Restore(Zxid),
+    /// A restore that the leader's history starts from as well, so that nothing is lost.
+    SameRestore {
+        /// The wall clock time at which that history started.
+        started_ms: i64,
+    },
     /// Writes of clients in another history.
     Writes(Zxid),
 }
@@ -138,7 +143,10 @@ impl Zab {
             StorageOp::StoreCurrentEpoch(epoch) => DiskOp::StoreCurrentEpoch(self.adopted_epoch(epoch)),
             StorageOp::Truncate(to) => DiskOp::Truncate(to),
             StorageOp::InstallSnapshot(zxid) => DiskOp::InstallSnapshot(zxid),
-            StorageOp::KeepFiles(doubt) => self.kept_files(KeepReason::of_doubt(doubt)),
+            StorageOp::KeepFiles(doubt) => {
+                let reason = KeepReason::of_doubt(doubt);
+                DiskOp::KeepFiles { reason, discarded: self.discarded(reason) }
+            }
             StorageOp::StoreDiverged(has_diverged) => DiskOp::StoreDiverged { own: self.own_id(), has_diverged },
             StorageOp::StoreLoss(record) => {
                 // Every change of the restore record emits `StoreLoss`, so the last of these operations has the final record.
@@ -153,17 +161,6 @@ impl Zab {
     fn adopted_epoch(&self, epoch: Epoch) -> AdoptedEpoch {
         let is_waiting = self.doubt_cause().is_some();
         AdoptedEpoch { epoch, is_only_voter: self.is_only_voter(), recovers_from: self.recovers_from(), is_waiting }
-    }
-
-    #[cold]
-    fn kept_files(&self, reason: KeepReason) -> DiskOp {
-        let last = self.stake().own;
-        let discarded = if self.has_pending_restore() {
-            Some(Discarded::Restore(last))
-        } else {
-            (reason == KeepReason::OtherHistory && self.has_client_data()).then_some(Discarded::Writes(last))
-        };
-        DiskOp::KeepFiles { reason, discarded }
     }
 }
 

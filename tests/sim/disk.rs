@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{Configuration, HistorySlice, Input, KeepReason, ReadableCopy, Recovered, RestoreRecord, TreeDigest, follows};
+use paddock::zab::{
+    Configuration, Discarded, HistorySlice, Input, KeepReason, ReadableCopy, Recovered, RestoreRecord, TreeDigest, follows,
+};
 
 use crate::random::Random;
 
@@ -92,6 +94,8 @@ pub struct Disk {
     keeps_files: bool,
     /// The reason given with each request to keep the old files.
     pub kept: Vec<KeepReason>,
+    /// What the server has told its operator about those files.
+    pub reported: Vec<Discarded>,
     /// The epoch in which its server was the only voter.
     pub sole_in: Option<Epoch>,
     pub has_diverged: bool,
@@ -131,7 +135,8 @@ impl Disk {
         self.queue.push_back(write);
     }
 
-    pub fn keep_files(&mut self, reason: KeepReason) {
+    pub fn keep_files(&mut self, reason: KeepReason, discarded: Option<Discarded>) {
+        self.reported.extend(discarded);
         self.keeps_files = true;
         self.kept.push(reason);
     }

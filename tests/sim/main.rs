@@ -215,6 +215,17 @@ fn a_restored_quorum_waits_for_consent_beside_a_voter_with_later_txns() {
     check_seed_count(30, world::survivor::restores::run_seeded);
 }
 
+#[test]
+fn neither_a_late_restore_nor_its_epoch_gap_is_reported_as_a_loss() {
+    check_seed_count(30, world::survivor::restores::run_late_restores);
+}
+
+/// With this seed, a member's election connections are established twice, so that it misses the signals of its own restore.
+#[test]
+fn a_member_that_misses_the_signals_of_its_restore_reports_no_loss() {
+    world::survivor::restores::run(213_614_590_865_982, false);
+}
+
 /// With this seed, a restored member starts while the second leader since the restore is synchronizing its followers.
 #[test]
 fn a_late_member_recognizes_its_restore_during_a_leader_change() {

@@ -4,7 +4,7 @@
 //! rollback, a restored quorum that meets an intact voter waits for the operator.
 
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{Input, KeepReason};
+use paddock::zab::{Discarded, Input, KeepReason};
 
 use super::{Event, World};
 use crate::disk::{Disk, State};
@@ -43,6 +43,38 @@ pub fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
     let seeded: Vec<usize> = all.iter().copied().filter(|&node| node != survivor).collect();
     if world.is_quorum(&seeded) {
         world.play_seeding(survivor, &seeded, &backups);
+    }
+    world.finish_restores(&all)
+}
+
+/// All servers return to a backup, but one is restored only after the others have started. Its high epoch leaves a gap for another server,
+/// which is down at that time. Neither of the two loses a write.
+pub fn run_late_restores(seed: u64, trace: bool) -> (u64, usize, usize) {
+    let mut world = World::with_survivors(seed, trace);
+    world.network.keeps_order = true;
+    let all: Vec<usize> = (0..world.nodes.len()).collect();
+    world.await_service(&all);
+    world.await_writes();
+    let backup = world.checkers.committed().clone();
+    world.await_writes();
+    let [down, late, early @ ..] = &all[..] else { return world.finish_restores(&all) };
+    if world.is_quorum(early) {
+        world.change_disks(&vec![Action::Restore(0); all.len()], std::slice::from_ref(&backup), false);
+        world.checkers.restore(&backup);
+        let first = [early, &[*down]].concat();
+        first.iter().for_each(|&node| world.restart(node));
+        world.await_service(&first);
+        world.await_writes();
+        world.crash(*down, true);
+        world.nodes[*late].disk = Disk::restored(&backup, &world.nodes[*down].disk, 0, world.now);
+        world.nodes[*late].disk.accepted_epoch = world.served_epoch().map(|epoch| Epoch(epoch.0 + 200));
+        world.restart(*late);
+        world.await_service(&all[1..]);
+        (0..5).for_each(|_| world.await_writes());
+        world.restart(*down);
+        world.await_service(&all);
+        assert!(matches!(world.nodes[*late].disk.reported[..], [Discarded::SameRestore { .. }, ..]), "the late member only logs its copy");
+        assert!(!all.iter().any(|&node| world.reports_loss(node)), "no server reports a loss");
     }
     world.finish_restores(&all)
 }
@@ -135,6 +167,10 @@ impl World {
         assert!(!serves, "a restored quorum waits for consent: {}", self.describe());
     }
 
+    fn reports_loss(&self, node: usize) -> bool {
+        self.nodes[node].disk.reported.iter().any(|discarded| matches!(discarded, Discarded::Restore(_) | Discarded::Writes(_)))
+    }
+
     fn choose_actions(&mut self, backups: usize) -> Vec<Action> {
         let choices: Vec<Action> = (0..backups).map(Action::Restore).chain([Action::Keep, Action::Keep, Action::Wipe]).collect();
         loop {
@@ -187,10 +223,10 @@ impl World {
         let replaced = all.iter().filter(|&&node| matches!(actions[node], Action::Restore(_)) && actions[node] != winner);
         for &node in rolled_back.chain(replaced) {
             assert!(self.nodes[node].disk.kept.contains(&KeepReason::OtherHistory), "server index {node} keeps its files");
+            assert!(self.reports_loss(node), "server index {node} reports its replaced data");
         }
         if self.network.keeps_order && winner != Action::Keep && self.is_quorum(&winners) {
-            let has_started = |&node: &usize| self.nodes[node].disk.restore.is_some_and(|record| record.started_ms.is_some());
-            assert!(winners.iter().all(has_started), "a restore that takes effect is not reported as replaced");
+            assert!(!winners.iter().any(|&node| self.reports_loss(node)), "a restore that takes effect is not reported as replaced");
         }
     }
 
@@ -203,7 +239,10 @@ impl World {
         self.run_until(self.now + 300);
         for (node, &action) in self.nodes.iter_mut().zip(actions) {
             match action {
-                Action::Keep => node.disk.kept.clear(),
+                Action::Keep => {
+                    node.disk.kept.clear();
+                    node.disk.reported.clear();
+                }
                 Action::Wipe => node.disk.wipe(),
                 Action::Restore(backup) => {
                     node.disk = Disk::restored(&backups[backup], &node.disk, self.random.between(0, 1), self.now);

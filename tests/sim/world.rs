@@ -506,7 +506,7 @@ impl World {
                 let is_refused = self.losses.as_mut().is_some_and(|random| random.chance(10));
                 if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) }
             }
-            DiskOp::KeepFiles { reason, .. } => return self.nodes[node].disk.keep_files(reason),
+            DiskOp::KeepFiles { reason, discarded } => return self.nodes[node].disk.keep_files(reason, discarded),
             DiskOp::StoreLoss(record) => Write::Loss(record),
             DiskOp::StoreRestore(record) => Write::Restore(*record),
             DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),

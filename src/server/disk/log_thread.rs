@@ -190,12 +190,15 @@ impl LogThread {
             KeepReason::Superseded => Keeping::Superseded,
             KeepReason::Damaged | KeepReason::Differs | KeepReason::OtherHistory => Keeping::OnlyCopy,
         });
-        let notice = discarded.map(|discarded| match discarded {
-            Discarded::Restore(last) => Notice::RestoreReplaced(last),
-            Discarded::Writes(last) => Notice::DataReplaced(last),
-        });
-        if let Some(notice) = notice {
-            notice.store(self.snapshots.directories.snap_dir());
+        let snap_dir = self.snapshots.directories.snap_dir();
+        match discarded {
+            Some(Discarded::Restore(last)) => Notice::RestoreReplaced(last).store(snap_dir),
+            Some(Discarded::Writes(last)) => Notice::DataReplaced(last).store(snap_dir),
+            Some(Discarded::SameRestore { started_ms }) => tracing::info!(
+                "the ensemble has run on this member's restore since {}, so this member copies the leader's data, including later writes",
+                crate::times::utc(started_ms)
+            ),
+            None => {}
         }
     }
 

@@ -88,6 +88,7 @@ impl Learner {
         let protected = if may_be_discarded(shared, core.current_epoch, self.epoch) { last } else { core.committed };
         let is_rollback = last.epoch() < self.epoch && shared < protected;
         core.has_seen_rollback |= is_rollback;
+        core.has_lost_commits |= is_rollback && shared < core.committed;
         is_rollback
     }
 

@@ -8,6 +8,7 @@ mod best_copy;
 mod comparison;
 pub(crate) mod data_loss;
 mod digest_vote;
+mod discarded;
 #[cfg(test)]
 mod model_tests;
 mod restore;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Zab, ZabRole};
 use crate::ids::{ServerId, Zxid};
 use crate::zab::core::{Core, Recovered, Settings};
+use crate::zab::disk_op::{Discarded, KeepReason};
 use crate::zab::eligibility::{RestoreRecord, StartFindings};
 use crate::zab::leader::Leader;
 use crate::zab::output::{Output, Reason, RoleChange};
@@ -123,9 +124,10 @@ impl Zab {
         self.core.eligibility.is_pending()
     }
 
-    /// Whether clients may have changed this server's tree.
-    pub(in crate::zab) fn has_client_data(&self) -> bool {
-        self.core.eligibility.has_data() != Some(false)
+    /// What the operator must be told about this server's data, whose files are kept for `reason`.
+    #[cold]
+    pub(in crate::zab) fn discarded(&self, reason: KeepReason) -> Option<Discarded> {
+        self.core.discarded(reason, self.stake().own)
     }
 
     /// The voters that were found to have a conflicting history since this server last synchronized.

@@ -143,6 +143,7 @@ impl Leader {
         self.enter(LeaderPhase::Adopting);
         core.stamp_configuration(self.epoch);
         core.move_records.lead(core.current_epoch, self.epoch);
+        core.extend_lineage(self.epoch);
         core.store_current_epoch(self.epoch, core.history.last(), outputs);
         let promised: Vec<LinkId> =
             self.learners.values().filter(|handler| handler.stage == Stage::Promised).map(|handler| handler.link).collect();

@@ -198,6 +198,7 @@ impl Learner {
         assert_eq!(core.current_epoch, self.epoch, "the epoch is durable before NEWLEADER is acked");
         core.eligibility.restore();
         core.has_seen_rollback = false;
+        core.has_lost_commits = false;
         if let Some(objection) = self.objection {
             self.phase = LearnerPhase::Objecting;
             return self.send(Message::Objects(objection).packet(self.epoch), outputs);

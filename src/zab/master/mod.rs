@@ -89,6 +89,8 @@ pub(super) trait LearnerMaster {
                 let is_voter = handler.sid.is_some_and(|sid| core.membership.counts(sid));
                 if is_voter && record.counter() == 0 && record > core.history.last() {
                     core.store_loss(record, outputs);
+                    // The leader may already have described its history as lossless.
+                    core.lineage.iter_mut().for_each(|(epoch, lineage)| lineage.lossless_since = *epoch);
                 } else if is_voter {
                     handler.is_rolled_back = true;
                 }
@@ -127,9 +129,17 @@ pub(super) trait LearnerMaster {
         }
     }
 
+    fn tell_lineage(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
+        let lineage = core.lineage_of(self.epoch());
+        if let Some((handler, lineage)) = self.learners().get(&link).filter(|handler| handler.is_paddock).zip(lineage) {
+            handler.send(lineage.packet(), outputs);
+        }
+    }
+
     /// Chooses DIFF, TRUNC or SNAP for a learner, and starts the synchronization.
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
         self.tell_loss(link, core, outputs);
+        self.tell_lineage(link, core, outputs);
         let is_held_back = self.holds_back(link, core);
         let is_established = self.is_established();
         let Some(handler) = self.learners().get_mut(&link) else { return };

@@ -14,9 +14,9 @@ use crate::zab::leader::transfer::TransferRefusal;
 
 /// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
 /// field, so that ZooKeeper and older releases skip the frame as having an unknown state.
-const MARK: i32 = i32::from_be_bytes(*b"PDK1");
+pub(super) const MARK: i32 = i32::from_be_bytes(*b"PDK1");
 /// The size of an encoded message. It equals that of a vote without a configuration, which every release reads without an error.
-const SIGNAL_BYTES: usize = 40;
+pub(super) const SIGNAL_BYTES: usize = 40;
 /// The size of a test packet that exceeds the MTU of a network, even with jumbo frames.
 const LARGE_BYTES: usize = 10_000;
 

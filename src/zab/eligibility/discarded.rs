@@ -1,0 +1,40 @@
+//! Decides what a learner tells its operator when a leader's snapshot replaces its files (docs/internals/recovery.md).
+//!
+//! An epoch gap or a replaced restore only suggests a loss. Each leader therefore passes its `Lineage` on to its learners. A server that
+//! knows none claims only what its own history proves, so missing knowledge causes a false report instead of hiding a loss.
+
+use super::super::core::Core;
+use super::super::disk_op::{Discarded, KeepReason};
+use super::super::wire::lineage::Lineage;
+use crate::ids::{Epoch, Zxid};
+
+impl Core {
+    /// The lineage of the leader of `epoch`, if this server is that leader or has received it.
+    pub(in crate::zab) fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
+        self.lineage.filter(|(of, _)| *of == epoch).map(|(_, lineage)| lineage)
+    }
+
+    /// Extends the lineage to `epoch`, which this server is about to lead. Must precede the change of `currentEpoch`.
+    pub(in crate::zab) fn extend_lineage(&mut self, epoch: Epoch) {
+        let restore = self.eligibility.restore_record().and_then(|record| Some((record.data, record.started_ms?)));
+        let lineage = match self.pending_loss() {
+            Some(_) => Lineage { lossless_since: epoch, restore: restore.filter(|(data, _)| data.zxid == self.history.last()) },
+            None => self.lineage_of(self.current_epoch).unwrap_or(Lineage { lossless_since: self.current_epoch, restore }),
+        };
+        self.lineage = Some((epoch, lineage));
+    }
+
+    /// What the operator must be told about the data up to `last`, whose files are kept for `reason`.
+    pub(in crate::zab) fn discarded(&self, reason: KeepReason, last: Zxid) -> Option<Discarded> {
+        let lineage = self.lineage_of(self.accepted_epoch);
+        if self.eligibility.is_pending() {
+            let own = self.eligibility.restore_record().map(|record| record.data);
+            let same = lineage.and_then(|lineage| lineage.restore).filter(|(data, _)| Some(*data) == own);
+            return Some(same.map_or(Discarded::Restore(last), |(_, started_ms)| Discarded::SameRestore { started_ms }));
+        }
+        let is_proven = self.has_lost_commits || self.eligibility.has_abandoned;
+        let is_disproved = !is_proven && lineage.is_some_and(|lineage| lineage.lossless_since <= self.current_epoch);
+        let has_writes = reason == KeepReason::OtherHistory && self.eligibility.has_data() != Some(false);
+        (has_writes && !is_disproved).then_some(Discarded::Writes(last))
+    }
+}
