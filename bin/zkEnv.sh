@@ -8,6 +8,7 @@
 # What `paddock switch` writes sets PADDOCK_ZOOBINDIR to the folder of ZooKeeper's scripts, beside which configuration and logs are sought.
 #
 # For the program it exports PADDOCK_ENV_READ if it has read a file, and PADDOCK_ENV_FAULT with the first line that has failed.
+# PADDOCK_ENV_SCRIPT names the running script, whose owner root trusts.
 
 # Whether the folder has Debian's file `environment`, and not another one of that name, such as /etc/environment.
 paddock_is_debians() {
@@ -186,6 +187,32 @@ paddock_read_as_owner() {
   paddock_set_zoocfg
 }
 
+# Prints a space and a quoted word for each argument.
+paddock_quote() {
+  for paddock_value; do
+    printf " '"
+    while [ "${paddock_value#*\'}" != "$paddock_value" ]; do
+      printf "%s'\\\\''" "${paddock_value%%\'*}"
+      paddock_value=${paddock_value#*\'}
+    done
+    printf "%s'" "$paddock_value"
+  done
+}
+
+# A script calls this with its arguments before it uses ZOOCFG. It fails if another user's files have selected a file that root refused.
+paddock_check_zoocfg() {
+  if [ -z "$paddock_wanted" ] || [ "$paddock_wanted" = "$ZOOCFG" ] || [ "$paddock_wanted" -ef "$ZOOCFG" ]; then
+    return 0
+  fi
+  printf '%s\n' "Error: the environment files of user ${PADDOCK_ENV_USER%:*} select $paddock_wanted, but root lets them select only a \
+.cfg or .properties file in $ZOOCFGDIR. If that is the server's configuration, run this as root:" \
+    "  env$(paddock_quote "ZOOCFGDIR=$ZOOCFGDIR" "ZOOCFG=$paddock_wanted" "$0" "$@")" >&2
+  exit 1
+}
+
+if [ "$0" != "${PADDOCK:-}" ] && paddock_value=$(readlink -f "$0" 2>/dev/null) && [ "${paddock_value%/*}" = "$ZOOBINDIR" ]; then
+  export PADDOCK_ENV_SCRIPT="$paddock_value"
+fi
 if [ -z "${PADDOCK:-}" ]; then
   for PADDOCK in "$ZOOBINDIR/paddock" "$ZOOBINDIR/../target/release/paddock" "$(command -v paddock)"; do
     [ ! -x "$PADDOCK" ] || [ -d "$PADDOCK" ] || break
@@ -231,6 +258,7 @@ shift "$paddock_shift"
 unset PADDOCK_ENV_READ PADDOCK_ENV_FAULT
 paddock_folder=$ZOOCFGDIR
 paddock_config=${ZOOCFG:-}
+paddock_wanted=
 paddock_debian=
 ! paddock_is_debians "$ZOOCFGDIR" || paddock_debian=true
 for paddock_file in environment default zookeeper-env.sh java.env; do

@@ -16,6 +16,11 @@ TEXT
   exit 1
 }
 
+case " $*" in
+  *' --configfile'* | *' -h'* | *' --help'*) ;;
+  *) paddock_check_zoocfg "$@" ;;
+esac
+
 force=
 myid=
 while [ $# -gt 0 ]; do

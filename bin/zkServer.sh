@@ -6,6 +6,7 @@ action=${1:-}
 [ "$action" != --config ] || action=${3:-}
 case $action in
   start | start-foreground | restart) export PADDOCK_TRUST_CONFIG=true ;;
+  stop) export PADDOCK_ENV_STOPS=true ;;
 esac
 
 # Links to this script are followed.
@@ -14,7 +15,7 @@ ZOOBINDIR=$(dirname "$(readlink -f "$0")")
 . "$ZOOBINDIR/zkEnv.sh"
 
 case ${2:-} in
-  '') ;;
+  '') [ "$action" = version ] || paddock_check_zoocfg "$@" ;;
   */*) ZOOCFG=$2 ;;
   *) ZOOCFG=$ZOOCFGDIR/$2 ;;
 esac
@@ -100,7 +101,8 @@ start() {
   paddock_set_marks
   # It appends, so that logrotate can truncate the file.
   # shellcheck disable=SC2086,SC2154 # These are several words, from zkEnv.sh.
-  ${no_hangup:+"$no_hangup"} ${own_session:+"$own_session"} "$PADDOCK" server "$ZOOCFG" $paddock_marks >>"$out" 2>&1 </dev/null &
+  PADDOCK_ENV_BACKGROUND=true \
+    ${no_hangup:+"$no_hangup"} ${own_session:+"$own_session"} "$PADDOCK" server "$ZOOCFG" $paddock_marks >>"$out" 2>&1 </dev/null &
   pid=$!
   printf %s "$pid" >"$ZOOPIDFILE"
   # Until it serves, but not longer than a second: a member of an ensemble may wait for the others, and much data takes a while to load.
@@ -123,8 +125,10 @@ start() {
 # Whether root would act on a file or process of user $1 at the direction of another user, who can choose the PID file or its content.
 is_misdirected() {
   [ "$(stat -Lc %u /proc/self 2>/dev/null)" = 0 ] && [ "${PADDOCK_TRUST_CONFIG:-}" != true ] || return 1
+  # The program decides whom root trusts: src/manage/identity. A program up to 0.7.0 rejects the option.
+  trusted=" 0 $1 $("$PADDOCK" --trusted-users 2>/dev/null) "
   for director in ${PADDOCK_ENV_USER:+"${PADDOCK_ENV_USER%:*}"} $directors; do
-    [ "$director" = 0 ] || [ "$director" = "$1" ] || return 0
+    case $trusted in *" $director "* | *' all '*) ;; *) return 0 ;; esac
   done
   return 1
 }
@@ -148,10 +152,37 @@ remove_pid_file() (
   rm -f "$file"
 )
 
+# Whether `start` has launched process $1. Older scripts and ZooKeeper's leave no variable, but use the same output file.
+is_in_background() {
+  case $(readlink "/proc/$1/fd/1" 2>/dev/null) in */zookeeper-*-server-*.out*) return 0 ;; esac
+  tr '\0' '\n' 2>/dev/null <"/proc/$1/environ" | grep -qx PADDOCK_ENV_BACKGROUND=true
+}
+
+# For a PID file that names no server. Units call `stop` beside `start-foreground` from ExecStop=, so only `start` makes this an error.
+check_other_servers() {
+  # shellcheck disable=SC2013 # These paths have no spaces.
+  for process in $(grep -lsF -e "${ZOOCFG##*/}" /proc/[0-9]*/cmdline); do
+    process=${process%/*}
+    other=${process##*/}
+    { is_server "$other" && runs_configuration "$other"; } 2>/dev/null || continue
+    # A container may have another file at the same path.
+    [ ! -e "$process/root/." ] || [ "$process/root$(readlink -f "$ZOOCFG")" -ef "$ZOOCFG" ] || continue
+    if is_in_background "$other"; then
+      echo "FAILED TO STOP"
+      echo "Process $other still runs with $ZOOCFG, but $ZOOPIDFILE does not name it. To stop it, run: kill $other" >&2
+      exit 1
+    fi
+    warning="Warning: process $other still runs with $ZOOCFG. It has no PID file, so stop it through the service or program that started it."
+  done
+}
+
 stop() {
+  warning=
   printf 'Stopping zookeeper ... '
   if [ ! -f "$ZOOPIDFILE" ]; then
+    check_other_servers
     echo "no zookeeper to stop (could not find file $ZOOPIDFILE)"
+    [ -z "$warning" ] || echo "$warning" >&2
     return
   fi
   pid=$(cat "$ZOOPIDFILE")
@@ -169,9 +200,12 @@ stop() {
     while is_server "$pid"; do
       pause
     done
+  else
+    check_other_servers
   fi
   remove_pid_file "$stopped"
   echo STOPPED
+  [ -z "$warning" ] || echo "$warning" >&2
 }
 
 out=$ZOO_LOG_DIR/zookeeper-${USER:-}-server-$(uname -n).out

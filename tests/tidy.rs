@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// The modules of the library, and the crates that it exports as modules, from top to bottom: imports point down this list only.
 const MODULES: [&str; 23] = [
-    "main", "offline", "manage", "migrate", "backup", "locate", "shell", "bench", "client", "server", "history", "net", "admin",
+    "main", "manage", "offline", "migrate", "backup", "locate", "shell", "bench", "client", "server", "history", "net", "admin",
     "database", "storage", "replica", "zab", "request", "session", "tree", "findings", "proto", "config",
 ];
 

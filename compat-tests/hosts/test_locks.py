@@ -1,6 +1,7 @@
 """`paddock lock`, `elect` and `watch`, beside kazoo and Curator."""
 import os
 import signal
+import socket
 import subprocess
 
 import pytest
@@ -295,3 +296,9 @@ def test_watch_runs_one_program_at_a_time(scene):
     scene.wait_text(watch.out, '"children":["child"]')
     assert "failed" in read(watch.log) and not (scene.folder / "overlaps").exists()
     scene.wait_text(scene.start(PADDOCK, "watch", "/rate", "--timeout", "100ms", "--", "sleep", "300").log, "was killed")
+
+
+def test_a_single_attempt_names_a_hung_server(scene):
+    with socket.create_server((servers.HOST, 0)) as hung:
+        address = f"{servers.HOST}:{hung.getsockname()[1]}"
+        scene.run(PADDOCK, "lock", "/a", "--server", address, "--wait=0", "--", "true", code=75, says=f"{address} accepts connections")

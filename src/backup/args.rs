@@ -317,6 +317,11 @@ impl Arguments {
 }
 
 impl RestoreArguments {
+    /// Whether the command writes into running servers, instead of into data directories.
+    pub(crate) fn is_of_subtree(&self) -> bool {
+        self.subtree.path.is_some()
+    }
+
     /// Returns the restore point that `--to-zxid`, `--before-zxid` or `--to-time` selects.
     pub(super) fn moment(&self) -> Result<Moment> {
         let wrong = |option: &str, text: &str, why: &str| BackupError::Arguments(format!("{option} {text}: {why}"));

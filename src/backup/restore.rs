@@ -28,7 +28,7 @@ use super::state::{self, LoadedState, SnapshotSections, StateSummary};
 use super::{BackupError, BackupReport, Result, now_ms};
 use crate::console;
 use crate::console::guarded;
-use crate::console::identity::{User, as_caller, assumed_user};
+use crate::console::identity::{User, as_caller, as_user, assumed_user, creator_of};
 use crate::console::named_files::as_author;
 use crate::history::records::quoted;
 use crate::history::{Moment, writers};
@@ -293,15 +293,14 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, u
     let final_dir = target.options().snap_dir;
     let temporary = target.data_dir.join(RESTORE_DIR);
     let prepared = options(&temporary);
-    guarded::create_dir_all(&target.data_dir).map_err(|error| BackupError::io("create", &target.data_dir, &error))?;
-    // A configuration from a pipe could not be read when the command chose its identity.
-    let is_piped = as_caller(|| target.config_file.as_ref().is_some_and(|file| !file.is_file())) && assumed_user().is_none();
-    let owner = guarded::metadata(&target.data_dir).ok().filter(|_| is_piped).and_then(|dir| User::owning(&dir));
-    let _assumed = owner.map(User::assume).transpose().map_err(BackupError::new)?;
+    let as_creator = |dir: &Path| creator_of(dir).map(User::assume).transpose().map_err(BackupError::new);
+    as_user(creator_of(&target.data_dir), || guarded::create_dir_all(&target.data_dir))
+        .map_err(|error| BackupError::io("create", &target.data_dir, &error))?;
     // A server may have started while the source was read.
     let _locks = as_caller(|| running_server::exclude(target))?;
-    check_empty(target)?;
-    create_log_dir(target)?;
+    as_caller(|| check_empty(target))?;
+    as_creator(&target.data_log_dir).and_then(|_creator| create_log_dir(target))?;
+    let _creator = as_creator(&target.data_dir)?;
     remove(&temporary)?;
     let umask = if is_owned_through_group(&target.data_dir) { umask & !0o070 } else { umask };
     let created = [&temporary, &prepared.snap_dir].into_iter().try_for_each(|dir| guarded::create_dir(dir, 0o777 & !umask));

@@ -7,14 +7,18 @@ use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Once};
+use std::time::Duration;
 
 use super::args::DataPaths;
 use super::{BackupError, Result};
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::{File, FileSystem, LOCK_NAME, RealFileSystem};
+use crate::{console, time_limit};
 
 /// The unit of times in `/proc/PID/stat`.
 const TICKS_PER_SECOND: f64 = 100.0;
+const PROCESS_WAIT: Duration = Duration::from_secs(3);
 
 /// Fails if a server is running. Otherwise returns the locks of the target directories that exist.
 pub(super) fn exclude(target: &DataPaths) -> Result<Vec<Box<dyn File>>> {
@@ -23,8 +27,7 @@ pub(super) fn exclude(target: &DataPaths) -> Result<Vec<Box<dyn File>>> {
     };
     let mut dirs: Vec<PathBuf> = [&target.data_dir, &target.data_log_dir].iter().filter_map(|dir| dir.canonicalize().ok()).collect();
     dirs.dedup_by_key(|dir| inode(dir));
-    let is_server = |process: &PathBuf| dirs.iter().any(|dir| writes_in(process, dir)) || runs_configuration(process, target) == Some(true);
-    if let Some(process) = entries(Path::new("/proc")).filter(|path| name(path).parse::<u32>().is_ok()).find(is_server) {
+    if let Some(process) = find_server(&dirs, target) {
         return Err(in_use(&target.data_dir, &format!("a running server (process {})", name(&process))));
     }
     let mut locks = Vec::new();
@@ -39,6 +42,22 @@ pub(super) fn exclude(target: &DataPaths) -> Result<Vec<Box<dyn File>>> {
         }
     }
     Ok(locks)
+}
+
+/// Examining a process touches that process's disks, which may hang. The caller has just found the target's own disk responsive.
+fn find_server(dirs: &[PathBuf], target: &DataPaths) -> Option<PathBuf> {
+    static WARNING: Once = Once::new();
+    let shared = Arc::new((dirs.to_vec(), target.clone()));
+    entries(Path::new("/proc")).filter(|path| name(path).parse::<u32>().is_ok()).find(|process| {
+        let shared = Arc::clone(&shared);
+        let path = process.clone();
+        let is_server = move || shared.0.iter().any(|dir| writes_in(&path, dir)) || runs_configuration(&path, &shared.1) == Some(true);
+        time_limit::run(PROCESS_WAIT, is_server).unwrap_or_else(|| {
+            let text = "could not be examined, probably because its disk does not respond. It is assumed to use another directory";
+            WARNING.call_once(|| console::message(format_args!("paddock: warning: process {} {text}", name(process))));
+            false
+        })
+    })
 }
 
 /// The `version-2` directories in `dir`, including those that were moved aside.

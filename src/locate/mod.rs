@@ -261,7 +261,7 @@ pub(crate) fn first_reachable<'a>(urls: &'a str, session: &SessionArguments) -> 
 }
 
 fn examine(file: &Path) -> Result<Examined, LocateError> {
-    config::examine(file, &config::environment()).map_err(|error| LocateError::Config(error.to_string()))
+    config::examine_without_hanging(file, &config::environment()).map_err(|error| LocateError::Config(error.to_string()))
 }
 
 fn variable(name: &str) -> Option<String> {

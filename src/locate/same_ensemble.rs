@@ -49,7 +49,10 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
     // Without TLS, skip the secure port: the server would log the plaintext request as a misconfigured client.
     let askable: Vec<_> = hosts.iter().filter(|host| tls.is_on() || Some(host.port) != identity.secure_client_port).cloned().collect();
     let id = value_of(&askable, tls, "whoi", INSTANCE_PREFIX);
-    let data_dir_id = file.and_then(|file| directory_id(&file.settings.storage.data_dir));
+    let data_dir_id = file.and_then(|file| {
+        let data_dir = file.settings.storage.data_dir.clone();
+        time_limit::run(MEMBER_LIMIT, move || directory_id(&data_dir))?
+    });
     let has_same_data = data_dir_id.zip(identity.data_dir_id).map(|(named, found)| named == found);
     let has_id = |members: &[MemberIdentity]| id.is_some() && members.iter().any(|member| member.instance_id == id);
     // The file's client port may have been edited since the server started.

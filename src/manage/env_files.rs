@@ -85,7 +85,7 @@ impl EnvFiles {
             let mut command = Command::new(shell);
             command.args(options).arg(SCRIPT).arg(&program).args(std::env::args_os().skip(1));
             command.env("PADDOCK", &program).env("ZOOBINDIR", program.parent().unwrap_or(&program));
-            command.envs((!console::identity::is_protected()).then_some((super::foreign_env::TRUST_VARIABLE, "true")));
+            command.envs((!console::identity::is_protected()).then_some((console::trust::VARIABLE, "true")));
             let error = command.env("ZOOCFGDIR", &self.folder).env("ZOOCFG", &self.config).exec();
             if error.kind() != ErrorKind::NotFound {
                 return error;

@@ -10,6 +10,7 @@ use clap::Args;
 use super::examine;
 use crate::console;
 use crate::console::guarded;
+use crate::console::identity::{as_user, creator_of};
 use crate::database::generation_number;
 use crate::storage::directory::{MARKER_NAME, VERSION_DIR, is_in_use};
 use crate::storage::{FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem};
@@ -85,11 +86,15 @@ fn make(data_dir: &Path, log_dir: &Path, arguments: &Initialize) -> Result<(), S
     }
     for dir in [data_dir, log_dir] {
         let failed = |error: io::Error| format!("cannot initialize {}: {error}", dir.display());
-        remove(&dir.join("myid")).and_then(|()| remove(&dir.join(VERSION_DIR))).map_err(failed)?;
-        guarded::create_dir_all(dir.join(VERSION_DIR)).map_err(failed)?;
+        let creator = creator_of(dir);
+        if creator.is_none() {
+            remove(&dir.join("myid")).and_then(|()| remove(&dir.join(VERSION_DIR))).map_err(failed)?;
+        }
+        as_user(creator, || guarded::create_dir_all(dir.join(VERSION_DIR))).map_err(failed)?;
     }
-    let write =
-        |name: &str, text: String| guarded::write(data_dir.join(name), text).map_err(|error| format!("cannot write {name}: {error}"));
+    let write = |name: &str, text: String| {
+        as_user(creator_of(data_dir), || guarded::write(data_dir.join(name), text)).map_err(|error| format!("cannot write {name}: {error}"))
+    };
     if let Some(id) = arguments.myid {
         write("myid", format!("{id}\n"))?;
     }

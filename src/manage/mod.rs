@@ -3,16 +3,18 @@
 
 mod address_limit;
 mod admin_request;
+mod command;
 mod disk_program;
 mod ensemble_status;
 mod env_files;
 mod foreign_env;
+mod foreign_settings;
 mod host_checks;
+mod identity;
 mod initialize;
 mod local_findings;
 mod purge;
 mod scrub;
-mod service_user;
 mod sessions;
 mod settings;
 mod status;
@@ -26,13 +28,14 @@ use crate::config::{self, Examined};
 use crate::console;
 
 pub use address_limit::fit_into_address_limit;
+pub use command::Command;
 pub use disk_program::DiskProgram;
 pub use env_files::EnvFiles;
 pub use foreign_env::print_foreign_env;
+pub use identity::{ServiceUser, print_trusted_users};
 pub use initialize::{Initialize, initialize};
 pub use purge::{Purge, purge};
 pub use scrub::{Scrub, scrub};
-pub use service_user::ServiceUser;
 pub use sessions::{ExpireSession, Sessions};
 pub use settings::{ShowSettings, show_settings};
 pub use status::{Status, status};

@@ -35,7 +35,7 @@ and keeps one day of history (paddock.historyAge).";
 pub struct Purge {
     /// dataDir; or dataLogDir and dataDir, if they differ; or a zoo.cfg, as with --config.
     #[arg(value_name = "DIRECTORY", num_args = 0..=2, required_unless_present = "config")]
-    directories: Vec<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
     /// The server's zoo.cfg, for its directories; DIRECTORY takes precedence.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,

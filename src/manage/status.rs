@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::top::printable;
-use super::{admin_request, examine, local_findings};
+use super::{admin_request, local_findings};
 use crate::admin::top::printable_json;
 use crate::client::cause::ConnectionCause;
 use crate::client::connect_args::{ConnectArguments, SERVER_VARIABLE};
@@ -18,7 +18,7 @@ use crate::client::target::{self, Usage};
 use crate::client::tls_args::TlsArguments;
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::config::Examined;
+use crate::config::{self, Examined};
 use crate::console;
 use crate::findings::Code;
 use crate::locate::{GIVEN_TWICE, LocalPorts, LocateError, ZooCfg, check_default_client_port, client_port, local_socket};
@@ -133,7 +133,10 @@ pub fn status(arguments: &Status) -> ExitCode {
     if arguments.ensemble.is_on {
         return arguments.ensemble.run(arguments.config.path(), arguments.server.clone(), &arguments.tls, arguments.json);
     }
-    let Ok(examined) = arguments.config.path().map(|file| examine(file).ok_or(())).transpose() else { return ExitCode::FAILURE };
+    let examined = match arguments.config.path().map(|file| config::examine_without_hanging(file, &config::environment())).transpose() {
+        Ok(examined) => examined,
+        Err(error) => return console::fail(error, ExitCode::FAILURE),
+    };
     let ports = match arguments.ports(examined.as_ref()) {
         Ok(ports) if ports.is_empty() => return without_port(arguments, examined.as_ref()),
         Ok(ports) => ports,

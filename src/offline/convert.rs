@@ -14,7 +14,6 @@ use super::printer::{Printer, json_line, one_line};
 use super::snapshot_print::{Acls, OPEN};
 use super::verify::zxid_in_name;
 use super::znode_text::kind;
-use crate::console::guarded;
 use crate::console::new_file::NewFile;
 use crate::notation::add_data;
 use crate::proto::path::is_within;
@@ -42,7 +41,6 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotConvert, printer: &mu
     if target.exists() {
         return Err(ToolError::Arguments(format!("{} exists: choose another directory with --output", target.display())));
     }
-    let _owner = guarded::assume_owner(file, output);
     let original = compression_of(fs, file)?;
     let denied = Mode::from_raw_mode(umask_for_copy(file));
     let inherited = umask(denied);

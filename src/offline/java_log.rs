@@ -50,6 +50,11 @@ struct ToolkitOptions {
     files: Vec<PathBuf>,
 }
 
+/// The log that these arguments name. A copy is written beside it.
+pub(crate) fn toolkit_file(arguments: &[OsString]) -> Option<PathBuf> {
+    ToolkitOptions::try_parse_from(arguments).ok()?.files.into_iter().next()
+}
+
 pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let options = match ToolkitOptions::try_parse_from(arguments) {
         Ok(options) => options,
@@ -68,7 +73,6 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Pri
         console::message(format_args!("File doesn't exist or not readable: {}", file.display()));
         return Ok(DAMAGED);
     }
-    let _owner = guarded::assume_owner(file, &file.with_file_name("."));
     let mut log = LogReader::open(fs, file)?;
     let Some(header) = log.header()? else {
         console::message(format_args!("Invalid magic number for {}", file.file_name().unwrap_or_default().display()));

@@ -25,9 +25,10 @@ mod znode_text;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
-use args::{LogAction, SnapshotAction};
+pub(crate) use args::{LogAction, SnapshotAction};
 pub use args::{LogArguments, RepairArguments, SnapshotArguments};
 use failure::{OK, ToolError};
+pub(crate) use java_log::toolkit_file;
 pub use migration::{MigrateArguments, run_migrate};
 use printer::{Printer, one_line};
 

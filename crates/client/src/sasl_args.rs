@@ -144,7 +144,8 @@ impl SaslArguments {
     fn password(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.sasl_password_file else { return Ok(self.sasl_password.clone()) };
         let mut bytes = Vec::new();
-        let read = paddock_console::named_files::open(path).and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_end(&mut bytes));
+        let file = paddock_console::named_files::open_to_send(path, &["-sasl-password-file", "PADDOCK_SASL_PASSWORD_FILE"]);
+        let read = file.and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_end(&mut bytes));
         read.map_err(|error| Error::new(format!("--sasl-password-file {}: {error}", path.display())))?;
         match String::from_utf8_lossy(&paddock_properties::encoding::decode(&bytes)).split(['\r', '\n']).next() {
             None | Some("") => {

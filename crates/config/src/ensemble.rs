@@ -6,6 +6,9 @@ use std::fmt::Write;
 use std::io::{self, Read};
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use paddock_console::{guarded, identity};
 use paddock_proto::ids::ServerId;
@@ -18,6 +21,7 @@ use super::text::{decode, trim};
 
 /// Only the first bytes of a `myid` are read.
 const MYID_BYTES_MAX: u64 = 4096;
+const MYID_WAIT: Duration = Duration::from_secs(5);
 /// How many characters of an invalid `myid` line an error message shows.
 const SHOWN_CHARACTERS_MAX: usize = 64;
 
@@ -35,6 +39,19 @@ pub(super) fn read_myid(data_dir: &Path) -> Result<ServerId, Reason> {
     let (number, rest) = line.split_at(line.find(|c: char| !c.is_ascii_digit() && c != '+').unwrap_or(line.len()));
     let id = number.parse().ok().filter(|_| trim(rest).is_empty() || is_comment(trim(rest)));
     id.map(ServerId).ok_or_else(|| Reason::MyIdNoNumber { path: path.clone(), found: line.chars().take(SHOWN_CHARACTERS_MAX).collect() })
+}
+
+/// Fails if a read of `myid` hangs.
+pub(super) fn await_myid(data_dir: &Path) -> Result<(), Reason> {
+    let (sender, done) = mpsc::channel();
+    let dir = data_dir.to_owned();
+    let _ = thread::Builder::new().spawn(move || sender.send(read_myid(&dir).is_ok()));
+    match done.recv_timeout(MYID_WAIT) {
+        Err(mpsc::RecvTimeoutError::Timeout) => {
+            Err(Reason::MyIdUnreadable { path: data_dir.join("myid"), error: "the disk does not respond".to_owned() })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn is_comment(text: &str) -> bool {

@@ -52,4 +52,4 @@ pub use store::ZnodeStoreSettings;
 pub use tenants::{TenantLimits, TenantMatch, TenantSettings};
 pub use text::as_typed;
 pub use tls::{ClientAuth, IdentitySource, SslSettings, StoreSettings, TlsSettings};
-pub use zoo_cfg::{Examined, Loaded, embedded, examine, from_arguments, load, may_be_secret, remark};
+pub use zoo_cfg::{Examined, Loaded, embedded, examine, examine_without_hanging, from_arguments, load, may_be_secret, remark};

@@ -121,11 +121,22 @@ pub fn load(file: &Path, environment: &[(String, String)]) -> Result<Loaded, Con
 /// # Errors
 /// When the file cannot be read at all.
 pub fn examine(file: &Path, environment: &[(String, String)]) -> Result<Examined, ConfigError> {
-    let mut builder = take_text(&read(file)?, file, environment)?;
+    take_text(&read(file)?, file, environment).map(examined)
+}
+
+/// Like [`examine`], for a command that only asks a server. If the data disk hangs, `myid` counts as unreadable.
+///
+/// # Errors
+/// As for [`examine`].
+pub fn examine_without_hanging(file: &Path, environment: &[(String, String)]) -> Result<Examined, ConfigError> {
+    Ok(examined(Builder { limits_disk_wait: true, ..take_text(&read(file)?, file, environment)? }))
+}
+
+fn examined(mut builder: Builder) -> Examined {
     builder.complete();
     let Builder { settings, members, seen, problems, notices, .. } = builder;
     let values = seen.into_texts();
-    Ok(Examined { members, settings: settings.base, values, problems, notices })
+    Examined { members, settings: settings.base, values, problems, notices }
 }
 
 /// Returns the error or notice for a setting whose effect differs from ZooKeeper's, or `None` if the effect is the same.
@@ -196,6 +207,7 @@ struct Builder {
     /// Whether the membership is in a separate `dynamicConfigFile`.
     has_dynamic_file: bool,
     multi_address: bool,
+    limits_disk_wait: bool,
     suggestion_count: usize,
     seen: Seen,
     problems: Vec<Problem>,
@@ -210,6 +222,7 @@ impl Builder {
             members: Members::default(),
             has_dynamic_file: false,
             multi_address: false,
+            limits_disk_wait: false,
             suggestion_count: 0,
             seen: Seen::default(),
             problems: Vec::new(),
@@ -586,12 +599,16 @@ impl Builder {
             (1, 1..) if self.settings.ensemble.standalone_enabled => self.refuse(whole, "", Reason::OnlyObservers),
             (1, 0) if self.settings.ensemble.standalone_enabled => {
                 self.note(Level::Warn, &whole, "", "one server in the list: running standalone");
-                if let Err(reason) = ensemble::take_only_line(&mut self.settings, &self.members) {
+                if let Err(reason) = self.await_disk().and_then(|()| ensemble::take_only_line(&mut self.settings, &self.members)) {
                     self.refuse(whole, "", reason);
                 }
             }
             (voters, _) => self.check_ensemble(voters),
         }
+    }
+
+    fn await_disk(&self) -> Result<(), Reason> {
+        if self.limits_disk_wait { ensemble::await_myid(&self.settings.storage.data_dir) } else { Ok(()) }
     }
 
     fn check_limits(&mut self) {
@@ -618,7 +635,7 @@ impl Builder {
             // `myid` cannot be read without a valid `dataDir`.
             return;
         }
-        match ensemble::take_place(&mut self.settings) {
+        match self.await_disk().and_then(|()| ensemble::take_place(&mut self.settings)) {
             Ok(own) => self.check_peer_type(own),
             Err(reason) => self.refuse(whole, "", reason),
         }

@@ -1,7 +1,8 @@
 //! File operations for root that another user cannot redirect. Unless [`identity::is_protected`], they equal those of `std::fs`.
 //!
-//! A symbolic link that another user could have placed is followed only to something that this user owns. A path is resolved one directory
-//! at a time, and the operation then uses the open directory, so replacing a part of the path after the check has no effect.
+//! A symbolic link that an untrusted user could have placed is followed only to something that this user owns, or to replace a file in
+//! that user's directory. A path is resolved one directory at a time, and the operation then uses the open directory, so replacing a part
+//! of the path after the check has no effect.
 //!
 //! Each function fails like its namesake, and with `PermissionDenied` for an unsafe link.
 
@@ -18,6 +19,7 @@ use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
 use crate::identity::{self, User};
+use crate::trust::{untrusted_owner, untrusted_writer};
 
 /// The kernel's limit on the links in one path.
 const LINKS_MAX: usize = 40;
@@ -54,6 +56,15 @@ pub fn link_user(error: &io::Error) -> Option<User> {
     Some(error.get_ref()?.downcast_ref::<UnsafeLink>()?.user.in_own_group())
 }
 
+/// What an operation does if the last part of its path is a link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastLink {
+    Keep,
+    Follow,
+    /// Replaces the link's target. The owner of the target's directory can do that too.
+    ReplaceTarget,
+}
+
 enum Step {
     Enter(OsString),
     /// The target of another user's link has been reached.
@@ -67,7 +78,7 @@ struct Walk {
     name: OsString,
     /// What `name` refers to, if it exists.
     entry: Option<File>,
-    /// The last user other than root who owns a directory on the way.
+    /// The last untrusted user who owns a directory on the way.
     steering: Option<User>,
     /// Whether another user can change what the path refers to.
     is_exposed: bool,
@@ -89,7 +100,7 @@ fn steps_of(path: &Path) -> impl Iterator<Item = Step> {
 }
 
 impl Walk {
-    fn along(path: &Path, follows_last: bool) -> io::Result<Self> {
+    fn along(path: &Path, last: LastLink) -> io::Result<Self> {
         let start = if path.is_absolute() { "/" } else { "." };
         let dir = File::from(openat(CWD, start, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?);
         let mut walk = Self { entry: Some(dir.try_clone()?), dir, name: ".".into(), steering: None, is_exposed: false, is_magic: false };
@@ -105,13 +116,17 @@ impl Walk {
             // A missing file belongs to whoever can create it.
             let owner = found.as_ref().map_or(walk.dir.metadata()?.uid(), Metadata::uid);
             unproven.retain(|link| link.user.uid != owner);
-            if let Some(link) = found.filter(|found| found.is_symlink() && (follows_last || !steps.is_empty())) {
+            if let Some(link) = found.filter(|found| found.is_symlink() && (last != LastLink::Keep || !steps.is_empty())) {
                 links += 1;
                 if links > LINKS_MAX {
                     return Err(Errno::LOOP.into());
                 }
                 walk.follow(&link, &mut steps)?;
             }
+        }
+        if last == LastLink::ReplaceTarget && walk.name != ".." {
+            let owner = walk.dir.metadata()?.uid();
+            unproven.retain(|link| link.user.uid != owner);
         }
         unproven.pop().map_or(Ok(walk), |link| Err(link.into()))
     }
@@ -127,8 +142,8 @@ impl Walk {
         let dir = self.dir.metadata()?;
         let is_roots = self.entry.as_ref().is_some_and(|entry| entry.metadata().is_ok_and(|found| found.uid() == 0));
         let is_sticky = dir.mode() & 0o1000 != 0;
-        self.steering = User::owning(&dir).or(self.steering);
-        self.is_exposed |= self.steering.is_some() || (dir.mode() & 0o022 != 0 && !(is_sticky && is_roots));
+        self.steering = untrusted_owner(&dir).or(self.steering);
+        self.is_exposed |= User::owning(&dir).is_some() || (dir.mode() & 0o022 != 0 && !(is_sticky && is_roots));
         Ok(())
     }
 
@@ -141,7 +156,7 @@ impl Walk {
         }
         let target = readlinkat(self.entry.as_ref().ok_or(Errno::NOENT)?, "", Vec::new())?;
         // The owner of a directory can also rename root's links in it.
-        let user = User::owning(&self.dir.metadata()?).or(User::owning(link));
+        let user = untrusted_owner(&self.dir.metadata()?).or(untrusted_owner(link));
         steps.extend(user.map(|user| Step::Check(UnsafeLink { user, name: self.name.clone() })));
         steps.extend(steps_of(Path::new(OsStr::from_bytes(target.as_bytes()))));
         self.entry = Some(self.dir.try_clone()?);
@@ -163,9 +178,9 @@ pub struct Pinned {
 }
 
 impl Pinned {
-    fn new(path: &Path, follows_last: bool) -> io::Result<Self> {
+    fn new(path: &Path, last: LastLink) -> io::Result<Self> {
         let has_privileges = identity::is_protected() && (geteuid().is_root() || getegid().is_root() || identity::is_searching());
-        let walk = has_privileges.then(|| Walk::along(path, follows_last)).transpose()?;
+        let walk = has_privileges.then(|| Walk::along(path, last)).transpose()?;
         let Some(walk) = walk.filter(|walk| walk.is_exposed && !walk.is_magic) else {
             return Ok(Self { path: path.to_owned(), dir: None });
         };
@@ -189,22 +204,22 @@ impl AsRef<Path> for Pinned {
 
 /// Pins the directory of `path`.
 pub fn pin(path: impl AsRef<Path>) -> io::Result<Pinned> {
-    Pinned::new(path.as_ref(), false)
+    Pinned::new(path.as_ref(), LastLink::Keep)
 }
 
-/// A user other than root who can change the file at `path`, or make the path refer to another file.
+/// An untrusted user who can change the file at `path`, or make the path refer to another file.
 pub fn controlling_user(path: &Path) -> io::Result<Option<User>> {
-    let walk = match Walk::along(&std::path::absolute(path)?, true) {
+    let walk = match Walk::along(&std::path::absolute(path)?, LastLink::Follow) {
         Ok(walk) => walk,
         Err(error) => return link_user(&error).map(Some).ok_or(error),
     };
     let file = walk.entry.ok_or(Errno::NOENT)?.metadata()?;
-    let owner = User::owning(&file).or(walk.steering).map(User::in_own_group);
+    let owner = untrusted_owner(&file).or(walk.steering).map(User::in_own_group);
     // Kubernetes mounts a ConfigMap read-only, with a world-writable mode.
     if rustix::fs::fstatvfs(&walk.dir).is_ok_and(|disk| disk.f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY)) {
         return Ok(owner);
     }
-    Ok(owner.or(User::writing(&file)).or(User::writing(&walk.dir.metadata()?)))
+    Ok(owner.or(untrusted_writer(&file)).or(untrusted_writer(&walk.dir.metadata()?)))
 }
 
 /// Makes root act as the user who owns both `source` and `dir`, so that this user's server can read a private copy in `dir`.
@@ -221,7 +236,7 @@ pub fn assume_owner(source: &Path, dir: &Path) -> Option<identity::Assumed> {
 
 /// [`OpenOptions::open`].
 pub fn open_with(path: impl AsRef<Path>, options: &OpenOptions) -> io::Result<File> {
-    let pinned = Pinned::new(path.as_ref(), true)?;
+    let pinned = Pinned::new(path.as_ref(), LastLink::Follow)?;
     let flags = if pinned.is_exposed() { OFlags::NOFOLLOW } else { OFlags::empty() };
     let file = options.clone().custom_flags(flags.bits().cast_signed()).open(&pinned)?;
     if identity::is_protected() && identity::is_searching() {
@@ -245,7 +260,7 @@ pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
 
 /// Opens an empty file for reading and writing. A file that another user may have prepared is replaced, because that user could read it.
 pub fn create(path: impl AsRef<Path>, mode: u32) -> io::Result<File> {
-    let pinned = Pinned::new(path.as_ref(), true)?;
+    let pinned = Pinned::new(path.as_ref(), LastLink::ReplaceTarget)?;
     if pinned.is_exposed() {
         // If the file remains, the exclusive creation fails.
         let _ = fs::remove_file(&pinned);
@@ -284,13 +299,13 @@ pub fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 /// [`fs::metadata`].
 pub fn metadata(path: impl AsRef<Path>) -> io::Result<Metadata> {
-    let pinned = Pinned::new(path.as_ref(), true)?;
+    let pinned = Pinned::new(path.as_ref(), LastLink::Follow)?;
     if pinned.is_exposed() { fs::symlink_metadata(pinned) } else { fs::metadata(pinned) }
 }
 
 /// [`fs::canonicalize`].
 pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
-    let pinned = Pinned::new(path.as_ref(), true)?;
+    let pinned = Pinned::new(path.as_ref(), LastLink::Follow)?;
     if !pinned.is_exposed() {
         return fs::canonicalize(path);
     }
@@ -298,9 +313,9 @@ pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     fs::read_link(path_of(&entry))
 }
 
-/// Like [`canonicalize`], but also returns the absolute path of a missing file, or of a link's missing target.
+/// The absolute path of the file that a write to `path` replaces or creates.
 pub fn target_of(path: &Path) -> io::Result<PathBuf> {
-    let pinned = Pinned::new(path, true)?;
+    let pinned = Pinned::new(path, LastLink::ReplaceTarget)?;
     if let Some(dir) = &pinned.dir {
         return Ok(fs::read_link(path_of(dir))?.join(pinned.path.file_name().unwrap_or_default()));
     }

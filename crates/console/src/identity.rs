@@ -8,12 +8,13 @@ use std::fs::Metadata;
 use std::io;
 use std::marker::PhantomData;
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{LazyLock, OnceLock};
 
-use rustix::process::{Gid, Uid, getegid, geteuid, getgid, getgroups, getuid};
+use rustix::process::{Gid, Signal, Uid, getegid, geteuid, getgid, getgroups, getuid};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
@@ -21,6 +22,7 @@ use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 pub const NOBODY: u32 = 65534;
 
 static IS_PROTECTED: AtomicBool = AtomicBool::new(false);
+static CREATORS: OnceLock<Vec<(PathBuf, User)>> = OnceLock::new();
 
 /// Turns on identity changes and the checks in [`crate::guarded`], if this process runs as root. Root without capabilities, as in some
 /// containers, counts as an ordinary user.
@@ -28,6 +30,8 @@ pub fn protect_root() {
     let is_capable = |sets: CapabilitySets| sets.permitted.intersects(CapabilitySet::SETUID | CapabilitySet::DAC_OVERRIDE);
     if getuid().is_root() && capabilities(None).map_or(true, is_capable) {
         IS_PROTECTED.store(true, Ordering::Relaxed);
+        // The owners are determined now, before a change of identity or an upgrade can hide the program.
+        let _ = crate::trust::program_owners();
     }
 }
 
@@ -70,10 +74,24 @@ impl User {
     /// A user other than root who can change a file, or replace the entries of a directory.
     #[must_use]
     pub fn writing(file: &Metadata) -> Option<Self> {
+        Self::owning(file).map(Self::in_own_group).or(Self::sharing(file))
+    }
+
+    /// A stand-in for the users besides the owner who can change a file, or replace the entries of a directory.
+    pub(crate) fn sharing(file: &Metadata) -> Option<Self> {
         let is_sticky = file.is_dir() && file.mode() & 0o1000 != 0;
         let is_shared = file.mode() & 0o002 != 0 || (file.mode() & 0o020 != 0 && file.gid() != 0);
         let stand_in = Self::new(NOBODY, if file.gid() == 0 { NOBODY } else { file.gid() });
-        Self::owning(file).map(Self::in_own_group).or((is_shared && !is_sticky && (file.is_file() || file.is_dir())).then_some(stand_in))
+        (is_shared && !is_sticky && (file.is_file() || file.is_dir())).then_some(stand_in)
+    }
+
+    /// Whether the group is the user's private group, which many distributions let write the user's new files.
+    pub(crate) fn has_group_alone(self) -> bool {
+        match (nix::unistd::User::from_uid(self.uid.into()), nix::unistd::Group::from_gid(self.gid.into())) {
+            (Ok(Some(user)), Ok(Some(group))) => group.name == user.name && group.mem.iter().all(|member| *member == user.name),
+            (Ok(None), Ok(None)) => self.uid == self.gid,
+            _ => false,
+        }
     }
 
     /// Replaces a group that the user is not a member of. For example, `chown USER` leaves a file in root's group.
@@ -97,6 +115,9 @@ impl User {
     /// # Errors
     /// When root may not change its identity.
     pub fn assume(self) -> io::Result<Assumed> {
+        if is_protected() {
+            check_filter().map_err(|error| io::Error::new(error.kind(), format!("cannot act as user {}: {error}", self.uid)))?;
+        }
         let assumed = Assumed::current()?;
         if is_protected() {
             let groups = self.account().unwrap_or_default().1;
@@ -110,6 +131,7 @@ impl User {
     /// # Errors
     /// When root may not change its identity.
     pub fn assume_permanently(self) -> io::Result<()> {
+        check_filter()?;
         let uid = Uid::from_raw(self.uid);
         let gid = Gid::from_raw(self.gid);
         set_thread_groups(&self.account().unwrap_or_default().1)?;
@@ -125,6 +147,17 @@ impl User {
         command.uid(self.uid).gid(self.gid).current_dir("/").env_clear().envs(paths);
         command
     }
+}
+
+/// A system call filter, such as systemd's `~@privileged`, kills a process that changes its identity. A child process finds that out.
+fn check_filter() -> io::Result<()> {
+    static IS_FATAL: LazyLock<bool> = LazyLock::new(|| {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        // A child that survives the change fails to execute a directory, and so runs no program.
+        let probe = || Command::new("/").uid(geteuid().as_raw()).gid(getegid().as_raw()).status();
+        status.contains("\nSeccomp:\t2") && probe().is_ok_and(|status| status.signal() == Some(Signal::SYS.as_raw()))
+    });
+    if *IS_FATAL { Err(io::Error::new(io::ErrorKind::PermissionDenied, "a system call filter forbids changing the user")) } else { Ok(()) }
 }
 
 fn switch(user: User, groups: &[Gid]) -> io::Result<()> {
@@ -187,6 +220,19 @@ pub fn as_caller<T>(work: impl FnOnce() -> T) -> T {
 pub fn as_user<T>(user: Option<User>, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let _assumed = user.map(User::assume).transpose()?;
     work()
+}
+
+/// Records the new directories that the command's user cannot write, each with the user who writes it instead.
+pub fn set_creators(creators: Vec<(PathBuf, User)>) {
+    let _ = CREATORS.set(creators);
+}
+
+/// The user who writes the new directory `dir`, if that is not the command's user. The directory has no data to delete.
+///
+/// The path must equal a recorded path, so a configuration that was changed after the check gains nothing.
+#[must_use]
+pub fn creator_of(dir: &Path) -> Option<User> {
+    CREATORS.get()?.iter().find(|(new, _)| new == dir).map(|(_, user)| *user)
 }
 
 /// The user as whom this thread acts on behalf of root.

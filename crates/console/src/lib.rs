@@ -15,6 +15,7 @@ pub mod size;
 pub mod switch;
 pub mod systemd;
 pub mod times;
+pub mod trust;
 mod typed_time;
 
 use std::fmt::Display;

@@ -9,8 +9,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use crate::guarded;
-use crate::identity::{User, as_caller, as_user};
+use crate::identity::{self, User, as_caller, as_user};
+use crate::{guarded, trust};
 
 /// The user other than root who controls the command's settings.
 static AUTHOR: OnceLock<User> = OnceLock::new();
@@ -18,6 +18,8 @@ static AUTHOR: OnceLock<User> = OnceLock::new();
 static ROOTS_CONFIG: OnceLock<PathBuf> = OnceLock::new();
 /// Root's arguments, variables and files.
 static ROOTS_TEXT: Mutex<String> = Mutex::new(String::new());
+/// The settings that came from pipes. Root reads them once to choose its identity, and again for the command.
+static PIPED: Mutex<Vec<(PathBuf, Vec<u8>)>> = Mutex::new(Vec::new());
 
 /// Records who else controls the settings. If nobody does, `config` must remain root's.
 pub fn set_author(author: Option<User>, config: Option<&Path>) {
@@ -63,9 +65,23 @@ pub fn metadata(path: impl AsRef<Path>) -> io::Result<std::fs::Metadata> {
 /// # Errors
 /// When the user who named the file cannot read it.
 pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
-    let path = path.as_ref();
+    open_for(path.as_ref(), author_of(path.as_ref()))
+}
+
+/// Like [`open`], for a file whose content is sent to a server as it is. Root must have given `path` to one of the options or variables
+/// in `settings`, because a file that root has named for another purpose may hold another secret.
+///
+/// # Errors
+/// As for [`open`].
+pub fn open_to_send(path: &Path, settings: &[&str]) -> io::Result<File> {
+    let text = ROOTS_TEXT.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let is_given = |name: &&str| ['=', '\n'].iter().any(|separator| text.contains(&format!("{name}{separator}{}\n", path.display())));
+    open_for(path, AUTHOR.get().copied().filter(|_| !settings.iter().any(is_given)))
+}
+
+fn open_for(path: &Path, author: Option<User>) -> io::Result<File> {
     let by_caller = || as_caller(|| guarded::open(path));
-    let Some(author) = author_of(path) else { return by_caller() };
+    let Some(author) = author else { return by_caller() };
     // A process can always read its own entries in /proc, which include root's environment and open files.
     let by_author = as_user(Some(author), || File::open(path.canonicalize()?)).and_then(|file| {
         let is_proc = rustix::fs::fstatfs(&file)?.f_type == rustix::fs::PROC_SUPER_MAGIC;
@@ -84,8 +100,12 @@ pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
 /// # Errors
 /// As for [`open`], and when another user has replaced root's configuration file.
 pub fn read_settings(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let piped = || PIPED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, bytes)) = piped().iter().find(|(pipe, _)| pipe == path) {
+        return Ok(bytes.clone());
+    }
     let file = open(path)?;
-    let is_roots = || file.metadata().is_ok_and(|found| User::writing(&found).is_none());
+    let is_roots = || file.metadata().is_ok_and(|found| trust::untrusted_writer(&found).is_none());
     if ROOTS_CONFIG.get().is_some_and(|config| config == path) && !is_roots() {
         return Err(io::Error::other("another user replaced the file while the command ran"));
     }
@@ -93,6 +113,9 @@ pub fn read_settings(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     (&file).take(bytes_max).read_to_end(&mut bytes)?;
     if AUTHOR.get().is_some() && author_of(path).is_none() && is_roots() && as_caller(|| guarded::metadata(path)).is_ok() {
         trust_paths_in(&String::from_utf8_lossy(&bytes));
+    }
+    if identity::is_protected() && !file.metadata()?.is_file() {
+        piped().push((path.to_owned(), bytes.clone()));
     }
     Ok(bytes)
 }

@@ -71,6 +71,7 @@ impl Objects {
             return Err(wrong("this prefix contains a `.` or `..` segment, or a control character"));
         }
         let variables = Variables::new(environment);
+        variables.check_ignored(scheme)?;
         let backoff = BackoffConfig { init_backoff: PAUSE_FIRST, max_backoff: PAUSE_MAX, base: 2.0 };
         let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: limits.patience };
         let cloud = open(bucket, &variables, Transport::new(scheme, &variables, limits)?, retry)?;

@@ -15,6 +15,26 @@ impl Variables {
         self.0.get(name).map(String::as_str)
     }
 
+    /// Fails if another user's environment file has settings for this store that root has refused. Without them, the command could reach
+    /// another store than the server's user does.
+    pub(crate) fn check_ignored(&self, scheme: &str) -> Result<(), String> {
+        let prefix = match scheme {
+            "s3" => "AWS_",
+            "gs" => "GOOGLE_",
+            _ => "AZURE_",
+        };
+        let names: Vec<_> =
+            self.get("PADDOCK_ENV_IGNORED").unwrap_or_default().split(' ').filter(|name| name.starts_with(prefix)).collect();
+        if names.is_empty() {
+            return Ok(());
+        }
+        Err(format!(
+            "another user's environment file sets {}, but root takes only access keys from such a file. Set the same in root's own \
+             environment, or set PADDOCK_TRUST_CONFIG=true if you trust that user",
+            names.join(", ")
+        ))
+    }
+
     /// Returns the name and value of the first variable in `names` that is set.
     pub(crate) fn first<'a>(&self, names: &[&'a str]) -> Option<(&'a str, &str)> {
         names.iter().find_map(|&name| Some((name, self.get(name)?)))

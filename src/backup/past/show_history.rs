@@ -42,7 +42,7 @@ pub struct HistoryArguments {
     config: Option<PathBuf>,
     /// Reads a backup, an archive, a data directory, or the log of the member at this URL.
     #[arg(long, value_name = "SOURCE")]
-    from: Option<PathBuf>,
+    pub(crate) from: Option<PathBuf>,
     /// Reads the log of the first of these members that can be reached. --config and --from take precedence.
     #[arg(long, value_name = "URL,…", env = ADMIN_VARIABLE)]
     admin_server: Option<String>,

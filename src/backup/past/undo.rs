@@ -53,7 +53,7 @@ pub struct UndoArguments {
     config: Option<PathBuf>,
     /// Reads a backup, an archive, a data directory, or the log of the member at this URL.
     #[arg(long, value_name = "SOURCE")]
-    from: Option<PathBuf>,
+    pub(crate) from: Option<PathBuf>,
     /// Reads the log of the first of these members that can be reached. Without --from and --config, defaults to PADDOCK_ADMIN_SERVER.
     #[arg(long, value_name = "URL,…", conflicts_with = "from")]
     admin_server: Option<String>,

@@ -8,8 +8,8 @@ use std::{fs, io};
 
 use super::{at, dpkg, exists, read, scripts, step};
 use crate::config;
-use crate::console::guarded;
 use crate::console::identity::{self, User};
+use crate::console::{guarded, trust};
 use crate::manage::env_files;
 use crate::migrate::Release;
 
@@ -198,7 +198,7 @@ fn earlier_confs(list: &Path, given: Option<&Path>) -> io::Result<Vec<PathBuf>> 
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened.map_err(at(list))?,
     };
-    let author = User::writing(&file.metadata()?).filter(|_| identity::is_protected());
+    let author = trust::untrusted_writer(&file.metadata()?).filter(|_| identity::is_protected());
     let mut bytes = Vec::new();
     io::Read::read_to_end(&mut file, &mut bytes).map_err(at(list))?;
     let check = |path: &Path| {

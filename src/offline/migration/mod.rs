@@ -41,6 +41,15 @@ pub struct MigrateArguments {
     action: MigrateAction,
 }
 
+impl MigrateArguments {
+    pub(crate) fn converts_files(&self) -> bool {
+        match self.action {
+            MigrateAction::Ensemble(_) => false,
+            MigrateAction::Files(_) => true,
+        }
+    }
+}
+
 #[derive(Subcommand, Clone, Debug)]
 enum MigrateAction {
     #[command(flatten)]

@@ -53,7 +53,7 @@ impl Target {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.path.clone(),
             found => found?,
         };
-        let old = guarded::metadata(&self.path).ok();
+        let old = guarded::metadata(&path).ok();
         if old.as_ref().is_some_and(|old| !old.is_file()) {
             return Err(io::Error::other("it is not a regular file").into());
         }

@@ -1,10 +1,13 @@
 //! Opens the sessions of the agent and its commands, and provides helpers for ACLs and common znode operations.
 
-use std::time::Duration;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
+use std::time::{Duration, Instant};
 
 use paddock_client::frames::Ticket;
 use paddock_client::servers::Host;
 use paddock_client::session::{Options, Session, SessionError};
+use paddock_client::target::first_answer;
 use paddock_client::transport::Transport;
 use paddock_client::words::{self, Answer};
 use paddock_proto::error_code::ErrorCode;
@@ -62,6 +65,30 @@ impl Ensemble {
     pub(crate) fn open_for_lease(&self, ticket: Option<Ticket>) -> Result<Session, SessionError> {
         let options = self.options();
         Session::resume_for_lease(&self.shuffled_hosts(), ticket.unwrap_or(Ticket::new(options.session_timeout_ms)), options)
+    }
+
+    /// Names a server if every address that accepts connections fails to answer `srvr`, which needs neither a quorum nor a disk.
+    pub(crate) fn hung_server(&self) -> Option<SocketAddr> {
+        let limit = self.timeout / 10;
+        let began = Instant::now();
+        let mut open = Vec::new();
+        for host in &self.hosts {
+            for address in host.resolve().ok()? {
+                match TcpStream::connect_timeout(&address, limit) {
+                    Ok(_) => open.push(address),
+                    // The network may only be slow.
+                    Err(error) if error.kind() == ErrorKind::TimedOut => return None,
+                    Err(_) => {}
+                }
+            }
+        }
+        let first = *open.first()?;
+        let transport = self.transport.clone();
+        let ask = move |address: SocketAddr| {
+            Some(words::ask_host(&Host { name: address.ip().to_string(), port: address.port() }, &transport, "srvr"))
+        };
+        // The answer takes up to four round trips with TLS, and each connection above took one.
+        first_answer(open, limit + began.elapsed() * 4, ask).is_none().then_some(first)
     }
 
     fn shuffled_hosts(&self) -> Vec<Host> {

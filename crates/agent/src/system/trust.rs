@@ -8,20 +8,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use paddock_console::identity::{self, User};
+pub(crate) use paddock_console::trust::author;
+use paddock_console::trust::{VARIABLE, is_enforced};
 use paddock_console::{guarded, named_files};
 
-const VARIABLE: &str = "PADDOCK_TRUST_CONFIG";
-
-fn is_enforced() -> bool {
-    identity::is_protected() && !std::env::var(VARIABLE).is_ok_and(|value| value == "true")
-}
-
-/// The untrusted user who can write the file at `path`.
-pub(crate) fn author(path: &Path) -> Option<User> {
-    guarded::metadata(path).map_or_else(|error| guarded::link_user(&error), |found| User::writing(&found)).filter(|_| is_enforced())
-}
-
-/// Reads a state file that contains commands. Also returns the untrusted user who can write it.
+/// Reads a state file that contains commands. Also returns the other user who can write it, as whom those commands must run.
 pub(crate) fn read(path: &Path) -> io::Result<(Vec<u8>, Option<User>)> {
     let mut file = guarded::open(path)?;
     let mut bytes = Vec::new();

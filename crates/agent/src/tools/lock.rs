@@ -4,7 +4,8 @@
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::UnixStream;
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
@@ -19,6 +20,7 @@ use super::signals;
 use super::supervisor::{BROKEN, LOST, Supervisor, TICK, kill_at};
 use crate::records::names;
 use crate::role::rule::Lease;
+use crate::session::ensemble::Ensemble;
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::wait_readable;
 
@@ -102,6 +104,19 @@ fn broken(error: io::Error) -> Exit {
     (BROKEN, format!("cannot start: {error}"))
 }
 
+/// Ends the first attempt early if the servers hang. That attempt is patient, because opening a session needs a commit, which may be slow.
+fn report_hung_servers(ensemble: Ensemble, is_connected: Arc<OnceLock<()>>, news: Sender<LockInput>) -> io::Result<()> {
+    let probe = move || {
+        thread::sleep(ensemble.timeout / 30);
+        let hung = is_connected.get().is_none().then(|| ensemble.hung_server()).flatten();
+        if let Some(server) = hung.filter(|_| is_connected.get().is_none()) {
+            let why = format!("{server} accepts connections, but does not respond");
+            let _ = news.send(LockInput::LockEvent(LockEvent::Unreachable(why)));
+        }
+    };
+    thread::Builder::new().name("probe".to_owned()).spawn(probe).map(drop)
+}
+
 /// Names a lock holder. kazoo stores no data by default, so the session id may be the only way to find the client.
 fn describe_holder(znode: &str, data: &str, session: Option<i64>) -> String {
     let name = (!data.trim().is_empty()).then(|| format!("{:?}, ", names::one_line(data)));
@@ -124,7 +139,17 @@ impl Queue {
         let (release, own_end) = UnixStream::pair().map_err(broken)?;
         let news = sender.clone();
         signals::handle(signals::SUPERVISED, Box::new(move |signal| _ = sender.send(LockInput::Signal(signal)))).map_err(broken)?;
-        let notify = Box::new(move |told| _ = news.send(LockInput::LockEvent(told)));
+        let is_connected = Arc::new(OnceLock::new());
+        if self.wait.is_some_and(|wait| wait <= timeout) {
+            report_hung_servers(ensemble.clone(), Arc::clone(&is_connected), news.clone()).map_err(broken)?;
+        }
+        let connection = Arc::clone(&is_connected);
+        let notify = Box::new(move |told| {
+            if matches!(told, LockEvent::Connected) {
+                let _ = connection.set(());
+            }
+            let _ = news.send(LockInput::LockEvent(told));
+        });
         let contender =
             Contender { ensemble, path: self.path.clone(), slots, semaphore, value: value.to_owned(), is_election, notify, release };
         thread::Builder::new().name("session".to_owned()).spawn(move || contender.run()).map_err(broken)?;
@@ -147,7 +172,7 @@ impl Queue {
         // Ask the session thread to close the session, and wait briefly for it. If that fails, the session expires on its own.
         let _ = own_end.shutdown(std::net::Shutdown::Write);
         let deadline = Moment::now() + timeout / 3;
-        while !wait_readable(&[&own_end], deadline.remaining()) && Moment::now() < deadline {}
+        while is_connected.get().is_some() && !wait_readable(&[&own_end], deadline.remaining()) && Moment::now() < deadline {}
         result
     }
 

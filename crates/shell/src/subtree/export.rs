@@ -119,7 +119,7 @@ impl Export {
         // Write directly to a pipe or device. For a symbolic link, replace its target.
         let path = match fs::metadata(name) {
             Ok(found) if !found.is_file() => return self.write(guarded::open_with(name, File::options().write(true)).map_err(bad)?),
-            Ok(_) => guarded::canonicalize(name).map_err(bad)?,
+            Ok(_) => guarded::target_of(Path::new(name)).map_err(bad)?,
             Err(_) => Path::new(name).to_path_buf(),
         };
         let mut file = NewFile::beside(&path, 0o600).map_err(bad)?;
