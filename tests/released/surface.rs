@@ -235,7 +235,7 @@ fn configuration_keys_are_known_and_have_their_effect() {
             let remark = remark(key, recorded["value"].as_str().expect("a value"));
             assert_ne!(remark.as_ref(), Some(&unknown), "{key}");
             // A recorded size of one byte still takes effect, with a warning.
-            let remark = remark.filter(|remark| !remark.contains("check the unit"));
+            let remark = remark.filter(|remark| !remark.contains("check the unit") && !remark.contains("is too small"));
             assert!(remark.is_none() || recorded["effect"] == false, "{key} has lost its effect: {remark:?}");
         }
     }

@@ -62,8 +62,11 @@ impl Election {
             self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
             self.begin_round(*context.round, self.initial, now_ms, context, outputs);
         }
+        // Without consent, this member must not start a second history from its restore merely because the first one answers later.
+        let has_history = |(sid, ballot): &(ServerId, Ballot)| ballot.has_history() && !context.unreachable.contains(sid);
+        let needs_history = context.eligibility.unconfirmed_restore().is_some() && matching.iter().any(has_history);
         matching.retain(|(_, ballot)| ballot.election_epoch == *context.round);
-        if !is_quorum(&matching, context) {
+        if !is_quorum(&matching, context) || (needs_history && !matching.iter().any(has_history)) {
             return None;
         }
         for (sid, ballot) in matching {

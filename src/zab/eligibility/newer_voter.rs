@@ -17,7 +17,7 @@ impl Election {
     pub(in crate::zab) fn newer_voter(&self, context: &ElectionContext<'_>) -> Option<ServerId> {
         let record = context.eligibility.unconfirmed_restore()?;
         match self.matching_quorum(context) {
-            // A history has already started from the restore, so waiting can no longer prevent the rollback.
+            // A history has already started from the restore, and this server will vote for that history.
             Some(matching) if matching.iter().any(|(_, ballot)| ballot.has_history()) => return None,
             None if record.newer_voter.is_none() => return None,
             _ => {}

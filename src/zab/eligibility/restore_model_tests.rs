@@ -55,6 +55,7 @@ enum Mistake {
     ForgetsNewerVoter,
     AwaitsEveryVoter,
     ForcingRollsBack,
+    RestartsOwnHistory,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -318,8 +319,14 @@ impl Model {
         let mut found = elections(&|index, leader| rank[index].is_some() && is_best(leader), false);
         let may_vote = |index: usize| !members[index].has_newer_voter || (is_forced && self.makes(Mistake::ForcingRollsBack));
         let matches = |index: usize, leader: usize| self.matches(&members[index], &members[leader]);
+        let has_started = |index: usize| !members[index].eligibility().is_pending();
+        let prefers_history = |index: usize| {
+            let knows_history = running.iter().any(|&other| has_started(other) && matches(index, other));
+            knows_history && !members[index].is_rollback && !self.makes(Mistake::RestartsOwnHistory)
+        };
+        let accepts = |index: usize, leader: usize| may_vote(index) && (has_started(leader) || !prefers_history(index));
         if found.is_empty() {
-            found = elections(&|index, leader| matches(index, leader) && may_vote(index) && may_vote(leader), false);
+            found = elections(&|index, leader| matches(index, leader) && accepts(index, leader) && accepts(leader, leader), false);
         }
         let has_pending = running.iter().any(|&index| members[index].eligibility().is_pending());
         let may_rank = match self.mistake {
@@ -584,6 +591,7 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::ForgetsNewerVoter, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::AwaitsEveryVoter, SEEDED, Violation::NeedsOperator),
         (Mistake::ForcingRollsBack, SEEDED, Violation::SurvivorLosesWrite),
+        (Mistake::RestartsOwnHistory, SEEDED, Violation::SurvivorLosesWrite),
     ] {
         assert!(explore(Some(mistake), scenario, |found| *found == expected).is_err(), "{mistake:?} must cause {expected:?}");
     }
