@@ -63,7 +63,7 @@ def seed(site, count):
     return backup, intact, failed
 
 
-@pytest.mark.parametrize("choice", ["keep", "rollback", "restore_all", "never_returns"])
+@pytest.mark.parametrize("choice", ["keep", "keep_while_absent", "rollback", "restore_all", "never_returns"])
 def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
     backup, intact, seeded = seed(site, 2)
     before = site.state
@@ -74,8 +74,15 @@ def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
     cluster.expect_no_service(*seeded, seconds=6)
     assert all(f"start member {intact.sid}" in cluster.waiting_line(machine) for machine in seeded)
     if choice == "never_returns":
-        cluster.give_up(seeded[0])
+        site.restore(seeded, backup._replace(options=("--rollback",)))
+        site.start(seeded)
         site.expect(backup.state, keeps_sessions=False)
+        return
+    if choice == "keep_while_absent":
+        cluster.give_up(seeded[0])
+        cluster.expect_no_service(*seeded, seconds=10)
+        site.start([intact])
+        site.expect(before, keeps_sessions=False)
         return
     site.start([intact])
     waiting = site.await_newer_writes(seeded)
@@ -118,7 +125,7 @@ def test_a_seeded_and_an_empty_member_keep_the_writes_of_an_intact_member(site, 
 
 
 def test_an_ensemble_returns_to_quarantined_files(site):
-    """The procedure of self-repair.md."""
+    """The procedure of docs/operating/self-repair.md."""
     backup = outdated_backup(site)
     before = site.state
     *majority, third = site.members

@@ -84,17 +84,19 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
 
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
 fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up: &str) -> WaitingNote {
-    let ways = match stake.best {
-        _ if awaited.contains(&newer) => format!("To keep the newer writes, start member {newer}. To discard them, run {give_up}"),
-        Some((_, last)) if last > stake.own => {
-            format!("To roll back, repeat the restore with --rollback on each restored member. To keep the newer writes, run {give_up}")
-        }
+    let keep = match stake.best {
+        _ if awaited.contains(&newer) => format!("start member {newer}, and run {give_up}"),
+        Some((_, last)) if last > stake.own => format!("run {give_up}"),
         // The voter cannot become the leader, because it has no weight.
-        _ => format!("To keep the newer writes, back up member {newer} and restore that backup. To roll back, run {give_up}"),
+        _ => format!("back up member {newer}, and restore that backup; do not run {give_up}"),
     };
-    let text =
-        format!("this member has no vote: it was restored to transaction {}, but member {newer} has newer writes. {ways}.", stake.own);
-    WaitingNote::new(text, Some(forced_loss(stake)))
+    let text = format!(
+        "this member has no vote: it was restored to transaction {}, but member {newer} has newer writes. To roll back, repeat the \
+         restore with --rollback on each restored member. To keep the newer writes, {keep}.",
+        stake.own
+    );
+    let loss = if awaited.contains(&newer) { format!("any write that member {newer} does not have") } else { forced_loss(stake) };
+    WaitingNote::new(text, Some(loss))
 }
 
 fn forced_loss(stake: &Stake) -> String {

@@ -33,8 +33,8 @@ impl Notice {
             Self::RestoreReplaced(last) => (
                 Code::RestoreReplaced,
                 format!(
-                    "the restore of this member to transaction {last} was replaced by the leader's data, because no majority reported the \
-                     same restore. If the data is not what you intended, stop all members, and restore each to the same transaction"
+                    "the restore of this member to transaction {last} did not take effect, and was replaced by the leader's data. \
+                     If the data is not what you intended, stop all members, and restore each to the same transaction"
                 ),
             ),
             Self::DataReplaced(last) => (

@@ -43,11 +43,12 @@ impl Election {
             && (context.membership.participants().into_iter().any(is_awaited) || self.newer_voter(context).is_some())
     }
 
-    /// Whether a forced recovery must still wait for the newer voter, whose data the operator has chosen.
-    pub(super) fn awaits_newer_voter(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> bool {
+    /// Whether the ranking must wait for the newer voter. Even a forced recovery waits, because the operator forces it to keep that
+    /// voter's txns, and the voter may stop at any time after that decision.
+    pub(super) fn waits_for_newer_voter(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> bool {
         let newer = context.eligibility.unconfirmed_restore().and_then(|record| record.newer_voter);
-        let is_awaited = context.eligibility.yields_restore() && newer.is_some_and(|sid| self.may_still_answer(sid, now_ms, context));
-        if is_awaited && self.initial.zxid == UNINITIALIZED {
+        let is_awaited = newer.is_some_and(|sid| self.missing_voters(context.own, context.membership, context.unreachable).contains(&sid));
+        if is_awaited && context.eligibility.yields_restore() && self.initial.zxid == UNINITIALIZED {
             // An intact voter does not answer a vote with `UNINITIALIZED`, and may repeat its own vote only once a minute.
             self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
             self.begin_round(*context.round + 1, self.initial, now_ms, context, outputs);

@@ -141,7 +141,7 @@ impl Election {
         if let Some(matching) = self.matching_quorum(context) {
             return self.vote_for_restore(matching, now_ms, context, outputs);
         }
-        if self.awaits_newer_voter(now_ms, context, outputs) {
+        if self.waits_for_newer_voter(now_ms, context, outputs) {
             return None;
         }
         let report = context.eligibility.report(context.last_logged)?;

@@ -55,6 +55,7 @@ enum Mistake {
     ForgetsNewerVoter,
     AwaitsEveryVoter,
     ForcingRollsBack,
+    ForcingSkipsNewerVoter,
     RestartsOwnHistory,
 }
 
@@ -119,7 +120,7 @@ struct State {
     on_survivor: usize,
     /// A majority's restore that has not served yet.
     wanted: Vec<Zxid>,
-    /// A restored majority without consent has run together with a member that has later txns.
+    /// A restored majority without consent has started to wait beside a member that has later txns.
     has_met_newer: bool,
     may_end_sessions: bool,
     top_epoch: Epoch,
@@ -157,7 +158,8 @@ impl State {
         self.on_majority = held[1];
         let has_consent = of_majority(0).is_some() && !self.lacks_consent();
         self.on_survivor = if has_consent || self.on_survivor == 0 { 0 } else { held[0] };
-        self.has_met_newer &= self.lacks_consent();
+        // Restoring both members again erases what they knew.
+        self.has_met_newer &= self.lacks_consent() && self.members.iter().any(|member| member.has_newer_voter);
         self.wanted = of_majority(self.incidents).unwrap_or_default();
         self.may_end_sessions |= intact.len() < 2;
     }
@@ -334,7 +336,10 @@ impl Model {
             Some(Mistake::RanksOnlyAQuorum) if has_pending => true,
             _ => running == ALL && elections(&matches, false).is_empty(),
         };
-        if found.is_empty() && (may_rank || is_forced) {
+        let misses_newer_voter = running.iter().any(|&index| members[index].has_newer_voter)
+            && !running.iter().any(|&index| members[index].is_newer_voter)
+            && !self.makes(Mistake::ForcingSkipsNewerVoter);
+        if found.is_empty() && (may_rank || is_forced) && !misses_newer_voter {
             found = elections(&|_, leader| self.wins_ranking(members, running, leader), true);
         }
         found
@@ -444,7 +449,7 @@ impl Model {
         for running in QUORUMS {
             let mut before = state.clone();
             self.review_newer_voters(&mut before.members, running);
-            before.has_met_newer |= running == ALL && state.lacks_consent();
+            before.has_met_newer |= running == ALL && state.lacks_consent() && before.members.iter().any(|member| member.has_newer_voter);
             let are_seeded = state.lacks_consent() && running.iter().all(|&index| state.members[index].restored_in.is_some());
             let is_unopposed = are_seeded && !before.has_met_newer;
             let mut elections = self.elect(&before.members, running, false);
@@ -459,7 +464,7 @@ impl Model {
                 states.push(before.clone());
             }
             if elections.is_empty() && may_force {
-                let on_survivor = if running == ALL { before.on_survivor } else { 0 };
+                let on_survivor = if running == ALL || before.has_met_newer { before.on_survivor } else { 0 };
                 before = State { wanted: Vec::new(), on_survivor, may_end_sessions: true, ..before };
                 elections = self.elect(&before.members, running, true);
             }
@@ -591,6 +596,7 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::ForgetsNewerVoter, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::AwaitsEveryVoter, SEEDED, Violation::NeedsOperator),
         (Mistake::ForcingRollsBack, SEEDED, Violation::SurvivorLosesWrite),
+        (Mistake::ForcingSkipsNewerVoter, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::RestartsOwnHistory, SEEDED, Violation::SurvivorLosesWrite),
     ] {
         assert!(explore(Some(mistake), scenario, |found| *found == expected).is_err(), "{mistake:?} must cause {expected:?}");
