@@ -83,8 +83,10 @@ pub enum KeepReason {
 pub enum Discarded {
     /// A restore that has not taken effect.
     Restore(Zxid),
-    /// A restore that the leader's history starts from as well, so that nothing is lost.
+    /// A restore that the leader's history starts from as well, so that the leader has all of its data.
     SameRestore {
+        /// The last restored txn.
+        last: Zxid,
         /// The wall clock time at which that history started.
         started_ms: i64,
     },

@@ -93,11 +93,17 @@ fn run_incidents(seed: u64, trace: bool, always_consents: bool) -> (u64, usize, 
     // Another ensemble has the same zxids as this one, or a later epoch.
     let shift = Epoch(world.random.pick(&[0, 9]).expect("there are some")).zxid();
     backups.push(backups[0].iter().map(|&(zxid, id)| (Zxid(zxid.0 + shift.0), id + (1 << 40))).collect());
+    let mut origin = None;
     for _ in 0..2 {
         world.await_writes();
         let actions = world.choose_actions(backups.len());
         let is_rollback = always_consents || (actions.contains(&Action::Keep) && !world.is_quorum(&nodes_with(&actions, Action::Keep)));
-        world.play_restores(&actions, &backups, &all, is_rollback);
+        let winner = world.play_restores(&actions, &backups, &all, is_rollback);
+        origin = Some(winner).filter(|&winner| winner != Action::Keep).or(origin);
+        // A member that was restored to the start of the served history only logs that fact.
+        for node in (0..all.len()).filter(|&node| matches!(actions[node], Action::Restore(_)) && Some(actions[node]) != origin) {
+            assert!(world.reports_loss(node), "server index {node} reports its replaced restore");
+        }
     }
     world.finish_restores(&all)
 }
@@ -140,11 +146,10 @@ impl World {
                 self.give_up_on_one_of(seeded);
             }
             1 => {
-                self.nodes[survivor].disk.was_lost = true;
-                self.checkers.restore(&backups[0]);
+                // Forcing a recovery keeps the later txns, however long their server is absent.
+                self.checkers.forget_all_but(&[history]);
                 self.give_up_on_one_of(seeded);
-                self.await_service(seeded);
-                self.nodes[survivor].disk.wipe();
+                self.expect_no_service(&all, 8000);
             }
             _ => {
                 self.checkers.restore(&backups[0]);
@@ -184,7 +189,8 @@ impl World {
         }
     }
 
-    fn play_restores(&mut self, actions: &[Action], backups: &[State], all: &[usize], is_rollback: bool) {
+    /// Returns whose data has won.
+    fn play_restores(&mut self, actions: &[Action], backups: &[State], all: &[usize], is_rollback: bool) -> Action {
         self.say(|| format!("the operator acts: {actions:?}"));
         let old_epoch = self.served_epoch();
         self.change_disks(actions, backups, is_rollback);
@@ -223,11 +229,12 @@ impl World {
         let replaced = all.iter().filter(|&&node| matches!(actions[node], Action::Restore(_)) && actions[node] != winner);
         for &node in rolled_back.chain(replaced) {
             assert!(self.nodes[node].disk.kept.contains(&KeepReason::OtherHistory), "server index {node} keeps its files");
-            assert!(self.reports_loss(node), "server index {node} reports its replaced data");
+            assert!(actions[node] != Action::Keep || self.reports_loss(node), "server index {node} reports its lost writes");
         }
         if self.network.keeps_order && winner != Action::Keep && self.is_quorum(&winners) {
             assert!(!winners.iter().any(|&node| self.reports_loss(node)), "a restore that takes effect is not reported as replaced");
         }
+        winner
     }
 
     fn change_disks(&mut self, actions: &[Action], backups: &[State], is_rollback: bool) {

@@ -26,10 +26,10 @@ use crate::server::process::fatal::fatal;
 use crate::server::queues::log_queue::LogBatch;
 use crate::server::repair::notices::Notice;
 use crate::server::repair::rewrite::RepairState;
-use crate::storage::StorageError;
 use crate::storage::directory::WAITING_NAME;
 use crate::storage::kept_files::Keeping;
 use crate::storage::scrub::is_gone;
+use crate::storage::{RealFileSystem, StorageError, restore_record};
 use crate::zab::{self, AdoptedEpoch, ConfigurationChange, Discarded, DiskOp, KeepReason};
 
 /// Interval between the checks that no data file has been removed or replaced.
@@ -194,7 +194,10 @@ impl LogThread {
         match discarded {
             Some(Discarded::Restore(last)) => Notice::RestoreReplaced(last).store(snap_dir),
             Some(Discarded::Writes(last)) => Notice::DataReplaced(last).store(snap_dir),
-            Some(Discarded::SameRestore { started_ms }) => tracing::info!(
+            Some(Discarded::SameRestore { last, .. }) if restore_record::is_repeated(&RealFileSystem, snap_dir) => {
+                Notice::RestoreReplaced(last).store(snap_dir);
+            }
+            Some(Discarded::SameRestore { started_ms, .. }) => tracing::info!(
                 "the ensemble has run on this member's restore since {}, so this member copies the leader's data, including later writes",
                 crate::times::utc(started_ms)
             ),

@@ -7,6 +7,8 @@
 use std::path::Path;
 
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::storage::directory::VERSION_DIR;
+use crate::storage::epoch_file::{self, CURRENT_EPOCH};
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::{remove_if_there, whole_file};
@@ -49,6 +51,18 @@ pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Stored, Stora
     Ok(Stored::Intact(RestoreRecord { is_rollback: rollback.trim_end() == CONFIRMED, newer_voter, ..record }))
 }
 
+/// Whether data that was moved aside beside `snap_dir` has already run on an earlier restore of the same data. The operator then meant to
+/// discard the history that started from that restore, instead of joining it late.
+pub(crate) fn is_repeated(fs: &dyn FileSystem, snap_dir: &Path) -> bool {
+    let Ok(Stored::Intact(own)) = read(fs, snap_dir) else { return false };
+    let entries = snap_dir.parent().and_then(|data_dir| data_dir.read_dir().ok()).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(VERSION_DIR)).map(|entry| entry.path()).any(|dir| {
+        let Ok(Stored::Intact(old)) = read(fs, &dir) else { return false };
+        let epoch = epoch_file::read(fs, &dir, CURRENT_EPOCH).ok().flatten().map(Epoch);
+        old.data == own.data && old.restored_ms != own.restored_ms && epoch > Some(old.current_epoch)
+    })
+}
+
 fn line(record: &RestoreRecord) -> String {
     let RestoreRecord { data, current_epoch, restored_ms, started_ms, .. } = record;
     let started = started_ms.map_or("-".to_owned(), |ms| ms.to_string());
@@ -86,6 +100,22 @@ mod tests {
         }
         std::fs::write(dir.path().join(ROLLBACK_NAME), "confirmeb").expect("writable");
         assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(plain));
+    }
+
+    #[test]
+    fn a_restore_is_repeated_only_if_the_old_data_has_run_on_the_same_restore() {
+        let fs = &crate::storage::RealFileSystem;
+        let record = |value, restored_ms| RestoreRecord::new(TreeDigest { zxid: Zxid(9), value }, Epoch(3), restored_ms);
+        for (old, epoch, expected) in [(record(1, 5), "101", true), (record(1, 5), "3", false), (record(2, 5), "101", false)] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let [own_dir, old_dir] = ["version-2", "version-2.before"].map(|name| dir.path().join(name));
+            for (dir, record, epoch) in [(&own_dir, record(1, 6), "101"), (&old_dir, old, epoch)] {
+                std::fs::create_dir(dir).expect("writable");
+                store(fs, dir, &record).expect("writable");
+                std::fs::write(dir.join(CURRENT_EPOCH), epoch).expect("writable");
+            }
+            assert_eq!(is_repeated(fs, &own_dir), expected, "{old:?} in epoch {epoch}");
+        }
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl Core {
         if self.eligibility.is_pending() {
             let own = self.eligibility.restore_record().map(|record| record.data);
             let same = lineage.and_then(|lineage| lineage.restore).filter(|(data, _)| Some(*data) == own);
-            return Some(same.map_or(Discarded::Restore(last), |(_, started_ms)| Discarded::SameRestore { started_ms }));
+            return Some(same.map_or(Discarded::Restore(last), |(_, started_ms)| Discarded::SameRestore { last, started_ms }));
         }
         let is_proven = self.has_lost_commits || self.eligibility.has_abandoned;
         let is_disproved = !is_proven && lineage.is_some_and(|lineage| lineage.lossless_since <= self.current_epoch);
