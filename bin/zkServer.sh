@@ -166,6 +166,7 @@ check_other_servers() {
     other=${process##*/}
     { is_server "$other" && runs_configuration "$other"; } 2>/dev/null || continue
     # A container may have another file at the same path.
+    # shellcheck disable=SC3013 # dash, bash and BusyBox have -ef.
     [ ! -e "$process/root/." ] || [ "$process/root$(readlink -f "$ZOOCFG")" -ef "$ZOOCFG" ] || continue
     if is_in_background "$other"; then
       echo "FAILED TO STOP"

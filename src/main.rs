@@ -14,7 +14,7 @@ use paddock::bench;
 use paddock::config::{self, Loaded};
 use paddock::console;
 use paddock::locate;
-use paddock::manage::{self, Command};
+use paddock::manage::{self, ProgramCommand};
 use paddock::manual;
 use paddock::offline;
 use paddock::server;
@@ -49,14 +49,14 @@ const TASKS: [(&str, &[&str]); 8] = [
 #[command(version)]
 struct Arguments {
     #[command(subcommand)]
-    command: Command,
+    command: ProgramCommand,
 }
 
 fn command_line() -> clap::Command {
     locate::with_config_option(Arguments::command())
 }
 
-fn parse(words: &[OsString]) -> (Command, ArgMatches) {
+fn parse(words: &[OsString]) -> (ProgramCommand, ArgMatches) {
     let matches = manual::list_by_task(command_line(), &TASKS).get_matches_from(words);
     (Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command, matches)
 }
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
     }
     let (mut command, matches) = parse(&words);
     // A server that root starts is meant to run as root.
-    if !matches!(command, Command::Server { .. }) {
+    if !matches!(command, ProgramCommand::Server { .. }) {
         console::identity::protect_root();
     }
     if let Some(files) = zoo_cfg(&command, &matches).and_then(manage::EnvFiles::find) {
@@ -93,66 +93,74 @@ fn main() -> ExitCode {
     user.run(|| run(command))
 }
 
-fn run(command: Command) -> ExitCode {
+fn run(command: ProgramCommand) -> ExitCode {
     match command {
-        Command::Server { arguments, .. } => serve(&arguments),
-        Command::Dev(arguments) => paddock_dev::run(&arguments),
-        Command::Bench(arguments) => bench::run(&arguments),
-        Command::Agent(arguments) => {
+        ProgramCommand::Server { arguments, .. } => serve(&arguments),
+        ProgramCommand::Dev(arguments) => paddock_dev::run(&arguments),
+        ProgramCommand::Bench(arguments) => bench::run(&arguments),
+        ProgramCommand::Agent(arguments) => {
             start_direct_log();
             paddock_agent::run(&arguments)
         }
-        Command::Tool(tool) => tool.run(),
-        Command::Backup(arguments) => backup::run(&arguments),
-        Command::Archive(arguments) => backup::run_archive(&arguments),
-        Command::Restore(arguments) => backup::run_restore(&arguments),
-        Command::Undo(arguments) => backup::run_undo(&arguments),
-        Command::History(arguments) => backup::run_history(&arguments),
-        Command::Changes(arguments) => backup::run_changes(&arguments),
-        Command::Migrate(arguments) => offline::run_migrate(&arguments),
-        Command::Switch(arguments) => manage::switch(&arguments),
-        Command::Cli(arguments) => shell::run(&arguments),
-        Command::Status(arguments) => manage::status(&arguments),
-        Command::Top(arguments) => manage::top(&arguments),
-        Command::Sessions(arguments) => arguments.run(),
-        Command::ExpireSession(arguments) => arguments.run(),
-        Command::Config(arguments) => manage::show_settings(&arguments),
-        Command::Purge(arguments) => manage::purge(&arguments),
-        Command::Scrub(arguments) => manage::scrub(&arguments),
-        Command::TransferLeader(arguments) => manage::transfer_leader(&arguments),
-        Command::Initialize(arguments) => manage::initialize(&arguments),
-        Command::EntryPoint(arguments) => paddock_image::enter(&arguments),
-        Command::Version { features: false } => manage::version(),
-        Command::Version { features: true } => manage::features(),
-        Command::Completions(arguments) => manual::completions(command_line(), &arguments),
-        Command::Man(arguments) => manual::pages(command_line(), &arguments),
-        Command::Log(arguments) => offline::run_log(&arguments),
-        Command::Snapshot(arguments) => offline::run_snapshot(&arguments),
-        Command::Repair(arguments) => offline::run_repair(&arguments),
+        ProgramCommand::Tool(tool) => tool.run(),
+        ProgramCommand::Backup(arguments) => backup::run(&arguments),
+        ProgramCommand::Archive(arguments) => backup::run_archive(&arguments),
+        ProgramCommand::Restore(arguments) => backup::run_restore(&arguments),
+        ProgramCommand::Undo(arguments) => backup::run_undo(&arguments),
+        ProgramCommand::History(arguments) => backup::run_history(&arguments),
+        ProgramCommand::Changes(arguments) => backup::run_changes(&arguments),
+        ProgramCommand::Migrate(arguments) => offline::run_migrate(&arguments),
+        ProgramCommand::Switch(arguments) => manage::switch(&arguments),
+        ProgramCommand::Cli(arguments) => shell::run(&arguments),
+        ProgramCommand::Status(arguments) => manage::status(&arguments),
+        ProgramCommand::Top(arguments) => manage::top(&arguments),
+        ProgramCommand::Sessions(arguments) => arguments.run(),
+        ProgramCommand::ExpireSession(arguments) => arguments.run(),
+        ProgramCommand::Config(arguments) => manage::show_settings(&arguments),
+        ProgramCommand::Purge(arguments) => manage::purge(&arguments),
+        ProgramCommand::Scrub(arguments) => manage::scrub(&arguments),
+        ProgramCommand::TransferLeader(arguments) => manage::transfer_leader(&arguments),
+        ProgramCommand::Initialize(arguments) => manage::initialize(&arguments),
+        ProgramCommand::EntryPoint(arguments) => paddock_image::enter(&arguments),
+        ProgramCommand::Version { features: false } => manage::version(),
+        ProgramCommand::Version { features: true } => manage::features(),
+        ProgramCommand::Completions(arguments) => manual::completions(command_line(), &arguments),
+        ProgramCommand::Man(arguments) => manual::pages(command_line(), &arguments),
+        ProgramCommand::Log(arguments) => offline::run_log(&arguments),
+        ProgramCommand::Snapshot(arguments) => offline::run_snapshot(&arguments),
+        ProgramCommand::Repair(arguments) => offline::run_repair(&arguments),
     }
 }
 
 /// The `zoo.cfg` that a command reads.
-fn zoo_cfg<'a>(command: &'a Command, matches: &'a ArgMatches) -> Option<&'a Path> {
+fn zoo_cfg<'a>(command: &'a ProgramCommand, matches: &'a ArgMatches) -> Option<&'a Path> {
     match command {
-        Command::Server { arguments, .. } if arguments.len() == 1 => arguments.first().map(Path::new),
-        Command::Purge(arguments) if arguments.zoo_cfg().is_some() => arguments.zoo_cfg(),
+        ProgramCommand::Server { arguments, .. } if arguments.len() == 1 => arguments.first().map(Path::new),
+        ProgramCommand::Purge(arguments) if arguments.zoo_cfg().is_some() => arguments.zoo_cfg(),
         // The agent's configuration is not a zoo.cfg, and a tool's child program must not inherit the server's environment.
-        Command::Agent(_) | Command::Tool(_) => None,
+        ProgramCommand::Agent(_) | ProgramCommand::Tool(_) => None,
         _ => std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1))
             .find_map(|inner| ["config", "zoo_cfg"].into_iter().find_map(|id| inner.try_get_raw(id).ok()??.next()))
             .map(Path::new),
     }
 }
 
-fn may_need_disk_store(command: &Command) -> bool {
+fn may_need_disk_store(command: &ProgramCommand) -> bool {
     match command {
         // A pipe can be read only once.
-        Command::Server { arguments, .. } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
-        Command::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
-        Command::Agent(_) | Command::Archive(_) | Command::Tool(_) | Command::Cli(_) | Command::Bench(_) => false,
-        Command::Status(_) | Command::Top(_) | Command::TransferLeader(_) | Command::EntryPoint(_) | Command::Switch(_) => false,
-        Command::Sessions(_) | Command::ExpireSession(_) | Command::Dev(_) => false,
+        ProgramCommand::Server { arguments, .. } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
+        ProgramCommand::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
+        ProgramCommand::Agent(_)
+        | ProgramCommand::Archive(_)
+        | ProgramCommand::Tool(_)
+        | ProgramCommand::Cli(_)
+        | ProgramCommand::Bench(_) => false,
+        ProgramCommand::Status(_)
+        | ProgramCommand::Top(_)
+        | ProgramCommand::TransferLeader(_)
+        | ProgramCommand::EntryPoint(_)
+        | ProgramCommand::Switch(_) => false,
+        ProgramCommand::Sessions(_) | ProgramCommand::ExpireSession(_) | ProgramCommand::Dev(_) => false,
         _ => true,
     }
 }

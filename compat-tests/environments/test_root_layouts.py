@@ -129,6 +129,17 @@ def test_root_trusts_only_a_user_who_controls_the_program(public):
     assert trusts(binary)
 
 
+@pytest.mark.parametrize("line", [RESTORE, INITIALIZE], ids=["restore", "initialize"])
+def test_a_new_directory_in_a_trusted_users_installation_belongs_to_that_user(public, line):
+    site = used_site(public / "site")
+    (public / "home").mkdir()
+    program = shutil.copy(stage.paddock_binary(), public / "home/program")
+    configure(site, f"dataDir={public}/home/data")
+    give(site.conf, public / "home")
+    done = site.run(program, *line.split())
+    assert done.returncode == 0 and owners(public / "home/data") == {USER}, done
+
+
 def test_a_file_is_replaced_through_a_link_into_the_users_directory(public, vault):
     site = Installation(public / "site")
     serve(site)
@@ -167,7 +178,7 @@ def test_a_refused_configuration_fails_with_a_command_that_works(public):
     (site.conf / "zookeeper-env.sh").write_text(f'ZOOCFGDIR="{site.folder}/it\'s \\$(other)"\n')
     give(site.conf)
     with started(site):
-        for script, *words in (("zkCleanup.sh", "-n", "3"), ("zkServer-initialize.sh",), ("zkServer.sh", "status"), ("zkServer.sh", "stop")):
+        for script, *words in map(str.split, ("zkCleanup.sh -n 3", "zkServer-initialize.sh", "zkServer.sh status", "zkServer.sh stop")):
             done = site.run(SCRIPTS / script, "--config", site.conf, *words)
             assert done.returncode == 1 and "run this as root" in done.stderr, done
         pasted = site.run("sh", "-c", done.stderr.splitlines()[-1])

@@ -7,7 +7,7 @@ use crate::{backup, bench, manage, manual, offline, shell};
 // This enum has no doc comment: clap would show it as the description of the program. It is not part of the library's interface.
 #[doc(hidden)]
 #[derive(Subcommand)]
-pub enum Command {
+pub enum ProgramCommand {
     /// Runs a server.
     ///
     /// SIGHUP reloads its configuration, and SIGTERM or SIGINT stops it.

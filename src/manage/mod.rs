@@ -28,7 +28,7 @@ use crate::config::{self, Examined};
 use crate::console;
 
 pub use address_limit::fit_into_address_limit;
-pub use command::Command;
+pub use command::ProgramCommand;
 pub use disk_program::DiskProgram;
 pub use env_files::EnvFiles;
 pub use foreign_env::print_foreign_env;

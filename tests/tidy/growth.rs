@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{Source, all_sources, assert_none, reading};
 
-/// Returns the names of the `pub` structs and enums in `text` that have neither `#[non_exhaustive]` nor a private field.
+/// Returns the names of the `pub` structs and enums in `text` that have neither `#[non_exhaustive]` nor a private field. A
+/// `#[doc(hidden)]` type exists for the binary, and is not part of the released interface.
 fn exhaustive_types(text: &str) -> Vec<String> {
     let text = reading::product(text);
     let mut found = Vec::new();
@@ -21,7 +22,7 @@ fn exhaustive_types(text: &str) -> Vec<String> {
         }
         // No line of an attribute ends in this way, so the item that the attribute belongs to has begun.
         is_marked &= !head.trim_end().ends_with(['{', '}', ';']);
-        is_marked |= head.starts_with("#[non_exhaustive]");
+        is_marked |= head.starts_with("#[non_exhaustive]") || head.starts_with("#[doc(hidden)]");
         offset += line.len();
     }
     found

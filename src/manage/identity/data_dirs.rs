@@ -43,6 +43,8 @@ pub(super) struct DataDirs {
     pub(super) dirs: Vec<PathBuf>,
     pub(super) data_use: DataUse,
     pub(super) author: Option<User>,
+    /// The owner of the configuration, even if root trusts that user.
+    pub(super) config_owner: Option<User>,
 }
 
 impl DataDirs {
@@ -85,8 +87,15 @@ impl DataDirs {
         match (self.author, owner) {
             (Some(author), Some(owner)) if author.uid == NOBODY && owner.uid != 0 => Some(owner),
             (Some(author), Some(owner)) if author.uid == owner.uid && owner.gid != 0 => Some(owner),
-            (author, owner) => author.or(owner),
+            (author, owner) => author.or(owner).or_else(|| self.config_owner.filter(|user| self.is_new_for(*user))),
         }
+    }
+
+    /// Whether the command creates `dataDir`, and `user` could do so too. That user's server must then be able to write the directory.
+    fn is_new_for(&self, user: User) -> bool {
+        let is_creating = matches!(self.data_use, DataUse::Restores | DataUse::Initializes);
+        let missing = self.dirs.first().and_then(|dir| std::path::absolute(dir).ok()).filter(|dir| is_creating && !dir.exists());
+        missing.is_some_and(|dir| dir.ancestors().find(|path| path.exists()).is_some_and(|parent| may_write(user, parent)))
     }
 
     /// The user who ran the server in `dir` or, without data, the owner of `dir`. The result is root only to select a group.
@@ -122,8 +131,7 @@ impl DataDirs {
         let real = guarded::canonicalize(existing).ok()?;
         let found = real.metadata().ok().filter(fs::Metadata::is_dir)?;
         identity::as_user(Some(user), || real.join(".").metadata()).ok()?;
-        let write = || Ok(accessat(CWD, &real, Access::WRITE_OK, AtFlags::EACCESS)?);
-        if found.uid() == user.uid || identity::as_user(Some(user), write).is_ok() {
+        if found.uid() == user.uid || may_write(user, &real) {
             return None;
         }
         let root = User::new(0, 0);
@@ -162,6 +170,10 @@ impl DataDirs {
             ),
         })
     }
+}
+
+fn may_write(user: User, dir: &Path) -> bool {
+    identity::as_user(Some(user), || Ok(accessat(CWD, dir, Access::WRITE_OK, AtFlags::EACCESS)?)).is_ok()
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {

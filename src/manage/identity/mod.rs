@@ -13,7 +13,7 @@ use std::time::Duration;
 use clap::{ArgMatches, FromArgMatches};
 
 use self::data_dirs::{DataDirs, IdentityPlan};
-use super::command::Command;
+use super::command::ProgramCommand;
 use super::foreign_env;
 use crate::console::identity::{self, NOBODY, User};
 use crate::console::{self, guarded, named_files, trust};
@@ -53,7 +53,7 @@ impl ServiceUser {
     /// Finds out who controls the command's settings. This must precede any use of them.
     #[must_use]
     pub fn find(program: &ArgMatches, zoo_cfg: Option<&Path>) -> Self {
-        let Some(Ok(command)) = identity::is_protected().then(|| Command::from_arg_matches(program)) else { return Self::default() };
+        let Some(Ok(command)) = identity::is_protected().then(|| ProgramCommand::from_arg_matches(program)) else { return Self::default() };
         // `lock` and the other tools, and `purge` with directories, read their --config without its environment files.
         let option = || program.subcommand()?.1.try_get_raw("config").ok()??.next().map(Path::new);
         let Some(mut found) = Self::of(&command, zoo_cfg.or_else(option)) else { return Self::default() };
@@ -69,7 +69,7 @@ impl ServiceUser {
     }
 
     /// Returns `None` for the agent, whose configuration is not a `zoo.cfg`. The match has no wildcard, so that a new command needs an arm.
-    fn of(command: &Command, config: Option<&Path>) -> Option<Self> {
+    fn of(command: &ProgramCommand, config: Option<&Path>) -> Option<Self> {
         let using = |data_use, paths: &[&Option<PathBuf>]| Self {
             data_use,
             author: None,
@@ -85,28 +85,36 @@ impl ServiceUser {
         };
         let nothing = using(DataUse::Nothing, &[]);
         Some(match command {
-            Command::Agent(_) => return None,
-            Command::Server { .. } | Command::Dev(_) | Command::EntryPoint(_) | Command::Switch(_) | Command::Config(_) => nothing,
-            Command::Cli(_) | Command::Bench(_) | Command::Tool(_) | Command::Archive(_) => nothing,
-            Command::Version { .. } | Command::Completions(_) | Command::Man(_) => nothing,
-            Command::Status(_) | Command::Top(_) | Command::Sessions(_) | Command::ExpireSession(_) => using(DataUse::Asks, &[]),
-            Command::TransferLeader(_) | Command::Changes(_) => using(DataUse::Asks, &[]),
-            Command::History(history) => reading_history(&history.from),
-            Command::Undo(undo) => reading_history(&undo.from),
-            Command::Restore(restore) if restore.is_of_subtree() => reading_history(&restore.backup),
-            Command::Restore(restore) => using(DataUse::Restores, &[&restore.data_dir, &restore.data_log_dir]),
-            Command::Initialize(_) => using(DataUse::Initializes, &[]),
-            Command::Backup(backup) => using(DataUse::Works, &[&backup.data_dir, &backup.data_log_dir]),
-            Command::Repair(repair) => using(DataUse::Works, &[&repair.data_dir, &repair.log_dir]),
-            Command::Purge(purge) if purge.zoo_cfg().is_none() => Self { paths: purge.directories.clone(), ..using(DataUse::Works, &[]) },
-            Command::Purge(_) | Command::Scrub(_) => using(DataUse::Works, &[]),
-            Command::Migrate(migrate) if migrate.converts_files() => using(DataUse::Works, &[]),
-            Command::Migrate(_) => nothing,
-            Command::Log(log) => match &log.action {
+            ProgramCommand::Agent(_) => return None,
+            ProgramCommand::Server { .. }
+            | ProgramCommand::Dev(_)
+            | ProgramCommand::EntryPoint(_)
+            | ProgramCommand::Switch(_)
+            | ProgramCommand::Config(_) => nothing,
+            ProgramCommand::Cli(_) | ProgramCommand::Bench(_) | ProgramCommand::Tool(_) | ProgramCommand::Archive(_) => nothing,
+            ProgramCommand::Version { .. } | ProgramCommand::Completions(_) | ProgramCommand::Man(_) => nothing,
+            ProgramCommand::Status(_) | ProgramCommand::Top(_) | ProgramCommand::Sessions(_) | ProgramCommand::ExpireSession(_) => {
+                using(DataUse::Asks, &[])
+            }
+            ProgramCommand::TransferLeader(_) | ProgramCommand::Changes(_) => using(DataUse::Asks, &[]),
+            ProgramCommand::History(history) => reading_history(&history.from),
+            ProgramCommand::Undo(undo) => reading_history(&undo.from),
+            ProgramCommand::Restore(restore) if restore.is_of_subtree() => reading_history(&restore.backup),
+            ProgramCommand::Restore(restore) => using(DataUse::Restores, &[&restore.data_dir, &restore.data_log_dir]),
+            ProgramCommand::Initialize(_) => using(DataUse::Initializes, &[]),
+            ProgramCommand::Backup(backup) => using(DataUse::Works, &[&backup.data_dir, &backup.data_log_dir]),
+            ProgramCommand::Repair(repair) => using(DataUse::Works, &[&repair.data_dir, &repair.log_dir]),
+            ProgramCommand::Purge(purge) if purge.zoo_cfg().is_none() => {
+                Self { paths: purge.directories.clone(), ..using(DataUse::Works, &[]) }
+            }
+            ProgramCommand::Purge(_) | ProgramCommand::Scrub(_) => using(DataUse::Works, &[]),
+            ProgramCommand::Migrate(migrate) if migrate.converts_files() => using(DataUse::Works, &[]),
+            ProgramCommand::Migrate(_) => nothing,
+            ProgramCommand::Log(log) => match &log.action {
                 LogAction::Toolkit(java) => toolkit_file(&java.arguments).map_or(nothing, |file| copying(&file, &file.with_file_name("."))),
                 LogAction::Print(_) | LogAction::Verify(_) => nothing,
             },
-            Command::Snapshot(snapshot) => match &snapshot.action {
+            ProgramCommand::Snapshot(snapshot) => match &snapshot.action {
                 SnapshotAction::Take(take) => using(DataUse::Works, &[&take.data_dir]),
                 SnapshotAction::Convert(convert) => copying(&convert.file, &convert.output),
                 SnapshotAction::Print(_) | SnapshotAction::Verify(_) | SnapshotAction::Compare(_) | SnapshotAction::Summary(_) => nothing,
@@ -145,7 +153,9 @@ impl ServiceUser {
         }
         dirs.retain(|dir| !dir.as_os_str().is_empty());
         dirs.dedup();
-        DataDirs { dirs, data_use: self.data_use, author: self.author }.plan()
+        let config = self.config.as_ref().filter(|_| trust::is_enforced()).and_then(|file| guarded::metadata(file).ok());
+        let config_owner = config.as_ref().and_then(User::writing);
+        DataDirs { dirs, data_use: self.data_use, author: self.author, config_owner }.plan()
     }
 
     fn follow(&self, plan: &IdentityPlan, command: impl FnOnce() -> ExitCode) -> ExitCode {
