@@ -103,6 +103,7 @@ fn packet(packet: &Packet) -> String {
             Some(SignalKind::Common { zxid, .. }) => format!("signal: compare {}", z(zxid)),
             Some(SignalKind::Willing(true)) => "signal: would lead".to_owned(),
             Some(SignalKind::HandOver(successor)) => format!("signal: hand over to {successor}"),
+            None if data[4..8] == 35_i32.to_be_bytes() => "signal: lineage".to_owned(),
             other => format!("signal: {other:?}"),
         },
         other => format!("{other:?}"),

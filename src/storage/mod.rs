@@ -25,7 +25,6 @@ mod store_identity;
 mod store_link;
 #[cfg(test)]
 mod tests;
-pub(crate) mod waiting_note;
 mod watched;
 pub mod whole_file;
 
@@ -50,7 +49,7 @@ pub(crate) use names::{log_name, parse_log_name, remove_if_there};
 pub use purge::purge;
 pub(crate) use purge::{purge_before, purge_for_room};
 pub use recovery::{RecoveryOptions, RecoveryReport, Restore, inspect, rebuild, recover};
-pub(crate) use recovery::{divergence, lost_members, ran_alone, salvage, scrub};
+pub(crate) use recovery::{divergence, lost_members, ran_alone, salvage, scrub, waiting_note};
 pub use replacement::install::ReceivedSnapshot;
 pub use replacement::marker as replacement_marker;
 pub use replacement::truncate::{Truncation, truncate, truncate_and_rebuild};

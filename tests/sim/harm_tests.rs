@@ -545,6 +545,10 @@ fn a_tied_digest_vote_waits_for_the_third_member() {
             world.pass(300);
             let leader = world.leader();
             let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
+            // With a txn in flight, the leader would detect the mismatch before its follower.
+            while !world.is_at_rest() {
+                world.pass(1);
+            }
             world.crash(away, true);
             world.falsify(leader, 7);
             world.pass(away_ms);

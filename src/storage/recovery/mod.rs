@@ -13,6 +13,7 @@ pub(crate) mod salvage;
 #[cfg(test)]
 mod salvage_tests;
 pub(crate) mod scrub;
+pub(crate) mod waiting_note;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -34,15 +34,8 @@ impl Database {
         if is_locked {
             self.status.0.insert("locker".to_owned(), "a session has locked the replication tables".to_owned());
         }
+        let reading = self.clock_sample()?;
         let row = &self.status;
-        let reading = ClockSample {
-            at: Moment::now(),
-            clock_ms: row.number("clock_ms")?,
-            ticks: row.count("ticks"),
-            scheduler: row.count("scheduler"),
-            uptime_ms: row.count("uptime_ms"),
-            instance: row.number("instance")?,
-        };
         // An operator can override the status query, and a custom query may return the column `read_only` instead of `writable`.
         let is_writable = row.number("writable").or_else(|_| row.number("read_only").map(|read_only| u64::from(read_only == 0)))? == 1;
         self.check()?;
@@ -90,6 +83,18 @@ impl Database {
             busy: self.busy(),
             needs_copy: self.needs_copy(),
             is_adopted_writer,
+        })
+    }
+
+    fn clock_sample(&self) -> Result<ClockSample, QueryError> {
+        let row = &self.status;
+        Ok(ClockSample {
+            at: Moment::now(),
+            clock_ms: row.number("clock_ms")?,
+            ticks: row.count("ticks"),
+            scheduler: row.count("scheduler"),
+            uptime_ms: row.count("uptime_ms"),
+            instance: row.number("instance")?,
         })
     }
 

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::directory::waiting_line;
-use super::{RealFileSystem, whole_file};
+use crate::storage::directory::waiting_line;
+use crate::storage::{RealFileSystem, whole_file};
 
 pub(crate) const WAITING_LOSS_NAME: &str = "paddock.waiting-loss";
 const RECORD_BYTES_MAX: usize = 64 << 10;
@@ -52,8 +52,8 @@ impl WaitingNote {
 
 #[cfg(test)]
 mod tests {
-    use super::super::directory::WAITING_NAME;
     use super::*;
+    use crate::storage::directory::WAITING_NAME;
 
     fn read(line: &str, record: Option<Vec<u8>>) -> WaitingNote {
         let dir = tempfile::tempdir().expect("a directory");
