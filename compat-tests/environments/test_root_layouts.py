@@ -4,6 +4,7 @@ import ctypes
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 
@@ -260,6 +261,8 @@ def test_a_hung_disk_blocks_no_other_command(public):
     member = site.conf / "member.cfg"
     member.write_text(site.config.read_text() + "initLimit=5\nsyncLimit=5\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n")
     (public / "healthy").mkdir()
+    # A path lookup that waits behind one of the server's cannot be interrupted, so the kernel would not let the command exit.
+    server.send_signal(signal.SIGSTOP)
     with hung(site.folder / "data"):
         for file in (site.config, member):
             assert "disk-stalled" in site.paddock("status", file).stdout
