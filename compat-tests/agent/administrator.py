@@ -11,10 +11,10 @@ import threading
 import time
 
 from testkit import servers, stage
+from testkit.machines.mariadb import Database
+from testkit.machines.network import PATIENCE, Network, wait
 
 from .invariants import Invariants
-from .mariadb import Database
-from .network import PATIENCE, Network, wait
 from .tutorial import localized
 from .upkeep import authority
 

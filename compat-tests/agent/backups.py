@@ -11,11 +11,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pymysql
+from testkit.machines.mariadb import Database
+from testkit.machines.network import PATIENCE, Network, wait
 
 from .everyday import session
 from .faults import Pair
-from .mariadb import Database
-from .network import PATIENCE, Network, wait
 
 # In a consistent backup, `audit` equals `numbers`. A dump stalls between the two, in `ballast`.
 TABLES = """USE shop; CREATE TABLE audit (n BIGINT PRIMARY KEY); CREATE TABLE ballast (n INT PRIMARY KEY, v LONGTEXT);

@@ -4,9 +4,10 @@ import json
 import signal
 import socket
 
-from .application import resolve
+from testkit.machines.application import resolve
+from testkit.machines.network import Host, Network, active, sh, wait
+
 from .hooks import NOTE, candidate, journal
-from .network import Host, Network, active, sh, wait
 
 MARIADB = '[role.db]\nrecipe = "mariadb"\naddress = "10.0.0.11:1"\npeers = ["10.0.0.12:1"]\n'
 # They begin in line 5.

@@ -13,12 +13,8 @@ from unittest import mock
 import pytest
 from testkit import deps, namespaces, released, released_debug, stage
 from testkit.deployment import programs
-from testkit.namespaces import OWN_HOST, pending_marker
-
-from .network import Network
-
-# The shell is the first process, and collects orphans.
-PREFIX = (*OWN_HOST, "bash", "-c", '"$@"; exit', "case")
+from testkit.machines.network import PREFIX, Network
+from testkit.namespaces import pending_marker
 
 
 def pytest_configure(config):
@@ -53,6 +49,7 @@ def pytest_pyfunc_call(pyfuncitem):
     if os.environ.get("RESUME") != "true" or not pending_marker(pyfuncitem):
         return None
     files = [stage.paddock_binary(), *sorted(stage.TESTS.glob("agent/*.py")), *sorted(stage.ROOT.glob("docs/agent/*.md"))]
+    files += sorted(stage.TESTS.glob("lib/testkit/machines/*.py"))
     passed = stage.WORK / "agent-passed" / hashlib.sha256(b"".join(file.read_bytes() for file in files)).hexdigest() / pyfuncitem.name
     if not passed.exists():
         namespaces.pytest_pyfunc_call(pyfuncitem)

@@ -2,8 +2,9 @@
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-from .mariadb import Database
-from .network import Network, send, wait
+from testkit.machines.mariadb import Database
+from testkit.machines.network import Network, send, wait
+
 from .recipes import diverge, lead, servers, set_up
 from .upkeep import replicate
 

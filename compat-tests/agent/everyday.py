@@ -8,10 +8,10 @@ import uuid
 from collections.abc import Callable, Iterator
 
 import pymysql
+from testkit.machines.mariadb import Database
+from testkit.machines.network import Network, wait
 
 from .faults import Pair
-from .mariadb import Database
-from .network import Network, wait
 
 # These leave the master in its term.
 QUIET = ("dumps", "backup_of_master", "flush_on_master", "flush_on_standby", "weak_setting", "persisted_setting", "changed_password",

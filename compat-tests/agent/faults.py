@@ -9,10 +9,9 @@ import time
 
 from testkit import servers, stage
 from testkit.deployment import programs
-
-from .application import Watcher, Writer, overlaps, resolve
-from .mariadb import SHOP, Database
-from .network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
+from testkit.machines.application import Watcher, Writer, overlaps, resolve
+from testkit.machines.mariadb import SHOP, Database
+from testkit.machines.network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
 
 WEB = """
 [serve.web]

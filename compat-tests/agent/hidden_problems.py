@@ -3,10 +3,10 @@ import contextlib
 import time
 
 import pymysql
+from testkit.machines.mariadb import connect
+from testkit.machines.network import Network, active, wait
 
 from .everyday import session
-from .mariadb import connect
-from .network import Network, active, wait
 from .recipes import lead, servers, set_up
 
 

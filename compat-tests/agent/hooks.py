@@ -4,7 +4,7 @@ import signal
 import socket
 import time
 
-from .network import Host, active, send, wait
+from testkit.machines.network import Host, active, send, wait
 
 NOTE = 'echo "$PADDOCK_NAME $PADDOCK_HOOK $PADDOCK_TOKEN" >> ../journal'
 

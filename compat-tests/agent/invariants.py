@@ -5,9 +5,10 @@ import threading
 import time
 from collections.abc import Iterator
 
-from .application import ERRORS, NUMBERS, PAUSE
-from .mariadb import Database, connect
-from .network import wait
+from testkit.machines.application import ERRORS, NUMBERS, PAUSE
+from testkit.machines.mariadb import Database, connect
+from testkit.machines.network import wait
+
 from .upkeep import ALL_PROTOCOLS, receive
 
 # The table's name appears in every replicated write, and in every copy.

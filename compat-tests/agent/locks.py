@@ -2,8 +2,7 @@
 import time
 
 from testkit import stage
-
-from .network import Host, wait
+from testkit.machines.network import Host, wait
 
 PROGRAM = """exec 9>>../holders; flock -n 9 || touch ../overlap; trap '' TERM; echo "$PADDOCK_TOKEN $0" >&9; exec sleep 3000"""
 

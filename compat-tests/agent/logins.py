@@ -3,9 +3,10 @@ import re
 import signal
 import time
 
-from .application import Watcher, overlaps
-from .mariadb import Database
-from .network import Network, active, wait
+from testkit.machines.application import Watcher, overlaps
+from testkit.machines.mariadb import Database
+from testkit.machines.network import Network, active, wait
+
 from .recipes import edit, lead, servers, set_up
 
 # Longer than a failover takes.

@@ -6,8 +6,7 @@ import sys
 
 from testkit import debian, stage
 from testkit.deployment import programs
-
-from .network import Host, Network, active, send, wait
+from testkit.machines.network import Host, Network, active, send, wait
 
 # PostgreSQL refuses root, and the files of this test may lie where only root can go.
 UNPRIVILEGED = ["unshare", "--user", "--map-user=65534", "--map-group=65534"]

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 from testkit import labelled_blocks, stage
 from testkit.deployment.pages import blocks_of
+from testkit.machines.mariadb import NEEDED, SHOP, Database
+from testkit.machines.network import Network, wait
 
 from .administrator import CA, PASSWORD, Administrator, append, restart, say, write_login, write_password
-from .mariadb import NEEDED, SHOP, Database
-from .network import Network, wait
 from .upkeep import replicate
 
 SLIPS = ("wrong host", "swapped", "repeated", "interrupted", "stale password")

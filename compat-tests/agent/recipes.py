@@ -7,11 +7,11 @@ import threading
 import time
 
 import pymysql
+from testkit.machines.application import Writer
+from testkit.machines.mariadb import NEEDED, SHOP, Database, connect
+from testkit.machines.network import Network, active, send, sh, wait
 
 from . import samples
-from .application import Writer
-from .mariadb import NEEDED, SHOP, Database, connect
-from .network import Network, active, send, sh, wait
 
 BEAT = "CREATE EVENT shop.beat ON SCHEDULE EVERY 1 SECOND DO INSERT INTO shop.beats (server) SELECT @@server_id"
 BALLAST = ("CREATE TABLE shop.ballast (id INT AUTO_INCREMENT PRIMARY KEY, stuff LONGBLOB);"

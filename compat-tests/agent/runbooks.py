@@ -4,12 +4,12 @@ import signal
 import time
 
 from testkit import stage
+from testkit.machines.application import Watcher, Writer, overlaps
+from testkit.machines.mariadb import Database
+from testkit.machines.network import Network, active, send, wait
 
-from .application import Watcher, Writer, overlaps
 from .backups import QUIET_SECONDS, TABLES, Backup, empty, load
 from .everyday import session
-from .mariadb import Database
-from .network import Network, active, send, wait
 from .recipes import lead, servers, set_up
 
 

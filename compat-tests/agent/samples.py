@@ -1,5 +1,5 @@
 """A schema with every column type and every kind of object, and a description of it that is equal only for equal databases."""
-from .mariadb import Database
+from testkit.machines.mariadb import Database
 
 # Type and value. The numbers need all their digits.
 COLUMNS = [

@@ -4,9 +4,9 @@ import signal
 import time
 
 from testkit import servers, stage
+from testkit.machines.network import Host, Network, active, assert_terms_grow, wait
 
 from .hooks import candidate, journal
-from .network import Host, Network, active, assert_terms_grow, wait
 
 REJOIN = '[ "$(cut -d" " -f1 position)" -le "$PADDOCK_TERM_START" ] || [ "$(cat source)" = "$PADDOCK_HOLDER" ] || { echo rows; exit 3; }'
 HOOKS = {"position": "cat position", "rejoin": REJOIN, "follow": "echo $PADDOCK_HOLDER > source", "rebuild": "touch rebuilt"}

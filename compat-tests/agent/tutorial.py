@@ -4,9 +4,8 @@ import signal
 
 from testkit import stage
 from testkit.deployment.pages import blocks_of
-
-from .mariadb import SHOP, Database
-from .network import Host, active, send, wait
+from testkit.machines.mariadb import SHOP, Database
+from testkit.machines.network import Host, active, send, wait
 
 
 def localized(host: Host, script: str) -> str:

@@ -1,8 +1,9 @@
 """A root agent beside a database server that runs as another user, as with the distributions' packages."""
 import os
 
-from .mariadb import Database
-from .network import Network, wait
+from testkit.machines.mariadb import Database
+from testkit.machines.network import Network, wait
+
 from .recipes import diverge, edit, lead, servers, set_up
 
 USER = 54321

@@ -9,10 +9,10 @@ import threading
 import time
 
 from testkit import labelled_blocks, stage
+from testkit.machines.application import Watcher, Writer, overlaps
+from testkit.machines.mariadb import NEEDED, SHOP, Database
+from testkit.machines.network import Network, active, sh, wait
 
-from .application import Watcher, Writer, overlaps
-from .mariadb import NEEDED, SHOP, Database
-from .network import Network, active, sh, wait
 from .recipes import diverge, edit, lead, servers, set_up
 from .tutorial import execute
 

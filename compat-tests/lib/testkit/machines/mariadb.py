@@ -8,10 +8,11 @@ import shutil
 import threading
 
 import pymysql
+
 from testkit import deps
 from testkit.deployment import programs
 
-from .network import ROUTER, Host, wait
+from .network import ROUTER, SUBNET, Host, wait
 
 NEEDED = {
     "mariadb": "log-bin\nlog-slave-updates=1\ngtid-strict-mode=1\nread-only=1\nevent-scheduler=ON\nsync-binlog=1\n",
@@ -37,8 +38,8 @@ def connect(host, port=3306, seconds=1):
 class Database(Host):
     """`kind` is one of programs.KINDS. `lines` replaces the options that the recipe needs."""
 
-    def __init__(self, network, number, lines=None, kind="mariadb"):
-        super().__init__(network, f"db{number}", 10 + number)
+    def __init__(self, network, number, lines=None, kind="mariadb", subnet=SUBNET):
+        super().__init__(network, f"db{number}", 10 + number, subnet)
         self.server, self.cnf, self.recipe = None, self.folder / "my.cnf", kind.split("-")[0]
         self.kind = kind
         self.user = 0

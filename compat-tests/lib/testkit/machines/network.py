@@ -11,9 +11,13 @@ import signal
 import subprocess
 
 from testkit import servers, stage, wait_for
+from testkit.namespaces import OWN_HOST
 
-ROUTER = "10.0.0.254"
+SUBNET = "10.0.0"
+ROUTER = f"{SUBNET}.254"
 PATIENCE = 90
+# The arguments of the marker `isolated`. The shell is the first process, and collects orphans.
+PREFIX = (*OWN_HOST, "bash", "-c", '"$@"; exit', "case")
 
 
 def sh(line):
@@ -105,8 +109,10 @@ class Network:
 
 
 class Host:
-    def __init__(self, network, name, number):
-        self.network, self.name, self.ip = network, name, f"10.0.0.{number}"
+    """`number` is the last part of the address. It names the link, so it must be unique across subnets."""
+
+    def __init__(self, network, name, number, subnet=SUBNET):
+        self.network, self.name, self.ip = network, name, f"{subnet}.{number}"
         self.folder = network.folder / name
         self.disk, self.config, self.agent = self.folder / "data", self.folder / "agent.toml", None
         self.disk.mkdir(parents=True)

@@ -1,0 +1,1 @@
+"""Hosts in network namespaces, with agents, databases and clients."""
