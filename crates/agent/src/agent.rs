@@ -13,7 +13,10 @@ use parking_lot::Mutex;
 use tracing::Level;
 
 use crate::config::Config;
+use crate::health::ServiceHealth;
+use crate::output::stale_files::FileLease;
 use crate::records::names::one_line;
+use crate::records::services::ServiceRoster;
 use crate::records::view::View;
 use crate::role::Candidacy;
 use crate::system::clock::Moment;
@@ -51,6 +54,10 @@ pub struct Agent {
     pub(crate) may_serve: Mutex<SharedFile>,
     /// For each rendered file that cannot be updated, the roles whose former holder it names.
     pub(crate) outdated_files: Mutex<BTreeMap<PathBuf, Vec<String>>>,
+    pub(crate) file_lease: FileLease,
+    pub(crate) health: ServiceHealth,
+    /// The hosts of all services. `None` unless this agent needs them and has read them.
+    pub(crate) roster: Mutex<Option<Arc<ServiceRoster>>>,
     is_leaving: AtomicBool,
     is_stopping: AtomicBool,
     view: Mutex<Arc<View>>,
@@ -61,13 +68,23 @@ pub struct Agent {
 
 impl Agent {
     /// Creates the state that the agent's threads share. `wake_sender` is a non-blocking socket that wakes the ZooKeeper session's thread.
-    pub(crate) fn new(config: Config, candidacies: BTreeMap<String, Candidacy>, may_serve: SharedFile, wake_sender: UnixDatagram) -> Self {
+    pub(crate) fn new(
+        config: Config,
+        candidacies: BTreeMap<String, Candidacy>,
+        may_serve: SharedFile,
+        file_lease: FileLease,
+        health: ServiceHealth,
+        wake_sender: UnixDatagram,
+    ) -> Self {
         Self {
             config,
             candidacies,
             reads_hosts: AtomicBool::new(false),
             may_serve: Mutex::new(may_serve),
             outdated_files: Mutex::default(),
+            file_lease,
+            health,
+            roster: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
             view: Mutex::default(),
@@ -86,6 +103,16 @@ impl Agent {
     /// Makes the session thread also read the status that each agent publishes under `ROOT/hosts`, so that [`Self::view`] includes it.
     pub fn read_hosts(&self) {
         self.reads_hosts.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether this agent needs to know the hosts of all services. A healthy host of a service does not, so that a change on one host is not
+    /// read by all the others.
+    pub(crate) fn needs_roster(&self) -> bool {
+        self.reads_hosts.load(Ordering::Relaxed) || !self.candidacies.is_empty() || self.health.has_failure()
+    }
+
+    pub(crate) fn roster(&self) -> Option<Arc<ServiceRoster>> {
+        self.roster.lock().clone()
     }
 
     /// Calls `listener` when a service's master changes, when a host publishes a new status, and when the agent regains its lease from the

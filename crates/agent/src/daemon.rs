@@ -23,9 +23,11 @@ use crate::agent::{Agent, log, warn};
 use crate::commands::{Failure, check};
 use crate::config::role::Role;
 use crate::config::{Config, addresses};
+use crate::health::{self, ServiceHealth};
 use crate::output;
 use crate::output::answers;
 use crate::output::http;
+use crate::output::stale_files::{self, FileLease};
 use crate::records::Condition;
 use crate::role::guard;
 use crate::role::{Candidacy, worker};
@@ -66,9 +68,13 @@ fn cannot_listen(config: &Config, error: &std::io::Error) -> String {
     config.error("listen", &format!("cannot listen on {}: {error}; free the port or choose another", config.listen))
 }
 
-/// Starts the threads that serve DNS, write local files, and manage each service's failover. Returns the threads to wait for at shutdown.
+/// Starts the threads that serve DNS, write local files, run checks, and manage each service's failover. Returns the threads to wait for at shutdown.
 fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = output::start(agent)?;
+    for name in agent.config.serve_rules.iter().filter(|(_, rules)| rules.check.is_some()).map(|(name, _)| name.clone()) {
+        let own = Arc::clone(agent);
+        threads.push(spawn("check", move || own.config.serve_rules[&name].check.iter().for_each(|check| health::run(&own, &name, check)))?);
+    }
     for (name, candidacy) in &agent.candidacies {
         let service = service::open(&candidacy.role, &agent.config.name, &agent.config.dir, &agent.config.run_dir)?;
         let own = Arc::clone(agent);
@@ -119,7 +125,11 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     let (wake_sender, wake_receiver) = UnixDatagram::pair()?;
     wake_sender.set_nonblocking(true).and(wake_receiver.set_nonblocking(true))?;
     log(format_args!("agent {} on http://{}, Paddock {}", config.name, port.local_addr()?, env!("CARGO_PKG_VERSION")));
-    let agent = Arc::new(Agent::new(config, candidacies, SharedFile::open(&run_dir.join(answers::FILE), 0o644)?, wake_sender));
+    let may_serve = SharedFile::open(&run_dir.join(answers::FILE), 0o644)?;
+    let file_lease = FileLease::open(&config)?;
+    let mut file_guard = stale_files::spawn_guard(&config, &file_lease)?;
+    let health = ServiceHealth::open(&config, is_resumed)?;
+    let agent = Arc::new(Agent::new(config, candidacies, may_serve, file_lease, health, wake_sender));
     agent.set_problem("writers", agent.config.missing_writers());
     let mut threads = start_parts(&agent)?;
     let for_link = Arc::clone(&agent);
@@ -129,19 +139,18 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     agent.on_change(Box::new(move || drop(changes.send(Message::Changed))));
     let link =
         spawn("session", move || drop(link::run(&for_link, &wake_receiver, &ticket).map_err(|why| sender.send(Message::Refused(why)))))?;
-    let is_settled = || {
-        agent.view().lease.is_some()
-            && agent.candidacies.values().all(|candidacy| candidacy.state.lock().report.state != Condition::Starting)
-    };
-    wait_until(RESUME_WAIT, &|| !is_resumed || is_settled());
+    wait_until(RESUME_WAIT, &|| !is_resumed || is_settled(&agent));
     let handler = move |request: Request| -> Reply { Box::pin(std::future::ready(http::respond(&for_http, &request))) };
     // Any `Host` header is accepted, because load balancers send the website's name in health checks.
     let options = Options { connections_max: 128, allowed_hosts: vec!["*".to_owned()], ..Options::default() };
     http.serve(port, options, Arc::new(handler))?;
-    let last = supervise(&agent, &messages, &mut guards);
+    let last = supervise(&agent, &messages, &mut guards, &mut file_guard);
     agent.stop();
     threads.extend(agent.is_leaving().then_some(link));
     wait_until(THREADS_WAIT, &|| threads.iter().all(JoinHandle::is_finished));
+    if agent.is_leaving() {
+        agent.set_problem("file lease", agent.file_lease.end(threads.iter().all(JoinHandle::is_finished)).err());
+    }
     match last {
         Message::Reload => Err(format!(
             "cannot restart the agent to reload its configuration: {}",
@@ -156,6 +165,13 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
         }
         _ => Ok(()),
     }
+}
+
+/// Whether a restarted agent knows enough to answer health checks.
+fn is_settled(agent: &Agent) -> bool {
+    agent.view().lease.is_some()
+        && agent.candidacies.values().all(|candidacy| candidacy.state.lock().report.state != Condition::Starting)
+        && (!agent.health.has_failure() || agent.roster().is_some())
 }
 
 /// Reaps the children that were started before a reload replaced this process with `exec`, so that they do not become zombies.
@@ -184,7 +200,7 @@ fn listen_for_signals(http: &HttpThread, sender: &mpsc::Sender<Message>) {
 
 /// Runs the main loop, which sends keep-alive messages to systemd and restarts any dead process in `guards`. Those processes stop the
 /// services if the agent fails. Returns the message that makes the agent exit or reload.
-fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Child]) -> Message {
+fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Child], file_guard: &mut Option<Child>) -> Message {
     let ready_at = Moment::now() + READY_WAIT;
     let mut respawn_at = Moment::now();
     let mut is_address_missing = true;
@@ -202,6 +218,11 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
                 agent.set_problem("guard", guard::spawn(&agent.config, name, candidacy.guard_id).map(|new| *guard = new).err());
                 respawn_at = Moment::now() + TICK / 2;
             }
+        }
+        if Moment::now() >= respawn_at && file_guard.as_mut().is_some_and(|guard| !matches!(guard.try_wait(), Ok(None))) {
+            warn("the guard (watchdog process) of the rendered files has exited; restarting it");
+            agent.set_problem("file guard", stale_files::spawn_guard(&agent.config, &agent.file_lease).map(|new| *file_guard = new).err());
+            respawn_at = Moment::now() + TICK / 2;
         }
         // `status_text` takes the other threads' locks. If a thread hangs while holding one, systemd's watchdog therefore fires.
         let ready = if agent.view().lease.is_some() || Moment::now() >= ready_at { "READY=1\n" } else { "" };
@@ -225,8 +246,11 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
 
 fn status_text(agent: &Agent) -> String {
     let roles = agent.candidacies.iter().map(|(name, candidacy)| format!("{name} {}", candidacy.state.lock().report.state.word()));
-    let serves =
-        agent.config.serve_rules.iter().map(|(name, serve)| format!("{name} {}", answers::serve(agent, serve).map_or("off", |_| "on")));
+    let serves = agent
+        .config
+        .serve_rules
+        .iter()
+        .map(|(name, serve)| format!("{name} {}", answers::in_service(agent, name, serve).map_or("off", |_| "on")));
     let link = answers::fresh(agent, &agent.view()).err().unwrap_or("connected".to_owned());
     [link].into_iter().chain(roles).chain(serves).chain(agent.problems().pop()).collect::<Vec<_>>().join("; ")
 }

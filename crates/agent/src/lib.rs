@@ -14,6 +14,7 @@ pub mod agent;
 mod commands;
 pub mod config;
 mod daemon;
+mod health;
 mod output;
 pub mod records;
 mod role;

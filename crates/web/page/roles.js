@@ -4,7 +4,7 @@ const DEFAULT_ROOT = "/paddock";
 const CONDITION_TONES = { active: "good", standby: "good", starting: "warning", rebuilding: "warning", diverged: "bad", failed: "bad" };
 const CAUSES = {
   first: "first term",
-  switch: "manual switchover",
+  switch: "planned switchover",
   failover: "failover",
   return: "reacquired the role",
   "accept-loss": "promoted with accepted data loss",
@@ -82,8 +82,20 @@ function roleCard([name, role]) {
     changes.length ? element("div", { class: "changes" }, element("h3", {}, "Recent changes"), element("ol", {}, changes.map(change))) : []);
 }
 
-function hostRow([name, { unknown, site, addresses = [], serves = {}, problems = [unknown] }]) {
-  const services = Object.entries(serves).map(([service, isOn]) => [badge(`${service}: ${isOn ? "may serve" : "off"}`, isOn ? "good" : "warning"), " "]);
+function serviceCard([name, { serving, problems }]) {
+  const state = serving.length ? badge(`${counted(serving.length, "host")} serving`, problems.length ? "warning" : "good") : badge("no host is serving", "bad");
+  return element("div", { class: "card" },
+    element("div", { class: "bar" }, element("h2", {}, `Service ${name}`), state),
+    problems.length ? element("ul", { class: "role-notes" }, problems.map((problem) => element("li", { class: "red" }, withCommands(sentence(problem))))) : []);
+}
+
+function serviceBadge(service, isOn, isFailing) {
+  if (isFailing) return badge(`${service}: check fails${isOn ? ", still in service" : ""}`, "bad");
+  return badge(`${service}: ${isOn ? "may serve" : "off"}`, isOn ? "good" : "warning");
+}
+
+function hostRow([name, { unknown, site, addresses = [], serves = {}, problems = [unknown] }], allServices) {
+  const services = Object.entries(serves).map(([service, isOn]) => [serviceBadge(service, isOn, lookUp(allServices, service)?.failing.includes(name)), " "]);
   return [
     [element("b", {}, name), site ? element("span", { class: "muted" }, ` ${site}`) : []],
     addresses.length ? code(addresses.join(", ")) : "–",
@@ -92,14 +104,14 @@ function hostRow([name, { unknown, site, addresses = [], serves = {}, problems =
   ];
 }
 
-function showRoles({ roles = {}, hosts = {} }, message) {
+function showRoles({ roles = {}, hosts = {}, services = {} }, message) {
   const [allRoles, allHosts] = [Object.entries(roles), Object.entries(hosts)];
   const none = `No agent has written below ${rolesView.root}. If the agents have another root or a chroot, enter its whole path above.`;
-  show(byId("roles-note"), message ?? (allRoles.length + allHosts.length ? [] : none));
-  show(byId("role-cards"), allRoles.map(roleCard));
+  show(byId("roles-note"), message ?? (allRoles.length + allHosts.length + Object.keys(services).length ? [] : none));
+  show(byId("role-cards"), [...allRoles.map(roleCard), ...Object.entries(services).map(serviceCard)]);
   byId("agents").hidden = !allRoles.length && !allHosts.length;
   show(byId("host-count"), `${counted(allHosts.length, "agent")} connected`);
-  show(byId("hosts"), allHosts.length ? wrappingTable(["Host", "Addresses", "Services", "Problems"], allHosts.map(hostRow)) : []);
+  show(byId("hosts"), allHosts.length ? wrappingTable(["Host", "Addresses", "Services", "Problems"], allHosts.map((host) => hostRow(host, services))) : []);
   byId("hosts").hidden = !allHosts.length;
 }
 

@@ -1,6 +1,7 @@
 //! Parses the command line of `paddock agent`, dispatches its subcommands, and maps their errors to exit statuses.
 
 pub(crate) mod check;
+mod forget;
 mod requests;
 mod status;
 
@@ -19,6 +20,7 @@ use crate::config::{self, Config};
 use crate::daemon;
 use crate::output::answers;
 use crate::output::dns::powerdns;
+use crate::output::stale_files;
 use crate::records::names;
 use crate::role::guard;
 use crate::service::database::{self, Database};
@@ -97,7 +99,13 @@ enum Command {
     Pause(RoleArgument),
     /// Enables failover, switchover and automatic repairs again after a pause.
     Resume(RoleArgument),
-    /// Exits with status 0 if this host may serve, and with status 1 otherwise.
+    /// Forgets a retired service, or the sites in which a service no longer has hosts. Running agents register again.
+    Forget {
+        /// The name of the service.
+        #[arg(value_parser = names::name)]
+        service: String,
+    },
+    /// Exits with status 0 if this host may serve, and with status 1 otherwise. Ignores the service's health check.
     MayServe {
         /// A service of this host, or a role that it must hold.
         #[arg(value_parser = names::name)]
@@ -126,7 +134,11 @@ enum Command {
     },
     /// Stops this host's services or makes them read-only when their leases expire, unless an agent renews the leases.
     Fence,
+    /// Applies the key `stale` to the rendered files, unless the agent has a lease. Run it at boot, before the applications start.
+    ResetFiles,
     Powerdns(powerdns::Arguments),
+    #[command(hide = true)]
+    FileGuard,
     #[command(hide = true)]
     Guard {
         role: String,
@@ -164,7 +176,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         Some(Command::Check { file: Some(file) }) => file,
         _ => &arguments.config,
     };
-    let is_service = matches!(arguments.command, None | Some(Command::Guard { .. }));
+    let is_service = matches!(arguments.command, None | Some(Command::Guard { .. } | Command::FileGuard));
     // `fence` decides for itself, because it prefers the configuration that the service has saved.
     let author = if is_service || matches!(arguments.command, Some(Command::Fence)) { None } else { trust::restrict_to_author(file) };
     let (why, code) = match execute(arguments, file, author) {
@@ -191,6 +203,12 @@ fn execute(arguments: &Arguments, file: &Path, author: Option<User>) -> Result<S
         Command::Powerdns(arguments) => return Ok(powerdns::run(arguments).map(|()| String::new())?),
         Command::Hooks { recipe } => return Ok(database::statements(Flavor::of(recipe))),
         Command::Guard { role, id } => guard::run(file, role, *id).map(|()| String::new())?,
+        Command::FileGuard => stale_files::run_guard().map(|()| String::new())?,
+        Command::ResetFiles => match author {
+            Some(author) => return Err(trust::restart_as(author, file).into()),
+            None => stale_files::reset(&config()?)?,
+        },
+        Command::Forget { service } => forget::run(&config()?, service)?,
         Command::Fence => guard::run_once(file).map(|()| String::new())?,
         Command::Switch { target, to, wait, dry_run } => Operator::open(config()?, &target.role)?.switch(to.as_deref(), *wait, *dry_run)?,
         Command::Promote { target, .. } => Operator::open(config()?, &target.role)?.accept_loss()?,

@@ -1,7 +1,7 @@
 //! Implements `paddock agent status`, which prints the state of all services and hosts. The command reads the ensemble directly, so it
 //! works without a local agent.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use super::Failure;
 use crate::config;
 use crate::config::role::Role;
 use crate::config::section::Section;
+use crate::records::services::ServiceRoster;
 use crate::records::view::{RoleView, View};
 use crate::records::{Candidate, Condition, advice};
 use crate::session::reader::Reader;
@@ -36,9 +37,11 @@ pub(super) fn run(file: &Path, is_json: bool, is_verbose: bool) -> Result<String
         )
     })?;
     let roles = read_roles(&mut session, &root, &config::roles(&top).unwrap_or_default())?;
-    let view = View { lease: None, roles, hosts: Reader::default().hosts(&mut session, &root)? };
+    let mut reader = Reader::default();
+    let view = View { lease: None, roles, hosts: reader.hosts(&mut session, &root)? };
+    let roster = reader.whole_roster(&mut session, &root)?;
     let _ = session.close();
-    Ok(if is_json { format!("{:#}\n", view.json()) } else { lines(&view, is_verbose).join("\n") + "\n" })
+    Ok(if is_json { format!("{:#}\n", view.json(&roster)) } else { lines(&view, &roster, is_verbose).join("\n") + "\n" })
 }
 
 /// Reads the roles, and marks holders whose lease has expired.
@@ -95,7 +98,7 @@ fn wrapped(text: &str) -> Vec<String> {
     lines.iter().map(|line| line.trim_end().to_owned()).collect()
 }
 
-fn problems(view: &View, is_verbose: bool) -> Vec<String> {
+fn problems(view: &View, roster: &ServiceRoster, is_verbose: bool) -> Vec<String> {
     let mut texts = Vec::new();
     for (name, role) in &view.roles {
         for advice in advice::of_role(view, name, role) {
@@ -109,6 +112,9 @@ fn problems(view: &View, is_verbose: bool) -> Vec<String> {
             texts.extend(report.busy.iter().map(|what| format!("note on {host}: role {name}: a switch would wait: {what}")));
         }
     }
+    for (name, service) in &roster.services {
+        texts.extend(service.problems(name).iter().map(|problem| format!("problem with service {name}: {problem}")));
+    }
     for (name, report) in &view.hosts {
         let problems = report.as_ref().map_or_else(std::slice::from_ref, |report| &report.problems);
         texts.extend(problems.iter().map(|problem| format!("problem on {name}: {problem}")));
@@ -116,7 +122,7 @@ fn problems(view: &View, is_verbose: bool) -> Vec<String> {
     texts.iter().flat_map(|text| wrapped(text)).collect()
 }
 
-fn lines(view: &View, is_verbose: bool) -> Vec<String> {
+fn lines(view: &View, roster: &ServiceRoster, is_verbose: bool) -> Vec<String> {
     let mut lines = Vec::new();
     for (name, role) in &view.roles {
         lines.push(format!("role {name}  {}{}", headline(role, is_verbose), if role.is_paused { "  paused" } else { "" }));
@@ -128,17 +134,16 @@ fn lines(view: &View, is_verbose: bool) -> Vec<String> {
             }
         }
     }
-    let hosts = || view.hosts.iter().filter_map(|(name, report)| Some((name.as_str(), report.as_ref().ok()?)));
-    for serve in hosts().flat_map(|(_, report)| report.serves.keys()).collect::<BTreeSet<_>>() {
-        let part = |word, is_on| {
-            let names: Vec<&str> = hosts().filter(|(_, report)| report.serves.get(serve) == Some(&is_on)).map(|(name, _)| name).collect();
-            if names.is_empty() { String::new() } else { format!("  {word}: {}", names.join(" ")) }
-        };
-        lines.push(format!("serve {serve}{}{}", part("on", true), part("off", false)));
+    for (name, service) in &roster.services {
+        let part = |word, names: Vec<&str>| if names.is_empty() { String::new() } else { format!("  {word}: {}", names.join(" ")) };
+        let on = part("on", service.hosts_that(|host| host.is_serving));
+        let off = part("off", service.hosts_that(|host| !host.is_serving));
+        let failing = part("failing", service.hosts_that(|host| !host.is_healthy()));
+        lines.push(format!("serve {name}{on}{off}{failing}{}", if service.hosts.is_empty() { "  no host" } else { "" }));
     }
     let names: Vec<&str> = view.hosts.keys().map(String::as_str).collect();
     lines.push(if names.is_empty() { "no agent is connected".to_owned() } else { format!("hosts  {}", names.join(" ")) });
-    let problems = problems(view, is_verbose);
+    let problems = problems(view, roster, is_verbose);
     lines.extend((!problems.is_empty()).then(String::new));
     lines.extend(problems);
     lines
@@ -161,6 +166,10 @@ mod tests {
         View { roles: [("db".to_owned(), role)].into(), ..View::default() }
     }
 
+    fn lines(view: &View, is_verbose: bool) -> Vec<String> {
+        super::lines(view, &ServiceRoster::default(), is_verbose)
+    }
+
     fn commands(view: &View) -> Vec<String> {
         lines(view, false).join("\n").split('`').skip(1).step_by(2).map(String::from).collect()
     }
@@ -174,7 +183,7 @@ mod tests {
             assert_eq!(short[1], "  db2  diverged    not ready");
             assert_eq!(short[4], "problem on db2: role db: only this host has: [3 transactions]");
             assert_eq!(lines(&view, true).concat().matches(SET).count(), 2);
-            assert_eq!(view.json().to_string().matches(SET).count(), 2);
+            assert_eq!(view.json(&ServiceRoster::default()).to_string().matches(SET).count(), 2);
         }
     }
 

@@ -26,8 +26,10 @@ use crate::config::section::Section;
 use crate::records::TIMEOUTS;
 use crate::records::names;
 use crate::session::ensemble::{Ensemble, acl_for};
+use crate::system::process::Program;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
+const CHECK_KEYS: &[&str] = &["check_interval", "check_timeout", "check_fall", "check_rise"];
 const KEYS: &[&str] = &[
     "servers",
     "session_timeout",
@@ -62,6 +64,19 @@ pub struct Serve {
 /// The complete `[serve.NAME]` table. [`Serve`] was released as an exhaustive struct, so new keys get their fields here.
 pub(crate) struct ServeRules {
     pub(crate) base: Serve,
+    pub(crate) check: Option<ServiceCheck>,
+}
+
+/// The health check of a service.
+pub(crate) struct ServiceCheck {
+    pub(crate) program: Program,
+    /// The time between the starts of two runs.
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
+    /// The number of consecutive failures that make a healthy service unhealthy.
+    pub(crate) fall: u64,
+    /// The number of consecutive passes that make an unhealthy service healthy.
+    pub(crate) rise: u64,
 }
 
 /// A validated configuration.
@@ -268,7 +283,7 @@ pub(crate) fn roles(top: &Section<'_>) -> Result<BTreeMap<String, Role>, String>
 fn serve_rules(top: &Section<'_>) -> Result<BTreeMap<String, ServeRules>, String> {
     let mut serves = BTreeMap::new();
     for (name, section) in top.named_tables("serve")? {
-        section.allow(&["needs", "same_site"])?;
+        section.allow(&[&["needs", "same_site", "check"], CHECK_KEYS].concat())?;
         let serve = Serve { needs: section.strings("needs")?.unwrap_or_default(), same_site: section.boolean("same_site")? == Some(true) };
         if let Some(why) = serve.needs.iter().find_map(|role| names::name(role).err()) {
             return Err(section.error("needs", why));
@@ -277,7 +292,29 @@ fn serve_rules(top: &Section<'_>) -> Result<BTreeMap<String, ServeRules>, String
         } else if top.table("role")?.is_some_and(|roles| roles.has(&name)) {
             return Err(top.error("serve", format!("{name} is also the name of a role, and may-serve takes both; rename one")));
         }
-        serves.insert(name, ServeRules { base: serve });
+        serves.insert(name, ServeRules { base: serve, check: service_check(&section)? });
     }
     Ok(serves)
+}
+
+pub(crate) fn service_check(section: &Section<'_>) -> Result<Option<ServiceCheck>, String> {
+    let Some(program) = section.program("check")? else {
+        let unused = CHECK_KEYS.iter().find(|key| section.has(key));
+        return unused.map_or(Ok(None), |key| Err(section.error(key, "requires the key check, a command that tests the service")));
+    };
+    let time = |key, seconds| match section.duration(key)? {
+        Some(time) if time < Duration::from_millis(100) => Err(section.error(key, "must be at least 100ms")),
+        time => Ok(time.unwrap_or(Duration::from_secs(seconds))),
+    };
+    let count = |key| match section.number(key)? {
+        Some(0) => Err(section.error(key, "must be at least 1")),
+        count => Ok(count.unwrap_or(3)),
+    };
+    Ok(Some(ServiceCheck {
+        program,
+        interval: time("check_interval", 1)?,
+        timeout: time("check_timeout", 2)?,
+        fall: count("check_fall")?,
+        rise: count("check_rise")?,
+    }))
 }

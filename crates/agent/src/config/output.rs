@@ -74,6 +74,8 @@ pub struct Dns {
     /// The TTL of all records, in seconds.
     pub ttl: u32,
     pub nameservers: Vec<Name>,
+    /// The service whose addresses the zone's own name has.
+    pub apex: Option<String>,
 }
 
 type ReadText = fn(&Path) -> Result<String, String>;
@@ -168,7 +170,7 @@ pub fn domain(text: &str) -> Result<Name, String> {
 }
 
 fn dns(section: &Section<'_>) -> Result<Dns, String> {
-    section.allow(&["zone", "listen", "ttl", "nameservers"])?;
+    section.allow(&["zone", "listen", "ttl", "nameservers", "apex"])?;
     let listen = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an IP address and a port, such as 10.0.0.21:53"));
     let nameservers: Result<_, _> = section.strings("nameservers")?.unwrap_or_default().iter().map(|name| domain(name)).collect();
     Ok(Dns {
@@ -176,5 +178,6 @@ fn dns(section: &Section<'_>) -> Result<Dns, String> {
         listen: section.parsed("listen", listen)?.unwrap_or(DNS_LISTEN),
         ttl: section.duration("ttl")?.map_or(2, |ttl| ttl.as_secs() as u32),
         nameservers: nameservers.map_err(|why| section.error("nameservers", why))?,
+        apex: section.parsed("apex", names::name)?,
     })
 }

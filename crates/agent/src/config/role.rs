@@ -10,8 +10,21 @@ use crate::config::section::Section;
 use crate::records::names::{self, Address};
 use crate::system::process::Program;
 
-const COMMON_KEYS: &[&str] =
-    &["recipe", "path", "address", "peers", "prefer", "failback", "max_lag", "rebuild", "hook_timeout", "rebuild_timeout", "last_resort"];
+const COMMON_KEYS: &[&str] = &[
+    "recipe",
+    "path",
+    "address",
+    "peers",
+    "prefer",
+    "failback",
+    "max_lag",
+    "rebuild",
+    "hook_timeout",
+    "rebuild_timeout",
+    "last_resort",
+    "site_failover",
+    "site_failover_delay",
+];
 const DATABASE_KEYS: &[&str] =
     &["lossless", "socket", "defaults_file", "password_file", "client", "statements", "stop", "start", "copy_dir"];
 const TLS_KEYS: &[&str] = &["tls_ca", "tls_cert", "tls_key", "tls_verify"];
@@ -97,6 +110,9 @@ pub struct Role {
     pub(crate) peers: Vec<Address>,
     pub(crate) prefer: Option<String>,
     pub(crate) failback: bool,
+    /// Whether the holder leaves a site in which a `same_site` service has had no healthy host for `site_failover_delay`.
+    pub(crate) site_failover: bool,
+    pub(crate) site_failover_delay: Duration,
     pub(crate) lossless: bool,
     pub(crate) rebuilds_itself: bool,
     pub(crate) max_lag: Duration,
@@ -129,6 +145,8 @@ impl Role {
             peers: section.strings("peers")?.unwrap_or_default().iter().map(peer).collect::<Result<_, _>>()?,
             prefer: section.parsed("prefer", names::name)?,
             failback: section.boolean("failback")? == Some(true),
+            site_failover: section.boolean("site_failover")? != Some(false),
+            site_failover_delay: time("site_failover_delay", 30)?,
             lossless: section.boolean("lossless")? == Some(true),
             rebuilds_itself: section.choice("rebuild", &["manual", "auto"])? == Some("auto"),
             max_lag: time("max_lag", 10)?,

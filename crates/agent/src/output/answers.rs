@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::Agent;
 use crate::config::ServeRules;
 use crate::config::role::{Recipe, Role};
+use crate::records::services::ServiceRoster;
 use crate::records::view::View;
 use crate::records::{Candidate, Condition};
 use crate::system::clock::Moment;
@@ -31,6 +32,7 @@ pub(crate) fn fresh(agent: &Agent, view: &View) -> Answer {
     }
 }
 
+/// Whether this host is permitted to run a service, regardless of its health.
 pub(crate) fn serve(agent: &Agent, rules: &ServeRules) -> Answer {
     let serve = &rules.base;
     let view = agent.view();
@@ -47,6 +49,20 @@ pub(crate) fn serve(agent: &Agent, rules: &ServeRules) -> Answer {
         }
     }
     Ok(until)
+}
+
+/// Whether clients should be sent to this host. An unhealthy host stays in service unless a healthy one can replace it, so that a broken
+/// check cannot cause an outage.
+pub(crate) fn in_service(agent: &Agent, name: &str, rules: &ServeRules) -> Answer {
+    let until = serve(agent, rules)?;
+    let is_needed = || agent.roster().is_some_and(|roster| !has_other_host(agent, &roster, name));
+    if agent.health.is_healthy(name) || is_needed() { Ok(until) } else { Err(format!("the check of service {name} fails on this host")) }
+}
+
+/// Whether another host of the service `name` is permitted and healthy.
+pub(crate) fn has_other_host(agent: &Agent, roster: &ServiceRoster, name: &str) -> bool {
+    let mut hosts = roster.services.get(name).into_iter().flat_map(|service| &service.hosts);
+    hosts.any(|(host, report)| *host != agent.config.name && report.is_available())
 }
 
 /// Returns the state and replication position that this host reports for the service named `role`, or `None` if this host cannot become

@@ -1,5 +1,6 @@
 //! The agent's HTTP endpoints: health checks, `/state` and `/metrics`. They have no authentication, so they must stay read-only.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use paddock_http::{Method, Request, Response};
@@ -13,18 +14,17 @@ use crate::role::State;
 use crate::system::clock::Moment;
 
 pub(crate) fn respond(agent: &Agent, request: &Request) -> Response {
-    if request.method != Method::Get {
-        return Response::method_not_allowed("GET, HEAD");
+    // `Method::Other` includes OPTIONS, which HAProxy's health checks send by default.
+    if !matches!(request.method, Method::Get | Method::Other) {
+        return Response::method_not_allowed("GET, HEAD, OPTIONS");
     }
     let view = agent.view();
     let is_role = |name: &str| agent.config.roles.contains_key(name) || view.roles.contains_key(name);
     match request.path.trim_matches('/').splitn(4, '/').collect::<Vec<_>>()[..] {
-        ["role", name, "writable"] if is_role(name) => reply(&view, Some(name), &answers::writable(agent, name)),
-        ["role", name, "readable"] if is_role(name) => reply(&view, Some(name), &answers::readable(agent, name)),
-        ["role", name] => reply(&view, Some(name), &answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until))),
-        ["serve", name] if agent.config.serve_rules.contains_key(name) => {
-            reply(&view, None, &answers::serve(agent, &agent.config.serve_rules[name]))
-        }
+        ["role", name, "writable"] if is_role(name) => reply(&view, Some(name), body(&answers::writable(agent, name))),
+        ["role", name, "readable"] if is_role(name) => reply(&view, Some(name), body(&answers::readable(agent, name))),
+        ["role", name] => reply(&view, Some(name), body(&answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until)))),
+        ["serve", name] if agent.config.serve_rules.contains_key(name) => reply(&view, None, service_body(agent, name)),
         ["state"] => Response::json(200, &state(agent)),
         ["metrics"] => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics(agent)),
         _ => {
@@ -43,8 +43,15 @@ fn body(answer: &Answer) -> Value {
     }
 }
 
-fn reply(view: &View, role: Option<&str>, answer: &Answer) -> Response {
-    let mut body = body(answer);
+fn service_body(agent: &Agent, name: &str) -> Value {
+    let rules = &agent.config.serve_rules[name];
+    let mut body = body(&answers::in_service(agent, name, rules));
+    body["permitted"] = json!(answers::serve(agent, rules).is_ok());
+    body["healthy"] = json!(agent.health.is_healthy(name));
+    body
+}
+
+fn reply(view: &View, role: Option<&str>, mut body: Value) -> Response {
     body["last_heard_ms"] = json!(view.lease.map(|lease| lease.sent.unix_ms()));
     if !view.is_fresh(Moment::now()) {
         body["cut_off_since_ms"] = json!(view.lease.map(|lease| lease.off_at().unix_ms()));
@@ -58,7 +65,7 @@ fn reply(view: &View, role: Option<&str>, answer: &Answer) -> Response {
 fn state(agent: &Agent) -> Value {
     let view = agent.view();
     let config = &agent.config;
-    let mut state = view.json();
+    let mut state = view.json(&agent.roster().unwrap_or_default());
     let own = config.roles.keys().filter_map(|name| {
         let mut report = json!(answers::own_report(agent, &view, name)?);
         report["writable"] = body(&answers::writable(agent, name));
@@ -68,8 +75,7 @@ fn state(agent: &Agent) -> Value {
         Some((name.clone(), report))
     });
     state["own"] = own.collect::<Map<_, _>>().into();
-    state["serves"] =
-        config.serve_rules.iter().map(|(name, serve)| (name.clone(), body(&answers::serve(agent, serve)))).collect::<Map<_, _>>().into();
+    state["serves"] = config.serve_rules.keys().map(|name| (name.clone(), service_body(agent, name))).collect::<Map<_, _>>().into();
     state["name"] = json!(config.name);
     state["site"] = json!(config.site);
     state["problems"] = json!(agent.problems());
@@ -118,8 +124,22 @@ fn metrics(agent: &Agent) -> String {
     family("promotions_total", "Promotions of this host.", count(|state| state.promotions));
     family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
     family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));
-    let serves =
-        agent.config.serve_rules.iter().map(|(name, serve)| (format!("{{name=\"{name}\"}}"), answers::serve(agent, serve).is_ok().into()));
-    family("may_serve", "Whether this host may serve.", serves.collect());
+    let rules = &agent.config.serve_rules;
+    let sample = |name: &String, value: bool| (format!("{{name=\"{name}\"}}"), f64::from(value));
+    let services = |value: &dyn Fn(&str) -> bool| rules.keys().map(|name| sample(name, value(name))).collect();
+    let is_permitted = |name: &str| rules.get(name).is_some_and(|rules| answers::serve(agent, rules).is_ok());
+    family("may_serve", "Whether this host may serve.", services(&is_permitted));
+    family("service_healthy", "Whether this host passes the service's check.", services(&|name| agent.health.is_healthy(name)));
+    family("serving", "Whether clients are sent to this host.", services(&|name| answers::in_service(agent, name, &rules[name]).is_ok()));
+    let roster = agent.roster().unwrap_or_default();
+    let is_available = |name: &str| {
+        (is_permitted(name) && agent.health.is_healthy(name)) || (view.is_fresh(now) && answers::has_other_host(agent, &roster, name))
+    };
+    let names: BTreeSet<&String> = rules.keys().chain(roster.services.keys()).collect();
+    family(
+        "service_available",
+        "Whether this agent knows a host of the service that is permitted and healthy.",
+        names.into_iter().map(|name| sample(name, is_available(name))).collect(),
+    );
     page
 }

@@ -6,6 +6,7 @@ pub(crate) mod dns;
 mod file_holders;
 pub(crate) mod http;
 pub(crate) mod render;
+pub(crate) mod stale_files;
 pub(crate) mod target;
 pub(crate) mod template;
 pub(crate) mod template_engine;

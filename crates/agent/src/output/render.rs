@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::agent::Agent;
 use crate::config::output::{Render, WhenStale};
 use crate::output::file_holders::{FileHolders, Holders};
+use crate::output::stale_files::StaleFile;
 use crate::output::target::RenderError;
 use crate::output::template::{HostFacts, Reads, Template};
 use crate::session::mirror::Mirror;
@@ -33,6 +34,8 @@ pub struct Renderer<'a> {
     grace_until: Moment,
     /// The role holders that the last rendering names.
     holders: Holders,
+    /// Where an agent saves the fallback.
+    stale_file: Option<StaleFile>,
 }
 
 /// Parks the thread until `moment`. Returns early if `is_stopping` returns true, which is checked whenever the thread is unparked.
@@ -54,6 +57,7 @@ impl<'a> Renderer<'a> {
             grace: timeout / 2,
             grace_until: Moment::now() + timeout / 2,
             holders: Holders::new(),
+            stale_file: None,
         };
         renderer.want(BTreeSet::new());
         renderer
@@ -113,9 +117,45 @@ impl<'a> Renderer<'a> {
 
     /// Renders `template`, and prefetches the znodes that `fallback` reads, because `fallback` is rendered after the quorum is lost.
     fn prepare(&mut self, template: &Template, fallback: &Template) -> Option<Result<Vec<u8>, RenderError>> {
-        let (_, reads) = self.evaluate(fallback, true);
+        let (content, reads) = self.evaluate(fallback, true);
+        content.iter().for_each(|content| self.save_fallback(content));
         self.fallback_wants = reads.wants;
         self.render(template, false)
+    }
+
+    fn save_fallback(&self, content: &[u8]) {
+        if let Some((agent, file)) = self.agent.zip(self.stale_file.as_ref()) {
+            agent.set_problem(&format!("fallback of {}", file.path.display()), file.save_fallback(content).err());
+        }
+    }
+
+    /// Renders the fallback. If its data is missing, as after a boot, returns its last successful rendering.
+    fn fall_back(&mut self, fallback: &Template) -> Option<Result<Option<Vec<u8>>, RenderError>> {
+        let rendered = self.render(fallback, true)?.inspect(|content| self.save_fallback(content)).map(Some);
+        let result = rendered.or_else(|error| self.stale_file.as_ref().and_then(|file| file.content().ok()).ok_or(error));
+        (result.is_ok() || Moment::now() >= self.grace_until).then_some(result)
+    }
+
+    /// Until this time, a file is left unchanged although its data has not arrived. A file that must not outlive the lease needs the lease
+    /// of this agent or of its predecessor for that.
+    fn patient_until(&self) -> Moment {
+        let lease = self.agent.filter(|_| self.stale_file.is_some()).map(|agent| agent.file_lease.until());
+        lease.map_or(self.grace_until, |until| until.min(self.grace_until))
+    }
+
+    /// Returns the file's next content, in which `None` removes the file. Returns `None` if there is nothing to do yet.
+    fn next_content(&mut self, render: &Render, is_stale: bool) -> Option<Result<Option<Vec<u8>>, RenderError>> {
+        match (&render.when_stale, is_stale) {
+            (WhenStale::Fallback(fallback), false) => self.prepare(&render.template, fallback).map(|result| result.map(Some)),
+            (_, false) => self.render(&render.template, false).map(|result| result.map(Some)),
+            _ if Moment::now() < self.patient_until() => None,
+            (WhenStale::Fallback(fallback), true) => self.fall_back(fallback),
+            (WhenStale::Remove, true) => Some(Ok(None)),
+            (WhenStale::Keep, true) => {
+                let why = self.mirror.state().error.unwrap_or("no answer from a quorum".to_owned());
+                Some(Err(RenderError::Data(format!("the data is stale, so the file is left unchanged: {why}"))))
+            }
+        }
     }
 
     /// Updates the file until `is_stopping` returns true. `report` receives the result of each attempt (`Ok(true)` if the file was
@@ -124,21 +164,19 @@ impl<'a> Renderer<'a> {
         let mut failed = None;
         let mut retry_at = Moment(0);
         let mut backoff = RETRY_FIRST;
+        // `interval` does not delay the first update with fresh data.
+        let mut has_been_fresh = false;
         let mut file = self.agent.map(|agent| FileHolders::load(agent, &render.target.path));
         while !is_stopping() {
             let view = self.agent.map(Agent::view).unwrap_or_default();
             let is_stale = Moment::now() >= self.fresh_until();
-            let content = match (&render.when_stale, is_stale) {
-                (WhenStale::Fallback(fallback), false) => self.prepare(&render.template, fallback).map(|result| result.map(Some)),
-                (_, false) => self.render(&render.template, false).map(|result| result.map(Some)),
-                _ if Moment::now() < self.grace_until => None,
-                (WhenStale::Fallback(fallback), true) => self.render(fallback, true).map(|result| result.map(Some)),
-                (WhenStale::Remove, true) => Some(Ok(None)),
-                (WhenStale::Keep, true) => {
-                    let why = self.mirror.state().error.unwrap_or("no answer from a quorum".to_owned());
-                    Some(Err(RenderError::Data(format!("the data is stale, so the file is left unchanged: {why}"))))
-                }
-            };
+            let content = self.next_content(render, is_stale);
+            has_been_fresh |= !is_stale;
+            // A starting agent applies `stale` before a quorum could have answered. That is not reported as a problem.
+            let is_starting = is_stale && Moment::now() < self.grace_until;
+            // Neither a slow command nor `interval` may delay the replacement of stale content.
+            let expires = !is_stale && !matches!(render.when_stale, WhenStale::Keep);
+            let is_over = || is_stopping() || (expires && Moment::now() >= self.fresh_until());
             match content {
                 None => {}
                 Some(Err(failure)) => {
@@ -152,7 +190,7 @@ impl<'a> Renderer<'a> {
                     if let (Some(file), None) = (&file, &failed) {
                         file.publish(&[]);
                     }
-                    let result = render.target.install(content.as_deref(), is_stopping);
+                    let result = render.target.install(content.as_deref(), &is_over);
                     match (&mut file, &result) {
                         (Some(file), Ok(_) | Err(RenderError::Reload(_))) => file.installed(&self.holders),
                         (Some(file), Err(_)) => file.failed(&view),
@@ -163,9 +201,12 @@ impl<'a> Renderer<'a> {
                     failed = result.is_err().then_some(content);
                     retry_at = if failed.is_some() { Moment::now() + backoff } else { Moment(0) };
                     let has_acted = result != Ok(false);
-                    report(result, is_stale);
-                    if has_acted {
-                        pause(Moment::now() + render.interval, is_stopping);
+                    report(result, is_stale && !is_starting);
+                    if has_acted && has_been_fresh {
+                        let end = Moment::now() + render.interval;
+                        while Moment::now() < end && !is_over() {
+                            thread::park_timeout(if expires { end.min(self.fresh_until()) } else { end }.remaining());
+                        }
                         continue;
                     }
                 }
@@ -176,7 +217,7 @@ impl<'a> Renderer<'a> {
 
     /// Parks the thread until it is unparked, a retry is due, or the data has to be checked for staleness.
     fn wait(&self, was_stale: bool, retry_at: Moment) {
-        let timers = [retry_at, self.grace_until].into_iter().map(Moment::remaining).filter(|time| !time.is_zero());
+        let timers = [retry_at, self.grace_until, self.patient_until()].into_iter().map(Moment::remaining).filter(|time| !time.is_zero());
         thread::park_timeout(timers.fold(if was_stale { RETRY_FIRST } else { self.fresh_until().remaining() }, Duration::min));
     }
 }
@@ -187,6 +228,7 @@ pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
     let part = format!("render {}", render.target.path.display());
     let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
     let mut renderer = Renderer::new(mirror, Some(agent), host_facts, config.ensemble.timeout);
+    renderer.stale_file = StaleFile::of(config, render);
     renderer.keep_current(render, &|| agent.is_stopping(), &mut |result, is_stale| {
         if result == Ok(true) {
             crate::agent::log(format_args!("{part}: updated"));
@@ -194,4 +236,7 @@ pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
         let stale = || format!("stale: {}", mirror.state().error.as_deref().unwrap_or("no answer from a quorum"));
         agent.set_problem(&part, result.err().or_else(|| is_stale.then(stale)));
     });
+    if let Some(file) = renderer.stale_file.filter(|_| agent.is_leaving()) {
+        file.apply(&|| false);
+    }
 }

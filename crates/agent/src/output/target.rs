@@ -49,6 +49,18 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 impl Target {
     /// Writes `content` to the file, or removes the file for `None`. Returns whether the file changed or a pending reload ran.
     pub fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, RenderError> {
+        let (path, is_same) = self.replace(content, cancelled)?;
+        let marker = beside(&path, "reload");
+        if self.reload.is_none() || (is_same && !marker.exists()) {
+            return Ok(!is_same);
+        }
+        self.run(self.reload.as_ref(), &path, cancelled).map_err(RenderError::Reload)?;
+        let _ = guarded::remove_file(&marker);
+        Ok(true)
+    }
+
+    /// Like [`Self::install`], but leaves the reload pending. Returns the path without symbolic links, and whether the file is unchanged.
+    pub fn replace(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<(PathBuf, bool), RenderError> {
         let path = match guarded::target_of(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.path.clone(),
             found => found?,
@@ -80,12 +92,7 @@ impl Target {
                 mark().and_then(|()| new.replace(&path))?;
             }
         }
-        if self.reload.is_none() || (is_same && !marker.exists()) {
-            return Ok(!is_same);
-        }
-        self.run(self.reload.as_ref(), &path, cancelled).map_err(RenderError::Reload)?;
-        let _ = guarded::remove_file(&marker);
-        Ok(true)
+        Ok((path, is_same))
     }
 
     fn run(&self, hook: Option<&Program>, file: &Path, cancelled: &dyn Fn() -> bool) -> Result<(), String> {

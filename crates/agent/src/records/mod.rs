@@ -3,8 +3,10 @@
 pub(crate) mod advice;
 pub(crate) mod json;
 pub mod names;
+pub(crate) mod placement;
 pub mod position;
 pub mod reason;
+pub(crate) mod services;
 pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};

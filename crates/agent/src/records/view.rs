@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use crate::records::reason::Reason;
+use crate::records::services::ServiceRoster;
 use crate::records::{Action, Candidate, Condition, HostReport, Request, Term, advice};
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
@@ -110,10 +111,11 @@ impl View {
         }
     }
 
-    pub(crate) fn json(&self) -> Value {
+    pub(crate) fn json(&self, roster: &ServiceRoster) -> Value {
         let roles: Map<_, _> = self.roles.iter().map(|(name, role)| (name.clone(), role.json(self, name))).collect();
         let host =
             |report: &Result<HostReport, String>| report.as_ref().map_or_else(|why| json!({ "unknown": why }), |report| json!(report));
-        json!({ "roles": roles, "hosts": self.hosts.iter().map(|(name, report)| (name.clone(), host(report))).collect::<Map<_, _>>() })
+        let hosts: Map<_, _> = self.hosts.iter().map(|(name, report)| (name.clone(), host(report))).collect();
+        json!({ "roles": roles, "hosts": hosts, "services": roster.json() })
     }
 }

@@ -18,8 +18,10 @@ use super::worker::{Worker, WorkerContext};
 use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::records::names::Address;
+use crate::records::placement::RolePlacement;
 use crate::records::position::Position;
 use crate::records::reason::{Reason, ReasonCode};
+use crate::records::services::ServiceRoster;
 use crate::records::view::RoleView;
 use crate::records::{Action, Request, Term};
 use crate::service::{Call, Errant, Probe, Replication, Service};
@@ -112,6 +114,8 @@ pub struct World {
     pub is_replication_cut: bool,
     /// The master election's znodes. Each host's index serves as its session id.
     pub view: RoleView,
+    /// The hosts of the services that follow the role.
+    pub roster: ServiceRoster,
     versions: Versions,
     zxid: i64,
     last_row: u64,
@@ -179,8 +183,9 @@ impl World {
         self.versions = Versions { stamp: self.zxid, ..Versions::default() };
     }
 
-    fn write_term(&mut self, term: Term) {
+    fn write_term(&mut self, term: Term, placement: RolePlacement) {
         self.zxid += 1;
+        self.versions.placement = placement;
         self.view.term = Some(term);
         self.versions.term = Some(self.versions.term.map_or(0, |version| version + 1));
         self.versions.stamp = self.zxid;
@@ -294,22 +299,22 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
     let renewal = candidacy.state.lock().begin_renewal(now, is_due);
     if let Some(renewal) = renewal.filter(|renewal| world.versions.term == Some(renewal.version) && world.view.token == Some(renewal.token))
     {
-        world.write_term(renewal.term.clone());
+        world.write_term(renewal.term.clone(), renewal.placement);
         candidacy.proven(&|| now, &renewal, lease);
     }
     let mut state = candidacy.state.lock();
     world.view.candidates.insert(NAMES[host].to_owned(), state.public_report());
     match state.take_handover(now) {
-        Some(Handover::Claim { version, term }) if version == world.versions.term && world.view.token.is_none() => {
-            world.write_term(term);
+        Some(Handover::Claim { version, term, placement }) if version == world.versions.term && world.view.token.is_none() => {
+            world.write_term(term, placement);
             world.set_holder(Some(session));
         }
-        Some(Handover::Release { version, term }) if version == world.versions.term && world.view.token.is_some() => {
-            world.write_term(term);
+        Some(Handover::Release { version, term, placement }) if version == world.versions.term && world.view.token.is_some() => {
+            world.write_term(term, placement);
             world.set_holder(None);
         }
         Some(Handover::Recover { version, term }) if version == world.versions.term => {
-            world.write_term(term);
+            world.write_term(term, RolePlacement::default());
             world.set_holder(None);
             world.view.candidates.clear();
             world.view.request = None;
@@ -320,6 +325,7 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
         world.set_holder(None);
     }
     let is_new = state.observe(now, &candidacy.role, session, &world.view, versions(world));
+    state.dependents = Some(world.roster.dependents("db", &BTreeMap::new()));
     let connection = &mut world.connections[host];
     if is_due {
         *agent.quorum.lock() = Some(lease);

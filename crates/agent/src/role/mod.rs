@@ -4,7 +4,7 @@
 //! ```text
 //!                                session thread            worker thread
 //!   input and output             writes                    worker
-//!   decisions                    state, with known_term    planner, with succession, standbys and lag
+//!   decisions                    state, with known_term    planner, with succession, sites, standbys and lag
 //!   timing of the lease                         rule
 //! ```
 //!
@@ -17,6 +17,7 @@ mod known_term;
 mod lag;
 mod planner;
 pub mod rule;
+mod sites;
 mod standbys;
 mod state;
 mod succession;
@@ -145,6 +146,8 @@ mod maintenance_tests;
 mod recovery_tests;
 #[cfg(test)]
 mod rule_tests;
+#[cfg(test)]
+mod site_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

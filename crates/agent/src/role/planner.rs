@@ -24,11 +24,13 @@ use tracing::Level;
 use super::known_term::RESTORE_EPOCHS;
 use super::lag::Lag;
 use super::rule::{Lease, Phase, Step};
+use super::sites::{SiteFacts, SiteMove, SiteWatch};
 use super::standbys::Standbys;
 use super::state::State;
 use super::succession::{self, Obstacle};
 use crate::config::role::Role;
 use crate::records::names::one_line;
+use crate::records::placement::RolePlacement;
 use crate::records::position::Position;
 use crate::records::reason::{Reason, ReasonCode};
 use crate::records::view::RoleView;
@@ -135,7 +137,7 @@ pub(super) struct ClaimIntent {
 struct TermState {
     token: Option<i64>,
     followed_at: Option<Moment>,
-    failback_since: Option<Moment>,
+    sites: SiteWatch,
     /// Since when this replica has been eligible to become the role's first master.
     eligible_since: Option<Moment>,
     /// When the promotion started to wait for the local disk. The record that names this host as master must be saved before a promotion.
@@ -284,6 +286,11 @@ impl<'a> Planner<'a> {
         ))
     }
 
+    /// On the active master, explains what happens about a service that has healthy hosts only in another site.
+    pub fn site_problem(&self) -> Option<String> {
+        self.memory.sites.problem.clone().filter(|_| self.report.state == Condition::Active)
+    }
+
     pub fn fail(&mut self, state: &mut State, error: &RoundError) {
         self.set(Condition::Failed, Some(Reason::other(error.to_string())));
         self.report.lag = None;
@@ -369,6 +376,7 @@ impl Planner<'_> {
         }
         state.is_guarded = true;
         self.memory.standbys = Standbys::default();
+        self.memory.sites = SiteWatch::default();
         let (token, lease) = state.machine.lease().expect("promote needs a lease");
         assert!(lease.covers(now), "a promotion begins within its lease");
         let is_synchronous = self.role.lossless && !(state.has_no_sync_standby && state.draft.in_step.is_empty());
@@ -415,8 +423,9 @@ impl Planner<'_> {
         if before != state.draft.in_step {
             self.effects.push(Effect::WakeSession);
         }
-        if let Some(successor) = self.successor(now) {
-            self.log(Level::INFO, format!("handing over to {successor}"));
+        if let Some(SiteMove { successor, placement, remark }) = self.switchover(state, now) {
+            self.log(Level::INFO, format!("handing over to {successor}{remark}"));
+            state.placement = placement;
             state.draft.successor = Some(successor);
             state.machine.resign();
             return None;
@@ -428,14 +437,13 @@ impl Planner<'_> {
         Some(Grant { token, lease, is_synchronous })
     }
 
-    /// Returns the standby to switch over to, if nothing blocks a switchover. This is the standby that an operator requested or, for
-    /// failback, a standby in the preferred site once that site has been ready for one session timeout.
-    fn successor(&mut self, now: Moment) -> Option<String> {
-        let failback = succession::failback_target(self.role, &self.view, &self.report);
-        self.memory.failback_since = failback.as_ref().and(self.memory.failback_since.or(Some(now)));
-        let is_settled = self.memory.failback_since.is_some_and(|since| now.since(since) >= self.role.timeout);
-        let target = succession::switch_target(&self.view, self.name).or(failback.filter(|_| is_settled));
-        target.filter(|host| self.view.switch_blocker(&self.report, host).is_none())
+    /// Returns the switchover that is due, if nothing blocks it. An operator's request comes before an automatic move.
+    fn switchover(&mut self, state: &mut State, now: Moment) -> Option<SiteMove> {
+        let facts = SiteFacts { now, role: self.role, view: &self.view, own: &self.report, dependents: state.dependents.as_ref() };
+        let automatic = self.memory.sites.update(facts, &mut state.placement);
+        let requested = |successor| SiteMove { successor, placement: RolePlacement { is_pinned: true, moves: 0 }, remark: String::new() };
+        let target = succession::switch_target(&self.view, self.name).map(requested).or(automatic);
+        target.filter(|target| self.view.switch_blocker(&self.report, &target.successor).is_none())
     }
 
     /// Marks the start of a demotion. `fenced` identifies, by its renewal time, the last lease whose expiry made the watchdog process stop

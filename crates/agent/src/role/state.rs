@@ -8,7 +8,9 @@ use std::time::Duration;
 use super::known_term::{KnownTerm, is_foreign_address};
 use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
+use crate::records::placement::RolePlacement;
 use crate::records::reason::{Reason, RebuildFaults};
+use crate::records::services::Dependents;
 use crate::records::view::RoleView;
 use crate::records::{Candidate, Condition, Term};
 use crate::session::reader::Versions;
@@ -21,6 +23,8 @@ pub(crate) struct State {
     pub report: Candidate,
     /// What prevents rebuilds, which the session thread adds to the host's report.
     pub rebuild_faults: RebuildFaults,
+    /// The health of the services that follow the role. `None` while the session thread has not read all hosts' reports.
+    pub dependents: Option<Dependents>,
     pub promotions: u64,
     pub demotions: u64,
     pub fences: u64,
@@ -41,6 +45,8 @@ pub(crate) struct State {
     pub(super) claim: Option<(i64, Term)>,
     /// The data that this host, while it is master, writes to the `term` znode with its next lease renewal.
     pub(super) draft: Term,
+    /// The placement that is written together with `draft`.
+    pub(super) placement: RolePlacement,
     /// Whether the `term` znode in the ensemble is known to list no in-sync standby.
     pub(super) has_no_sync_standby: bool,
     /// Whether the watchdog process must stop the service when the lease expires. True from the start of `promote` until `demote` or
@@ -65,6 +71,7 @@ pub(super) struct Renewal {
     /// The expected version of the `term` znode, which the renewal rewrites.
     pub version: i32,
     pub term: Term,
+    pub placement: RolePlacement,
 }
 
 /// A write that changes which host is recorded as master in the `term` znode. `version` is the expected version of that znode, or `None` if
@@ -73,10 +80,12 @@ pub(super) enum Handover {
     Claim {
         version: Option<i32>,
         term: Term,
+        placement: RolePlacement,
     },
     Release {
         version: Option<i32>,
         term: Term,
+        placement: RolePlacement,
     },
     /// Rewrites a lost or outdated `term` znode. Also deletes the role's ephemeral znodes, because they may come from a backup.
     Recover {
@@ -141,6 +150,7 @@ impl State {
         let is_new = matches!(owner, Owner::Me(token) if self.machine.token() != Some(token));
         if is_new {
             self.draft = view.term.clone().unwrap_or_default();
+            self.placement = versions.placement;
             self.has_no_sync_standby = false;
         }
         self.machine.observe(now, Sight { owner, stamp: versions.stamp, timeout });
@@ -183,7 +193,7 @@ impl State {
         }
         // The write may commit even if its response is lost, so assume from now on that the ensemble lists these standbys as in sync.
         self.has_no_sync_standby &= term.in_step.is_empty();
-        Some(Renewal { token, version, term })
+        Some(Renewal { token, version, term, placement: self.placement })
     }
 
     /// Records a committed renewal. Returns the previous lease, if the watchdog process was enforcing one.
@@ -204,9 +214,11 @@ impl State {
             return Some(Handover::Recover { version, term: Term { timeout: term.timeout.max(self.longest_timeout), ..term } });
         }
         let handover = match (self.machine.step(now), self.claim.take()) {
-            (Step::Claim, Some((stamp, term))) if stamp == self.versions.stamp => Handover::Claim { version, term },
+            (Step::Claim, Some((stamp, term))) if stamp == self.versions.stamp => {
+                Handover::Claim { version, placement: self.versions.placement.inherited(self.view.term.as_ref(), &term), term }
+            }
             (Step::Release, _) if self.draft.is_released => {
-                Handover::Release { version, term: Term { is_active: false, ..self.draft.clone() } }
+                Handover::Release { version, term: Term { is_active: false, ..self.draft.clone() }, placement: self.placement }
             }
             _ => return None,
         };

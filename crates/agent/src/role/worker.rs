@@ -211,6 +211,7 @@ impl<'a> Worker<'a> {
         }
         self.agent.set_problem(&format!("configuration of {}", self.candidacy.role.name), self.planner.lossless_mismatch());
         self.agent.set_problem(&format!("standby of {}", self.candidacy.role.name), self.planner.missing_peer());
+        self.agent.set_problem(&format!("site of {}", self.candidacy.role.name), self.planner.site_problem());
         match self.decide(|planner, state, at| planner.choose(state, at, step, answer)) {
             Task::Idle => probe.map(drop),
             Task::Release => {

@@ -13,8 +13,8 @@ use super::Candidacy;
 use super::rule::Lease;
 use super::state::{Handover, Renewal};
 use crate::agent::warn;
+use crate::records::json;
 use crate::records::view::RoleView;
-use crate::records::{Term, json};
 use crate::session::ensemble::{ensure_path, unless};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
@@ -28,7 +28,7 @@ pub(crate) struct RenewalWrite {
 
 impl RenewalWrite {
     pub fn add_to(&self, multi: &mut Multi<'_>) {
-        let data = json::bytes(&self.renewal.term);
+        let data = self.renewal.placement.with_term(&self.renewal.term);
         let [record, holder] = &self.paths;
         multi.set(record, &data, self.renewal.version);
         multi.set(holder, &data, ANY_VERSION);
@@ -83,18 +83,19 @@ impl Candidacy {
     pub fn hand_over(&self, session: &mut Session, acl: &[Acl<'_>]) -> Result<(), SessionError> {
         let Some(handover) = self.state.lock().take_handover(Moment::now()) else { return Ok(()) };
         let [record, holder] = self.paths();
-        let write_record = |multi: &mut Multi<'_>, version, term: &Term| match version {
-            Some(version) => multi.set(&record, &json::bytes(term), version),
-            None => multi.create(&record, &json::bytes(term), acl, PERSISTENT),
+        let write_record = |multi: &mut Multi<'_>, version, data: &[u8]| match version {
+            Some(version) => multi.set(&record, data, version),
+            None => multi.create(&record, data, acl, PERSISTENT),
         };
         match handover {
-            Handover::Claim { version, term } => self.commit(session, |multi| {
-                write_record(multi, version, &term);
-                multi.create(&holder, &json::bytes(&term), acl, EPHEMERAL);
+            Handover::Claim { version, term, placement } => self.commit(session, |multi| {
+                let data = placement.with_term(&term);
+                write_record(multi, version, &data);
+                multi.create(&holder, &data, acl, EPHEMERAL);
             })?,
-            Handover::Release { version, term } => self.commit(session, |multi| {
+            Handover::Release { version, term, placement } => self.commit(session, |multi| {
                 if version.is_some() {
-                    write_record(multi, version, &term);
+                    write_record(multi, version, &placement.with_term(&term));
                 }
                 multi.delete(&holder, ANY_VERSION);
             })?,
@@ -102,7 +103,7 @@ impl Candidacy {
                 ensure_path(session, &self.role.path, acl)?;
                 let ephemerals = self.ephemerals(session)?;
                 let is_done = self.commit(session, |multi| {
-                    write_record(multi, version, &term);
+                    write_record(multi, version, &json::bytes(&term));
                     ephemerals.iter().for_each(|path| multi.delete(path, ANY_VERSION));
                 })?;
                 if is_done {

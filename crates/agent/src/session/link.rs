@@ -6,7 +6,7 @@
 //! managed service, so a slow database or hook command cannot delay a renewal. Reports are sent together with the renewal, because a lease
 //! lasts for only two slow commits in a row.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::Ordering;
@@ -16,15 +16,16 @@ use std::time::Duration;
 use paddock_client::event::Event;
 use paddock_client::frames::Ticket;
 use paddock_client::session::{ANY_VERSION, Session, SessionError};
-use paddock_proto::create_mode::EPHEMERAL;
+use paddock_proto::create_mode::{EPHEMERAL, PERSISTENT};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::SessionId;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{Agent, log, warn};
-use crate::config::Config;
+use crate::config::{Config, ServeRules};
 use crate::output::answers;
 use crate::records::reason::RebuildFaults;
+use crate::records::services::{ServiceOffer, ServiceOffers};
 use crate::records::view::View;
 use crate::records::{HostReport, json};
 use crate::role::rule::Lease;
@@ -39,6 +40,8 @@ use crate::system::slot::SharedFile;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of problem messages that this host publishes in its status znode.
 const PROBLEMS_MAX: usize = 20;
+/// The maximum number of znodes below `ROOT/services` that one round creates.
+const RECORDS_PER_ROUND_MAX: usize = 32;
 /// Limits the log and memory use if an error's text differs at each attempt, as the current time in "certificate expired" does.
 const ERRORS_PER_OUTAGE_MAX: usize = 32;
 
@@ -159,6 +162,8 @@ enum Update<'a> {
         data: Vec<u8>,
         exists: bool,
     },
+    /// Creates the persistent znode at this path, which records a service or one of its sites.
+    Record(String),
 }
 
 /// The first error of each component in one round, by the name under which the agent lists the problem.
@@ -275,6 +280,7 @@ impl Link<'_> {
         }
         self.renewed_since = self.renewed_since.or(is_renewed.then_some(lease.sent));
         self.read(is_renewed.then_some(lease))?;
+        self.read_roster()?;
         if self.host_report.is_some() {
             agent.set_problem(HOST_PART, problems.remove(HOST_PART));
         }
@@ -310,7 +316,29 @@ impl Link<'_> {
                 Err(why) => drop(problems.insert(part, why)),
             }
         }
+        if self.host_report.is_some() {
+            match split(self.missing_records())? {
+                Ok(paths) => writes.extend(paths.into_iter().map(|path| (HOST_PART.to_owned(), Update::Record(path)))),
+                Err(why) => _ = problems.entry(HOST_PART.to_owned()).or_insert(why),
+            }
+        }
         Ok(writes)
+    }
+
+    /// Returns the znodes below `ROOT/services` that are missing for this host's services and for the hosts in the roster, parents first.
+    fn missing_records(&mut self) -> Result<Vec<String>, Fault> {
+        let config = &self.agent.config;
+        let parent = format!("{}/services", config.root);
+        let names = config.serve_rules.keys().cloned().chain(self.agent.roster().unwrap_or_default().records());
+        let mut paths: BTreeSet<String> = names.map(|name| format!("{parent}/{name}")).collect();
+        paths.extend((!paths.is_empty()).then_some(parent));
+        let mut missing = Vec::new();
+        for path in paths {
+            if missing.len() < RECORDS_PER_ROUND_MAX && self.reader.get(&mut self.session, &path)?.is_none() {
+                missing.push(path);
+            }
+        }
+        Ok(missing)
     }
 
     fn report(&mut self, parent: &str, data: Vec<u8>) -> Result<Option<Update<'static>>, Fault> {
@@ -339,13 +367,17 @@ impl Link<'_> {
             Update::Renewal(_, renewal) => renewal.add_to(multi),
             Update::Report { path, data, exists: true } => multi.set(path, data, ANY_VERSION),
             Update::Report { path, data, exists: false } => multi.create(path, data, &agent.config.acl, EPHEMERAL),
+            Update::Record(path) => multi.create(path, b"", &agent.config.acl, PERSISTENT),
         })?;
         let mut is_renewed = false;
         let mut is_denied = false;
         for ((part, write), code) in writes.into_iter().zip(codes) {
-            is_denied |= code == ErrorCode::NO_AUTH && !matches!(write, Update::Report { exists: false, .. });
+            is_denied |= code == ErrorCode::NO_AUTH && !matches!(write, Update::Report { exists: false, .. } | Update::Record(_));
             let result = match write {
                 Update::Renewal(candidacy, renewal) => candidacy.finish_renewal(&mut self.session, *renewal, code),
+                // Another agent may have created the znode, or `paddock agent forget` may have deleted its parent.
+                Update::Record(_) if [ErrorCode::OK, ErrorCode::NODE_EXISTS, ErrorCode::NO_NODE].contains(&code) => Ok(false),
+                Update::Record(path) => Err(SessionError::Refused { what: format!("create {}", self.session.full_path(&path)), code }),
                 Update::Report { path, .. } if code == ErrorCode::OK => {
                     self.writable.insert(path);
                     // Any commit confirms the quorum, but each new lease triggers a health check, and so possibly another report.
@@ -399,13 +431,56 @@ impl Link<'_> {
         let report = HostReport {
             site: config.site.clone(),
             addresses: if config.addresses.is_empty() { self.ip.into_iter().collect() } else { config.addresses.clone() },
-            serves: config.serve_rules.iter().map(|(name, serve)| (name.clone(), answers::serve(agent, serve).is_ok())).collect(),
+            serves: config
+                .serve_rules
+                .iter()
+                .map(|(name, serve)| (name.clone(), answers::in_service(agent, name, serve).is_ok()))
+                .collect(),
             problems: agent.problems().into_iter().take(PROBLEMS_MAX).collect(),
             rebuild_faults: Some(faults.filter(|(_, faults)| *faults != RebuildFaults::default()).take(PROBLEMS_MAX).collect()),
         };
-        if self.host_report.replace(json::bytes(&report)) != self.host_report {
+        let offer = |name: &str, rules: &ServeRules| ServiceOffer {
+            is_permitted: answers::serve(agent, rules).is_ok(),
+            is_healthy: agent.health.is_healthy(name),
+            follows: rules.base.needs.iter().filter(|_| rules.base.same_site).cloned().collect(),
+        };
+        let offers =
+            ServiceOffers { services: Some(config.serve_rules.iter().map(|(name, rules)| (name.clone(), offer(name, rules))).collect()) };
+        if self.host_report.replace(offers.with_report(&report)) != self.host_report {
             agent.wake();
         }
+    }
+
+    /// Reads the hosts of all services. Many hosts or distant servers make that slow, so it is spread over several rounds if it would
+    /// otherwise delay a lease renewal.
+    fn read_roster(&mut self) -> Result<(), SessionError> {
+        let agent = self.agent;
+        if !agent.needs_roster() {
+            *agent.roster.lock() = None;
+            return Ok(());
+        }
+        let deadline = self.due.min(Moment::now() + agent.config.ensemble.timeout / 12);
+        let roster = self.reader.roster(&mut self.session, &agent.config.root, &|| Moment::now() >= deadline)?;
+        let view = agent.view();
+        for (name, candidacy) in &agent.candidacies {
+            candidacy.state.lock().dependents = roster.as_ref().map(|roster| roster.dependents(name, &view.roles));
+        }
+        let Some(roster) = roster.map(Arc::new) else {
+            agent.wake();
+            return Ok(());
+        };
+        if let Some(apex) = agent.config.outputs.dns.as_ref().and_then(|dns| dns.apex.as_ref()) {
+            let is_known = roster.services.keys().any(|name| name.eq_ignore_ascii_case(apex));
+            agent.set_problem(
+                "dns",
+                (!is_known).then(|| format!("no agent has [serve.{apex}]; start that service's agents, or correct apex")),
+            );
+        }
+        let old = agent.roster.lock().replace(Arc::clone(&roster));
+        if old.is_none_or(|old| old.records() != roster.records()) {
+            agent.wake();
+        }
+        Ok(())
     }
 
     /// Reads the state of each master election, and shares the result with the other threads. Watch events for earlier changes arrive
@@ -427,6 +502,9 @@ impl Link<'_> {
             // After a reconnect, reuse the old host reports, because reading them all again would delay the first lease renewal.
             let is_urgent = self.due == Moment(0) && lease.is_none();
             view.hosts = if is_urgent { agent.view().hosts.clone() } else { self.reader.hosts(&mut self.session, &config.root)? };
+        }
+        if let Some(lease) = lease {
+            agent.set_problem("file lease", agent.file_lease.renew(lease.off_at()).err());
         }
         agent.publish(view);
         answers::save(agent);

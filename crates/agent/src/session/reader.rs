@@ -2,12 +2,13 @@
 //! znodes are cached until their watches fire. A malformed znode must affect only its own role or host.
 //!
 //! ```text
-//!   ROOT/hosts/HOST              ephemeral    HostReport
-//!   ROOT/roles/ROLE/term         persistent   Term
+//!   ROOT/hosts/HOST              ephemeral    HostReport, ServiceOffers
+//!   ROOT/roles/ROLE/term         persistent   Term, RolePlacement
 //!                  /holder       ephemeral    Term; its czxid gives the fencing token
 //!                  /candidates/HOST  ephemeral    Candidate
 //!                  /request      ephemeral    Request
 //!                  /paused       persistent   empty
+//!   ROOT/services/SERVICE/ROLE/SITE  persistent  empty
 //! ```
 
 use std::collections::BTreeMap;
@@ -25,6 +26,8 @@ use serde_json::Value;
 use crate::config::role::{Recipe, Role};
 use crate::records::json::{self, RecordError};
 use crate::records::names::{self, Address};
+use crate::records::placement::RolePlacement;
+use crate::records::services::{ServiceOffers, ServiceRoster};
 use crate::records::view::{RoleView, View};
 use crate::records::{Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term};
 use crate::session::ensemble::{explain, unless};
@@ -77,6 +80,8 @@ pub struct Versions {
     pub(crate) renewed_ms: i64,
     /// The id of the master's session, which owns the ephemeral `holder` znode.
     pub(crate) owner: Option<i64>,
+    /// The part of the term record that [`Term`] lacks.
+    pub(crate) placement: RolePlacement,
 }
 
 type Znode = Option<(Vec<u8>, Stat)>;
@@ -110,7 +115,7 @@ impl Znodes for Session {
 pub fn overview(znodes: &mut dyn Znodes, root: &str) -> Result<Value, SessionError> {
     let mut reader = Reader::default();
     let roles = reader.roles(znodes, root, &BTreeMap::new())?.into_iter().map(|(name, (role, _))| (name, role)).collect();
-    Ok(View { roles, hosts: reader.hosts(znodes, root)?, ..View::default() }.json())
+    Ok(View { roles, hosts: reader.hosts(znodes, root)?, ..View::default() }.json(&reader.whole_roster(znodes, root)?))
 }
 
 /// Reads the znodes in which agents publish master elections and host status, and caches those znodes for one session.
@@ -178,6 +183,43 @@ impl Reader {
         Ok(hosts)
     }
 
+    pub(crate) fn whole_roster(&mut self, session: &mut dyn Znodes, root: &str) -> Result<ServiceRoster, SessionError> {
+        Ok(self.roster(session, root, &|| false)?.unwrap_or_default())
+    }
+
+    /// Reads the hosts and the recorded sites of all services. Returns `None` if `is_late` ends the read. The next call then continues from
+    /// the cache, to which each call adds at least one znode. An unreadable host is skipped, and [`Self::hosts`] reports it.
+    pub(crate) fn roster(
+        &mut self,
+        session: &mut dyn Znodes,
+        root: &str,
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<Option<ServiceRoster>, SessionError> {
+        let cached = self.data.len() + self.children.len();
+        let must_end = |reader: &Self| reader.data.len() + reader.children.len() > cached && is_late();
+        let mut roster = ServiceRoster::default();
+        for name in split(self.list(session, &format!("{root}/services")))?.unwrap_or_default() {
+            if must_end(self) {
+                return Ok(None);
+            }
+            let path = format!("{root}/services/{name}");
+            let service = roster.services.entry(name).or_default();
+            for role in split(self.list(session, &path))?.unwrap_or_default() {
+                let sites = split(self.list(session, &format!("{path}/{role}")))?.unwrap_or_default();
+                service.recorded.insert(role, sites.into_iter().collect());
+            }
+        }
+        let parse = |data: &[u8]| Ok((json::parse::<HostReport>(data)?, json::parse::<ServiceOffers>(data)?));
+        for name in split(self.list(session, &format!("{root}/hosts")))?.unwrap_or_default() {
+            if must_end(self) {
+                return Ok(None);
+            } else if let Ok(Some((report, offers))) = split(self.parsed(session, &format!("{root}/hosts/{name}"), parse))? {
+                roster.add_host(&name, &report, &offers);
+            }
+        }
+        Ok(Some(roster))
+    }
+
     /// Reads the state of each master election (role) that is listed in `configured` or found under `{root}/roles`.
     pub fn roles(
         &mut self,
@@ -219,7 +261,8 @@ impl Reader {
         let record = fetch(session, &term_path, false)?;
         let mut versions = Versions::default();
         if let Some((data, stat)) = &record {
-            view.term = Some(json::parse::<Term>(data).map_err(|why| bad(&term_path, why))?);
+            let term = view.term.insert(json::parse::<Term>(data).map_err(|why| bad(&term_path, why))?);
+            versions.placement = RolePlacement::read(data, term);
             versions.term = Some(stat.version);
             versions.has_record = true;
             versions.stamp = stat.mzxid;
@@ -234,7 +277,8 @@ impl Reader {
             // The two reads are not atomic, so the `term` znode may describe a later term. Use the data of the `holder` znode, because the
             // fencing token is derived from that znode's czxid.
             if record.is_none_or(|(record, _)| record != data) {
-                view.term = Some(json::parse::<Term>(&data).map_err(|why| bad(&holder_path, why))?);
+                let term = view.term.insert(json::parse::<Term>(&data).map_err(|why| bad(&holder_path, why))?);
+                versions.placement = RolePlacement::read(&data, term);
                 versions.term = None;
             }
             view.token = view.term.as_ref().map(|term| term.token(stat.czxid));

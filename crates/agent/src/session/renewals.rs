@@ -47,7 +47,7 @@ impl Renewals {
         let began = Moment::now();
         let mut reader = Reader::default();
         let roles = self.apply(reader.roles(znodes, root, &BTreeMap::new())?, began);
-        Ok(View { roles, hosts: reader.hosts(znodes, root)?, ..View::default() }.json())
+        Ok(View { roles, hosts: reader.hosts(znodes, root)?, ..View::default() }.json(&reader.whole_roster(znodes, root)?))
     }
 
     /// Marks the holders whose lease has expired. `roles` must include every renewal that was committed before `synced`.

@@ -70,7 +70,7 @@ fn read(caller: &HttpCaller, root: &str, renewals: &mut Renewals) -> Result<Valu
         Error::new(413, "TOO_LARGE", "the znodes below this root are too many or too large for the page; use paddock agent status")
     })?;
     // The agent status report lists a host as failed if its znode is unreadable. Show entries hidden by an ACL as unknown instead.
-    for path in &znodes.refused {
+    for path in znodes.refused.iter().filter(|path| !path[root.len()..].starts_with("/services")) {
         let mut names = path[root.len()..].split('/').skip(1);
         let Some((kind @ ("roles" | "hosts"), name)) = names.next().zip(names.next()) else {
             return Err(Error::refused(ErrorCode::NO_AUTH, path));

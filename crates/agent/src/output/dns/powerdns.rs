@@ -1,6 +1,7 @@
 //! Implements `paddock agent powerdns`, a coprocess for PowerDNS's pipe backend. It forwards each query to the agent's name server. Nothing
 //! is cached, so that answers stop as soon as the agent's data becomes stale.
 
+use std::fmt::Display;
 use std::io::{self, BufRead, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -66,7 +67,7 @@ pub fn run(arguments: &Arguments) -> io::Result<()> {
     }
 }
 
-fn data(version: u8, name: &str, kind: RecordType, ttl: u32, content: &str) -> String {
+fn data(version: u8, name: &str, kind: impl Display, ttl: u32, content: &str) -> String {
     let scope = if version >= 3 { "0\t1\t" } else { "" };
     format!("DATA\t{scope}{name}\tIN\t{kind}\t{ttl}\t-1\t{content}\n")
 }
@@ -87,6 +88,10 @@ fn lookup(arguments: &Arguments, connection: &mut Option<TcpStream>, name: &str,
         *connection = Some(stream);
         if !matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain) {
             return None;
+        }
+        if response.metadata.response_code == ResponseCode::NoError && response.answers.is_empty() && kind == "ANY" {
+            // Without any record, PowerDNS would answer NXDOMAIN. It marks a name that exists without data with the type ENT.
+            lines += &data(version, name, "ENT", 0, " ");
         }
         for record in response.answers.iter().filter(|record| kind == "ANY" || record.record_type().to_string() == kind) {
             // The pipe protocol expects a tab after the priority of an SRV record.

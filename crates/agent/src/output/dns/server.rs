@@ -37,7 +37,9 @@ pub fn start(agent: &Arc<Agent>, settings: &Dns) -> io::Result<()> {
 
 impl Server {
     fn answer(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        Zone { settings: &self.settings, host: &self.agent.config.name, view: &self.agent.view() }.answer(query, transport)
+        let roster = self.agent.roster();
+        Zone { settings: &self.settings, host: &self.agent.config.name, view: &self.agent.view(), roster: roster.as_deref() }
+            .answer(query, transport)
     }
 
     fn serve_udp(&self, socket: &UdpSocket) {

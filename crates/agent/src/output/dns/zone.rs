@@ -1,7 +1,8 @@
 //! Answers a DNS query from the status of services and hosts that the agent last read from the ensemble.
 //!
 //! Stale data must never be served. If the agent has not heard from a quorum recently enough, the response is SERVFAIL, which makes
-//! resolvers try another server.
+//! resolvers try another server. A name that merely has no host at present gets an empty answer instead, because resolvers cache a SERVFAIL
+//! from all servers for minutes, regardless of the TTL (RFC 9520).
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -12,6 +13,7 @@ use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 
 use crate::config::output::{Dns, domain};
+use crate::records::services::ServiceRoster;
 use crate::records::view::View;
 use crate::system::clock::Moment;
 
@@ -30,6 +32,8 @@ pub struct Zone<'a> {
     /// This host's name.
     pub host: &'a str,
     pub view: &'a View,
+    /// The known services, including those without a running agent. `None` until they have been read.
+    pub roster: Option<&'a ServiceRoster>,
 }
 
 type Records = Result<Vec<RData>, ResponseCode>;
@@ -92,24 +96,32 @@ impl Zone<'_> {
     }
 
     /// Returns all records of a name in the zone.
-    fn records(&self, name: &Name) -> Records {
+    fn records(&self, full_name: &Name) -> Records {
         let labels: Vec<_> =
-            name.iter().take(name.iter().count() - self.settings.zone.iter().count()).map(String::from_utf8_lossy).collect();
+            full_name.iter().take(full_name.iter().count() - self.settings.zone.iter().count()).map(String::from_utf8_lossy).collect();
         let name = labels.join(".").to_ascii_lowercase();
         if name.is_empty() {
-            return Ok(self.nameservers().into_iter().map(|name| RData::NS(NS(name))).chain([self.soa()]).collect());
+            let hosts = self.settings.apex.as_ref().and_then(|service| self.service(service)).unwrap_or_default();
+            return Ok(self.nameservers().into_iter().map(|name| RData::NS(NS(name))).chain([self.soa()]).chain(hosts).collect());
         }
         let service = name.strip_prefix('_').and_then(|rest| rest.strip_suffix("._tcp"));
         match self.view.roles.keys().find(|role| role.eq_ignore_ascii_case(service.unwrap_or(&name))) {
             Some(role) => self.role(role, service.is_some()).ok_or(ResponseCode::ServFail),
-            None => self.hosts(&name),
+            None => match self.service(&name).map_or_else(|| self.host_records(&name), Ok) {
+                // A name server exists even while its agent is down.
+                Err(_) if self.nameservers().iter().any(|server| full_name.zone_of(server)) => Ok(Vec::new()),
+                records => records,
+            },
         }
     }
 
     fn role(&self, role: &str, is_service: bool) -> Option<Vec<RData>> {
-        let term = self.view.holder(role).ok()?;
+        let view = self.view.roles.get(role).filter(|view| view.unknown.is_none())?;
+        let Some(term) = view.active() else { return Some(Vec::new()) };
+        let advertised =
+            || self.view.hosts.get(&term.host).map_or(Some(Vec::new()), |host| Some(addresses(&host.as_ref().ok()?.addresses)));
         let Some(address) = &term.address else {
-            return if is_service { Some(Vec::new()) } else { addresses(&self.view.hosts.get(&term.host)?.as_ref().ok()?.addresses).ok() };
+            return if is_service { Some(Vec::new()) } else { advertised() };
         };
         let service = |target| RData::SRV(SRV::new(0, 0, address.port, target));
         Some(match (address.host.parse::<IpAddr>(), is_service) {
@@ -117,33 +129,39 @@ impl Zone<'_> {
             (Ok(ip), false) => vec![ip.into(), service(self.below(role)?)],
             // An unqualified name cannot be a CNAME or SRV target, so use the IP addresses that the host advertises instead.
             (Err(_), true) if !address.host.contains('.') => vec![service(self.below(role)?)],
-            (Err(_), false) if !address.host.contains('.') => addresses(&self.view.hosts.get(&term.host)?.as_ref().ok()?.addresses).ok()?,
+            (Err(_), false) if !address.host.contains('.') => advertised()?,
             (Err(_), true) => vec![service(domain(&address.host).ok()?)],
             (Err(_), false) => vec![RData::CNAME(CNAME(domain(&address.host).ok()?))],
         })
     }
 
-    /// Returns the address records of the hosts that may currently run the service `name`, or else of the host with that name.
-    fn hosts(&self, name: &str) -> Records {
+    fn service_names(&self) -> impl Iterator<Item = &String> {
+        let offered = self.view.hosts.values().flatten().flat_map(|host| host.serves.keys());
+        offered.chain(self.roster.into_iter().flat_map(|roster| roster.services.keys()))
+    }
+
+    /// Returns the address records of the hosts that serve `name`, or `None` if there is no such service.
+    fn service(&self, name: &str) -> Option<Vec<RData>> {
+        let hosts = self.view.hosts.values().flatten();
+        let serving = hosts.filter(|host| host.serves.iter().any(|(service, is_on)| *is_on && service.eq_ignore_ascii_case(name)));
+        self.service_names().any(|known| known.eq_ignore_ascii_case(name)).then(|| addresses(serving.flat_map(|host| &host.addresses)))
+    }
+
+    /// Returns the records of a name that is neither a role nor a service.
+    fn host_records(&self, name: &str) -> Records {
         let hosts = &self.view.hosts;
-        let serves = || hosts.values().flatten().flat_map(|host| host.serves.iter().map(move |(serve, is_on)| (serve, *is_on, host)));
-        let offers: Vec<_> = serves().filter(|(serve, ..)| serve.eq_ignore_ascii_case(name)).collect();
-        if !offers.is_empty() {
-            return addresses(
-                &offers.iter().filter(|(_, is_on, _)| *is_on).flat_map(|(.., host)| host.addresses.clone()).collect::<Vec<_>>(),
-            );
-        } else if let Some((_, host)) = hosts.iter().find(|(host, _)| host.eq_ignore_ascii_case(name)) {
-            return addresses(host.as_ref().map_or(&[], |host| &host.addresses));
+        if let Some((_, host)) = hosts.iter().find(|(host, _)| host.eq_ignore_ascii_case(name)) {
+            return host.as_ref().map(|host| addresses(&host.addresses)).map_err(|_| ResponseCode::ServFail);
         }
         let services = self.view.roles.keys().map(|role| format!("_{role}._tcp"));
-        let mut known = hosts.keys().chain(self.view.roles.keys()).chain(serves().map(|(serve, ..)| serve)).cloned().chain(services);
+        let mut known = hosts.keys().chain(self.view.roles.keys()).chain(self.service_names()).cloned().chain(services);
         if known.any(|known| known.to_ascii_lowercase().strip_suffix(name).is_some_and(|rest| rest.ends_with('.'))) {
             // The name has descendants but no records. NXDOMAIN would also deny that the descendants exist (RFC 8020).
             return Ok(Vec::new());
         }
         // Answer NXDOMAIN only if the data is complete. The data is incomplete if even this host is missing, which means that the host list
         // was not read, or if any host's report is unreadable, because that host might offer the requested service.
-        Err(if hosts.contains_key(self.host) && hosts.values().all(Result::is_ok) {
+        Err(if self.roster.is_some() && hosts.contains_key(self.host) && hosts.values().all(Result::is_ok) {
             ResponseCode::NXDomain
         } else {
             ResponseCode::ServFail
@@ -184,10 +202,6 @@ fn edns_of(bytes: &[u8]) -> Option<bool> {
     }
 }
 
-fn addresses(addresses: &[IpAddr]) -> Records {
-    if addresses.is_empty() {
-        Err(ResponseCode::ServFail)
-    } else {
-        Ok(BTreeSet::from_iter(addresses).into_iter().map(|ip| (*ip).into()).collect())
-    }
+fn addresses<'a>(addresses: impl IntoIterator<Item = &'a IpAddr>) -> Vec<RData> {
+    BTreeSet::from_iter(addresses).into_iter().map(|ip| (*ip).into()).collect()
 }

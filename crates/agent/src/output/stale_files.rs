@@ -1,0 +1,229 @@
+//! Keeps a rendered file with `stale = "fallback"` or `"remove"` from outliving the lease when no render thread runs: after a stop, a crash
+//! or a boot, and while the agent is suspended.
+//!
+//! A watchdog process, the *file guard*, reads the lease from the run directory. The render thread saves the fallback in advance, so that
+//! installing it needs neither the ensemble nor the configuration.
+
+use std::io::{self, Write};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use paddock_console::{guarded, new_file};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::agent::warn;
+use crate::config::Config;
+use crate::config::output::{Render, WhenStale};
+use crate::output::target::Target;
+use crate::output::template::HostFacts;
+use crate::session::link;
+use crate::system::clock::Moment;
+use crate::system::process::{Program, own_program, wait_readable};
+use crate::system::slot::SharedFile;
+
+const FILE: &str = "file-lease";
+/// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct SavedFileLease {
+    /// Identifies the agent process, so that the guard of an earlier one can exit.
+    guard: u32,
+    /// When the lease ends. `None` once a stopping agent has applied `stale` itself.
+    until: Option<Moment>,
+}
+
+/// The agent's lease, as the file guard and the next agent process see it.
+pub(crate) struct FileLease {
+    file: SharedFile,
+    guard: u32,
+    /// `None` after [`Self::end`].
+    until: Mutex<Option<Moment>>,
+}
+
+/// Returns the end of the previous agent's lease, if that agent's session can be resumed.
+fn inherited_lease(config: &Config) -> Moment {
+    match SharedFile::read::<SavedFileLease>(&config.run_dir.join(FILE)) {
+        _ if link::saved_ticket(config).is_none() => Moment(0),
+        Some(saved) => saved.until.unwrap_or_default(),
+        // Agents up to 0.7.0 do not save their lease. An upgrade must not interrupt the site.
+        None => Moment::now() + config.ensemble.timeout / 2,
+    }
+}
+
+impl FileLease {
+    pub fn open(config: &Config) -> Result<Self, String> {
+        let until = Some(inherited_lease(config));
+        let file = SharedFile::open(&config.run_dir.join(FILE), 0o600)?;
+        let guard = fastrand::u32(..);
+        file.write(&SavedFileLease { guard, until })?;
+        Ok(Self { file, guard, until: Mutex::new(until) })
+    }
+
+    pub fn until(&self) -> Moment {
+        self.until.lock().unwrap_or_default()
+    }
+
+    pub fn renew(&self, end: Moment) -> Result<(), String> {
+        let mut until = self.until.lock();
+        *until = until.map(|_| end);
+        until.map_or(Ok(()), |_| self.file.write(&SavedFileLease { guard: self.guard, until: *until }))
+    }
+
+    /// Ends the lease of an agent that stops. The guard takes over unless `stale` has been applied.
+    pub fn end(&self, is_applied: bool) -> Result<(), String> {
+        let mut until = self.until.lock();
+        *until = None;
+        self.file.write(&SavedFileLease { guard: self.guard, until: (!is_applied).then_some(Moment(0)) })
+    }
+}
+
+/// A rendered file that must be replaced or removed when the lease ends.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StaleFile {
+    pub path: PathBuf,
+    mode: Option<u32>,
+    check: Option<Vec<String>>,
+    reload: Option<Vec<String>>,
+    timeout: Duration,
+    /// Where the last successful rendering of the fallback is saved. `None` if the file is to be removed.
+    fallback: Option<PathBuf>,
+}
+
+impl StaleFile {
+    /// Returns `None` for `stale = "keep"`.
+    pub fn of(config: &Config, render: &Render) -> Option<Self> {
+        let Target { path, mode, check, reload, timeout } = render.target.clone();
+        let saved = config.dir.join(format!("render-{:08x}.fallback", crc32fast::hash(path.as_os_str().as_encoded_bytes())));
+        let fallback = match render.when_stale {
+            WhenStale::Keep => return None,
+            WhenStale::Fallback(_) => Some(saved),
+            WhenStale::Remove => None,
+        };
+        Some(Self { path, mode, check: check.map(|check| check.0), reload: reload.map(|reload| reload.0), timeout, fallback })
+    }
+
+    fn target(&self) -> Target {
+        let [check, reload] = [&self.check, &self.reload].map(|words| words.clone().map(Program));
+        Target { path: self.path.clone(), mode: self.mode, check, reload, timeout: self.timeout }
+    }
+
+    pub fn save_fallback(&self, content: &[u8]) -> Result<(), String> {
+        let Some(path) = self.fallback.as_ref().filter(|path| !guarded::read(path).is_ok_and(|old| old == content)) else { return Ok(()) };
+        let written = guarded::create_dir_all(path.parent().unwrap_or(Path::new("."))).and_then(|()| new_file::write(path, content, 0o600));
+        written.map_err(|error| format!("cannot write {}: {error}; make the agent's dir writable", path.display()))
+    }
+
+    /// Returns the saved fallback, or `None` if the file is to be removed.
+    pub fn content(&self) -> Result<Option<Vec<u8>>, String> {
+        let read = |path: &PathBuf| {
+            guarded::read(path).map_err(|error| format!("cannot read the saved fallback {}: {error}; check its template", path.display()))
+        };
+        self.fallback.as_ref().map(read).transpose()
+    }
+
+    /// Installs the saved fallback or removes the file, and runs `reload`.
+    pub fn apply(&self, cancelled: &dyn Fn() -> bool) {
+        let install = |content: Option<Vec<u8>>| self.target().install(content.as_deref(), cancelled).map_err(|error| error.to_string());
+        match self.content().and_then(install) {
+            Ok(false) => {}
+            Ok(true) => warn(format_args!("render {}: applied the key stale, because the lease has ended", self.path.display())),
+            Err(why) => warn(format_args!("render {}: cannot apply the key stale after the end of the lease: {why}", self.path.display())),
+        }
+    }
+}
+
+/// The file guard's instructions. They are passed on standard input, because the configuration may change after the agent has loaded it.
+#[derive(Serialize, Deserialize)]
+struct GuardedFiles {
+    guard: u32,
+    lease_file: PathBuf,
+    /// How long a running agent has to apply `stale` itself.
+    grace: Duration,
+    files: Vec<StaleFile>,
+}
+
+/// Starts the file guard, unless no file needs one.
+pub(crate) fn spawn_guard(config: &Config, lease: &FileLease) -> Result<Option<Child>, String> {
+    let files: Vec<_> = config.outputs.renders.iter().filter_map(|render| StaleFile::of(config, render)).collect();
+    if files.is_empty() {
+        return Ok(None);
+    }
+    let job = GuardedFiles { guard: lease.guard, lease_file: config.run_dir.join(FILE), grace: config.ensemble.timeout / 12, files };
+    let start = || -> io::Result<Child> {
+        let line = serde_json::to_string(&job)? + "\n";
+        let mut child = own_program().args(["agent", "file-guard"]).stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).spawn()?;
+        child.stdin.as_mut().expect("piped").write_all(line.as_bytes())?;
+        Ok(child)
+    };
+    start().map(Some).map_err(|error| format!("cannot start the guard (watchdog process) of the rendered files: {error}"))
+}
+
+/// Runs the file guard. The end of standard input means that the agent has exited.
+pub(crate) fn run_guard() -> Result<(), String> {
+    let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    let job: GuardedFiles = serde_json::from_str(&line).map_err(|_| "this command is internal; only the agent starts a guard")?;
+    let began = Moment::now();
+    let mut lease = SavedFileLease { guard: job.guard, until: Some(began) };
+    let mut applied = None;
+    loop {
+        // Read the lease last. Otherwise a pause in between could make a renewed lease look expired.
+        let is_orphan = wait_readable(&[&io::stdin()], Duration::ZERO);
+        let now = Moment::now();
+        lease = SharedFile::read(&job.lease_file).unwrap_or(lease);
+        let Some(until) = lease.until.filter(|_| lease.guard == job.guard) else { return Ok(()) };
+        let due = until.max(began) + job.grace;
+        if now < due {
+            std::thread::sleep(due.since(now).min(SLEEP_MAX));
+        } else if is_orphan || applied.replace(until) != Some(until) {
+            job.apply(is_orphan);
+            if is_orphan {
+                return Ok(());
+            }
+        } else {
+            wait_readable(&[&io::stdin()], job.grace.min(SLEEP_MAX));
+        }
+    }
+}
+
+impl GuardedFiles {
+    fn apply(&self, is_orphan: bool) {
+        let is_renewed = || SharedFile::read::<SavedFileLease>(&self.lease_file).is_some_and(|lease| lease.until > Some(Moment::now()));
+        // If a running agent has replaced the file, it also runs `reload`.
+        let is_due = |file: &&StaleFile| is_orphan || !file.content().is_ok_and(|content| content == guarded::read(&file.path).ok());
+        std::thread::scope(|scope| {
+            for file in self.files.iter().filter(is_due) {
+                scope.spawn(|| file.apply(&is_renewed));
+            }
+        });
+    }
+}
+
+/// Implements `paddock agent reset-files`. The application may be waiting to start after this command, so a `reload` command could block.
+/// It is left to the agent.
+pub(crate) fn reset(config: &Config) -> Result<String, String> {
+    if Moment::now() < inherited_lease(config) {
+        return Ok("the agent has a lease, so no file was changed".to_owned());
+    }
+    let mut errors = Vec::new();
+    for render in &config.outputs.renders {
+        let Some(file) = StaleFile::of(config, render) else { continue };
+        let content = file.content().or_else(|why| without_data(config, render).map(Some).ok_or(why));
+        let replace = |content: Option<Vec<u8>>| render.target.replace(content.as_deref(), &|| false).map_err(|error| error.to_string());
+        // A file that has never been rendered cannot be outdated.
+        if let Some(why) = content.and_then(replace).err().filter(|_| file.path.exists()) {
+            errors.push(format!("{}: {why}", file.path.display()));
+        }
+    }
+    if errors.is_empty() { Ok(String::new()) } else { Err(errors.join("\n")) }
+}
+
+fn without_data(config: &Config, render: &Render) -> Option<Vec<u8>> {
+    let WhenStale::Fallback(template) = &render.when_stale else { return None };
+    let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
+    template.render(&host_facts, Arc::default(), Some(Arc::default()), true, &|_, _, _| None).0.ok()
+}

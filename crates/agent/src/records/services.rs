@@ -1,0 +1,251 @@
+//! Describes the services of `[serve.NAME]` tables across all hosts: which hosts are permitted and healthy, and in which sites each service
+//! has ever had hosts.
+//!
+//! Host reports are ephemeral, so they cannot tell a site that has lost all its hosts from a site that never had any. Agents therefore also
+//! create empty persistent znodes, `ROOT/services/SERVICE/ROLE/SITE`, which only `paddock agent forget` deletes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::view::RoleView;
+use super::{HostReport, json};
+
+/// What a host reports about one of its services, in addition to [`HostReport::serves`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceOffer {
+    #[serde(rename = "permitted")]
+    pub is_permitted: bool,
+    #[serde(rename = "healthy")]
+    pub is_healthy: bool,
+    /// The roles whose holders must be in the host's site. Empty without `same_site`.
+    #[serde(deserialize_with = "json::names")]
+    pub follows: BTreeSet<String>,
+}
+
+/// The key `services` of a host's znode. It is not a field of [`HostReport`], which was released as an exhaustive struct.
+#[derive(Default, Deserialize)]
+pub(crate) struct ServiceOffers {
+    /// Agents up to 0.7.0 omit this field.
+    #[serde(default, deserialize_with = "json::by_name_or_none")]
+    pub services: Option<BTreeMap<String, ServiceOffer>>,
+}
+
+impl ServiceOffers {
+    /// Returns the data of a host's znode.
+    pub fn with_report(&self, report: &HostReport) -> Vec<u8> {
+        let mut record = json::value(report);
+        record["services"] = json!(self.services);
+        json::bytes(&record)
+    }
+}
+
+/// A connected host of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ServiceHost {
+    pub site: Option<String>,
+    /// Whether DNS and load balancers send clients to the host.
+    pub is_serving: bool,
+    /// `None` for an agent up to 0.7.0.
+    pub offer: Option<ServiceOffer>,
+}
+
+impl ServiceHost {
+    pub fn is_healthy(&self) -> bool {
+        self.offer.as_ref().is_none_or(|offer| offer.is_healthy)
+    }
+
+    /// Whether the host is both permitted and healthy.
+    pub fn is_available(&self) -> bool {
+        self.offer.as_ref().map_or(self.is_serving, |offer| offer.is_permitted && offer.is_healthy)
+    }
+
+    /// Returns the host's site, unless the host is known to serve wherever the roles are.
+    fn bound_site(&self) -> Option<&String> {
+        self.site.as_ref().filter(|_| self.offer.as_ref().is_none_or(|offer| !offer.follows.is_empty()))
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KnownService {
+    pub hosts: BTreeMap<String, ServiceHost>,
+    /// The sites in which the service has had hosts, for each role that those hosts followed.
+    pub recorded: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl KnownService {
+    /// Returns the roles that the connected hosts follow, or `None` if no host reports that.
+    fn reported_roles(&self) -> Option<BTreeSet<&String>> {
+        let mut offers = self.hosts.values().filter_map(|host| host.offer.as_ref()).peekable();
+        offers.peek().is_some().then(|| offers.flat_map(|offer| &offer.follows).collect())
+    }
+
+    /// Returns the roles that the service follows. Reports count over the record, so that removing `same_site` takes effect.
+    fn roles(&self) -> BTreeSet<&String> {
+        self.reported_roles().unwrap_or_else(|| self.recorded.keys().collect())
+    }
+
+    /// For each site in which a `same_site` service has had hosts, returns whether a healthy host is there now.
+    fn sites(&self) -> BTreeMap<String, bool> {
+        let roles = self.roles();
+        let recorded = roles.iter().filter_map(|role| self.recorded.get(*role)).flatten();
+        let mut sites: BTreeMap<String, bool> = recorded.map(|site| (site.clone(), false)).collect();
+        for host in self.hosts.values().filter(|_| !roles.is_empty()) {
+            if let Some(site) = host.bound_site() {
+                *sites.entry(site.clone()).or_default() |= host.is_healthy();
+            }
+        }
+        sites
+    }
+
+    pub fn hosts_that(&self, is_wanted: impl Fn(&ServiceHost) -> bool) -> Vec<&str> {
+        self.hosts.iter().filter(|(_, host)| is_wanted(host)).map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Returns the service's problems, each with its remedy.
+    pub fn problems(&self, name: &str) -> Vec<String> {
+        let forget = format!("run `paddock agent forget {name}`");
+        if self.hosts.is_empty() {
+            return vec![format!("no host is serving; none of its agents is connected; start them; if the service is retired, {forget}")];
+        }
+        let mut problems = Vec::new();
+        if !self.hosts.values().any(|host| host.is_serving) {
+            problems.push("no host is serving; no connected host is permitted to; check the holders of the roles that it needs".to_owned());
+        } else if !self.hosts.values().any(ServiceHost::is_available) {
+            problems.push("every permitted host fails its check, so all of them stay in service; repair the hosts or the check".to_owned());
+        }
+        for (site, _) in self.sites().iter().filter(|(_, is_healthy)| !**is_healthy) {
+            let is_connected = self.hosts.values().any(|host| host.bound_site() == Some(site));
+            let remedy = if is_connected { "repair its hosts".to_owned() } else { format!("start its agents; if it is retired, {forget}") };
+            problems.push(format!("site {site} has no healthy host; {remedy}"));
+        }
+        problems
+    }
+}
+
+/// All known services, by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ServiceRoster {
+    pub services: BTreeMap<String, KnownService>,
+}
+
+/// The `same_site` services that a move of one role affects.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Dependents {
+    /// For each service, the sites in which it has had hosts, and whether each site has a healthy host now.
+    pub services: BTreeMap<String, BTreeMap<String, bool>>,
+    /// The other roles that those services follow, each with the sites in which the role is held or to which it can switch.
+    pub partners: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl ServiceRoster {
+    pub fn add_host(&mut self, name: &str, report: &HostReport, offers: &ServiceOffers) {
+        for (service, is_serving) in &report.serves {
+            let offer = offers.services.as_ref().and_then(|all| all.get(service)).cloned();
+            let host = ServiceHost { site: report.site.clone(), is_serving: *is_serving, offer };
+            self.services.entry(service.clone()).or_default().hosts.insert(name.to_owned(), host);
+        }
+    }
+
+    /// Returns the znodes below `ROOT/services` that record the connected hosts, parents first. They include the sites of older agents.
+    pub fn records(&self) -> Vec<String> {
+        let mut paths = Vec::new();
+        for (name, service) in self.services.iter().filter(|(_, service)| !service.hosts.is_empty()) {
+            paths.push(name.clone());
+            let sites: BTreeSet<&String> = service.hosts.values().filter_map(ServiceHost::bound_site).collect();
+            for role in service.reported_roles().unwrap_or_default() {
+                paths.push(format!("{name}/{role}"));
+                paths.extend(sites.iter().map(|site| format!("{name}/{role}/{site}")));
+            }
+        }
+        paths
+    }
+
+    /// Collects the services that follow `role`. A service needs all its roles in one site, so roles that share a service must move
+    /// together, and their other services count too.
+    pub fn dependents(&self, role: &str, views: &BTreeMap<String, RoleView>) -> Dependents {
+        let mut found = Dependents::default();
+        let mut pending = vec![role];
+        while let Some(next) = pending.pop() {
+            for (name, service) in &self.services {
+                let roles = service.roles();
+                if roles.iter().any(|role| *role == next) && found.services.insert(name.clone(), service.sites()).is_none() {
+                    for other in roles.into_iter().filter(|other| *other != role) {
+                        found.partners.insert(other.clone(), views.get(other).map(possible_sites).unwrap_or_default());
+                        pending.push(other);
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    pub fn json(&self) -> Value {
+        let describe = |(name, service): (&String, &KnownService)| {
+            let serving = service.hosts_that(|host| host.is_serving);
+            let failing = service.hosts_that(|host| !host.is_healthy());
+            (name.clone(), json!({ "serving": serving, "failing": failing, "problems": service.problems(name) }))
+        };
+        self.services.iter().map(describe).collect::<Map<_, _>>().into()
+    }
+}
+
+fn possible_sites(role: &RoleView) -> BTreeSet<String> {
+    let standbys = role.candidates.values().filter(|report| report.is_ready() && !role.is_paused).map(|report| &report.site);
+    standbys.chain(role.active().map(|term| &term.site)).flatten().cloned().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::{Candidate, Condition};
+
+    fn add(roster: &mut ServiceRoster, host: &str, site: &str, serves: &Value, services: &Value) {
+        let data = json::bytes(&json!({ "site": site, "addresses": [], "serves": serves, "problems": [], "services": services }));
+        roster.add_host(host, &json::parse(&data).unwrap(), &json::parse(&data).unwrap());
+    }
+
+    fn offer(is_healthy: bool, follows: &[&str]) -> Value {
+        json!({ "permitted": true, "healthy": is_healthy, "follows": follows })
+    }
+
+    #[test]
+    fn a_host_with_an_older_agent_is_healthy_and_its_site_is_recorded() {
+        for services in [json!(null), json!(7), json!({ "web": { "follows": ["../x"] } })] {
+            let mut roster = ServiceRoster::default();
+            add(&mut roster, "old", "b", &json!({ "web": false }), &services);
+            assert_eq!(roster.records(), ["web"]);
+            assert_eq!(roster.dependents("db", &BTreeMap::new()), Dependents::default());
+            add(&mut roster, "new", "a", &json!({ "web": true }), &json!({ "web": offer(false, &["db"]) }));
+            assert_eq!(roster.records(), ["web", "web/db", "web/db/a", "web/db/b"]);
+            assert_eq!(json!(roster.dependents("db", &BTreeMap::new()).services), json!({ "web": { "a": false, "b": true } }));
+        }
+    }
+
+    #[test]
+    fn a_service_without_same_site_no_longer_follows_its_recorded_role() {
+        let mut roster = ServiceRoster::default();
+        roster.services.entry("web".to_owned()).or_default().recorded.insert("db".to_owned(), ["a".to_owned()].into());
+        assert_eq!(json!(roster.dependents("db", &BTreeMap::new()).services), json!({ "web": { "a": false } }));
+        assert!(roster.services["web"].problems("web")[0].starts_with("no host is serving"));
+        add(&mut roster, "web1", "b", &json!({ "web": true }), &json!({ "web": offer(true, &[]) }));
+        assert_eq!(roster.dependents("db", &BTreeMap::new()), Dependents::default());
+        assert!(roster.services["web"].problems("web").is_empty());
+    }
+
+    #[test]
+    fn roles_that_share_a_service_have_the_same_dependents() {
+        let mut roster = ServiceRoster::default();
+        let offers = json!({ "web": offer(true, &["db"]), "api": offer(true, &["db", "cache"]), "mail": offer(true, &["queue"]) });
+        add(&mut roster, "web1", "a", &json!({ "web": true, "api": true, "mail": true }), &offers);
+        let standby = Candidate { state: Condition::Standby, site: Some("b".to_owned()), ..Candidate::default() };
+        let mut views =
+            BTreeMap::from([("db".to_owned(), RoleView { candidates: [("db2".to_owned(), standby)].into(), ..RoleView::default() })]);
+        let found = roster.dependents("cache", &views);
+        assert_eq!(Vec::from_iter(found.services.keys()), ["api", "web"]);
+        assert_eq!(json!(found.partners), json!({ "db": ["b"] }));
+        views.get_mut("db").unwrap().is_paused = true;
+        assert_eq!(json!(roster.dependents("cache", &views).partners), json!({ "db": [] }));
+    }
+}
