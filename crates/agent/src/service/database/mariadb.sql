@@ -395,6 +395,14 @@ DO RELEASE_LOCK('paddock_agent');;
 -- CHANGE MASTER drops the relay log, so this standby is no longer the instance that was in step.
 UPDATE lease SET instance = {instance};;
 STOP SLAVE;;
+-- After a partition, a former master's dump thread can be blocked on a dead socket. If this host became master again, the standby's new
+-- dump thread would wait for that thread, and no commit would be acknowledged.
+FOR reader IN (SELECT id FROM information_schema.processlist WHERE command = 'Binlog Dump' AND user = 'paddock_replication') DO
+  BEGIN
+    DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
+    KILL CONNECTION reader.id;
+  END;
+END FOR;;
 SET GLOBAL rpl_semi_sync_master_enabled = 0, GLOBAL rpl_semi_sync_slave_enabled = {lossless},
   GLOBAL rpl_semi_sync_slave_kill_conn_timeout = 1, GLOBAL slave_net_timeout = 3;;
 -- It goes on from its newest GTID in each domain. MASTER_DEMOTE_TO_SLAVE passes over one with another server id, as a replay leaves it.
