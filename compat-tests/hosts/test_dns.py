@@ -69,10 +69,10 @@ def test_names_follow_the_holder_also_through_powerdns(scene):
     expect(ZONE, "NS", f"ns.{ZONE}")
     expect("nobody", "A", "NXDOMAIN")
     expect("example.org.", "A", "REFUSED")
-    wait_answer(port, "_tcp", "A", ["NOERROR"])
+    expect("_tcp", "A", "NOERROR")
     end(first)
-    expect("db", "A", *SERVFAIL)
-    expect("web", "A", *SERVFAIL)
+    for name, kind in (("db", "A"), ("web", "A"), ("_db._tcp", "SRV")):
+        expect(name, kind, "NOERROR")
     scene.agent("db2", '[role.db]\naddress = "[::1]:3307"')
     expect("db", "AAAA", "::1")
     link.tell("freeze")

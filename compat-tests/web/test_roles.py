@@ -91,6 +91,7 @@ def test_the_master_its_standbys_and_the_eligible_hosts_are_shown(tmp_path, brow
         page.sees(".role-notes", "db3: position 85")
         page.sees(".changes", "Term 1: db1, first term")
         page.sees("#hosts tr:last-child", "shop: may serve")
+        page.sees("#role-cards", "4 hosts serving")
 
 
 @pytest.mark.long
@@ -146,6 +147,8 @@ def test_records_of_earlier_agents_are_read_with_the_permissions_of_the_visitor(
             ("roles/db/candidates/constructor", {**CANDIDATE, "state": "failed", "reason": markup}, zk.EPHEMERAL),
             ("roles/broken/term", {**TERM, "host": markup}, zk.PERSISTENT),
             ("hosts/old1", {"site": None, "addresses": [], "serves": {"web": True}, "problems": [markup]}, zk.EPHEMERAL),
+            ("hosts/web2", {"addresses": [], "serves": {"shop": False}, "problems": [],
+                            "services": {"shop": {"permitted": False, "healthy": False, "follows": []}}}, zk.EPHEMERAL),
             ("hosts/junk", [], zk.EPHEMERAL),
         ):
             client.create(f"/ops/{path}", json.dumps(record).encode(), flags=flags)
@@ -155,7 +158,8 @@ def test_records_of_earlier_agents_are_read_with_the_permissions_of_the_visitor(
             page.type("#root", "/ops\ue007")
             for text in ("old1 is master", "failover paused", "1.5 s", "Term 7: old1", markup, "field host", "does not let you read"):
                 page.sees("#role-cards", text)
-            for text in ("web: may serve", markup, "not a JSON object"):
+            page.sees("#role-cards", "no host is serving")
+            for text in ("web: may serve", "shop: check fails", markup, "not a JSON object"):
                 page.sees("#hosts", text)
             log_in(page)
             page.sees("#role-cards", "hidden1 held term 7")

@@ -105,8 +105,8 @@ impl Agent {
         self.reads_hosts.store(true, Ordering::Relaxed);
     }
 
-    /// Whether this agent needs to know the hosts of all services. A healthy host of a service does not, so that a change on one host is not
-    /// read by all the others.
+    /// Whether this agent needs to know the hosts of all services. A healthy host of a service does not, so that a change on one host is
+    /// not read by all the others.
     pub(crate) fn needs_roster(&self) -> bool {
         self.reads_hosts.load(Ordering::Relaxed) || !self.candidacies.is_empty() || self.health.has_failure()
     }

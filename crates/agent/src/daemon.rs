@@ -68,7 +68,8 @@ fn cannot_listen(config: &Config, error: &std::io::Error) -> String {
     config.error("listen", &format!("cannot listen on {}: {error}; free the port or choose another", config.listen))
 }
 
-/// Starts the threads that serve DNS, write local files, run checks, and manage each service's failover. Returns the threads to wait for at shutdown.
+/// Starts the threads that serve DNS, write local files, run checks, and manage each service's failover. Returns the threads to wait for
+/// at shutdown.
 fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = output::start(agent)?;
     for name in agent.config.serve_rules.iter().filter(|(_, rules)| rules.check.is_some()).map(|(name, _)| name.clone()) {

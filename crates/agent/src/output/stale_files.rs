@@ -98,7 +98,9 @@ impl StaleFile {
     /// Returns `None` for `stale = "keep"`.
     pub fn of(config: &Config, render: &Render) -> Option<Self> {
         let Target { path, mode, check, reload, timeout } = render.target.clone();
-        let saved = config.dir.join(format!("render-{:08x}.fallback", crc32fast::hash(path.as_os_str().as_encoded_bytes())));
+        // The name must not depend on how the path of the configuration file was written.
+        let hash = crc32fast::hash(std::path::absolute(&path).as_ref().unwrap_or(&path).as_os_str().as_encoded_bytes());
+        let saved = config.dir.join(format!("render-{hash:08x}.fallback"));
         let fallback = match render.when_stale {
             WhenStale::Keep => return None,
             WhenStale::Fallback(_) => Some(saved),

@@ -116,6 +116,8 @@ pub struct World {
     pub view: RoleView,
     /// The hosts of the services that follow the role.
     pub roster: ServiceRoster,
+    /// The other roles that those services follow.
+    pub partners: BTreeMap<String, RoleView>,
     versions: Versions,
     zxid: i64,
     last_row: u64,
@@ -325,7 +327,7 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
         world.set_holder(None);
     }
     let is_new = state.observe(now, &candidacy.role, session, &world.view, versions(world));
-    state.dependents = Some(world.roster.dependents("db", &BTreeMap::new()));
+    state.dependents = Some(world.roster.dependents("db", &world.partners));
     let connection = &mut world.connections[host];
     if is_due {
         *agent.quorum.lock() = Some(lease);

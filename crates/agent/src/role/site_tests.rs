@@ -13,7 +13,7 @@ use crate::health::CheckVerdict;
 use crate::records::placement::RolePlacement;
 use crate::records::services::{Dependents, ServiceHost, ServiceOffer};
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition};
+use crate::records::{Action, Candidate, Condition, Term};
 use crate::system::clock::Moment;
 
 const DELAY: Duration = Duration::from_secs(30);
@@ -197,6 +197,21 @@ fn services_that_disagree_move_nothing_and_one_that_was_never_in_a_site_does_not
     assert!(switchovers(&pair) == 0 && problem(&pair, A).ends_with("service api has no healthy host there"));
     set(&pair, "api", A, None);
     pair.until(is_master(B));
+}
+
+#[test]
+fn a_role_waits_for_another_that_the_service_needs_and_then_follows_it_at_once() {
+    let mut pair = with_web("");
+    set(&pair, "web", A, None);
+    let mut world = pair.world();
+    let host = world.roster.services.get_mut("web").unwrap().hosts.get_mut("b").unwrap();
+    host.offer.as_mut().unwrap().follows.insert("cache".to_owned());
+    drop(world);
+    pair.run(DELAY * 2);
+    assert!(switchovers(&pair) == 0 && problem(&pair, A).contains("role cache"));
+    let term = Some(Term { site: Some("b".to_owned()), is_active: true, ..Term::default() });
+    pair.world().partners.insert("cache".to_owned(), RoleView { term, token: Some(1), ..RoleView::default() });
+    assert!(pair.until(is_master(B)) < S / 3);
 }
 
 #[test]

@@ -109,11 +109,18 @@ impl SiteWatch {
             }
             let since = timers.get(site).copied().unwrap_or(facts.now);
             self.better_since.insert(site.clone(), since);
+            // These conditions do not reset the timer. A partner that is switching over is briefly in neither site, and this role must
+            // follow it at once.
+            let partner = dependents.partners.iter().find(|(_, sites)| !sites.contains(site)).map(|(role, _)| role);
             let standbys = facts.view.candidates.iter().filter(|(_, other)| other.is_ready() && other.site.as_ref() == Some(site));
             let best = standbys.min_by_key(|(host, other)| (facts.view.switch_blocker(facts.own, host).is_some(), other.lag));
-            let condition = if best.is_some() { "" } else { " and a standby there is ready" };
+            let condition = match partner {
+                Some(role) => format!(" and role {role}, which must move too, has a ready standby there"),
+                None if best.is_none() => " and a standby there is ready".to_owned(),
+                None => String::new(),
+            };
             self.problem = Some(format!("{cause}; the role moves to site {site} once that has lasted {} s{condition}", wait.as_secs_f64()));
-            due.extend(best.filter(|_| facts.now.since(since) >= wait).map(|(host, _)| (site, host, cause)));
+            due.extend(best.filter(|_| partner.is_none() && facts.now.since(since) >= wait).map(|(host, _)| (site, host, cause)));
         }
         let (_, host, cause) = due.into_iter().min_by_key(|(site, ..)| facts.role.prefer.as_ref() != Some(*site))?;
         let placement = RolePlacement { is_pinned: false, moves: placement.moves.saturating_add(1).min(MOVES_MAX) };
@@ -129,10 +136,7 @@ fn obstacle(facts: SiteFacts<'_>, dependents: &Dependents, placement: RolePlacem
         Some("the role is paused".to_owned())
     } else if placement.is_pinned {
         Some("an operator switched it to a site without healthy hosts".to_owned())
-    } else if let Some(service) = rescued(dependents, site, here) {
-        Some(format!("service {service} has no healthy host there"))
     } else {
-        let stuck = dependents.partners.iter().find(|(_, sites)| !sites.contains(site));
-        stuck.map(|(role, _)| format!("role {role} must move with it, and has no ready standby there"))
+        rescued(dependents, site, here).map(|service| format!("service {service} has no healthy host there"))
     }
 }

@@ -90,8 +90,9 @@ fn lookup(arguments: &Arguments, connection: &mut Option<TcpStream>, name: &str,
             return None;
         }
         if response.metadata.response_code == ResponseCode::NoError && response.answers.is_empty() && kind == "ANY" {
-            // Without any record, PowerDNS would answer NXDOMAIN. It marks a name that exists without data with the type ENT.
-            lines += &data(version, name, "ENT", 0, " ");
+            // Without any record, PowerDNS would answer NXDOMAIN. The pipe protocol cannot express a name without data, so an
+            // empty record of a private-use type stands in.
+            lines += &data(version, name, "TYPE65280", 0, r"\# 0");
         }
         for record in response.answers.iter().filter(|record| kind == "ANY" || record.record_type().to_string() == kind) {
             // The pipe protocol expects a tab after the priority of an SRV record.

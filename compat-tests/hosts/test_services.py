@@ -1,0 +1,225 @@
+"""Health checks of services, site failover, and rendered files that must not outlive the lease, with real agents."""
+import http.client
+import json
+import signal
+import time
+import tomllib
+
+import pytest
+from testkit import released, servers
+
+from .scene import PADDOCK, SECONDS, Link, end, read, wait_for
+from .test_dns import table, wait_answer
+from .test_holders import command, get
+
+WEB = '[serve.web]\nneeds = ["db"]\nsame_site = true\n'
+CHECK = """check = 'test ! -e $PADDOCK_NAME.broken'\ncheck_interval = "200ms"\n"""
+ROLE = '[role.db]\nsite_failover_delay = "3s"\n[role.db.hooks]\npromote = "true"\ndemote = "true"\n'
+RENDERS = """
+[[render]]
+template = "serve {{ text('/a') }}"
+fallback = "{{ text('/sorry') }}"
+to = "site.conf"
+reload = "cat site.conf >>reloads; echo >>reloads"
+interval = "1h"
+[[render]]
+template = "on"
+to = "flag"
+stale = "remove"
+"""
+
+
+def code(scene, host, path="/serve/web", method="GET"):
+    connection = http.client.HTTPConnection(tomllib.loads(read(scene.folder / f"{host}.toml"))["listen"], timeout=SECONDS)
+    try:
+        connection.request(method, path)
+        return connection.getresponse().status
+    except OSError:
+        return None
+    finally:
+        connection.close()
+
+
+def wait_code(scene, host, expected, path="/serve/web"):
+    wait_for(lambda: code(scene, host, path) == expected, f"{expected} from {path} on {host}")
+
+
+def wait_status(scene, host, text):
+    wait_for(lambda: text in " ".join(command(scene, host, "status").split()), f"{text!r} in the status")
+
+
+def test_a_failing_host_leaves_service_unless_all_hosts_fail(scene):
+    port = servers.free_port()
+    scene.agent("ns", table(port) + 'apex = "web"\nnameservers = ["ns.ha.example.org", "ns2.b.ha.example.org"]\n')
+    agents = [scene.agent(f"web{number}", f'addresses = ["127.0.0.2{number}"]\n[serve.web]\n{CHECK}') for number in (1, 2)]
+
+    def expect(*records):
+        for name in ("web", "ha.example.org."):
+            wait_answer(port, name, "A", list(records))
+
+    expect("127.0.0.21", "127.0.0.22")
+    assert [code(scene, "web1", method=method) for method in ("OPTIONS", "HEAD", "POST")] == [200, 200, 405]
+    (scene.folder / "web1.broken").touch()
+    expect("127.0.0.22")
+    assert code(scene, "web1") == 503
+    command(scene, "web1", "may-serve", "web")
+    wait_status(scene, "ns", "serve web on: web2 off: web1 failing: web1")
+    for name, value in (("may_serve", 1), ("serving", 0), ("service_healthy", 0), ("service_available", 1)):
+        assert f'paddock_agent_{name}{{name="web"}} {value}\n' in get(scene, "web1", "/metrics")
+    (scene.folder / "web2.broken").touch()
+    expect("127.0.0.21", "127.0.0.22")
+    assert code(scene, "web1") == code(scene, "web2") == 200
+    wait_status(scene, "ns", "problem with service web: every permitted host fails its check")
+    wait_status(scene, "ns", "problem on web2: check of web: failed (exit status: 1)")
+    assert 'paddock_agent_service_available{name="web"} 0\n' in get(scene, "ns", "/metrics")
+    (scene.folder / "web1.broken").unlink()
+    expect("127.0.0.21")
+    for agent in agents:
+        end(agent)
+    expect("NOERROR")
+    wait_status(scene, "ns", "problem with service web: no host is serving")
+    assert 'paddock_agent_service_available{name="web"} 0\n' in get(scene, "ns", "/metrics")
+    for name in ("ns2.b", "b"):
+        wait_answer(port, name, "A", ["NOERROR"])
+    command(scene, "ns", "forget", "web")
+    wait_answer(port, "web", "A", ["NXDOMAIN"])
+    command(scene, "ns", "forget", "web", code=1, says="there is no service web")
+
+
+@pytest.mark.parametrize(("text", "error"), [
+    ("[serve.web]\ncheck_fall = 2", "serve.web.check_fall: requires the key check"),
+    ('[serve.web]\ncheck = ""', "serve.web.check: expected a command"),
+    ('[serve.web]\ncheck = "true"\ncheck_rise = 0', "serve.web.check_rise: must be at least 1"),
+    ('[serve.web]\ncheck = "true"\ncheck_interval = "0s"', "serve.web.check_interval: must be at least 100ms"),
+    ('[role.db]\nsite_failover_delay = "0s"', "role.db.site_failover_delay: must be more than 0"),
+    ('[dns]\nzone = "example.org"\napex = "a b"', "dns.apex: not a name"),
+])
+def test_a_bad_key_is_explained(scene, text, error):
+    scene.configure("web", text, "127.0.0.1:1")
+    command(scene, "web", "check", code=2, says=error)
+
+
+@pytest.mark.long
+def test_a_hung_check_fails_and_a_reload_keeps_each_verdict(scene):
+    config = """[serve.web]\ncheck = '[ ! -e $PADDOCK_NAME.hangs ] || sleep 300'\ncheck_timeout = "1s"\n"""
+    agents = [scene.agent(name, config) for name in ("web1", "web2", "web3")]
+    wait_status(scene, "web1", "serve web on: web1 web2 web3 hosts")
+    (scene.folder / "web1.hangs").touch()
+    wait_status(scene, "web1", "check of web: did not finish within 1s")
+    wait_code(scene, "web1", 503)
+    (scene.folder / "web2.hangs").touch()
+    for agent in agents[:2]:
+        agent.send_signal(signal.SIGHUP)
+        scene.wait_text(agent.log, "resumed")
+    wait_code(scene, "web2", 200)
+    assert code(scene, "web1") == 503
+
+
+def start_sites(scene, standby_binary=PADDOCK):
+    """Returns the web agent of the master's site, a."""
+    scene.agent("dba", 'site = "a"\n' + ROLE)
+    wait_code(scene, "dba", 200, "/role/db/writable")
+    is_new = standby_binary == PADDOCK
+    for name, text in (("dbb", ROLE if is_new else ROLE[ROLE.index("[role.db.hooks]"):]), ("webb", WEB + (CHECK if is_new else ""))):
+        scene.start(standby_binary, "agent", "--config", scene.configure(name, 'site = "b"\n' + text))
+    web = scene.agent("weba", 'site = "a"\n' + WEB + CHECK)
+    wait_status(scene, "dba", "serve web on: weba off: webb hosts dba dbb")
+    wait_for(lambda: all(scene.zk.exists(f"/paddock/services/web/db/{site}") for site in "ab"), "the record of both sites")
+    return web
+
+
+@pytest.mark.long
+def test_the_master_follows_healthy_hosts_but_not_against_an_operator(scene):
+    web = start_sites(scene)
+    end(web)
+    wait_code(scene, "webb", 200)
+    wait_status(scene, "dba", "site a has no healthy host")
+    command(scene, "dba", "switch", "db")
+    wait_status(scene, "dba", "because an operator switched it")
+    scene.agent("weba", 'site = "a"\n' + WEB + CHECK)
+    wait_for(lambda: not json.loads(scene.zk.get("/paddock/roles/db/term")[0])["placement"]["pinned"], "the end of the pin")
+    (scene.folder / "weba.broken").touch()
+    wait_code(scene, "dbb", 200, "/role/db/writable")
+    assert json.loads(command(scene, "dba", "status", "--json"))["roles"]["db"]["term"]["term"] == 4
+
+
+@pytest.mark.long
+def test_released_agents_take_over_and_publish_health(scene):
+    old, port = str(released.program()), servers.free_port()
+    start_sites(scene, old)
+    scene.start(old, "agent", "--config", scene.configure("ns", table(port)))
+    scene.agent("weba2", 'site = "a"\naddresses = ["127.0.0.22"]\n' + WEB + CHECK)
+    wait_answer(port, "web", "A", ["127.0.0.1", "127.0.0.22"])
+    (scene.folder / "weba.broken").touch()
+    wait_answer(port, "web", "A", ["127.0.0.22"])
+    (scene.folder / "weba2.broken").touch()
+    wait_code(scene, "webb", 200)
+    assert "serve web  on: webb  off: weba weba2" in scene.run(old, "agent", "status", "--config", "ns.toml")
+    scene.run(old, "agent", "switch", "db", "--config", "ns.toml")
+    wait_status(scene, "dba", "because an operator switched it")
+
+
+def start_renderer(scene, address=None):
+    scene.put("/a", "shop")
+    scene.put("/sorry", "closed")
+    agent = scene.agent("web", RENDERS, address)
+    wait_for(lambda: files(scene) == ("serve shop", "on") and read(scene.folder / "reloads").endswith("serve shop\n"), "the files")
+    return agent
+
+
+def files(scene):
+    return read(scene.folder / "site.conf"), read(scene.folder / "flag")
+
+
+def wait_stale(scene):
+    wait_for(lambda: files(scene) == ("closed", "") and read(scene.folder / "reloads").endswith("closed\n"), "the stale files")
+
+
+def test_a_stop_applies_stale(scene):
+    end(start_renderer(scene))
+    wait_stale(scene)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP, signal.SIGUSR2, "partition"])
+def test_no_file_outlives_the_lease(scene, fault):
+    link = Link(scene.server.port)
+    agent = start_renderer(scene, link.address)
+    if fault == "partition":
+        link.tell("freeze")
+    else:
+        agent.send_signal(fault)
+    wait_stale(scene)
+
+
+@pytest.mark.long
+def test_a_quick_restart_changes_no_file(scene):
+    scene.put("/a", "shop")
+    scene.put("/sorry", "closed")
+    config = 'session_timeout = "12s"\n' + RENDERS
+    agent = scene.agent("web", config)
+    scene.wait_text("reloads", "serve shop\n")
+    reloads = read(scene.folder / "reloads")
+    agent.send_signal(signal.SIGHUP)
+    scene.wait_text(agent.log, "resumed")
+    agent.send_signal(signal.SIGUSR2)
+    agent.wait(SECONDS)
+    assert "has a lease" in command(scene, "web", "reset-files")
+    scene.agent("web", config)
+    # The guards of both earlier agents would have acted by now.
+    time.sleep(8)
+    assert files(scene) == ("serve shop", "on") and read(scene.folder / "reloads") == reloads
+
+
+@pytest.mark.parametrize("first", ["agent", "reset-files"])
+def test_a_boot_without_a_quorum_applies_the_saved_fallback(scene, first):
+    end(start_renderer(scene))
+    for name, text in (("site.conf", "serve shop"), ("flag", "on"), ("reloads", "")):
+        (scene.folder / name).write_text(text)
+    # The ensemble is unreachable, and the wait for it would take minutes.
+    config = scene.configure("web", 'session_timeout = "10m"\n' + RENDERS, f"127.0.0.1:{servers.free_port()}")
+    if first == "reset-files":
+        command(scene, "web", "reset-files")
+        assert files(scene) == ("closed", "") and not read(scene.folder / "reloads")
+    scene.start(PADDOCK, "agent", "--config", config)
+    wait_stale(scene)
