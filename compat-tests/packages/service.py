@@ -69,7 +69,7 @@ def agent():
 
     lines = "".join(f'{hook} = "echo {hook} >>/run/hooks"\n' for hook in ("promote", "demote", "fence"))
     inside(f"""echo 'servers = "127.0.0.1"\nsession_timeout = "12s"\n[role.job.hooks]\n{lines}' >/etc/paddock/agent.toml""")
-    assert inside("systemd-analyze verify --man=no paddock-agent.service paddock-agent-fence.service") == ""
+    assert inside("systemd-analyze verify --man=no paddock-agent.service paddock-agent-fence.service paddock-agent-boot.service") == ""
     inside("systemctl enable --now paddock-agent")
     assert inside("systemctl show --value -p StartLimitIntervalUSec paddock-agent") == "0"
     wait_for("the role", lambda: "job active" in inside("systemctl status paddock-agent"))

@@ -55,3 +55,17 @@ tests:
               summary: The agent on bad cannot log in to a database of the role db.
               description: Correct the credentials before the agent or the database restarts. Run paddock agent status to see the error.
               runbook: docs/agent/reference.md#the-agent-cannot-log-in
+  - interval: 1m
+    input_series:
+      - {series: 'paddock_agent_service_available{job="db",instance="a",name="bad"}', values: '0x10'}
+      - {series: 'paddock_agent_service_available{job="db",instance="a",name="good"}', values: '0x10'}
+      - {series: 'paddock_agent_service_available{job="db",instance="b",name="good"}', values: '1x10'}
+    alert_rule_test:
+      - alertname: PaddockServiceWithoutHost
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: db, name: bad}
+            exp_annotations:
+              summary: No healthy host is serving the service bad.
+              description: Every host is down, lacks permission, or fails its check. Run paddock agent status to see why.
+              runbook: docs/agent/reference.md#no-host-is-serving

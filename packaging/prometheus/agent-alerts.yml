@@ -34,3 +34,11 @@ groups:
           summary: 'The agent on {{ $labels.instance }} cannot log in to a database of the role {{ $labels.role }}.'
           description: Correct the credentials before the agent or the database restarts. Run paddock agent status to see the error.
           runbook: docs/agent/reference.md#the-agent-cannot-log-in
+      - alert: PaddockServiceWithoutHost
+        expr: 'max by (job, name) (paddock_agent_service_available) == 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No healthy host is serving the service {{ $labels.name }}.'
+          description: Every host is down, lacks permission, or fails its check. Run paddock agent status to see why.
+          runbook: docs/agent/reference.md#no-host-is-serving
