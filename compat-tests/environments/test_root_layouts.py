@@ -154,7 +154,7 @@ def test_a_file_is_replaced_through_a_link_into_the_users_directory(public, vaul
         succeed(site, f"render {CONFIG} template --to own")
         assert (site.conf / "shared/file").read_text().strip() == text
     succeed(site, f"cli {CONFIG} export --force / own")
-    assert site.paddock(*f"render {CONFIG} template --to roots".split()).returncode == 1
+    assert site.paddock(*f"render {CONFIG} template --to roots".split()).returncode == 5
     assert (vault / "file").read_text() == SECRET and (site.conf / "own").is_symlink()
 
 
