@@ -85,6 +85,7 @@ def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
         site.expect(before, keeps_sessions=False)
         return
     site.start([intact])
+    wait_for(lambda: not any("start member" in cluster.waiting_line(machine) for machine in seeded), "the intact member", SECONDS)
     waiting = site.await_newer_writes(seeded)
     if choice == "keep":
         cluster.give_up(waiting)

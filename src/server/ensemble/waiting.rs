@@ -11,6 +11,7 @@ use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WAITING_NAME};
+use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
 use crate::zab::{self, DoubtCause, ReadableCopy, Stake, Waiting};
@@ -31,8 +32,7 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     let Waiting { awaited, .. } = replica.waiting()?;
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
-    let pending = replica.ordering().restore_record().filter(|_| replica.ordering().has_pending_restore());
-    if let Some(newer) = pending.and_then(|record| record.newer_voter) {
+    if let Some(newer) = newer_voter(replica) {
         return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up)));
     }
     let (reason, why) = match replica.ordering().doubt_cause()? {
@@ -80,6 +80,15 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     };
     let (advice, loss) = recovery_advice(&awaited, &stake, &give_up);
     Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
+}
+
+fn newer_voter(replica: &Replica) -> Option<ServerId> {
+    replica.ordering().restore_record().filter(|_| replica.ordering().has_pending_restore())?.newer_voter
+}
+
+/// Whether the stored restore record does not name a newer voter yet.
+fn lacks_newer_voter(snap_dir: &Path) -> bool {
+    matches!(restore_record::read(&RealFileSystem, snap_dir), Ok(Stored::Intact(record)) if record.newer_voter.is_none())
 }
 
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
@@ -171,7 +180,9 @@ fn watch(node: &Node, data_dir: &Path) {
             node.repairs.start_with_copy(data_dir, last);
         }
         // `repair --give-up` acts on the divergence marker, so the advice to run that command must wait until the log thread has stored it.
-        if waiting.as_ref().is_some_and(|(reason, _)| *reason == DIVERGED) && !has_marker() {
+        let is_unmarked = waiting.as_ref().is_some_and(|(reason, _)| *reason == DIVERGED) && !has_marker();
+        // Likewise, the advice about a newer voter promises a wait that survives a restart.
+        if is_unmarked || (node.view_replica(newer_voter).is_some() && lacks_newer_voter(&snap_dir)) {
             thread::sleep(POLL);
             continue;
         }
