@@ -2,6 +2,7 @@
 import http.client
 import json
 import signal
+import subprocess
 import time
 import tomllib
 
@@ -209,6 +210,16 @@ def test_a_quick_restart_changes_no_file(scene):
     # The guards of both earlier agents would have acted by now.
     time.sleep(8)
     assert files(scene) == ("serve shop", "on") and read(scene.folder / "reloads") == reloads
+
+
+@pytest.mark.long
+def test_a_boot_with_an_invalid_configuration_applies_the_saved_fallback(scene):
+    end(start_renderer(scene))
+    for name, text in (("site.conf", "serve shop"), ("flag", "on")):
+        (scene.folder / name).write_text(text)
+    config = scene.configure("web", "typo = 1\n" + RENDERS)
+    done = subprocess.run([PADDOCK, "agent", "--config", config, "reset-files"], capture_output=True, text=True, timeout=SECONDS)
+    assert done.returncode == 2 and "typo" in done.stderr and files(scene) == ("closed", ""), done
 
 
 @pytest.mark.parametrize("first", ["agent", "reset-files"])

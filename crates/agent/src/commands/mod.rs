@@ -206,7 +206,7 @@ fn execute(arguments: &Arguments, file: &Path, author: Option<User>) -> Result<S
         Command::FileGuard => stale_files::run_guard().map(|()| String::new())?,
         Command::ResetFiles => match author {
             Some(author) => return Err(trust::restart_as(author, file).into()),
-            None => stale_files::reset(&config()?)?,
+            None => stale_files::reset(&config().inspect_err(|_| stale_files::reset_saved(file))?)?,
         },
         Command::Forget { service } => forget::run(&config()?, service)?,
         Command::Fence => guard::run_once(file).map(|()| String::new())?,

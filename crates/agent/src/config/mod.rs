@@ -29,6 +29,7 @@ use crate::session::ensemble::{Ensemble, acl_for};
 use crate::system::process::Program;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
+const DEFAULT_DIR: &str = "/var/lib/paddock-agent";
 const CHECK_KEYS: &[&str] = &["check_interval", "check_timeout", "check_fall", "check_rise"];
 const KEYS: &[&str] = &[
     "servers",
@@ -125,6 +126,11 @@ pub fn read_text(file: &Path) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
+/// The key `dir` of a file that is otherwise invalid, or its default if the file is not TOML.
+pub(crate) fn dir_despite_errors(file: &Path) -> PathBuf {
+    read_text(file).and_then(|text| Section::parse(file, &text)?.path("dir")).ok().flatten().unwrap_or(DEFAULT_DIR.into())
+}
+
 impl Config {
     /// Reads and checks a file.
     pub fn load(file: &Path) -> Result<Self, String> {
@@ -139,7 +145,7 @@ impl Config {
             site: top.parsed("site", names::name)?,
             addresses: top.strings("addresses")?.unwrap_or_default().iter().map(ip).collect::<Result<_, _>>()?,
             listen: top.parsed("listen", listen)?.unwrap_or(([127, 0, 0, 1], 8123).into()),
-            dir: top.path("dir")?.unwrap_or("/var/lib/paddock-agent".into()),
+            dir: top.path("dir")?.unwrap_or(DEFAULT_DIR.into()),
             run_dir: run_dir(&top)?,
             root: root(&top)?,
             always_writes: top.choice("proof", &["auto", "write"])? == Some("write"),

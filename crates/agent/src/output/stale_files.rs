@@ -16,16 +16,19 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::warn;
-use crate::config::Config;
 use crate::config::output::{Render, WhenStale};
+use crate::config::{self, Config};
 use crate::output::target::Target;
 use crate::output::template::HostFacts;
 use crate::session::link;
 use crate::system::clock::Moment;
 use crate::system::process::{Program, own_program, wait_readable};
 use crate::system::slot::SharedFile;
+use crate::system::trust;
 
 const FILE: &str = "file-lease";
+/// The copy of the guard's instructions in `dir`, for a boot with an invalid configuration.
+const SAVED_JOB: &str = "stale-files";
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
@@ -152,12 +155,17 @@ struct GuardedFiles {
 /// Starts the file guard, unless no file needs one.
 pub(crate) fn spawn_guard(config: &Config, lease: &FileLease) -> Result<Option<Child>, String> {
     let files: Vec<_> = config.outputs.renders.iter().filter_map(|render| StaleFile::of(config, render)).collect();
+    let saved = config.dir.join(SAVED_JOB);
     if files.is_empty() {
+        let _ = guarded::remove_file(&saved);
         return Ok(None);
     }
     let job = GuardedFiles { guard: lease.guard, lease_file: config.run_dir.join(FILE), grace: config.ensemble.timeout / 12, files };
     let start = || -> io::Result<Child> {
         let line = serde_json::to_string(&job)? + "\n";
+        if let Err(error) = guarded::create_dir_all(&config.dir).and_then(|()| new_file::write(&saved, line.as_bytes(), 0o600)) {
+            warn(format_args!("cannot write {}: {error}; make the agent's dir writable", saved.display()));
+        }
         let mut child = own_program().args(["agent", "file-guard"]).stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0).spawn()?;
         child.stdin.as_mut().expect("piped").write_all(line.as_bytes())?;
         Ok(child)
@@ -193,8 +201,12 @@ pub(crate) fn run_guard() -> Result<(), String> {
 }
 
 impl GuardedFiles {
+    fn is_renewed(&self) -> bool {
+        SharedFile::read::<SavedFileLease>(&self.lease_file).is_some_and(|lease| lease.until > Some(Moment::now()))
+    }
+
     fn apply(&self, is_orphan: bool) {
-        let is_renewed = || SharedFile::read::<SavedFileLease>(&self.lease_file).is_some_and(|lease| lease.until > Some(Moment::now()));
+        let is_renewed = || self.is_renewed();
         // If a running agent has replaced the file, it also runs `reload`.
         let is_due = |file: &&StaleFile| is_orphan || !file.content().is_ok_and(|content| content == guarded::read(&file.path).ok());
         std::thread::scope(|scope| {
@@ -222,6 +234,19 @@ pub(crate) fn reset(config: &Config) -> Result<String, String> {
         }
     }
     if errors.is_empty() { Ok(String::new()) } else { Err(errors.join("\n")) }
+}
+
+/// Like [`reset`], for the files of the last agent that ran. `file` is invalid, so no agent will start and reset them.
+pub(crate) fn reset_saved(file: &Path) {
+    let Ok((bytes, None)) = trust::read(&config::dir_despite_errors(file).join(SAVED_JOB)) else { return };
+    let Ok(job) = serde_json::from_slice::<GuardedFiles>(&bytes) else { return };
+    for file in job.files.iter().filter(|_| !job.is_renewed()) {
+        let target = Target { check: None, ..file.target() };
+        let replace = |content: Option<Vec<u8>>| target.replace(content.as_deref(), &|| false).map_err(|error| error.to_string());
+        if let Err(why) = file.content().and_then(replace) {
+            paddock_console::message(format_args!("paddock agent: {}: {why}", file.path.display()));
+        }
+    }
 }
 
 fn without_data(config: &Config, render: &Render) -> Option<Vec<u8>> {

@@ -109,15 +109,17 @@ impl KnownService {
         if self.hosts.is_empty() {
             return vec![format!("no host is serving; none of its agents is connected; start them; if the service is retired, {forget}")];
         }
+        let retired = format!("if they are retired, first end any `failback` to that site, and then {forget}");
         let mut problems = Vec::new();
         if !self.hosts.values().any(|host| host.is_serving) {
-            problems.push("no host is serving; no connected host is permitted to; check the holders of the roles that it needs".to_owned());
+            let remedy = "check that each role that it needs has a holder, and switch that role if it is held in a site without hosts";
+            problems.push(format!("no host is serving; no connected host is permitted to; {remedy}"));
         } else if !self.hosts.values().any(ServiceHost::is_available) {
             problems.push("every permitted host fails its check, so all of them stay in service; repair the hosts or the check".to_owned());
         }
         for (site, _) in self.sites().iter().filter(|(_, is_healthy)| !**is_healthy) {
             let is_connected = self.hosts.values().any(|host| host.bound_site() == Some(site));
-            let remedy = if is_connected { "repair its hosts".to_owned() } else { format!("start its agents; if it is retired, {forget}") };
+            let remedy = if is_connected { "repair its hosts".to_owned() } else { format!("start its agents; {retired}") };
             problems.push(format!("site {site} has no healthy host; {remedy}"));
         }
         problems
