@@ -96,6 +96,8 @@ pub struct Disk {
     pub kept: Vec<KeepReason>,
     /// What the server has told its operator about those files.
     pub reported: Vec<Discarded>,
+    /// The first `currentEpoch` that the server has stored on this disk.
+    pub first_epoch: Option<Epoch>,
     /// The epoch in which its server was the only voter.
     pub sole_in: Option<Epoch>,
     pub has_diverged: bool,
@@ -324,7 +326,10 @@ impl Disk {
                 self.log.push((zxid, payload));
             }
             Step::AcceptedEpoch(epoch) => self.accepted_epoch = Some(epoch),
-            Step::CurrentEpoch(epoch) => self.current_epoch = Some(epoch),
+            Step::CurrentEpoch(epoch) => {
+                self.current_epoch = Some(epoch);
+                self.first_epoch.get_or_insert(epoch);
+            }
             Step::RemoveSnapshotsAbove(to) => self.snapshots.retain(|zxid, _| *zxid <= to),
             Step::CutLog(to) => self.log.retain(|(zxid, _)| *zxid <= to),
             Step::Diverged(has_diverged) => self.has_diverged = has_diverged,

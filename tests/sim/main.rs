@@ -226,6 +226,12 @@ fn a_member_that_misses_the_signals_of_its_restore_reports_no_loss() {
     world::survivor::restores::run(213_614_590_865_982, false);
 }
 
+/// With this seed, a restored voter is a quorum by its weight, and the operator tells it to keep the newer writes.
+#[test]
+fn a_restored_voter_that_is_a_quorum_yields_to_newer_writes() {
+    world::survivor::restores::run_seeded(51_347_142_072_976, false);
+}
+
 /// With this seed, a restored member starts while the second leader since the restore is synchronizing its followers.
 #[test]
 fn a_late_member_recognizes_its_restore_during_a_leader_change() {

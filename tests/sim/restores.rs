@@ -231,7 +231,10 @@ impl World {
             assert!(self.nodes[node].disk.kept.contains(&KeepReason::OtherHistory), "server index {node} keeps its files");
             assert!(actions[node] != Action::Keep || self.reports_loss(node), "server index {node} reports its lost writes");
         }
-        if self.network.keeps_order && winner != Action::Keep && self.is_quorum(&winners) {
+        // Crashes can cause a second recovery, which leaves another epoch gap and cannot rule out a loss.
+        let first_epoch = winners.iter().filter_map(|&node| self.nodes[node].disk.first_epoch).min();
+        let has_started_once = self.served_epoch() <= first_epoch.map(|epoch| Epoch(epoch.0 + 50));
+        if self.network.keeps_order && winner != Action::Keep && self.is_quorum(&winners) && has_started_once {
             assert!(!winners.iter().any(|&node| self.reports_loss(node)), "a restore that takes effect is not reported as replaced");
         }
         winner

@@ -27,10 +27,14 @@ impl Core {
     /// What the operator must be told about the data up to `last`, whose files are kept for `reason`.
     pub(in crate::zab) fn discarded(&self, reason: KeepReason, last: Zxid) -> Option<Discarded> {
         let lineage = self.lineage_of(self.accepted_epoch);
-        if self.eligibility.is_pending() {
-            let own = self.eligibility.restore_record().map(|record| record.data);
-            let same = lineage.and_then(|lineage| lineage.restore).filter(|(data, _)| Some(*data) == own);
-            return Some(same.map_or(Discarded::Restore(last), |(_, started_ms)| Discarded::SameRestore { last, started_ms }));
+        let is_pending = self.eligibility.is_pending();
+        // A member that has joined its restore's history has nothing to lose until it logs a txn.
+        let own = self.eligibility.restore_record().filter(|own| is_pending || (own.started_ms.is_some() && own.data.zxid == last));
+        let same = lineage.and_then(|lineage| lineage.restore).filter(|(data, _)| own.is_some_and(|own| own.data == *data));
+        if let Some((_, started_ms)) = same {
+            return Some(Discarded::SameRestore { last, started_ms });
+        } else if is_pending {
+            return Some(Discarded::Restore(last));
         }
         let is_proven = self.has_lost_commits || self.eligibility.has_abandoned;
         let is_disproved = !is_proven && lineage.is_some_and(|lineage| lineage.lossless_since <= self.current_epoch);

@@ -44,7 +44,9 @@ impl Election {
         let matching: Vec<_> = looking
             .filter(|(sid, ballot)| self.has_same_restore(*sid, ballot, context) || self.keeps_restore(*sid, ballot, context))
             .collect();
-        (context.eligibility.is_pending() && is_quorum(&matching, context)).then_some(matching)
+        // With weights, this server alone can be a quorum, even after the operator has told it to keep another voter's txns.
+        let wants_restore = context.eligibility.is_pending() && !context.eligibility.yields_restore();
+        (wants_restore && is_quorum(&matching, context)).then_some(matching)
     }
 
     /// Starts to vote as soon as enough of the `matching` voters have reached this round.
