@@ -26,6 +26,7 @@ LARGE_SESSIONS ?= 10000
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
 AGENT ?=
+SCENARIO ?=
 # Not taken from the environment, where some shells use this name.
 PROFILE = all
 LONG ?=
@@ -303,6 +304,10 @@ agent-procedures: build ## AGENT_RUNS (60) agent procedures with operator errors
 
 agent-times: build ## write downtime after a switchover, a database crash and a host failure, on MySQL and MariaDB; as root, 3 minutes
 	$(AGENT_TESTS) -n 2 -k downtime
+
+.PHONY: two-sites
+two-sites: build ## recovery times and lost rows of examples/two-sites; select with SCENARIO=uplink; as root, 10 minutes
+	compat-tests/pytest compat-tests/two-sites --long -n 2 -k '$(SCENARIO)'
 
 agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
 	PADDOCK=$(PADDOCK) compat-tests/pytest compat-tests/packages/test_deployment.py --long -k tutorial

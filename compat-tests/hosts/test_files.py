@@ -25,8 +25,8 @@ def start_nginx(scene, config):
     scene.start(script)
 
 
-def example(scene, number):
-    text = blocks("docs/agent/templates.md", "toml")[number].replace("/etc/paddock", str(stage.ROOT / "examples" / "agent"))
+def example(scene):
+    text = blocks("docs/agent/templates.md", "toml")[0]
     return text.replace("/conf.d", "").replace("/etc/nginx", str(scene.folder)).replace("http {", "http { " + PRIVATE)
 
 
@@ -43,10 +43,13 @@ def test_nginx_follows_the_active_site(scene):
     port, link = servers.free_port(), Link(scene.server.port)
     (scene.folder / "site.conf").touch()
     start_nginx(scene, f"server {{ listen 127.0.0.1:{port}; include site.conf; location / {{ return 200 shop; }} }}")
-    scene.agent("web", 'site = "a"\n' + example(scene, 1), link.address)
+    web = stage.ROOT / "examples/two-sites"
+    table = "[[render]]" + (web / "web-a/paddock/agent.toml").read_text().partition("[[render]]")[2]
+    table = table.replace("site.conf.j2", f"{web}/web/paddock/site.conf.j2").replace("/etc/nginx", str(scene.folder))
+    scene.agent("web", 'site = "a"\n' + table, link.address)
     wait_page(port, 503)
     far = scene.agent("db2", 'site = "b"\n[role.db]\naddress = "127.0.0.12:3306"')
-    wait_page(port, 307, "https://b.shop.example.org/cart?a=1")
+    wait_page(port, 307, "https://b.example.org/cart?a=1")
     (scene.folder / "db.j2").write_text("{% set db = role('db') %}{{ db.name }} {{ db.host }} {{ db.port }} {{ db.address }} {{ site }}")
     scene.start(PADDOCK, "render", "db.j2", "--to", "db", "--watch", "--site", "c")
     scene.wait_text("db", "db2 127.0.0.12 3306 127.0.0.12:3306 c")
@@ -65,7 +68,7 @@ def test_nginx_never_gets_an_empty_or_wrong_upstream(scene):
     (scene.folder / "shop.conf").write_text(f"upstream shop {{ server {two}; }}")
     start_nginx(scene, f"include shop.conf; server {{ listen 127.0.0.1:{port}; location / {{ proxy_pass http://shop; }} }}"
                        f"server {{ listen {one}; return 200 one; }} server {{ listen {two}; return 200 two; }}")
-    agent = scene.agent("web", example(scene, 0))
+    agent = scene.agent("web", example(scene))
     scene.wait_text(agent.log, "/shop/backends: no such znode")
     scene.put(f"/shop/backends/{one}", '{"weight": 1}')
     wait_page(port, 200, "one")
