@@ -128,6 +128,12 @@ struct State {
     old_epoch: Epoch,
 }
 
+fn forget_unnamed_voter(members: &mut [Member; 3]) {
+    if members.iter().all(|member| !member.has_newer_voter) {
+        members.iter_mut().for_each(|member| member.is_newer_voter = false);
+    }
+}
+
 fn common(one: &[Zxid], other: &[Zxid]) -> usize {
     one.iter().zip(other).take_while(|(ours, theirs)| ours == theirs).count()
 }
@@ -180,6 +186,9 @@ impl State {
         self.may_end_sessions &= self.members.iter().any(|member| member.restored_in.is_some() || member.pending_loss().is_some());
         self.acknowledged.extend(log);
         self.has_met_newer = false;
+        // Only a pending member reads its newer voter.
+        self.members.iter_mut().for_each(|member| member.has_newer_voter &= member.restored_in.is_some());
+        forget_unnamed_voter(&mut self.members);
         Self { served: log.to_vec(), on_majority: log.len(), on_survivor: log.len(), wanted: Vec::new(), ..self }
     }
 }
@@ -298,9 +307,7 @@ impl Model {
             members[own].has_newer_voter = newer.is_some();
             newer.into_iter().for_each(|newer| members[newer.0 as usize - 1].is_newer_voter = true);
         }
-        if members.iter().all(|member| !member.has_newer_voter) {
-            members.iter_mut().for_each(|member| member.is_newer_voter = false);
-        }
+        forget_unnamed_voter(members);
     }
 
     fn claim(&self, member: &Member, index: usize) -> Candidacy {
