@@ -113,7 +113,7 @@ def test_root_trusts_only_a_user_who_controls_the_program(public):
     give(site.conf)
     folder = shutil.copytree(SCRIPTS, public / "bin")
     folder.chmod(0o1777)
-    binary = [shutil.copy(stage.paddock_binary(), folder / "program"), "purge", "zoo.cfg", "-n", "3"]
+    binary = [shutil.copy(stage.plain_binary(), folder / "program"), "purge", "zoo.cfg", "-n", "3"]
     script = [folder / "zkCleanup.sh", "--config", site.conf, "-n", "3"]
 
     def trusts(command):
@@ -134,7 +134,7 @@ def test_root_trusts_only_a_user_who_controls_the_program(public):
 def test_a_new_directory_in_a_trusted_users_installation_belongs_to_that_user(public, line):
     site = used_site(public / "site")
     (public / "home").mkdir()
-    program = shutil.copy(stage.paddock_binary(), public / "home/program")
+    program = shutil.copy(stage.plain_binary(), public / "home/program")
     configure(site, f"dataDir={public}/home/data")
     give(site.conf, public / "home")
     done = site.run(program, *line.split())
