@@ -20,7 +20,7 @@ KEYS_OF_219 = {
     "ExecStopPost", "Group", "KillMode", "NoNewPrivileges", "OOMScoreAdjust", "OnFailure", "PrivateDevices", "PrivateTmp", "ProtectHome",
     "ProtectSystem", "Restart", "RestartPreventExitStatus", "RestartSec", "RestrictAddressFamilies", "StartLimitInterval",
     "SystemCallArchitectures", "SystemCallErrorNumber", "SystemCallFilter", "TimeoutStartSec", "TimeoutStopSec", "Type", "UMask", "User",
-    "WantedBy", "Wants", "WatchdogSec", "WorkingDirectory",
+    "WantedBy", "Wants", "WatchdogSec", "WorkingDirectory", "Before", "ConditionPathExists", "RemainAfterExit", "SuccessExitStatus",
 }
 # The keys that it passes over: restrictions, and what the package's scripts make up for.
 PASSED_OVER = (r"LockPersonality|MemoryDenyWriteExecute|Protect\w+|RemoveIPC|Restrict\w+"
