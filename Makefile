@@ -23,6 +23,7 @@ DIFFERENTIAL_RUNS ?= 400
 RELEASE_ROUNDS ?= 5
 LARGE_ZNODES ?= 2000000
 LARGE_SESSIONS ?= 10000
+MONTHS ?= 120
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
 AGENT ?=
@@ -323,6 +324,10 @@ soak-ensemble: build ## three servers in cgroups, with mass expiries, crashes an
 
 soak-disk-store: build-disk-store ## soak-ensemble with the disk store
 	$(SOAK_ENSEMBLE) -k '[disk]'
+
+.PHONY: years
+years: build build-disk-store ## servers, agents and archivers through MONTHS (120) simulated months, with both stores; 10 minutes
+	MONTHS=$(MONTHS) compat-tests/pytest compat-tests/years --long -n 2
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores

@@ -49,7 +49,7 @@ class Leaf:
 class Authority:
     """A CA with its files in `folder/name`. `pem` is its certificate, and so a trust store."""
 
-    def __init__(self, folder: Path | str, name: str = "ca", key: str = "ec") -> None:
+    def __init__(self, folder: Path | str, name: str = "ca", key: str = "ec", days: int = 30) -> None:
         self.folder = Path(folder).absolute() / name
         self.folder.mkdir(parents=True)
         self.pem = self.folder / "authority.pem"
@@ -60,7 +60,8 @@ class Authority:
             f"[ca]\ndefault_ca=own\n[own]\ndatabase={self.folder}/index\nnew_certs_dir={self.folder}\nserial={self.folder}/serial\n"
             "rand_serial=yes\ndefault_md=sha256\nunique_subject=no\npolicy=any\n[any]\nO=optional\nCN=optional\n"
         )
-        openssl("req", "-x509", "-newkey", *KEYS[key], "-nodes", "-keyout", self.key, "-out", self.pem, "-subj", f"/O=Paddock/CN={name}")
+        files: list[str | Path] = ["-keyout", self.key, "-out", self.pem]
+        openssl("req", "-x509", "-newkey", *KEYS[key], "-nodes", *files, "-subj", f"/O=Paddock/CN={name}", "-days", str(days))
 
     def _ca(self, *arguments: str | Path) -> None:
         openssl("ca", "-batch", "-config", self._config, "-cert", self.pem, "-keyfile", self.key, *arguments)

@@ -103,11 +103,12 @@ def sealed(content):
     return content + struct.pack(">q", zlib.adler32(content)) + zk.buffer("/")
 
 
-def snapshot_without_digest(znodes):
+def snapshot_without_digest(znodes, version=0):
     """As ZooKeeper 3.5 writes it, with empty znodes. `znodes` has the czxid and the pzxid of each path."""
     content = b"ZKSN" + struct.pack(">iqii", 2, -1, 0, 0)
     root = max((czxid for czxid, _ in znodes.values()), default=0)
     builtin = {"": (0, root), **dict.fromkeys(("/zookeeper", "/zookeeper/quota", "/zookeeper/config"), (0, 0))}
     for path, (czxid, pzxid) in (builtin | znodes).items():
-        content += zk.buffer(path) + zk.buffer(b"") + struct.pack(">qqqqqiiiqq", -1, czxid, czxid, 0, 0, 0, 0, 0, 0, pzxid)
+        stat = struct.pack(">qqqqiiiqq", czxid, czxid, 0, 0, version if path in znodes else 0, 0, 0, 0, pzxid)
+        content += zk.buffer(path) + zk.buffer(b"") + struct.pack(">q", -1) + stat
     return sealed(content + zk.buffer("/"))
