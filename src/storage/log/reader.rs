@@ -391,7 +391,9 @@ pub(super) fn plausible_len(header: &[u8]) -> Option<usize> {
 }
 
 pub(super) fn is_padding(bytes: &[u8]) -> bool {
-    bytes.chunks(256).all(|chunk| chunk.iter().fold(0, |all, byte| all | byte) == 0)
+    // Slices are compared with memcmp, which is fast in a debug build too. A log can have 64 MiB of padding.
+    static ZEROS: [u8; 4096] = [0; 4096];
+    bytes.chunks(ZEROS.len()).all(|chunk| *chunk == ZEROS[..chunk.len()])
 }
 
 /// Returns the zxid of the last record before the end of the file or the first invalid record, or zero if there is none.
