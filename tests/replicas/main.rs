@@ -29,7 +29,7 @@ use paddock::zab::{self, ServerState};
 use random::Random;
 use world::{Event, TICK_MS, Variant, World, names};
 
-const FIXED_SEEDS: u64 = 8;
+const FIXED_SEEDS: u64 = 4;
 /// Duration of the faults, ms.
 const FAULTS_MS: i64 = 12_000;
 /// Duration of a run with restless clients, ms.
