@@ -61,6 +61,16 @@ pub(super) fn require_trusted_client(config: &Config, role: &Role, author: Optio
     author.map(|author| trust::explain(author, &config.file)).or_else(options).map_or(Ok(()), Err)
 }
 
+/// Returns a warning for each health check that cannot be started.
+fn missing_checks(config: &Config) -> impl Iterator<Item = String> {
+    config.serve_rules.iter().filter_map(|(name, rules)| {
+        let program = rules.check.as_ref()?.program.missing()?;
+        Some(format!(
+            "service {name} cannot become healthy: its check {program:?} is not an executable file; install it or correct its path"
+        ))
+    })
+}
+
 pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     let config = load(file)?;
     addresses::unusable(&config).map_or(Ok(()), Err)?;
@@ -72,6 +82,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     };
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config), config.missing_writers()];
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
+    text.extend(missing_checks(&config).map(|warning| format!("\nwarning: {warning}")));
     for (name, role) in &config.roles {
         let Ok(database) = Database::new(role, &config.dir, &config.run_dir) else { continue };
         if let Err(why) = require_trusted_client(&config, role, author) {

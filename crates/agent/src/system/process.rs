@@ -3,7 +3,9 @@
 
 use std::io::{self, PipeReader, Read};
 use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -80,6 +82,14 @@ impl Program {
     /// Creates a program that runs `line` through `/bin/sh -c`.
     pub fn shell(line: &str) -> Self {
         Self(["/bin/sh", "-c", line].map(String::from).into())
+    }
+
+    /// Returns the program's name if it names no executable file. The commands within a shell line are not examined.
+    pub(crate) fn missing(&self) -> Option<&str> {
+        let name = self.0.first()?;
+        let search_path = std::env::var_os("PATH").filter(|_| !name.contains('/')).unwrap_or_default();
+        let is_executable = |file: PathBuf| file.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o111 != 0);
+        (!std::env::split_paths(&search_path).any(|folder| is_executable(folder.join(name)))).then_some(name)
     }
 
     /// Builds the command, with standard input connected to `/dev/null`.
@@ -176,4 +186,19 @@ pub fn wait_readable(files: &[&dyn AsFd], time: Duration) -> bool {
 /// Returns a command that runs this binary from its path. After an upgrade, that is the new version.
 pub fn own_program() -> Command {
     Command::new(paddock_console::processes::own_binary())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_executable_file_is_a_program() {
+        for name in ["sh", "/bin/sh"] {
+            assert_eq!(Program(vec![name.to_owned()]).missing(), None);
+        }
+        for name in ["no-such-program", "/no/such/program", "/bin", "/etc/passwd"] {
+            assert_eq!(Program(vec![name.to_owned()]).missing(), Some(name));
+        }
+    }
 }
