@@ -13,7 +13,7 @@ COMMIT_0_5_0 = "4c90948f"
 
 
 def copy_dependencies(target: pathlib.Path) -> None:
-    """Copies what the debug build of this repository has compiled of other crates, which saves a third of the time."""
+    """Copies what the debug build of this repository has compiled of other crates, so that only the release's own crates are compiled."""
     def left_out(folder: str, names: list[str]) -> list[str]:
         tests = [name for name in names if "." not in name] if pathlib.Path(folder).name == "deps" else []
         return tests + [name for name in names if name.removeprefix("lib").startswith(OWN_CRATES)]
@@ -28,11 +28,18 @@ def build(folder: pathlib.Path, commit: str) -> None:
     stage.need("cargo", "git")
     if subprocess.run(["git", "cat-file", "-e", commit], cwd=stage.ROOT).returncode != 0:
         raise stage.Missing(f"this clone has no commit {commit}: git fetch --unshallow")
-    target = folder / "target"
+    source = folder / "source"
+    source.mkdir()
+    files = subprocess.run(["git", "archive", commit], cwd=stage.ROOT, stdout=subprocess.PIPE, check=True).stdout
+    subprocess.run(["tar", "-x"], cwd=source, input=files, check=True)
+    target = source / "target"
     copy_dependencies(target)
-    source = ["--git", stage.ROOT.as_uri(), "--rev", commit, "paddock"]
-    subprocess.run(["cargo", "install", "--locked", "--debug", "--root", folder, "--target-dir", target, *source], check=True)
-    shutil.rmtree(target)
+    # Selecting a test gives the dependencies the features that they have in `make test`, so that cargo can reuse the copies.
+    selection = ["--workspace", "--test", "links"]
+    subprocess.run(["cargo", "build", "--locked", "--target-dir", target, *selection], cwd=source, check=True)
+    (folder / "bin").mkdir()
+    shutil.move(target / "debug" / "paddock", folder / "bin")
+    shutil.rmtree(source)
 
 
 def program() -> pathlib.Path:
