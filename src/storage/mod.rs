@@ -36,6 +36,7 @@ pub use fs::{DirectoryLock, File, FileFacts, FileIdentity, FileSystem, RealFileS
 pub(crate) use fs::{ForbidFileCalls, umask_for_copy};
 pub use layout::{log_header, put_record};
 pub(crate) use log::cursor::{LogStep, walk_log};
+pub(crate) use log::end_marker::cut_log_at;
 pub use log::for_learners::{HistoryReader, HistoryReaderSettings};
 pub(crate) use log::mark::Checkpoint;
 pub(crate) use log::mark::{WITNESS_NAME, is_of_other_files, last_marked, torn_batch};

@@ -194,7 +194,7 @@ fn preallocated_space_is_released_after_a_crash() {
     assert_eq!(std::fs::metadata(&path).expect("there").len(), 2 * 4096 + 16);
     for _ in 0..2 {
         assert_eq!(recovered(dir.path()).expect("sound").0.last_zxid, Zxid(3));
-        assert_eq!(std::fs::metadata(&path).expect("there").len(), 16 + 3 * (50 + 13));
+        assert_eq!(std::fs::metadata(&path).expect("there").len(), 16 + 3 * (50 + 13) + 12);
     }
 }
 

@@ -148,7 +148,7 @@ fn the_truncation_of_a_torn_log_tail_is_durable() {
     assert_eq!(rest.judge(&sim, "a torn end").0, Outcome::Served);
     let mut disk = Disk::from_image(&rest.image);
     sim.take_journal().iter().for_each(|op| disk.apply(op));
-    images(&disk, 100, &mut |_| 0, |image| assert_eq!(*image.files[&path], whole));
+    images(&disk, 100, &mut |_| 0, |image| assert_eq!(*image.files[&path], [&whole[..], &[0; 12]].concat()));
 }
 
 #[test]

@@ -384,7 +384,7 @@ impl FileEditor<'_> {
                 self.copy(path)?;
                 self.set_aside(later)?;
                 let mut file = fs.open_write(path).context("open", path)?;
-                file.set_len(*offset).and_then(|()| file.sync_data()).context("cut", path)?;
+                crate::storage::cut_log_at(file.as_mut(), *offset).context("cut", path)?;
             }
             FileAction::WriteEpoch { name, epoch } => {
                 let path = self.place.options.snap_dir.join(name);

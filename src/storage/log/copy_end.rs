@@ -4,6 +4,7 @@
 //! however: valid records can contain them, and a corrupt length field can point into the zero padding. A record that one flipped bit would
 //! make valid therefore counts as corrupt, regardless of zeros elsewhere in it.
 
+use super::end_marker::closed_len;
 use super::reader::{LogEnd, LogReader, SECTOR_BYTES, is_padding, plausible_len};
 use crate::storage::error::StorageError;
 use crate::storage::layout::{END_OF_RECORD, RECORD_HEADER_BYTES, RECORD_OVERHEAD_BYTES, RecordHeader, TXN_HEADER_BYTES};
@@ -18,7 +19,8 @@ impl LogReader {
     /// Whether copying a live log file could explain `end`: the records stop at preallocated space, or with a partly written record.
     pub(in crate::storage) fn ends_as_a_copy(&mut self, end: &LogEnd) -> Result<bool, StorageError> {
         match *end {
-            LogEnd::Clean { offset } => Ok(self.len > offset),
+            // A file that has only the end marker was closed, so nothing can be missing from it.
+            LogEnd::Clean { offset } => Ok(self.len > closed_len(offset)),
             LogEnd::Broken { offset, .. } => {
                 for byte in self.flipped_bits(offset)? {
                     if !self.is_unwritten(byte)? {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::end_marker::closed_len;
 use super::mark::{Checkpoint, MarkFile, read_mark, replace_mark};
 use super::zeroing::{Zeroing, Zeros};
 use crate::ids::Zxid;
@@ -365,14 +366,12 @@ impl TxnLog {
         self.closed = None;
     }
 
-    /// Closes the current file and truncates its preallocated space. No sync is needed, because trailing zeros are harmless.
+    /// Closes the current file, and keeps only the end marker of its preallocated space. No sync is needed, because any number of
+    /// trailing zeros is valid.
     fn close_file(&mut self) -> Result<(), StorageError> {
         let Some(mut open) = self.open.take() else { return Ok(()) };
         self.closed = Some(open.path.clone());
-        if open.allocated <= open.position {
-            return Ok(());
-        }
-        let trimmed = open.file.set_len(open.position).context("truncate", &open.path);
+        let trimmed = open.file.set_len(closed_len(open.position)).context("truncate", &open.path);
         trimmed.or_else(|error| self.fail(error))
     }
 

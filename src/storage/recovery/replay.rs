@@ -25,6 +25,7 @@ use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::{File, FileSystem};
 use crate::storage::layout::{FILE_HEADER_BYTES, Mark};
+use crate::storage::log::end_marker::{closed_len, cut_log_at};
 use crate::storage::log::mark::{WITNESS_NAME, ensure_witness, is_at_rest, is_of_other_files, read_mark, replace_mark};
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{MARK_NAME, SnapshotName, is_bridged, list_logs, list_snapshots, log_name, temporary_log_name};
@@ -476,15 +477,14 @@ impl CleanUp {
                 replace_by_copy(fs, path, *offset)?;
                 continue;
             };
-            file.set_len(*offset).context("truncate", path)?;
-            file.sync_data().context("sync", path)?;
+            cut_log_at(file.as_mut(), *offset).context("truncate", path)?;
         }
         if let Some((path, end)) = &self.newest
             && let Some(mut file) = open_if_writable(fs, path)?
         {
-            if file.len().context("stat", path)? > *end {
+            if file.len().context("stat", path)? > closed_len(*end) {
                 // Release the unused preallocated space.
-                file.set_len(*end).context("truncate", path)?;
+                file.set_len(closed_len(*end)).context("truncate", path)?;
             }
             file.sync_data().context("sync", path)?;
         }
@@ -515,7 +515,7 @@ fn open_if_writable(fs: &dyn FileSystem, path: &Path) -> Result<Option<Box<dyn F
     }
 }
 
-/// Replaces a log file with a copy of its first `len` bytes, for files that cannot be truncated in place.
+/// Replaces a log file with a copy of its first `len` bytes and the end marker, for files that cannot be truncated in place.
 pub(super) fn replace_by_copy(fs: &dyn FileSystem, path: &Path, len: u64) -> Result<(), StorageError> {
     let temporary = path.with_file_name(temporary_log_name(Zxid::ZERO));
     let from = fs.open(path).context("open", path)?;
@@ -531,6 +531,7 @@ pub(super) fn replace_by_copy(fs: &dyn FileSystem, path: &Path, len: u64) -> Res
         to.write_all_at(&buffer[..count], at).context("write", &temporary)?;
         at += count as u64;
     }
+    to.set_len(closed_len(len)).context("write", &temporary)?;
     to.sync_data().context("sync", &temporary)?;
     fs.rename(&temporary, path).context("rename", &temporary)?;
     let dir = path.parent().unwrap_or(path);

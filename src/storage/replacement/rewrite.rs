@@ -15,6 +15,7 @@ use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::layout::{log_header, put_record};
+use crate::storage::log::end_marker::END_MARKER;
 use crate::storage::log::mark::ensure_witness;
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{list_logs, list_snapshots, log_name, remove_files, temporary_log_name};
@@ -49,14 +50,16 @@ pub(crate) fn write_log(fs: &dyn FileSystem, dir: &Path, txns: &[(Zxid, Bytes)])
     let mut file = fs.create(&temporary).context("create", &temporary)?;
     let mut bytes = log_header().to_vec();
     let mut position = 0;
-    for (index, (_, payload)) in txns.iter().enumerate() {
+    for (_, payload) in txns {
         put_record(&mut bytes, payload);
-        if bytes.len() >= WRITE_BYTES || index + 1 == txns.len() {
+        if bytes.len() >= WRITE_BYTES {
             file.write_all_at(&bytes, position).context("write", &temporary)?;
             position += bytes.len() as u64;
             bytes.clear();
         }
     }
+    bytes.extend(END_MARKER);
+    file.write_all_at(&bytes, position).context("write", &temporary)?;
     file.sync_data().context("sync", &temporary)?;
     fs.rename(&temporary, &path).context("rename", &temporary)?;
     fs.sync_dir(dir).context("sync", dir).map(|()| Some(path))
@@ -103,6 +106,7 @@ pub(crate) fn translate_log(
             bytes.clear();
         }
     }
+    bytes.extend(END_MARKER);
     file.write_all_at(&bytes, position).context("write", &temporary)?;
     file.sync_data().context("sync", &temporary)?;
     fs.rename(&temporary, &path).context("rename", &temporary)?;

@@ -128,7 +128,7 @@ fn truncation_removes_zookeepers_torn_write_after_the_target() {
     std::fs::remove_file(dir.path().join("snapshot.7")).expect("removable");
     std::fs::remove_file(dir.path().join("paddock.synced")).expect("removable");
     assert_eq!(truncate(&RealFileSystem, &options(dir.path()), Zxid(6)).expect("sound"), Truncation::Done);
-    assert_eq!(std::fs::metadata(&path).expect("there").len(), 16 + 3 * 63);
+    assert_eq!(std::fs::metadata(&path).expect("there").len(), 16 + 3 * 63 + 12);
     assert_eq!(start(dir.path()), (4, vec![5, 6], 6));
 }
 

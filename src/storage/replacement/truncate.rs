@@ -9,6 +9,7 @@ use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::layout::FILE_HEADER_BYTES;
+use crate::storage::log::end_marker::cut_log_at;
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{list_logs, list_snapshots, truncate_name};
 use crate::storage::recovery::replay::{needed_logs, replay_to};
@@ -135,6 +136,5 @@ fn cut(fs: &dyn FileSystem, options: &RecoveryOptions, log: &LogReader, end: u64
         return fs.sync_dir(&options.log_dir).context("sync", &options.log_dir);
     }
     let mut file = fs.open_write(&log.path).context("open", &log.path)?;
-    file.set_len(end).context("truncate", &log.path)?;
-    file.sync_data().context("sync", &log.path)
+    cut_log_at(file.as_mut(), end).context("truncate", &log.path)
 }
