@@ -123,6 +123,19 @@ def test_reconfigurations_open_move_and_close_ports(tmp_path):
     assert not serves(plain, context)
 
 
+def test_a_running_server_that_rejoins_with_only_a_secure_port_closes_its_plaintext_port(tmp_path):
+    members = Members("paddock", tmp_path).start()
+    leader = members.leader()
+    sid = members.followers()[0]
+    server = members.servers[sid]
+    secure = free_port()
+    with members.client(leader) as client:
+        client.call(RECONFIG, zk.buffer(None) + zk.buffer(str(sid)) + zk.buffer(None) + struct.pack(">q", -1), "reconfig")
+    wait_for(lambda: f"server.{sid}=" not in ask(server.port, word=b"conf") and serves(server.port), "the removed server to follow")
+    members.reconfigure(leader, sid, f";;{HOST}:{secure}")
+    wait_for(lambda: serves(secure, members.context) and not serves(server.port), "only the secure port to be served")
+
+
 def test_a_member_with_zookeeper_3_9_is_sent_no_secure_port(tmp_path):
     members = Members(["paddock", "paddock", "java"], tmp_path)
     first = members.servers[1]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::config::{EnsembleSettings, MemberAddress, Members, Role};
+use crate::config::{EnsembleSettings, Member, MemberAddress, Members, Role};
 use crate::ids::ServerId;
 use crate::net::peers::{Addresses, Peers};
 use crate::server::ports::port_changes::PortChanges;
@@ -15,13 +15,17 @@ use crate::zab::Configuration;
 pub(crate) struct CurrentMembers {
     server_id: ServerId,
     current: Mutex<(Members, i64)>,
+    /// This server's most recent line that has a client port. The previous configuration may lack this server or its ports, which stay
+    /// open meanwhile.
+    served_line: Mutex<Option<Member>>,
 }
 
 impl CurrentMembers {
     /// The members in the configuration files.
     pub(crate) fn new(ensemble: &EnsembleSettings) -> Self {
         let current = Mutex::new((ensemble.members.clone(), ensemble.config_version));
-        Self { server_id: ServerId(ensemble.server_id), current }
+        let server_id = ServerId(ensemble.server_id);
+        Self { server_id, current, served_line: Mutex::new(ensemble.members.servers.get(&server_id).cloned()) }
     }
 
     /// Connects to the members that a proposed configuration adds: quorums need them from now on.
@@ -35,8 +39,9 @@ impl CurrentMembers {
     /// Applies a committed configuration, and notifies `ports` if it changes this server's client ports.
     pub(crate) fn activate(&self, committed: &Configuration, peers: &Peers, ports: &watch::Sender<PortChanges>) {
         let Ok((members, version)) = Members::parse(&committed.text) else { return };
-        if let Some(own) = members.servers.get(&self.server_id) {
-            let before = self.current.lock().0.servers.get(&self.server_id).cloned();
+        let has_port = |line: &&Member| line.client_address.is_some() || line.secure_client_address.is_some();
+        if let Some(own) = members.servers.get(&self.server_id).filter(has_port) {
+            let before = self.served_line.lock().replace(own.clone());
             ports.send_if_modified(|changes| changes.note(before.as_ref(), own));
         }
         let ids: Vec<_> = members.servers.keys().map(ServerId::to_string).collect();
