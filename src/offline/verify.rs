@@ -18,6 +18,7 @@ use crate::storage::{
     FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotVisitor, StorageError, compression_of, parse_log_name, parse_snapshot_name,
     read_snapshot, torn_batch,
 };
+use crate::tree::charset::CharsetOffsets;
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
 use crate::tree::path::is_excluded_from_digest;
 use crate::tree::stat::StatFields;
@@ -135,11 +136,11 @@ pub struct SnapshotFacts {
 /// # Errors
 /// Fails if the file is corrupt or cannot be read. A digest mismatch is reported in the result instead.
 pub fn snapshot(fs: &dyn FileSystem, path: &Path) -> Result<SnapshotFacts, StorageError> {
-    let mut tree = Digested { outline: Outline::new(), session_count: 0, data_bytes: 0, digest: 0 };
+    let mut tree = Digested { outline: Outline::new(), session_count: 0, data_bytes: 0, digest: 0, offsets: CharsetOffsets::default() };
     let sections = read_snapshot(fs, path, compression_of(fs, path)?, &mut tree)?;
     let zxid = zxid_in_name(path);
-    let digest_check = match (check_digest(sections, zxid, tree.digest), sections.digest) {
-        (DigestCheck::Right, Some((at, ..))) if digest_in_log(fs, path, at).is_some_and(|logged| logged != tree.digest) => {
+    let digest_check = match (check_digest(sections, zxid, &tree), sections.digest) {
+        (DigestCheck::Right, Some((at, ..))) if digest_in_log(fs, path, at).is_some_and(|logged| !tree.matches(logged)) => {
             DigestCheck::Wrong
         }
         (check, _) => check,
@@ -166,12 +167,12 @@ pub(super) fn zxid_in_name(path: &Path) -> Option<Zxid> {
     parse_snapshot_name(path.file_name()?.to_str()?).map(|(zxid, _)| zxid)
 }
 
-fn check_digest(sections: Sections, zxid: Option<Zxid>, digest: u64) -> DigestCheck {
+fn check_digest(sections: Sections, zxid: Option<Zxid>, tree: &Digested) -> DigestCheck {
     match sections.digest {
         // ZooKeeper writes a zero zxid and digest in a server's first snapshot.
         None | Some((Zxid::ZERO, _, 0)) => DigestCheck::Missing,
         Some((_, version, _)) if version != DIGEST_VERSION => DigestCheck::Missing,
-        Some((_, _, value)) if value as u64 == digest => DigestCheck::Right,
+        Some((_, _, value)) if tree.matches(value as u64) => DigestCheck::Right,
         Some((at, ..)) if zxid.is_none_or(|zxid| at != zxid) => DigestCheck::Later(at),
         Some(_) => DigestCheck::Wrong,
     }
@@ -182,6 +183,14 @@ struct Digested {
     session_count: u64,
     data_bytes: u64,
     digest: u64,
+    offsets: CharsetOffsets,
+}
+
+impl Digested {
+    /// Whether a server with any default character set computes `digest` for these znodes.
+    fn matches(&self, digest: u64) -> bool {
+        digest == self.digest || self.offsets.explain(self.digest, digest).is_some()
+    }
 }
 
 impl SnapshotVisitor for Digested {
@@ -196,7 +205,9 @@ impl SnapshotVisitor for Digested {
         if !is_excluded_from_digest(path) {
             let StatPersisted { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, pzxid } = stat;
             let stat = StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner };
-            self.digest = self.digest.wrapping_add(u64::from(node_digest(path, data, &stat)));
+            let digest = node_digest(path, data, &stat);
+            self.digest = self.digest.wrapping_add(digest.into());
+            self.offsets.add(path, bytes, digest);
         }
         Ok(())
     }

@@ -26,6 +26,7 @@ pub struct Restored {
     snapshot_digest: Option<(Zxid, u64)>,
     digest_mismatches: u64,
     differs_at: Option<Zxid>,
+    has_reported_charset: bool,
     succeeded: Option<Configuration>,
     watch_replay: Option<ReplayLimits>,
     /// The bytes of txns replayed since the last check for fragmentation.
@@ -47,6 +48,7 @@ impl Restored {
             snapshot_digest: None,
             digest_mismatches: 0,
             differs_at: None,
+            has_reported_charset: false,
             succeeded: None,
             watch_replay: None,
             unchecked_bytes: 0,
@@ -139,7 +141,8 @@ impl Restored {
             return;
         }
         if self.tree.last_zxid() == at && self.tree.digest_enabled() {
-            self.compared(digest, digest == self.tree.digest());
+            let is_same = self.tree.has_digest(digest, true);
+            self.compared(digest, is_same);
         }
         self.snapshot_digest = None;
     }
@@ -149,6 +152,10 @@ impl Restored {
         let zxid = self.tree.last_zxid();
         if !is_same && self.differs_at.is_none() {
             tracing::error!(%zxid, expected, got = self.tree.digest(), "digest mismatch in replay");
+        }
+        if let Some(charset) = self.tree.charset_of(expected).filter(|_| !self.has_reported_charset) {
+            self.has_reported_charset = true;
+            tracing::warn!(%zxid, charset, "the data is intact, but ZooKeeper computed its digest in another character set than UTF-8");
         }
         self.digest_mismatches += u64::from(!is_same);
         self.differs_at = (!is_same).then_some(zxid);
@@ -195,7 +202,7 @@ impl Restored {
     fn check_digest(&mut self, txn: &Txn<'_>) {
         let Some(digest) = txn.digest.as_ref().filter(|digest| digest.version == crate::tree::digest::DIGEST_VERSION) else { return };
         if self.tree.digest_enabled() && OpCode(txn.header.type_) != OpCode::ERROR {
-            let is_same = self.tree.agrees_with(digest.tree_digest as u64);
+            let is_same = self.tree.agrees_offline(digest.tree_digest as u64);
             self.compared(digest.tree_digest as u64, is_same);
         }
     }

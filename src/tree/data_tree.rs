@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::acl::{AclEntry, AclId, AclList, AclTable, Identity, perms};
+use super::charset::CharsetOffsets;
 use super::disk::DiskState;
 use super::footprint::Pinned;
 use super::list_cache::ListCache;
@@ -52,6 +53,8 @@ pub struct DataTree {
     pub(super) ttls: BTreeSet<NodeId>,
     /// Maintained even while digests are disabled, because a disk store may later be opened with digests enabled.
     pub(super) digest: u64,
+    /// `None` until a digest that is compared differs from the digest in UTF-8.
+    pub(super) charset_offsets: Option<CharsetOffsets>,
     digest_enabled: bool,
     digest_log: VecDeque<(Zxid, u64)>,
     /// The tree may contain effects of txns that are still to be applied: its digest belongs to no zxid.
@@ -140,6 +143,7 @@ impl DataTree {
             containers: BTreeSet::new(),
             ttls: BTreeSet::new(),
             digest: 0,
+            charset_offsets: None,
             digest_enabled,
             digest_log: VecDeque::new(),
             is_fuzzy: false,
@@ -196,7 +200,6 @@ impl DataTree {
     fn insert(&mut self, parent: NodeId, new: &NewNode<'_>) -> NodeId {
         let id = self.store.insert(parent, new);
         self.resize_subtrees(id, 1, new.data.map_or(0, <[u8]>::len) as i64);
-        self.digest = self.digest.wrapping_add(self.digest_of(id));
         if new.stat.ephemeral_owner != 0 {
             self.index_owner(id, new.path, new.stat.ephemeral_owner);
         }
@@ -204,6 +207,7 @@ impl DataTree {
             disk.created(&self.store, parent, id, new, self.rules);
             disk.acl_used(&self.acls, new.acl);
         }
+        self.change_digest(id, u64::wrapping_add);
         self.count_pinned(id, new.path, new.stat.ephemeral_owner, 1);
         self.walks.get_mut().iter_mut().for_each(|frozen| frozen.created(id));
         id
@@ -275,7 +279,16 @@ impl DataTree {
     /// Compares the tree's digest with the leader's digest for the last applied txn. A fuzzy tree always passes, and stops being fuzzy at
     /// the first match.
     pub fn agrees_with(&mut self, digest: u64) -> bool {
-        let is_same = self.digest() == digest;
+        self.agrees_after_scan(digest, false)
+    }
+
+    /// Like [`Self::agrees_with`], for a tree that serves no clients, and may therefore read its whole disk store after a mismatch.
+    pub(crate) fn agrees_offline(&mut self, digest: u64) -> bool {
+        self.agrees_after_scan(digest, !self.is_fuzzy)
+    }
+
+    fn agrees_after_scan(&mut self, digest: u64, may_read_disk: bool) -> bool {
+        let is_same = self.has_digest(digest, may_read_disk);
         self.is_fuzzy &= !is_same;
         is_same || self.is_fuzzy
     }
@@ -292,9 +305,9 @@ impl DataTree {
 
     fn change_stat(&mut self, id: NodeId, old: &StatFields, new: &StatFields) {
         self.before_change(id);
-        self.digest = self.digest.wrapping_sub(self.digest_of(id));
+        self.change_digest(id, u64::wrapping_sub);
         self.store.set_stat(id, old, new);
-        self.digest = self.digest.wrapping_add(self.digest_of(id));
+        self.change_digest(id, u64::wrapping_add);
     }
 
     /// Raises the parent's count of creations (`DataTree.createNode`); a value that is not larger changes nothing.
@@ -352,7 +365,7 @@ impl DataTree {
         self.count_in_quota(path, -1, -bytes);
         self.resize_subtrees(id, -1, -bytes);
         self.subtree_sizes.remove(&id);
-        self.digest = self.digest.wrapping_sub(self.digest_of(id));
+        self.change_digest(id, u64::wrapping_sub);
         self.forget_owner(id, path);
         if let Some(disk) = &mut self.disk {
             disk.deleting(&self.store, id, path);
@@ -398,12 +411,12 @@ impl DataTree {
         self.before_change(id);
         let old_len = self.data_len(id) as i64;
         let mut stat = self.store.stat(id);
-        self.digest = self.digest.wrapping_sub(self.digest_of(id));
+        self.change_digest(id, u64::wrapping_sub);
         stat.version = version;
         stat.mzxid = zxid.0;
         stat.mtime = time_ms;
         self.put_data(id, path, data, &stat);
-        self.digest = self.digest.wrapping_add(self.digest_of(id));
+        self.change_digest(id, u64::wrapping_add);
         let more = data.map_or(0, <[u8]>::len) as i64 - old_len;
         if more != 0 {
             self.resize_pinned(id, path, stat.ephemeral_owner, more);

@@ -32,7 +32,7 @@ pub(super) fn mismatch(stored: Option<u32>, path: &[u8], data: Option<&[u8]>, st
     (stored? != digest_of(path, data, stat)).then(|| format!("the znode {:?} does not match its digest", String::from_utf8_lossy(path)))
 }
 
-fn digest_of(path: &[u8], data: Option<&[u8]>, stat: &StatFields) -> u32 {
+pub(super) fn digest_of(path: &[u8], data: Option<&[u8]>, stat: &StatFields) -> u32 {
     let data = data.unwrap_or_default();
     let stat = stat_block(stat);
     let stat = &stat[4..];

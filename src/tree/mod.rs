@@ -4,6 +4,7 @@
 
 pub mod acl;
 pub mod apply;
+pub(crate) mod charset;
 pub mod data_tree;
 mod defragment;
 pub mod digest;
