@@ -48,7 +48,7 @@ def test_migrate_check_reports_flags_that_only_the_running_jvm_has(tmp_path):
         text = site.paddock("migrate", "check", f"{servers.HOST}:{site.port}", "--config", site.config, **variables).stdout
         return re.findall(r"^(\w+) +JVM flags: ZooKeeper runs with ([^,;]+)", text, re.MULTILINE)
 
-    assert findings() == [("stop", REQUIRE.split("=")[0]), ("warn", "-Djute.maxbuffer"), ("warn", "-javaagent:/opt/exporter.jar")]
+    assert findings() == [("warn", "-javaagent:/opt/exporter.jar"), ("warn", "-Djute.maxbuffer"), ("stop", REQUIRE.split("=")[0])]
     assert findings(JVMFLAGS=" ".join(flags)) == []
     # Under a cgroup memory limit, neither command warns.
     warnings = site.paddock("config", site.config, JVMFLAGS="-Xmx256m").stderr.count("paddock.memory=384MiB")

@@ -60,6 +60,8 @@ def same_families(java, paddock):
     assert len(expected) > 150
     for ours in (Page(paddock), Page(paddock, "admin.serverPort")):
         found = {name: family for name, family in ours.families.items() if not name.startswith(("paddock_", "op_count_", "ttl_node_"))}
+        # Only ZooKeeper 3.10 has this quantile.
+        found = {name: (kind, {one for one in samples if ("quantile", "0.95") not in one}) for name, (kind, samples) in found.items()}
         differences = {name: (expected.get(name), found.get(name)) for name in expected | found if expected.get(name) != found.get(name)}
         assert not differences, differences
         assert ours.content_type == theirs.content_type

@@ -253,7 +253,7 @@ tests:
               runbook: docs/operating/troubleshooting.md#open-files
   - interval: 1m
     input_series:
-      - {series: 'digest_mismatches_count{job="zk",instance="bad"}', values: '0x14 1x15'}
+      - {series: 'digest_mismatches_count_total{job="zk",instance="bad"}', values: '0x14 1x15'}
       - {series: 'digest_mismatches_count{job="zk",instance="good"}', values: '1x30'}
       - {series: 'digest_mismatches_count{job="zk",instance="zookeeper"}', values: '0x14 1x15'}
       - {series: 'paddock_build_info{job="zk",instance="bad"}', values: '1x30'}

@@ -1,5 +1,6 @@
 # Alert rules for Paddock. Name this file in rule_files of prometheus.yml.
-# ZooKeeper's metrics are selected by the end of their names, so that the rules hold with any metricsProvider.prefix.
+# ZooKeeper's metrics are selected by the end of their names, so that the rules hold with any metricsProvider.prefix,
+# and with paddock.metrics.totalSuffix.
 # They are joined with paddock_build_info first, because ZooKeeper and other applications export such names too.
 # Subqueries have their own step, because the evaluation interval may miss a counter that a restart resets.
 # Each runbook annotation is a path in Paddock's repository.
@@ -68,7 +69,7 @@ groups:
           description: Run paddock status --config on the leader. Do not restart another server until the missing voter is back.
           runbook: docs/operating/troubleshooting.md#peer-unreachable
       - alert: PaddockFrequentElections
-        expr: 'increase(({__name__=~"(.+_)?looking_count"} and on (job, instance) paddock_build_info)[15m:15s]) > 4'
+        expr: 'increase(({__name__=~"(.+_)?looking_count(_total)?"} and on (job, instance) paddock_build_info)[15m:15s]) > 4'
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} lost its leader more than four times in 15 minutes.'
@@ -154,7 +155,7 @@ groups:
           description: When the queue is full, senders are throttled or disconnected. Reduce the load, or find the bottleneck.
           runbook: docs/operating/troubleshooting.md#high-latency-slow-fsync-or-a-hung-disk
       - alert: PaddockConnectionsRejected
-        expr: 'increase(({__name__=~"(.+_)?connection_rejected"} and on (job, instance) paddock_build_info)[5m:15s]) > 0'
+        expr: 'increase(({__name__=~"(.+_)?connection_rejected(_total)?"} and on (job, instance) paddock_build_info)[5m:15s]) > 0'
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -170,7 +171,7 @@ groups:
           description: Raise the hard limit on open files, or set maxCnxns.
           runbook: docs/operating/troubleshooting.md#open-files
       - alert: PaddockDigestMismatch
-        expr: 'increase(({__name__=~"(.+_)?digest_mismatches_count"} and on (job, instance) paddock_build_info)[1h:15s]) > 0'
+        expr: 'increase(({__name__=~"(.+_)?digest_mismatches_count(_total)?"} and on (job, instance) paddock_build_info)[1h:15s]) > 0'
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} detected a digest mismatch with its leader.'
@@ -249,7 +250,7 @@ groups:
           description: The server cannot run on a full disk. Free space with paddock purge, or enlarge the volume.
           runbook: docs/operating/troubleshooting.md#disk-space-low
       - alert: PaddockSnapshotFailed
-        expr: 'increase(({__name__=~"(.+_)?snapshot_error_count"} and on (job, instance) paddock_build_info)[1h:15s]) > 0'
+        expr: 'increase(({__name__=~"(.+_)?snapshot_error_count(_total)?"} and on (job, instance) paddock_build_info)[1h:15s]) > 0'
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} could not write a snapshot.'

@@ -1,7 +1,7 @@
 //! The Prometheus page, in text format 0.0.4.
 //!
 //! Names, types, labels and the form of lines are those of ZooKeeper's `PrometheusMetricsProvider`, since scripts read the page too: doubles
-//! everywhere, a comma after each label, counters without `_total`.
+//! everywhere, a comma after each label, counters without `_total` unless that suffix is configured.
 
 use std::collections::BTreeSet;
 
@@ -17,15 +17,22 @@ use super::{own_metrics, process};
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 const MEDIAN: &[f64] = &[0.5];
-const PERCENTILES: &[f64] = &[0.5, 0.9, 0.99];
+/// ZooKeeper 3.9 reports 0.9, and 3.10 reports 0.95.
+const PERCENTILES: &[f64] = &[0.5, 0.9, 0.95, 0.99];
 
 /// Renders all metrics. `prefix` is prepended to ZooKeeper's metric names, but not to the `process_` and `paddock_` metrics.
 #[must_use]
 pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> String {
+    page_with_suffix(view, window, prefix, false)
+}
+
+/// Like [`page`]. With `ends_in_total`, ZooKeeper's counters have the names of ZooKeeper 3.10. A page never has both names, because some
+/// parsers append `_total` themselves, and would then see each series twice.
+pub(crate) fn page_with_suffix(view: &dyn ServerView, window: &QuantileWindow, prefix: &str, ends_in_total: bool) -> String {
     let mut page = Page { text: String::with_capacity(64 << 10), prefix, family: String::new() };
     let learners = view.learners();
     page.gauges(view);
-    page.counters(view);
+    page.counters(view, ends_in_total);
     page.summaries(view, window);
     page.learner_summaries(&learners);
     for (name, kind, value) in process::standard_metrics() {
@@ -81,13 +88,17 @@ impl Page<'_> {
         }
     }
 
-    fn counters(&mut self, view: &dyn ServerView) {
+    fn counters(&mut self, view: &dyn ServerView, ends_in_total: bool) {
+        let full_name = |name: &str| {
+            let is_renamed = ends_in_total && !name.ends_with("_total") && !name.starts_with("paddock_");
+            [name, if is_renamed { "_total" } else { "" }].concat()
+        };
         let metrics = view.metrics();
         for (name, counter) in metrics.counters.all().into_iter().chain(metrics.newer.all()).chain(metrics.own.all()) {
-            self.single(name, "counter", counter.value() as f64);
+            self.single(&full_name(name), "counter", counter.value() as f64);
         }
-        let name = "quota_exceeded_error_per_namespace";
-        self.begin(name, "counter", name);
+        let name = full_name("quota_exceeded_error_per_namespace");
+        self.begin(&name, "counter", &name);
         for (label, counter) in metrics.namespaces.quota_exceeded_error.all() {
             self.sample("", &[("key", &label)], counter.value() as f64);
         }
@@ -240,5 +251,16 @@ mod tests {
         let page = page(&FakeServer::busy(), &QuantileWindow::default(), "zk_");
         let expected = "# HELP zk_znode_count znode_count\n# TYPE zk_znode_count gauge\nzk_znode_count 9.0\n";
         assert_eq!(select(&page, &["zk_znode_count", "zk_watch", "uptime"]), expected);
+    }
+
+    #[test]
+    fn counters_have_the_names_of_either_release_but_never_both() {
+        for ends_in_total in [false, true] {
+            let page = page_with_suffix(&FakeServer::busy(), &QuantileWindow::default(), "", ends_in_total);
+            let has = |name| !select(&page, &[name]).is_empty();
+            assert_eq!(["commit_count_total", "commit_count"].map(has), [ends_in_total, !ends_in_total]);
+            assert!(["op_count_total", "paddock_reload_failures", "znode_count"].into_iter().all(has));
+            assert!(["0.9", "0.95"].iter().all(|quantile| page.contains(&format!("\nreadlatency{{quantile=\"{quantile}\",}}"))));
+        }
     }
 }

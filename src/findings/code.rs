@@ -50,6 +50,7 @@ codes! {
     LoopbackAddress "loopback-address" Outage,
     MembershipMismatch "membership-mismatch" Outage,
     SettingsMismatch "settings-mismatch" Outage,
+    UnknownSecurityKey "unknown-security-key" Fault,
     ClientPortLoopback "client-port-loopback" Fault,
     UnexpectedStandalone "unexpected-standalone" Fault,
     TtlDisabled "ttl-disabled" Fault,

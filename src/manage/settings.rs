@@ -11,7 +11,7 @@ use super::{INVALID_INVOCATION, examine, host_checks, local_findings};
 use crate::client::target::{self, Usage};
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::config::{Examined, Level, MemoryPlan, Settings, as_typed, check_nearby};
+use crate::config::{self, Examined, Level, MemoryPlan, Settings, as_typed, check_nearby};
 use crate::console;
 use crate::locate::{LocalPorts, client_port};
 use crate::server::Credentials;
@@ -61,6 +61,9 @@ pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
         return paddock_image::show(&options.iter().filter(|(_, is_given)| *is_given).map(|(name, _)| *name).collect::<Vec<_>>());
     };
     let Some(examined) = examine(file) else { return ExitCode::FAILURE };
+    if let Some(key) = arguments.key.as_ref().filter(|key| !config::is_known_key(key)) {
+        console::message(format_args!("warning: {key}: {}", config::remark(key, "").unwrap_or_default()));
+    }
     match &arguments.key {
         // ZooKeeper's scripts read the file as UTF-8, but its server uses ISO-8859-1. Print the UTF-8 form, which the scripts need to
         // locate the pid file.

@@ -68,6 +68,15 @@ pub struct ReadContext<'a> {
     found: Option<NodeId>,
     watch_quota: Option<&'a Arc<WatchQuota>>,
     multi_bytes_max: usize,
+    multi_limits: MultiReadLimits,
+}
+
+/// The configured limits of a multiRead, beyond which it fails with BADARGUMENTS, as in ZooKeeper 3.10.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MultiReadLimits {
+    pub(crate) ops_max: Option<u32>,
+    /// Counts only data and child names.
+    pub(crate) found_bytes_max: Option<u64>,
 }
 
 /// What happens to the connection after a request.
@@ -133,12 +142,17 @@ impl<'a> ReadContext<'a> {
             found: None,
             watch_quota: None,
             multi_bytes_max: MULTI_READ_REPLY_BYTES_MAX,
+            multi_limits: MultiReadLimits::default(),
         }
     }
 
     /// Lowers the limit on the reply to a multiRead.
     pub(crate) fn within(self, multi_bytes_max: usize) -> Self {
         Self { multi_bytes_max, ..self }
+    }
+
+    pub(crate) fn with_multi_limits(self, multi_limits: MultiReadLimits) -> Self {
+        Self { multi_limits, ..self }
     }
 
     /// Sets the last zxid before a local session was opened.
@@ -512,10 +526,18 @@ impl<'a> ReadContext<'a> {
                 return Err(Failure::Undecodable);
             }
         }
+        if self.multi_limits.ops_max.is_some_and(|max| reads.len() + writes > max as usize) {
+            return Err(ErrorCode::BAD_ARGUMENTS.into());
+        }
         let mut built = Vec::new();
+        let mut found_bytes = 0;
         for (op, path) in &reads {
             let Some(path) = path else { return Err(broken_multi(built)) };
-            self.read_in_multi(*op, path, &mut built);
+            found_bytes += self.read_in_multi(*op, path, &mut built) as u64;
+            if self.multi_limits.found_bytes_max.is_some_and(|max| found_bytes > max) {
+                self.gaps.iter_mut().for_each(|gaps| gaps.clear());
+                return Err(ErrorCode::BAD_ARGUMENTS.into());
+            }
             self.check_length(built.len(), self.multi_bytes_max)?;
         }
         if writes > 0 {
@@ -526,11 +548,13 @@ impl<'a> ReadContext<'a> {
         Ok(())
     }
 
-    fn read_in_multi(&mut self, op: OpCode, path: &str, out: &mut Vec<u8>) {
+    /// Appends one result, and returns the size of its data or child names.
+    fn read_in_multi(&mut self, op: OpCode, path: &str, out: &mut Vec<u8>) -> usize {
         match self.node(path, perms::READ) {
             Err(error) => {
                 records::MultiHeader { type_: -1, done: false, err: error.0 }.encode(out);
                 error.0.encode(out);
+                0
             }
             Ok(znode) => {
                 records::MultiHeader { type_: op.0, done: false, err: 0 }.encode(out);
@@ -543,6 +567,7 @@ impl<'a> ReadContext<'a> {
                     self.encode_children(path, &znode, 4 + HEADER_BYTES, out)
                 };
                 self.tell(path, found_bytes);
+                found_bytes
             }
         }
     }
@@ -637,6 +662,22 @@ mod tests {
         };
         let mut watches = WatchTable::new(1);
         assert_eq!(error(&answer(OpCode::MULTI_READ, &children("/x", 110_000), &mut watches)), 0);
+    }
+
+    #[test]
+    fn a_multi_read_beyond_a_configured_limit_has_bad_arguments() {
+        let mut one = records::MultiHeader { type_: OpCode::GET_CHILDREN.0, done: false, err: -1 }.to_vec();
+        records::GetDataRequest { path: Some("/".into()), watch: false }.encode(&mut one);
+        let body = [one.repeat(3), MULTI_END.to_vec()].concat();
+        let tree = DataTree::new(1, OwnerRules::default(), true);
+        let bytes = 3 * "zookeeper".len() as u64;
+        for (ops_max, found_bytes_max, code) in [(Some(3), Some(bytes), 0), (Some(2), None, -8), (None, Some(bytes - 1), -8)] {
+            let mut watches = WatchTable::new(1);
+            let mut out = Vec::new();
+            let context = ReadContext::new(&tree, WatchAccess::Held(&mut watches), (1, SessionId(1)), &[], false);
+            context.with_multi_limits(MultiReadLimits { ops_max, found_bytes_max }).answer(7, OpCode::MULTI_READ, &body, &mut out);
+            assert_eq!(error(&out), code);
+        }
     }
 
     #[test]

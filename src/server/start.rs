@@ -27,7 +27,7 @@ use super::ensemble::{ConfigFiles, Ensemble, vitals, waiting};
 use super::error::StartError;
 use super::event_writer::EventWriter;
 use super::node::Node;
-use super::operator::reload::{Reloader, Source};
+use super::operator::reload::{Reloader, Source, report_unknown_keys};
 use super::operator::view::NodeView;
 use super::ports::client_port::ClientPorts;
 use super::ports::credentials::Credentials;
@@ -292,6 +292,7 @@ fn configure(
     .with_sasl(credentials.logins.clients.clone())
     .with_fetcher(Fetcher::start(&node.shared, &node.stats.fetches)?)
     .with_reply_bytes_max(node.memory.reply_bytes_max as usize);
+    report_unknown_keys(&source.running);
     let reloader = Reloader {
         source: Mutex::new(source),
         node: Arc::clone(node),

@@ -15,6 +15,12 @@ use super::settings::Settings;
 pub struct Config {
     /// The keys that have a field in [`Settings`].
     pub base: Settings,
+    /// `multiRead.maxOps`.
+    pub multi_read_ops_max: Option<u32>,
+    /// `multiRead.maxResponseBytes`.
+    pub multi_read_bytes_max: Option<u64>,
+    /// `paddock.metrics.totalSuffix`.
+    pub counters_end_in_total: bool,
 }
 
 impl From<Settings> for Config {

@@ -162,6 +162,12 @@ pub fn has_jvm_option(environment: &[(String, String)], name: &str) -> bool {
     SERVER_VARIABLES.into_iter().filter_map(read).flat_map(|reading| reading.options).any(|option| option.starts_with(name))
 }
 
+/// All system properties in the variables that the server reads, by their full names.
+#[must_use]
+pub fn jvm_properties(environment: &[(String, String)]) -> BTreeMap<String, String> {
+    read(environment).all
+}
+
 /// The key of `zoo.cfg` that a system property sets, if any.
 #[must_use]
 pub fn key_of_property(property: &str) -> Option<&str> {

@@ -43,6 +43,12 @@ pub(super) fn is_on(value: &str) -> Result<bool, Reason> {
     switch::parse(value).map_err(|_| Reason::NotABoolean)
 }
 
+/// Whether this value of a `paddock.*` switch turns it on.
+#[must_use]
+pub fn is_switched_on(value: &str) -> bool {
+    is_on(value) == Ok(true)
+}
+
 #[cfg(test)]
 mod tests {
     use crate::store::tests::load;

@@ -8,6 +8,13 @@ use super::release::Release;
 /// about both commands. The warning does not depend on the data, because an application may create the first ACL at any time.
 #[must_use]
 pub fn admin_commands_warning(release: Option<Release>, http: Option<&HttpSettings>) -> Option<&'static str> {
+    if adds_admin_server(release, http) {
+        return Some(
+            "ZooKeeper 3.10 has no AdminServer by default, but Paddock opens one on loopback. Local users can then download and replace \
+             all data, including protected znodes, and only the ACL of / restricts that. Add admin.enableServer=false to zoo.cfg, or \
+             admin.enableServer=true to use the web UI and commands such as `paddock transfer-leader`",
+        );
+    }
     let keys = ["admin.snapshot.enabled", "admin.restore.enabled"];
     let is_decided = http.is_some_and(|http| !http.enabled || keys.iter().all(|key| http.written.properties.contains_key(*key)));
     (!is_decided).then_some(if release.is_some_and(|release| release >= Release(3, 9, 0)) {
@@ -21,6 +28,13 @@ pub fn admin_commands_warning(release: Option<Release>, http: Option<&HttpSettin
          to zoo.cfg. With these lines, commands such as `paddock transfer-leader` need a super user. While / is open and any other \
          znode has an ACL, Paddock refuses snapshot downloads from other hosts unless zoo.cfg has admin.snapshot.enabled=true"
     })
+}
+
+/// Whether Paddock would open an AdminServer where `release` has none, because ZooKeeper 3.10 needs the value `true`.
+fn adds_admin_server(release: Option<Release>, http: Option<&HttpSettings>) -> bool {
+    let is_true = |value: &String| value.eq_ignore_ascii_case("true");
+    let is_decided = http.is_some_and(|http| !http.enabled || http.written.properties.get("admin.enableServer").is_some_and(is_true));
+    release.is_some_and(Release::is_310_or_newer) && !is_decided
 }
 
 #[cfg(test)]
@@ -49,5 +63,16 @@ mod tests {
         }
         assert_eq!(admin_commands_warning(old, Some(&http)), None);
         assert_eq!(admin_commands_warning(old, Some(&HttpSettings { enabled: false, ..HttpSettings::default() })), None);
+    }
+
+    #[test]
+    fn a_migration_from_3_10_names_the_key_of_the_admin_server_until_it_is_true_or_false() {
+        for (line, warns) in
+            [("", true), ("admin.enableServer=no", true), ("admin.enableServer=TRUE", false), ("admin.enableServer=false", false)]
+        {
+            let http = crate::fixtures::examined(line).settings.http;
+            let names_key = |release| admin_commands_warning(Some(release), Some(&http)).is_some_and(|text| text.contains("enableServer"));
+            assert_eq!([Release(3, 10, 0), Release(3, 9, 7)].map(names_key), [warns, false], "{line}");
+        }
     }
 }

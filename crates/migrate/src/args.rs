@@ -110,6 +110,9 @@ pub struct Common {
     /// Prints the steps for a migration that briefly stops all members, even if a rolling migration is possible.
     #[arg(long)]
     pub stop_all: bool,
+    /// Continues although Paddock ignores this unknown key. Can be repeated.
+    #[arg(long, value_name = "KEY")]
+    pub accept_key: Vec<String>,
     /// How long to wait for members to serve clients and catch up with the leader. A number without a unit means seconds.
     #[arg(long, alias = "patience", value_name = "TIME", default_value = "10", value_parser = parse_timeout)]
     pub timeout: Duration,
@@ -142,6 +145,8 @@ pub struct Plan {
     pub release: Option<Release>,
     /// Whether the user wants all members to stop together.
     pub stop_all: bool,
+    /// The unknown keys that do not stop the migration.
+    pub accepted_keys: Vec<String>,
     /// Time to wait for members that are behind.
     pub timeout: Duration,
 }
@@ -174,6 +179,7 @@ impl Plan {
             target: common.to,
             release: common.release,
             stop_all: common.stop_all,
+            accepted_keys: common.accept_key.clone(),
             timeout: common.timeout,
         })
     }
@@ -196,6 +202,7 @@ mod tests {
             to: Target::Paddock,
             release: None,
             stop_all: false,
+            accept_key: Vec::new(),
             timeout: parse_timeout(&timeout.to_string())?,
             json: false,
             connect: ConnectArguments::default(),

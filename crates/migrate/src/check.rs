@@ -7,7 +7,7 @@ use super::args::{Plan, Target};
 use super::finding::{Level, Report};
 use super::health;
 use super::member::Member;
-use super::release::Kind;
+use super::release::{Kind, Release};
 use super::survey::Survey;
 use super::way::Way;
 
@@ -109,12 +109,18 @@ fn judge_old_release(survey: &Survey, plan: &Plan, report: &mut Report) {
 /// Warns about the AdminServer commands that will behave differently. `http` holds the settings of `--config`.
 pub fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&config::HttpSettings>, report: &mut Report) {
     let has_zookeeper = survey.members.iter().any(|member| member.status.is_some() && !is(member, Target::Paddock));
+    let release = newest_release(survey, plan).filter(|release| release.is_310_or_newer()).or(Way::new(survey, plan, plan.target).release);
     if plan.target == Target::Paddock
         && has_zookeeper
-        && let Some(text) = admin_commands_warning(Way::new(survey, plan, plan.target).release, http)
+        && let Some(text) = admin_commands_warning(release, http)
     {
         report.add(Level::Caution, "acl", text);
     }
+}
+
+/// The newest ZooKeeper release that runs, or that `--release` names.
+pub fn newest_release(survey: &Survey, plan: &Plan) -> Option<Release> {
+    survey.members.iter().filter_map(Member::release).chain(plan.release).max()
 }
 
 /// Whether `member` already runs the target product.

@@ -71,6 +71,7 @@ pub fn plan(target: Target) -> Plan {
         target,
         release: None,
         stop_all: false,
+        accepted_keys: Vec::new(),
         timeout: Duration::ZERO,
     }
 }
@@ -84,4 +85,11 @@ pub fn replace(member: &mut Member) {
 /// Returns the member's status for modification.
 pub fn status(member: &mut Member) -> &mut Status {
     member.status.as_mut().expect("it has answered srvr")
+}
+
+/// A standalone server's configuration with these further lines.
+pub fn examined(lines: &str) -> paddock_config::Examined {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, format!("dataDir=/nowhere\nclientPort=1\n{lines}")).expect("writable");
+    paddock_config::examine(file.path(), &[]).expect("readable")
 }

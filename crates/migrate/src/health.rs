@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use paddock_client::cause::ConnectionCause;
 use paddock_proto::ids::{ServerId, Zxid};
 
+use super::charset;
 use super::finding::{Level, Report};
 use super::member::Member;
 use super::survey::{Lag, Pace, Survey};
@@ -141,8 +142,10 @@ fn judge_followers(survey: &Survey, report: &mut Report) {
 /// Compares the digests of the members at the same zxid, and looks at their counts of mismatches.
 fn judge_trees(survey: &Survey, report: &mut Report) {
     for member in &survey.members {
-        if let Some(twin) = survey.leader().filter(|leader| leader.address != member.address).and_then(|leader| Twin::of(member, leader)) {
-            judge_twin(member, &twin, report);
+        if let Some(leader) = survey.leader().filter(|leader| leader.address != member.address)
+            && let Some(twin) = Twin::of(member, leader)
+        {
+            judge_twin(member, leader, &twin, report);
         }
         if let Some(count) = member.number("digest_mismatches_count").filter(|count| *count != 0) {
             let others = survey.members.iter().filter(|other| other.address != member.address);
@@ -171,12 +174,19 @@ impl<'a> Twin<'a> {
     }
 }
 
-fn judge_twin(member: &Member, twin: &Twin<'_>, report: &mut Report) {
+fn judge_twin(member: &Member, leader: &Member, twin: &Twin<'_>, report: &mut Report) {
     let Twin { zxid, own, other } = twin;
     if twin.agrees() {
         return report.add(Level::Good, &member.name(), format!("has the leader's digest at zxid {zxid}"));
     }
-    let text = format!("has a digest mismatch with the leader: digest {own} at zxid {zxid}, the leader's is {other}. {REFETCH}");
+    // A Paddock server checks each txn's digest in all common character sets, and counts no mismatch if one of them matches.
+    let is_charset = member.release().is_none() && leader.release().is_some() && member.number("digest_mismatches_count") == Some(0);
+    let advice = if is_charset {
+        format!("The member itself has found no corruption, so the leader's JVM probably does not use UTF-8. {}", charset::REMEDY)
+    } else {
+        REFETCH.to_owned()
+    };
+    let text = format!("has a digest mismatch with the leader: digest {own} at zxid {zxid}, the leader's is {other}. {advice}");
     report.add(Level::Stop, &member.name(), text);
 }
 
@@ -328,6 +338,16 @@ mod tests {
         assert_stops(&survey, &["has counted 3 digests that did not match, and nothing shows that it agrees now"]);
         survey.members[0].digests = survey.members[1].digests.clone();
         assert_stops(&survey, &[]);
+    }
+
+    #[test]
+    fn a_paddock_member_that_accepts_a_zookeeper_leaders_txns_is_not_told_to_refetch() {
+        let mut survey = fixtures::survey();
+        fixtures::replace(&mut survey.members[0]);
+        survey.members[0].digests.insert(Zxid(0x1_0000_0100), "7".to_owned());
+        assert_stops(&survey, &["-Dfile.encoding=UTF-8"]);
+        fixtures::replace(&mut survey.members[1]);
+        assert_stops(&survey, &["--refetch"]);
     }
 
     #[test]

@@ -10,12 +10,15 @@
 mod admin_commands;
 mod args;
 mod capacity;
+mod charset;
 mod check;
 mod facts;
 mod finding;
 mod health;
 mod member;
 mod membership;
+mod newer_defaults;
+mod protections;
 mod queries;
 mod release;
 mod running_jvm;
@@ -29,6 +32,7 @@ mod way;
 #[cfg(test)]
 mod fixtures;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -37,12 +41,16 @@ pub use admin_commands::admin_commands_warning;
 pub use args::{Action, Arguments, EXAMPLES, Target};
 use args::{Common, Plan};
 pub use capacity::{Comparison, compare_through, compare_with_running};
+pub use charset::DigestCharset;
 use finding::{Level, Report};
 use member::Member;
 use membership::Membership;
+pub use protections::lost_protections;
 pub use release::{Kind, Release};
+use running_jvm::RunningJvm;
 use survey::Survey;
 
+use paddock_config::{Examined, Settings};
 use paddock_console as console;
 
 /// The exit status for invalid arguments.
@@ -55,9 +63,15 @@ const DENIALS_MAX: u32 = 3;
 /// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
 #[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
-    let common = arguments.action.common();
-    let report = Plan::new(common).and_then(|plan| match &arguments.action {
-        Action::Check(_) => Ok(check_all(&plan, common)),
+    run_with_files(&arguments.action, |_| DigestCharset::Unchecked("this program cannot read data files".to_owned()))
+}
+
+/// Like [`run`]. `read_files` examines the data files of the member that `--config` names.
+#[must_use]
+pub fn run_with_files(action: &Action, read_files: fn(&Settings) -> DigestCharset) -> ExitCode {
+    let common = action.common();
+    let report = Plan::new(common).and_then(|plan| match action {
+        Action::Check(_) => Ok(check_all(&plan, common, read_files)),
         Action::Verify { member, .. } => verify_one(&plan, common, member),
     });
     match report {
@@ -79,7 +93,7 @@ fn take_survey(plan: &Plan, common: &Common, timeout: Duration) -> Survey {
     survey
 }
 
-fn check_all(plan: &Plan, common: &Common) -> Report {
+fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCharset) -> Report {
     let survey = take_survey(plan, common, plan.timeout);
     let mut report = Report::default();
     check::judge(&survey, plan, &mut report);
@@ -87,18 +101,44 @@ fn check_all(plan: &Plan, common: &Common) -> Report {
     check::judge_admin_commands(&survey, plan, examined.as_ref().map(|examined| &examined.settings.http), &mut report);
     if let Some(file) = &common.config {
         settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);
-        if plan.target == Target::Paddock {
-            if let Some(examined) = &examined {
-                capacity::judge(&survey.members, &examined.settings, &mut report);
+    }
+    match (plan.target, common.config.as_ref().zip(examined.as_ref())) {
+        (Target::Paddock, Some((file, examined))) => {
+            judge_member(&survey, plan, file, examined, &mut report);
+            if survey.leader().and_then(Member::release).is_some_and(|release| !release.lacks_digests()) {
+                charset::judge_files(&read_files(&examined.settings), &mut report);
             }
-            running_jvm::judge(file, &paddock_config::environment(), &mut report);
-            sources::judge(file, &paddock_config::environment(), &mut report);
         }
+        (Target::Java, _) => {
+            let running = survey.membership.as_ref().map(|membership| &membership.members);
+            let properties = paddock_config::jvm_properties(&paddock_config::environment());
+            let release = plan.release.or(way::Way::new(&survey, plan, plan.target).release);
+            newer_defaults::judge_rollback(examined.as_ref(), running, &properties, release, &mut report);
+        }
+        (Target::Paddock, None) => {}
+    }
+    if plan.target == Target::Paddock && check::newest_release(&survey, plan).is_some_and(Release::is_310_or_newer) {
+        newer_defaults::judge_from_310(examined.as_ref(), &mut report);
     }
     if report.is_go() {
         report.next = steps::first(&survey, plan);
     }
     report
+}
+
+/// Reports what would change if Paddock replaced the member that `file` configures.
+fn judge_member(survey: &Survey, plan: &Plan, file: &Path, examined: &Examined, report: &mut Report) {
+    let environment = paddock_config::environment();
+    capacity::judge(&survey.members, &examined.settings, report);
+    let properties = paddock_config::jvm_properties(&environment);
+    for text in lost_protections(file, examined, properties, check::newest_release(survey, plan), &plan.accepted_keys) {
+        report.add(Level::Stop, "security", text);
+    }
+    if let Some(jvm) = RunningJvm::find(file) {
+        running_jvm::judge(&jvm, file, &environment, report);
+        charset::judge_jvm(&jvm, &survey.members, report);
+    }
+    sources::judge(file, &environment, report);
 }
 
 /// Repeats the check until it succeeds or `--timeout` is over: a server that was just started needs a while, and so does an election.

@@ -20,9 +20,8 @@ pub enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Release(pub u32, pub u32, pub u32);
 
-/// The newest tested releases of ZooKeeper 3.9 and 3.8.
-const NEWEST: Release = Release(3, 9, 6);
-const NEWEST_38: Release = Release(3, 8, 7);
+/// The newest tested release of each line that still gets updates, oldest first.
+const NEWEST: [Release; 3] = [Release(3, 8, 7), Release(3, 9, 7), Release(3, 10, 0)];
 
 impl fmt::Display for Release {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -72,12 +71,11 @@ impl Release {
     #[must_use]
     pub fn judge(self) -> (Level, String) {
         let Self(major, minor, patch) = self;
-        let newest_of_line = if (major, minor) <= (NEWEST_38.0, NEWEST_38.1) { NEWEST_38 } else { NEWEST };
-        if self > newest_of_line {
-            return (Level::Caution, format!("Java {self} is newer than {newest_of_line}, the newest tested release of its line"));
+        if self.is_newer_than_tested() {
+            return (Level::Caution, format!("Java {self} is newer than {}, the newest tested release of its line", self.newest_tested()));
         }
         let defect = match (major, minor, patch) {
-            (3, 9, 4..=6) | (3, 8, 7) => return (Level::Good, format!("Java {self} is compatible with Paddock")),
+            (3, 10, 0) | (3, 9, 4..=7) | (3, 8, 7) => return (Level::Good, format!("Java {self} is compatible with Paddock")),
             (3, 9, 3) => "a leader may skip transactions for other members (ZOOKEEPER-4925)",
             (3, 9, 2) | (3, 8, 5 | 6) => {
                 "a member may leave and join again under load, or stop incompletely (ZOOKEEPER-4394, ZOOKEEPER-4712)"
@@ -91,6 +89,21 @@ impl Release {
             }
         };
         (Level::Caution, format!("Java {self} has a risk at each of its own restarts: {defect}. Keep the printed order"))
+    }
+
+    fn newest_tested(self) -> Self {
+        let [.., newest] = NEWEST;
+        NEWEST.into_iter().find(|tested| (self.0, self.1) <= (tested.0, tested.1)).unwrap_or(newest)
+    }
+
+    /// Whether this release may have keys that Paddock does not know. Patch releases add keys too.
+    pub(crate) fn is_newer_than_tested(self) -> bool {
+        self > self.newest_tested()
+    }
+
+    /// Whether this release has the defaults and the syntax of 3.10.
+    pub(crate) fn is_310_or_newer(self) -> bool {
+        self >= Self(3, 10, 0)
     }
 
     /// Why servers of this release cannot be in one ensemble with Paddock, if so.
@@ -149,7 +162,10 @@ mod tests {
             (Release(3, 9, 4), Level::Good, "is compatible"),
             (Release(3, 8, 7), Level::Good, "is compatible"),
             (Release(3, 8, 8), Level::Caution, "newer than 3.8.7"),
-            (Release(3, 10, 0), Level::Caution, "newer than 3.9.6"),
+            (Release(3, 9, 7), Level::Good, "is compatible"),
+            (Release(3, 10, 0), Level::Good, "is compatible"),
+            (Release(3, 9, 8), Level::Caution, "newer than 3.9.7"),
+            (Release(4, 0, 0), Level::Caution, "newer than 3.10.0"),
             (Release(3, 9, 3), Level::Caution, "4925"),
             (Release(3, 9, 2), Level::Caution, "4394"),
             (Release(3, 8, 6), Level::Caution, "4394"),

@@ -42,7 +42,7 @@ fn judge_examined(examined: &Examined, environment: &[(String, String)], members
         report.add(Level::Caution, ABOUT, format!("lists different members than /zookeeper/config: {} versus {}", texts[0], texts[1]));
     }
     if examined.settings.http.enabled && examined.settings.http.address.is_none() {
-        let text = "the AdminServer will listen on loopback only; admin.serverAddress=0.0.0.0 keeps it reachable, but its web UI then \
+        let text = "the AdminServer will listen on loopback only; admin.serverAddress=0.0.0.0 makes it reachable, but its web UI then \
                     shows znodes to other hosts, as far as the ACLs allow (admin.page.enabled)";
         report.add(Level::Fact, ABOUT, text);
     }
@@ -129,6 +129,8 @@ fn level(notice: &Notice, examined: &Examined) -> Level {
         _ if is_stop => Level::Stop,
         // In a mixed ensemble, no server may write txns that are too large for the others to read.
         _ if notice.key == "jute.maxbuffer" => Level::Caution,
+        // The value `false` of an unknown key may enable a protection.
+        _ if config::is_unknown_security_key(&notice.key) => Level::Caution,
         // An unsupported feature does not matter if it is disabled.
         _ if value.eq_ignore_ascii_case("false") => Level::Fact,
         config::Level::Warn => Level::Caution,

@@ -7,12 +7,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
-use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use paddock_config::{self as config, Member, MemberAddress, Members, Reason};
 use paddock_proto::ids::ServerId;
-use paddock_tls::rustls::{ClientConfig, ClientConnection};
 use paddock_tls::{Certificate, ClientAuth, Options, Tls};
 
 use super::finding::{Level, Report};
@@ -37,7 +36,7 @@ pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report)
         return;
     };
     let Ok(stores) = Tls::load(Options::from_properties("ssl.quorum.", &examined.values)) else { return };
-    let links = Links { members: &examined.members, id, own, client: stores.client() };
+    let links = Links { members: &examined.members, id, own, stores: &stores };
     let count = report.findings.len();
     let certificates = links.connect_to_others(report);
     if settings.tls.quorum.verifies_connecting_host() && stores.options().client_auth != ClientAuth::None {
@@ -53,7 +52,7 @@ struct Links<'a> {
     members: &'a Members,
     id: ServerId,
     own: &'a Member,
-    client: Arc<ClientConfig>,
+    stores: &'a Tls,
 }
 
 impl Links<'_> {
@@ -66,7 +65,7 @@ impl Links<'_> {
     fn connect_to_others(&self, report: &mut Report) -> Vec<Vec<u8>> {
         let mut certificates = Vec::new();
         for (id, MemberAddress { host, election_port, .. }) in self.others() {
-            match handshake(&self.client, host, *election_port) {
+            match handshake(self.stores, host, *election_port) {
                 Ok(certificate) => certificates.push(certificate),
                 Err(error) => {
                     let level = if error.kind() == io::ErrorKind::InvalidData { Level::Stop } else { Level::Caution };
@@ -80,8 +79,9 @@ impl Links<'_> {
 
     /// Checks that this member's certificate is valid for the source addresses of its outgoing connections.
     fn judge_own_sources(&self, report: &mut Report) {
-        let schemes = self.client.crypto_provider().signature_verification_algorithms.supported_schemes();
-        let Some(key) = self.client.client_auth_cert_resolver.resolve(&[], &schemes) else { return };
+        let client = self.stores.client();
+        let schemes = client.crypto_provider().signature_verification_algorithms.supported_schemes();
+        let Some(key) = client.client_auth_cert_resolver.resolve(&[], &schemes) else { return };
         let Some(certificate) = key.cert.first() else { return };
         // If this member's server line has no local address, NAT may change the source address that the other members see.
         let is_direct = self.own_addresses().any(|address| !address.is_unspecified() && UdpSocket::bind((address, 0)).is_ok());
@@ -138,12 +138,12 @@ fn source_for(target: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Performs a handshake and returns the server's verified certificate. If either side rejects it, the error kind is `InvalidData`.
-fn handshake(client: &Arc<ClientConfig>, host: &str, port: u16) -> io::Result<Vec<u8>> {
+fn handshake(stores: &Tls, host: &str, port: u16) -> io::Result<Vec<u8>> {
     let mut tcp = paddock_dial::connect(host, port, TIMEOUT)?;
     tcp.set_read_timeout(Some(TIMEOUT))?;
     tcp.set_write_timeout(Some(TIMEOUT))?;
     let deadline = Instant::now() + TIMEOUT;
-    let mut tls = ClientConnection::new(Arc::clone(client), paddock_tls::server_name(host)?).map_err(io::Error::other)?;
+    let mut tls = stores.connect(host)?;
     while tls.is_handshaking() || tls.wants_write() {
         if Instant::now() > deadline {
             return Err(io::ErrorKind::TimedOut.into());
@@ -159,6 +159,13 @@ fn handshake(client: &Arc<ClientConfig>, host: &str, port: u16) -> io::Result<Ve
     tls.send_close_notify();
     // Ignore errors, because the server may already have closed the connection.
     let _ = tls.write_tls(&mut tcp);
+    // This process has no cached revocation lists. Each download has its own time limit.
+    loop {
+        match stores.poll_revocation(&tls) {
+            Poll::Ready(checked) => break checked?,
+            Poll::Pending => std::thread::sleep(Tls::POLL_PAUSE),
+        }
+    }
     Ok(tls.peer_certificates().and_then(<[_]>::first).map(|certificate| certificate.to_vec()).unwrap_or_default())
 }
 

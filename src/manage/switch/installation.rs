@@ -101,8 +101,8 @@ impl Installation {
         Ok(Self { layout, bin, confs, named, scripts, services, is_of_dpkg })
     }
 
-    /// The oldest ZooKeeper release among the installed jars, which have names such as `zookeeper-3.4.6.2.6.5.0-292.jar`.
-    pub fn release(&self) -> Option<Release> {
+    /// The ZooKeeper releases of the installed jars, which have names such as `zookeeper-3.4.6.2.6.5.0-292.jar`.
+    pub fn releases(&self) -> BTreeSet<Release> {
         let folders: &[&str] = match self.layout {
             Layout::Apache => &["..", "../lib", "../share/zookeeper"],
             Layout::Debian => &["/usr/share/java"],
@@ -113,7 +113,12 @@ impl Installation {
             let version = name.to_str()?.strip_prefix("zookeeper-")?.strip_suffix(".jar")?;
             Vec::from_iter(version.split(['.', '-']).take(3)).join(".").parse().ok()
         };
-        folders.iter().filter_map(|folder| fs::read_dir(self.bin.join(folder)).ok()).flatten().flatten().filter_map(release_of).min()
+        folders.iter().filter_map(|folder| fs::read_dir(self.bin.join(folder)).ok()).flatten().flatten().filter_map(release_of).collect()
+    }
+
+    /// Whether an earlier switch has replaced the start script. The saved copy survives an update of ZooKeeper, but not a rollback.
+    pub fn was_switched(&self) -> bool {
+        self.scripts.first().is_some_and(|(path, _)| exists(&step::kept(path)))
     }
 
     /// The file that lists the directories passed to `--config-dir`, so that a rollback finds all of them.

@@ -42,6 +42,9 @@ pub struct Switch {
     /// The directory of zoo.cfg, if it is not the installation's own.
     #[arg(long, value_name = "FOLDER")]
     config_dir: Option<PathBuf>,
+    /// Continues although Paddock ignores this unknown key. Can be repeated.
+    #[arg(long, value_name = "KEY")]
+    accept_key: Vec<String>,
     /// Lists the changes, and makes none.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
@@ -79,7 +82,8 @@ fn run(arguments: &Switch) -> io::Result<String> {
     let (server, steps, notes) = match arguments.to {
         Target::Paddock => {
             let paddock = Paddock::find(&installation.bin)?;
-            ("Paddock", plan::to_paddock(&installation, &paddock)?, notes::text(&installation, &paddock))
+            let steps = plan::to_paddock(&installation, &paddock)?;
+            ("Paddock", steps, notes::text(&installation, &paddock) + &check_protections(&installation, &arguments.accept_key)?)
         }
         Target::Java => ("ZooKeeper", plan::to_java(&installation)?, String::new()),
     };
@@ -110,6 +114,16 @@ fn run(arguments: &Switch) -> io::Result<String> {
     }
     let reload = if installation.services.is_empty() { "" } else { " Under systemd run: systemctl daemon-reload" };
     Ok(format!("{state} That takes effect at the next start of the server.{reload}"))
+}
+
+/// Fails if a host's first switch may lose a protection. A repeated switch returns warnings instead, because it follows an update that
+/// may have brought back ZooKeeper's scripts.
+fn check_protections(installation: &Installation, accepted: &[String]) -> io::Result<String> {
+    let lost = Vec::from_iter(notes::lost_protections(installation, accepted));
+    if lost.is_empty() || installation.was_switched() {
+        return Ok(lost.iter().flat_map(|text| ["Warning: ", text, ".\n"]).collect());
+    }
+    Err(io::Error::other(format!("nothing was changed: {}", lost.join(". "))))
 }
 
 fn confirm() -> io::Result<()> {

@@ -1,14 +1,17 @@
-//! Tells the operator what a switch changes besides the scripts: the log files, the memory limit, and new AdminServer commands.
+//! Tells the operator what a switch changes besides the scripts: the log files, the memory limit, the AdminServer, and lost protections.
 //!
 //! The command runs as root, also with `--dry-run`, so it searches the installation's scripts instead of running them. A systemd unit can
 //! set further variables. `paddock migrate check` finds their flags in the running JVM.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use super::installation::{Installation, Layout};
 use super::scripts::Paddock;
 use super::step::kept;
 use crate::config::{self, Examined};
 use crate::console::guarded;
-use crate::migrate::admin_commands_warning;
+use crate::migrate::{self, admin_commands_warning};
 
 /// The lines that follow the list of changes.
 pub fn text(installation: &Installation, paddock: &Paddock) -> String {
@@ -26,7 +29,7 @@ pub fn text(installation: &Installation, paddock: &Paddock) -> String {
         }
     }
     let http = examined.as_ref().map(|examined| &examined.settings.http);
-    lines.extend(admin_commands_warning(installation.release(), http).map(|warning| format!("Warning: {warning}.")));
+    lines.extend(admin_commands_warning(installation.releases().first().copied(), http).map(|warning| format!("Warning: {warning}.")));
     match examined {
         Some(examined) => {
             let notices = examined.notices.iter().filter(|notice| notice.key == "paddock.memory");
@@ -58,8 +61,30 @@ fn examine(installation: &Installation, words: &[String]) -> Option<Examined> {
         }
     };
     let environment = [("JVMFLAGS".to_owned(), words.iter().filter_map(flag).collect::<Vec<_>>().join(" "))];
+    config_files(installation).find_map(|file| config::examine(&file, &environment).ok())
+}
+
+fn config_files(installation: &Installation) -> impl Iterator<Item = PathBuf> {
     let name = if installation.layout == Layout::Kafka { "zookeeper.properties" } else { "zoo.cfg" };
-    installation.confs.iter().find_map(|conf| config::examine(&conf.join(name), &environment).ok())
+    installation.confs.iter().map(move |conf| conf.join(name))
+}
+
+/// Describes the settings in the configuration files, the scripts and the running JVM that may protect ZooKeeper, but not Paddock.
+pub fn lost_protections(installation: &Installation, accepted: &[String]) -> BTreeSet<String> {
+    let words = script_words(installation);
+    let flags = words.iter().filter_map(|word| word.split_once("-D")).map(|(_, flag)| flag.trim_end_matches(['}', ';', ')', '\\']));
+    let properties: BTreeMap<String, String> = flags
+        .map(|flag| flag.split_once('=').unwrap_or((flag, "")))
+        // The value of a shell variable is unknown, so assume that it enables the setting.
+        .map(|(name, value)| (name.to_owned(), if value.contains('$') { "true" } else { value }.to_owned()))
+        .collect();
+    let release = installation.releases().last().copied();
+    // Flags may enable TLS, and must be checked even if no configuration file is found.
+    let known = properties.iter().filter(|(name, _)| name.starts_with("zookeeper.ssl.")).map(|(name, _)| format!("-D{name}=true"));
+    let environment = [("JVMFLAGS".to_owned(), known.collect::<Vec<_>>().join(" "))];
+    let files = config_files(installation).chain([PathBuf::from("/dev/null")]);
+    let examined = files.filter_map(|file| Some((config::examine(&file, &environment).ok()?, file)));
+    examined.flat_map(|(examined, file)| migrate::lost_protections(&file, &examined, properties.clone(), release, accepted)).collect()
 }
 
 /// Describes where `bin/zkServer.sh` or `bin/zookeeper-server-start.sh` sends the server log.

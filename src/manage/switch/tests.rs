@@ -172,3 +172,18 @@ fn an_unsupported_installation_is_refused_with_the_reason() {
     site.put("conf/java.env", &site.text("conf/java.env").replace("# End", "# Other"));
     assert!(error(&site, false).contains("delete the rest"));
 }
+
+#[test]
+fn an_unknown_security_key_stops_only_the_first_switch() {
+    for (name, text) in [("conf/zoo.cfg", "ssl.future=1"), ("conf/java.env", "SERVER_JVMFLAGS=\"$A -Dzookeeper.ssl.future=$B\"")] {
+        let site = Site::apache();
+        let check = |accepted: &[String]| super::check_protections(&Installation::find(Some(site.root.path()), None)?, accepted);
+        site.put("conf/zookeeper-env.sh", "JVMFLAGS='-Dzookeeper.client.secure=true -Dzookeeper.sasl.client.canonicalize.hostname=false'");
+        assert_eq!(check(&[]).unwrap(), "");
+        site.put(name, text);
+        assert!(check(&[]).unwrap_err().to_string().contains("ssl.future"));
+        assert_eq!(check(&["ssl.future".to_owned()]).unwrap(), "");
+        site.switch(true);
+        assert!(check(&[]).unwrap().starts_with("Warning: Paddock would ignore the unknown key ssl.future"));
+    }
+}

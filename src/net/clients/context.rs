@@ -25,8 +25,10 @@ use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::net::fetcher::Fetcher;
 use crate::net::uptime::Uptime;
 use crate::proto::limits::MULTI_READ_REPLY_BYTES_MAX;
+use crate::proto::op_code::OpCode;
 use crate::replica::{Input, Shared};
 use crate::request::auth::AuthRules;
+use crate::request::read::MultiReadLimits;
 use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 
@@ -205,6 +207,15 @@ impl Context {
     #[must_use]
     pub fn with_fetcher(self, fetcher: Option<Arc<Fetcher>>) -> Self {
         Self { fetcher, ..self }
+    }
+
+    /// Other reads get no limits, so that they do not take the configuration's lock.
+    pub(super) fn multi_read_limits(&self, op: OpCode) -> MultiReadLimits {
+        if op != OpCode::MULTI_READ {
+            return MultiReadLimits::default();
+        }
+        let config = self.config.get();
+        MultiReadLimits { ops_max: config.multi_read_ops_max, found_bytes_max: config.multi_read_bytes_max }
     }
 
     /// Submits inputs to the replica. The replica may call back into connections on this thread, so no connection state may be locked.

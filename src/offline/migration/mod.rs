@@ -3,6 +3,7 @@
 //! Each file is converted separately, and no txn is merged into a snapshot. Members that stopped at different txns therefore get the same
 //! history, and a leader can still truncate an uncommitted txn. An interrupted run leaves intact files, and can be repeated.
 
+mod digest_charset;
 mod old_txn;
 #[cfg(test)]
 mod tests;
@@ -80,7 +81,7 @@ struct FilesArguments {
 #[must_use]
 pub fn run_migrate(arguments: &MigrateArguments) -> ExitCode {
     match &arguments.action {
-        MigrateAction::Ensemble(action) => migrate::run(&migrate::Arguments { action: (**action).clone() }),
+        MigrateAction::Ensemble(action) => migrate::run_with_files(action, digest_charset::find),
         MigrateAction::Files(files) => super::run(true, |_, printer| adapt(files, printer)),
     }
 }

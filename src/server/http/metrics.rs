@@ -62,7 +62,11 @@ pub(super) async fn page(services: &Arc<Services>, request: Request) -> Response
         return Response::method_not_allowed("GET, HEAD, POST");
     }
     let shared = Arc::clone(services);
-    let make = move || prometheus::page(shared.view.as_ref(), &shared.exporter.window.lock(), &shared.settings.metrics.prefix).into();
+    let make = move || {
+        let config = shared.node.config.get();
+        let window = shared.exporter.window.lock();
+        prometheus::page_with_suffix(shared.view.as_ref(), &window, &config.metrics.prefix, config.counters_end_in_total).into()
+    };
     let mut page = services.exporter.cache.get(make).await;
     let names: Vec<&str> = request.query_pairs().iter().filter(|(key, _)| key == "name[]").map(|(_, name)| name.as_str()).collect();
     if !names.is_empty() {

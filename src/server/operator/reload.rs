@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use super::view::NodeView;
 use crate::admin::CommandResponder;
 use crate::config::{self, Change, Changes, Config, Level, Loaded, MemoryPlan};
+use crate::findings::{self, Code};
 use crate::net::Context;
 use crate::net::peers::PeerSettings;
 use crate::server::audit::Operator;
@@ -75,6 +76,7 @@ impl Reloader {
         self.node.audit.open(&next.settings).map_err(|error| vec![error.to_string()])?;
         self.apply(&next.config());
         let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
+        report_unknown_keys(&next);
         source.running = next;
         let certificates = self.certificates.refresh(&self.node.stats.metrics);
         checks::repeat_after_reload(&self.node);
@@ -113,6 +115,18 @@ impl Reloader {
             peers.set_limits(&PeerSettings::new(settings, join::server_id(settings)));
         }
     }
+}
+
+/// Reports unknown keys that may be meant to protect the server, or ends that finding if there is none.
+pub(in crate::server) fn report_unknown_keys(loaded: &Loaded) {
+    let keys = loaded.unknown_security_keys().join(", ");
+    let text = || {
+        format!(
+            "unknown keys have no effect, although they may be security settings: {keys}. Correct or remove them in zoo.cfg or the JVM \
+             flags"
+        )
+    };
+    findings::set(Code::UnknownSecurityKey, "", (!keys.is_empty()).then(text));
 }
 
 fn log(Report { changes, warnings, errors, .. }: &Report) {

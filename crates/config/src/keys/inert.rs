@@ -78,6 +78,7 @@ pub(super) const TABLE: &[(Group, &[&str])] = &[
             "commitProcessor.maxCommitBatchSize",
             "request_throttler.shutdownTimeout",
             "jmx.log4j.disable",
+            "jmx.log4j.mbean",
             "quorum.cnxn.threads.size",
             "follower.nodelay",
             "leader.nodelay",
@@ -102,6 +103,7 @@ pub(super) const TABLE: &[(Group, &[&str])] = &[
         &[
             "electionAlg",
             "syncEnabled",
+            "observer.syncEnabled",
             "oraclePath",
             "leader.maxTimeToWaitForEpoch",
             "leader.ackLoggingFrequency",
@@ -113,8 +115,22 @@ pub(super) const TABLE: &[(Group, &[&str])] = &[
             "enableEagerACLCheck",
         ],
     ),
-    (TICKETS, &["kerberos.minReLoginTimeMs", "requireKerberosConfig", "kinit"]),
-    (OF_CLIENTS, &["sasl.client", "sasl.clientconfig", "sasl.client.username", "server.principal", "server.realm"]),
+    (TICKETS, &["kerberos.minReLoginTimeMs", "kerberos.shutdownTimeoutMs", "requireKerberosConfig", "kinit"]),
+    (
+        OF_CLIENTS,
+        &[
+            "sasl.client",
+            "sasl.clientconfig",
+            "sasl.client.username",
+            "server.principal",
+            "server.realm",
+            "client.secure",
+            "clientCnxnSocket",
+            "request.timeout",
+            "disableAutoWatchReset",
+            "shuffleDnsResponse",
+        ],
+    ),
     (RENEWAL, &["jaasLoginRenew"]),
     (NEVER_READ, &["requireClientAuthScheme", "requestTraceFile"]),
     (GROUP_COMMIT, &["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"]),
@@ -137,7 +153,7 @@ pub(super) const TABLE: &[(Group, &[&str])] = &[
     (AUDIT, &["audit.impl.class"]),
 ];
 
-const PREFIXES: &[(&str, Group)] = &[("authProvider", AUTH_PROVIDERS)];
+const PREFIXES: &[(&str, Group)] = &[("authProvider", AUTH_PROVIDERS), ("sasl.client.", OF_CLIENTS), ("hostProvider.", OF_CLIENTS)];
 
 /// The group of a key without an effect; `None` for any other key.
 pub(crate) fn find(key: &str) -> Option<&'static Group> {

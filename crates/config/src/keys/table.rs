@@ -56,6 +56,10 @@ pub(super) const TABLE: &[Section] = sections! {
         "jute.maxbuffer": Is("1048575"), Restart, limits.jute_max_buffer_bytes = |v| decode_u32(v, 1);
         /// The bytes by which a quorum packet may exceed `jute.maxbuffer`.
         "jute.maxbuffer.extrasize": Unset("`jute.maxbuffer`"), Restart, limits.jute_max_buffer_extra_bytes = |v| decode_u32(v, 0).map(Some);
+        /// A multiRead with more operations fails with BADARGUMENTS; 0 means unlimited.
+        "multiRead.maxOps": Is("0"), Restart, multi_read_ops_max = decode_u32_or_off;
+        /// The same for the bytes of data and child names in its response.
+        "multiRead.maxResponseBytes": Is("0"), Restart, multi_read_bytes_max = decode_u64_or_off;
         /// The number of outstanding requests above which busy connections are throttled.
         "globalOutstandingLimit": Is("1000"), Reload, limits.global_outstanding_limit = |v| decode_u32(v, 0);
         /// Lowers `globalOutstandingLimit`, unless set to 0.
@@ -482,6 +486,8 @@ pub(super) const TABLE: &[Section] = sections! {
         "metricsProvider.ssl.ciphersuites": Unset("all"), Restart, metrics.ssl.cipher_suites = tls::list;
         /// A prefix for ZooKeeper's metrics: with `zk`, `uptime` becomes `zk_uptime`.
         "metricsProvider.prefix": Unset("none"), Restart, metrics.prefix = metrics::prefix;
+        /// Appends `_total` to ZooKeeper's Prometheus counters, as ZooKeeper 3.10 does.
+        "paddock.metrics.totalSuffix": Is("false"), Restart, counters_end_in_total = units::is_on;
         /// The log level, such as `debug` or `paddock::zab=trace,info`. It overrides `RUST_LOG`.
         "paddock.logLevel": Unset("`info`"), Reload, logs.level = |v| logs::text(v).map(Some);
         /// Enables the audit log.

@@ -439,7 +439,7 @@ impl Connection {
         let mut traffic = ConnectionTraffic { namespaces, metrics: &self.context.stats.metrics };
         let read = ReadContext::new(view.tree, view.watches.reborrow(), (self.id.slot, session), identities, skip_acl);
         let read = read.within(self.context.reply_bytes_max()).opened_after(opened_after);
-        let read = read.with_watch_quota(account.tenant.watches.as_ref());
+        let read = read.with_watch_quota(account.tenant.watches.as_ref()).with_multi_limits(self.context.multi_read_limits(op));
         let after = read.telling(&mut traffic).leaving(disk.gaps.as_mut()).with_found(found).answer(xid, op, body, output.queue());
         done.count_read(op, now_ms - received_ms);
         let reply_bytes = output.len() - before;
