@@ -383,6 +383,12 @@ migration: build ## moves an ensemble of Java servers to Paddock and back under 
 migration-releases: build ## RELEASE_ROUNDS (5) migrations and rollbacks per old ZooKeeper release, rolling and with downtime; resumable
 	compat-tests/migration/run --releases --rounds $(RELEASE_ROUNDS)
 
+.PHONY: zookeeper-newest
+zookeeper-newest: build build-disk-store ## migrations and rollbacks with ZooKeeper 3.9.7 and 3.10.0, and the differential tests against 3.10.0; 10 minutes
+	compat-tests/pytest compat-tests/zookeeper-3.10 --long
+	compat-tests/migration/run --releases 3.9.7 3.10.0 --rounds 2
+	compat-tests/differential/run --release 3.10.0
+
 # The three Java servers have heaps of 3 GB; each member needs some 2 GB of disk.
 migration-large: build ## one migration and rollback with LARGE_ZNODES (2000000) znodes and LARGE_SESSIONS (10000) sessions
 	compat-tests/migration/run --large --znodes $(LARGE_ZNODES) --sessions $(LARGE_SESSIONS)

@@ -4,6 +4,8 @@ import fnmatch
 import json
 import pathlib
 
+import deps
+
 FILE = pathlib.Path(__file__).resolve().parent / "differences.json"
 SHOWN = 12
 LONGEST = 220
@@ -67,12 +69,14 @@ class Chosen:
     """The differences of differences.json, with a note of which ones were met.
 
     An entry has a `case` (shell pattern) and a `reason`; `fields` narrows it to fields of these patterns, and `sometimes` says
-    that the Java server does now this, now that, so that a case may agree too.
+    that the Java server does now this, now that, so that a case may agree too. `release` limits an entry to the ZooKeeper releases
+    that match this shell pattern.
     """
 
-    def __init__(self, two_kinds, file=FILE):
+    def __init__(self, two_kinds, file=FILE, release=deps.DEFAULT_VERSION):
         self.two_kinds = two_kinds
-        self.entries = json.loads(file.read_text("utf-8"))["differences"]
+        entries = json.loads(file.read_text("utf-8"))["differences"]
+        self.entries = [entry for entry in entries if fnmatch.fnmatchcase(release, entry.get("release", "*"))]
         for entry in self.entries:
             if not entry.get("case") or not entry.get("reason"):
                 raise ValueError(f"differences.json: an entry lacks its case or its reason: {entry}")

@@ -29,7 +29,7 @@ def disagreements(pair, work):
 def reader(kind, origin, folder):
     """A server that is about to start on a copy of the directory of `origin`."""
     settings = {key: value for key, value in origin.settings.items() if key not in ("dataDir", "clientPort")}
-    server = servers.Server(kind, folder, settings=settings, properties=origin.properties)
+    server = servers.Server(kind, folder, settings=settings, properties=origin.properties, version=origin.version)
     shutil.copytree(origin.data_dir, server.data_dir, ignore=shutil.ignore_patterns("paddock.lock"))
     # As after a restore by careful hands: what is there can be read, and only the folder can be written.
     for file in (server.data_dir / "version-2").iterdir():

@@ -11,6 +11,7 @@ import traceback
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "lib"))
 
+import deps
 import servers
 import stage
 
@@ -48,7 +49,7 @@ class Pair:
         self.pool = concurrent.futures.ThreadPoolExecutor(2)
         self.servers = [
             servers.Server(kind, work / f"{group['name']}{label}-{side}", settings=group.get("settings"),
-                           properties=group["properties"])
+                           properties=group["properties"], version=group.get("release", deps.DEFAULT_VERSION))
             for side, kind in zip("ab", kinds)
         ]
         for server in self.servers:
@@ -124,10 +125,11 @@ def shown(title, record):
 class Gate:
     """One run: options in, counts out."""
 
-    def __init__(self, kinds, work, show=False):
+    def __init__(self, kinds, work, show=False, release=deps.DEFAULT_VERSION):
         self.kinds, self.work, self.show = kinds, work, show
-        self.groups = load_groups()
-        self.chosen = compare.Chosen(kinds[0] != kinds[1])
+        self.release = release
+        self.groups = {name: {**group, "release": release} for name, group in load_groups().items()}
+        self.chosen = compare.Chosen(kinds[0] != kinds[1], release=release)
         self.seen = coverage.Seen()
         self.passed = self.failed = 0
         work.mkdir(parents=True, exist_ok=True)

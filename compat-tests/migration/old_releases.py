@@ -1,4 +1,4 @@
-"""Moves from old releases of ZooKeeper to Paddock and back, by the printed steps, under the load and the history checker of `chaos`."""
+"""Moves from other releases of ZooKeeper to Paddock and back, by the printed steps, under the load and the history checker of `chaos`."""
 import contextlib
 import hashlib
 import json
@@ -18,7 +18,7 @@ from steps import Members, start
 from waiting import wait_for
 from writer import Writer
 
-RELEASES = ("3.4.6", "3.4.14", "3.5.9", "3.6.4", "3.7.2", "3.8.0", "3.8.4")
+RELEASES = ("3.4.6", "3.4.14", "3.5.9", "3.6.4", "3.7.2", "3.8.0", "3.8.4", "3.9.7", "3.10.0")
 WAYS = {"rolling": "", "with a stop": " --stop-all"}
 PASSED = stage.WORK / "migration-releases.passed"
 SNAP_COUNT = 1000
