@@ -5,7 +5,7 @@ import http.server
 import threading
 
 import pytest
-from testkit import HOST, Ensemble, Server, certificates, run_paddock, stage, wait_for, zk
+from testkit import HOST, Ensemble, Server, certificates, mntr, run_paddock, stage, wait_for, zk
 
 WORDS = {"4lw.commands.whitelist": "*"}
 NAME = "/b\u00fccher"
@@ -119,4 +119,4 @@ def test_a_rolling_restart_with_utf8_lets_the_migration_continue(tmp_path):
     ensemble.servers[sid].start()
     write(ensemble.servers[sid], 130)
     run_paddock("migrate", "verify", ",".join(server.address for server in servers), "--member", sid)
-    assert "digest mismatch" not in ensemble.servers[sid].log_text()
+    assert mntr(ensemble.servers[sid])["digest_mismatches_count"] == "0"
