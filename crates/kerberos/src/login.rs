@@ -25,6 +25,8 @@ pub struct Login {
     ticket_cache: Option<PathBuf>,
     /// The most recently renewed TGT. It is kept in memory, because the cache file belongs to the user and is never written.
     renewed: Mutex<Option<Credential>>,
+    /// The last TGT that was read from the cache. Without a keytab, it stands in while `kinit` rewrites the file.
+    stored: Mutex<Option<Credential>>,
     /// The last TGT obtained with the keytab, and the time until which it may be reused.
     recent: Mutex<Option<(Credential, i64)>>,
 }
@@ -46,7 +48,8 @@ impl Login {
             Err(_) if ticket_cache.as_ref().is_some_and(|path| ticket_cache::read_tgt(path).is_ok()) => None,
             opened => opened?,
         };
-        let login = Arc::new(Self { config, principal, keytab, ticket_cache, renewed: Mutex::new(None), recent: Mutex::new(None) });
+        let stored = Mutex::new(ticket_cache.as_ref().filter(|_| keytab.is_none()).and_then(|path| ticket_cache::read_tgt(path).ok()));
+        let login = Arc::new(Self { config, principal, keytab, ticket_cache, renewed: Mutex::new(None), stored, recent: Mutex::new(None) });
         // Without a keytab there is no way to get a new TGT, so a thread must renew the cached one before it expires.
         if let (None, Some(path)) = (&login.keytab, login.ticket_cache.clone()) {
             let login = Arc::downgrade(&login);
@@ -78,8 +81,18 @@ impl Login {
         Ok(tgt)
     }
 
+    fn read_cache(&self, path: &Path) -> Result<Credential> {
+        let read = ticket_cache::read_tgt(path);
+        let mut stored = self.stored.lock();
+        match read {
+            Ok(tgt) if self.keytab.is_none() => Ok(stored.insert(tgt).clone()),
+            Ok(tgt) => Ok(tgt),
+            Err(error) => stored.clone().filter(|tgt| clock::now() < tgt.end).ok_or(error),
+        }
+    }
+
     fn cached_tgt(&self, path: &Path) -> Result<Credential> {
-        let stored = ticket_cache::read_tgt(path)?;
+        let stored = self.read_cache(path)?;
         let path = path.display();
         if !stored.client.eq_ignore_case(&self.principal) {
             bail!("the ticket cache {path} belongs to {}; run kinit {}", stored.client, self.principal);

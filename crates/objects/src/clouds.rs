@@ -1,11 +1,14 @@
 //! A common type for S3, Google Cloud Storage and Azure Blob Storage, and the setup of the latter two.
 
+use std::sync::Arc;
+
 use object_store::azure::{AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder};
-use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::gcp::{GcpCredential, GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::list::PaginatedListStore;
 use object_store::path::Path;
 use object_store::{ObjectStore, PutMode, Result, RetryConfig};
 
+use crate::credentials_file::{CredentialsFile, CredentialsFormat, Provider};
 use crate::failure::Advice;
 use crate::s3::{self, S3};
 use crate::transport::Transport;
@@ -90,8 +93,34 @@ fn open_google(bucket: &str, variables: &Variables, transport: Transport, retry:
         builder = builder.with_config(GoogleConfigKey::BaseUrl, text_of(&url));
     }
     let builder = builder.with_config(GoogleConfigKey::DisableBulkDelete, "true").with_bucket_name(bucket);
-    let store = builder.with_retry(retry).with_http_connector(transport).build();
-    store.map(Cloud::Google).map_err(|error| format!("the GOOGLE_* environment variables cannot be used: {error}. {}", GOOGLE_ADVICE.login))
+    let mut builder = builder.with_retry(retry).with_http_connector(transport);
+    // `object_store` ignores the application's credentials if a service account is given.
+    let has_key = builder.get_config_value(&GoogleConfigKey::ServiceAccountKey).is_some();
+    let files = [
+        (GoogleConfigKey::ServiceAccount, "GOOGLE_SERVICE_ACCOUNT"),
+        (GoogleConfigKey::ApplicationCredentials, "GOOGLE_APPLICATION_CREDENTIALS"),
+    ];
+    let file = files.into_iter().find_map(|(key, variable)| Some((builder.get_config_value(&key)?, variable)));
+    if let Some((path, variable)) = file.filter(|_| !has_key) {
+        let file = CredentialsFile::open(&path, variable, GoogleKey(builder.clone()))?;
+        builder = builder.with_credentials(Arc::new(file));
+    }
+    build_google(builder).map(Cloud::Google)
+}
+
+fn build_google(builder: GoogleCloudStorageBuilder) -> Result<GoogleCloudStorage, String> {
+    builder.build().map_err(|error| format!("the GOOGLE_* environment variables cannot be used: {error}. {}", GOOGLE_ADVICE.login))
+}
+
+/// The key file that a builder names. Only `object_store` can parse it, and reads the file itself for that.
+struct GoogleKey(GoogleCloudStorageBuilder);
+
+impl CredentialsFormat for GoogleKey {
+    type Credential = GcpCredential;
+
+    fn parse(&self, _: &str) -> Result<Provider<GcpCredential>, String> {
+        build_google(self.0.clone()).map(|store| Arc::clone(store.credentials()))
+    }
 }
 
 fn open_azure(container: &str, variables: &Variables, transport: Transport, retry: RetryConfig) -> Result<Cloud, String> {

@@ -4,6 +4,7 @@
 //! from the environment, `transport` sends its requests, and `failure` explains its errors.
 
 mod clouds;
+mod credentials_file;
 mod failure;
 mod s3;
 mod transport;
@@ -17,6 +18,7 @@ use object_store::path::Path;
 use object_store::{BackoffConfig, ObjectStoreExt, PutMode, RetryConfig};
 
 use crate::clouds::Cloud;
+pub use crate::credentials_file::report_credentials_to;
 pub use crate::failure::Error;
 use crate::failure::Failure;
 use crate::transport::Transport;

@@ -1,23 +1,20 @@
 //! The set-up of S3: endpoint, encryption and credentials, from the environment variables of AWS's own tools.
 
-use std::io::Read;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential};
-use object_store::{ClientOptions, CredentialProvider, RetryConfig, StaticCredentialProvider};
+use object_store::{ClientOptions, RetryConfig, StaticCredentialProvider};
 use ureq::http::{HeaderMap, Uri};
 
+use crate::credentials_file::{CredentialsFile, CredentialsFormat, Provider};
 use crate::failure::Advice;
 use crate::transport::Transport;
 use crate::variables::{Variables, text_of};
 
 const FILE_VARIABLE: &str = "AWS_SHARED_CREDENTIALS_FILE";
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The region name that S3-compatible servers without regions expect.
 const DEFAULT_REGION: &str = "us-east-1";
 const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
@@ -103,9 +100,8 @@ fn with_credentials(builder: AmazonS3Builder, variables: &Variables, endpoint: &
         return Ok(builder.with_credentials(Arc::new(StaticCredentialProvider::new(credentials))));
     }
     if let Some(path) = get(FILE_VARIABLE) {
-        let file = CredentialsFile { path: path.into(), profile: get("AWS_PROFILE").unwrap_or("default").to_owned() };
-        file.read()?;
-        return Ok(builder.with_credentials(Arc::new(file)));
+        let profile = AwsProfile { path: path.to_owned(), name: get("AWS_PROFILE").unwrap_or("default").to_owned() };
+        return Ok(builder.with_credentials(Arc::new(CredentialsFile::open(path, FILE_VARIABLE, profile)?)));
     }
     // Incomplete credentials show that the operator did not intend to use a role, so do not fall back to one.
     if let Some((name, _)) = variables.first(&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_PROFILE"]) {
@@ -148,36 +144,34 @@ fn credentials_of<'a>(get: &dyn Fn(&str) -> Option<&'a str>) -> Result<Option<Aw
     Ok(Some(AwsCredential { key_id: key_id.to_owned(), secret_key: secret_key.to_owned(), token: token.map(str::to_owned) }))
 }
 
-/// An AWS credentials file. It is read for each request, so that another program can renew the credentials.
-#[derive(Debug)]
-struct CredentialsFile {
-    path: PathBuf,
-    profile: String,
+/// One profile of an AWS credentials file.
+struct AwsProfile {
+    path: String,
+    name: String,
 }
 
-impl CredentialsFile {
-    fn read(&self) -> Result<AwsCredential, String> {
-        let path = &self.path;
-        let profile = &self.profile;
-        let mut text = String::new();
-        let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
-        read.map_err(|error| format!("cannot read {} ({FILE_VARIABLE}): {error}", path.display()))?;
+impl AwsProfile {
+    fn read(&self, text: &str) -> Result<AwsCredential, String> {
+        let Self { path, name: profile } = self;
         let is_head =
             |line: &str| line.strip_prefix('[').and_then(|rest| rest.split_once(']')).is_some_and(|(name, _)| name.trim() == profile);
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let section = lines.skip_while(|line| !is_head(line)).skip(1).take_while(|line| !line.starts_with('['));
         let pairs: Vec<_> = section.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim(), value.trim())).collect();
         let get = |key: &str| pairs.iter().find(|(name, value)| name.eq_ignore_ascii_case(key) && !value.is_empty()).map(|pair| pair.1);
-        credentials_of(&get)?
-            .ok_or_else(|| format!("{} has no section [{profile}] with aws_access_key_id and aws_secret_access_key", path.display()))
+        credentials_of(&get)?.ok_or_else(|| format!("{path} has no section [{profile}] with aws_access_key_id and aws_secret_access_key"))
     }
 }
 
-#[async_trait]
-impl CredentialProvider for CredentialsFile {
+impl CredentialsFormat for AwsProfile {
     type Credential = AwsCredential;
 
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        self.read().map(Arc::new).map_err(|why| object_store::Error::Generic { store: "S3", source: why.into() })
+    fn parse(&self, text: &str) -> Result<Provider<AwsCredential>, String> {
+        Ok(Arc::new(StaticCredentialProvider::new(self.read(text)?)))
+    }
+
+    fn may_be_truncated(&self, old: &str, new: &str) -> bool {
+        let has_token = |text| self.read(text).is_ok_and(|credentials| credentials.token.is_some());
+        !new.ends_with('\n') || (has_token(old) && !has_token(new))
     }
 }

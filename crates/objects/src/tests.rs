@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
+use std::time::SystemTime;
 
 use super::*;
 
@@ -277,4 +278,53 @@ fn a_file_of_credentials_is_read_again() {
     objects.replace("x", b"").expect("written");
     assert!(server.heads()[0].contains("Credential=second/"));
     assert!(open("").err().expect("no secret").contains("no section [default] with"));
+}
+
+#[test]
+fn a_half_written_file_of_credentials_leaves_the_last_ones_in_use() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let text = |key: &str| format!("[default]\naws_access_key_id={key}\naws_secret_access_key=secret\naws_session_token=token\n");
+    std::fs::write(file.path(), text("old")).expect("writable");
+    let server = Mock::new(vec![answer(200, ""); 6]);
+    let variables = [("AWS_ENDPOINT_URL", &*server.url), ("AWS_SHARED_CREDENTIALS_FILE", file.path().to_str().expect("text"))];
+    let objects = objects("s3://b", &variables).expect("valid");
+    let signs_with = |key: &str, text: &str, modified: SystemTime| {
+        std::fs::write(file.path(), text).expect("writable");
+        file.as_file().set_modified(modified).expect("its own file");
+        objects.replace("x", b"").expect("written");
+        assert!(server.heads()[0].contains(&format!("Credential={key}/")), "{text}");
+    };
+    let new = text("new");
+    let without_token = &new[..new.find("aws_session").expect("a token")];
+    for part in ["", &new[..35], without_token, &new[..new.len() - 3]] {
+        signs_with("old", part, SystemTime::now() + Duration::from_secs(1));
+    }
+    signs_with("new", without_token.trim_end(), SystemTime::UNIX_EPOCH);
+    signs_with("newest", &text("newest"), SystemTime::now());
+}
+
+#[test]
+fn a_renewed_google_key_is_used_once_it_is_complete() {
+    use base64::Engine;
+    use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+
+    let store = std::fs::read("../tls/fixtures/rsa.jks").expect("a fixture");
+    let key = paddock_tls::store::Contents::decode(&store, "changeit", u32::MAX).expect("a store").keys.remove(0).expect("a key");
+    let pem = format!(r"-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", STANDARD.encode(key));
+    let text = |id: &str| format!(r#"{{"type":"service_account","private_key":"{pem}","private_key_id":"{id}","client_email":"a@b"}}"#);
+    for variable in ["GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT"] {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), text("old")).expect("writable");
+        let server = Mock::new(vec![answer(200, ""); 2]);
+        let objects =
+            objects("gs://b", &[("GOOGLE_BASE_URL", &server.url), (variable, file.path().to_str().expect("text"))]).expect("valid");
+        for (written, id) in [(&text("new")[..100], "old"), (&text("new"), "new")] {
+            std::fs::write(file.path(), written).expect("writable");
+            objects.replace("x", b"").expect("written");
+            let head = server.heads().remove(0);
+            let header = head.split_once("Bearer ").and_then(|(_, token)| token.split('.').next()).expect("a token");
+            let header = String::from_utf8(URL_SAFE_NO_PAD.decode(header).expect("Base64")).expect("JSON");
+            assert!(header.contains(&format!(r#""kid":"{id}""#)), "{header}");
+        }
+    }
 }

@@ -78,6 +78,18 @@ fn a_client_needs_a_keytab_or_its_own_ticket_cache() {
 }
 
 #[test]
+fn a_half_written_ticket_cache_leaves_the_last_ticket_in_use() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = Options { use_keytab: false, ..client(folder.path(), |_| refusal(6)) };
+    let running = Initiator::new(&options).unwrap();
+    for length in [0, 40] {
+        fs::write(folder.path().join("cache"), &ticket_cache()[..length]).unwrap();
+        running.log_in().unwrap();
+        assert_fails(Initiator::new(&options).and_then(|new| new.log_in()), "run kinit");
+    }
+}
+
+#[test]
 fn the_server_must_sign_one_offer_without_a_security_layer() {
     let folder = tempfile::tempdir().unwrap();
     let initiator = Initiator::new(&client(folder.path(), |request| grant(request, SERVICE, 0))).unwrap();
