@@ -1,12 +1,14 @@
-//! Parses connection strings of the form `host:port,host:port/chroot`, as ZooKeeper's `ConnectStringParser` does.
+//! Parses connection strings of the form `host:port,host:port/chroot` or `dns-srv://name/chroot`, as ZooKeeper's `ConnectStringParser` does.
 
 use std::fmt;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The client port that is used if a host has no explicit port.
 pub const DEFAULT_PORT: u16 = 2181;
+/// Introduces a name whose DNS SRV records list the servers.
+pub const SRV_SCHEME: &str = "dns-srv://";
 const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection string that cannot be parsed or resolved.
@@ -42,6 +44,11 @@ impl Host {
         Self { name: if is_ipv6 { "::1" } else { "127.0.0.1" }.to_owned(), port }
     }
 
+    /// The name to look up, if this is the placeholder that [`parse_unexpanded`] returns for a `dns-srv://` string.
+    fn srv_name(&self) -> Option<&str> {
+        self.name.strip_prefix(SRV_SCHEME)
+    }
+
     /// The addresses of the name, or its last known addresses while DNS is slow or down.
     ///
     /// # Errors
@@ -53,18 +60,53 @@ impl Host {
 
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.srv_name().is_some() {
+            return f.write_str(&self.name);
+        }
         if self.name.contains(':') { write!(f, "[{}]:{}", self.name, self.port) } else { write!(f, "{}:{}", self.name, self.port) }
     }
 }
 
-/// Parses a connection string into its hosts, in the order given, and its chroot.
+/// Parses a connection string into its hosts, in the order given, and its chroot. Looks up the hosts of a `dns-srv://` string.
+///
+/// # Errors
+/// When a part is empty, a port is not a number, the chroot is not a path, or no SRV record is found.
+pub fn parse(text: &str) -> Result<(Vec<Host>, String), BadServers> {
+    let (hosts, chroot) = parse_unexpanded(text)?;
+    Ok((expand(&hosts, Instant::now() + paddock_dial::LOOKUP_LIMIT).map_err(|error| bad(text, &error.to_string()))?, chroot))
+}
+
+/// Like [`parse`], but returns one placeholder for a `dns-srv://` string, without a lookup. A session expands it for each reconnect, so a
+/// long-running program follows the records. Other users must call [`expand`].
 ///
 /// # Errors
 /// When a part is empty, a port is not a number, or the chroot is not a path.
-pub fn parse(text: &str) -> Result<(Vec<Host>, String), BadServers> {
+pub fn parse_unexpanded(text: &str) -> Result<(Vec<Host>, String), BadServers> {
     let (hosts, chroot) = split_chroot(text)?;
+    if let Some(name) = hosts.strip_prefix(SRV_SCHEME) {
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c)) {
+            return Err(bad(text, &format!("{SRV_SCHEME} takes one DNS name without a port, such as _zookeeper._tcp.example.com")));
+        }
+        return Ok((vec![Host { name: hosts.to_owned(), port: 0 }], chroot));
+    }
     let hosts = hosts.split(',').map(|host| split_port(host.trim()).map_err(|why| bad(text, &why)));
     Ok((hosts.collect::<Result<_, _>>()?, chroot))
+}
+
+/// Replaces the placeholder of [`parse_unexpanded`] with the hosts that DNS lists, or last listed. Waits at most until `deadline`.
+///
+/// # Errors
+/// When no SRV record is known.
+pub fn expand(hosts: &[Host], deadline: Instant) -> io::Result<Vec<Host>> {
+    let Some(name) = hosts.iter().find_map(Host::srv_name) else { return Ok(hosts.to_vec()) };
+    Ok(paddock_dial::srv::targets(name, deadline)?.into_iter().map(|(name, port)| Host { name, port }).collect())
+}
+
+/// The position of the slash that ends the servers in `text`.
+#[must_use]
+pub fn path_start(text: &str) -> Option<usize> {
+    let skipped = if text.starts_with(SRV_SCHEME) { SRV_SCHEME.len() } else { 0 };
+    Some(skipped + text[skipped..].find('/')?)
 }
 
 /// The resolved server addresses and the chroot of a connection string.
@@ -110,7 +152,7 @@ fn bad(text: &str, why: &str) -> BadServers {
 }
 
 fn split_chroot(text: &str) -> Result<(&str, String), BadServers> {
-    let Some(slash) = text.find('/') else { return Ok((text, String::new())) };
+    let Some(slash) = path_start(text) else { return Ok((text, String::new())) };
     let (hosts, chroot) = text.split_at(slash);
     let chroot = if chroot == "/" { "" } else { chroot };
     let is_path = !chroot.ends_with('/') && !chroot.contains("//") && !chroot.contains(',');
@@ -161,6 +203,12 @@ mod tests {
     }
 
     #[test]
+    fn an_srv_name_is_parsed_without_a_lookup() {
+        let (hosts, chroot) = parse_unexpanded("dns-srv://_zk._tcp.test/a/b").expect("is a connection string");
+        assert_eq!((hosts[0].srv_name(), &*hosts[0].to_string(), &*chroot), (Some("_zk._tcp.test"), "dns-srv://_zk._tcp.test", "/a/b"));
+    }
+
+    #[test]
     fn names_are_resolved() {
         let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -179,6 +227,9 @@ mod tests {
             ("127.0.0.1/a/", "is not the path of a znode"),
             ("127.0.0.1/a//b", "is not the path of a znode"),
             ("[::1:2181", "no closing bracket"),
+            ("dns-srv:///a", "takes one DNS name"),
+            ("dns-srv://a.test:2181", "takes one DNS name"),
+            ("dns-srv://a.test,b.test", "takes one DNS name"),
         ] {
             let error = Servers::resolve(text).expect_err(text).to_string();
             assert!(error.contains(part), "{text}: {error}");

@@ -142,10 +142,15 @@ impl<S: Source> NameCache<S> {
 
     /// Looks up `name` and waits for the answer. If the lookup is slow or fails, returns the last answer.
     pub fn get(self: &Arc<Self>, name: &str) -> Option<S::Answer> {
+        self.get_before(name, Instant::now() + LOOKUP_LIMIT)
+    }
+
+    /// Like [`Self::get`], but waits only until `deadline`.
+    pub(crate) fn get_before(self: &Arc<Self>, name: &str, deadline: Instant) -> Option<S::Answer> {
         self.start(name);
         self.wait(|table| {
             let entry = table.entries.get(name)?;
-            Some(entry.pending_since? + if entry.answer.is_some() { HEAD_START } else { LOOKUP_LIMIT })
+            Some(deadline.min(entry.pending_since? + if entry.answer.is_some() { HEAD_START } else { LOOKUP_LIMIT }))
         });
         self.entry(name)?.answer
     }

@@ -4,9 +4,11 @@
 //! addresses only if the lookup is slow or finds none. Connections between servers are asynchronous, and share only [`cache`].
 
 pub mod cache;
+pub mod exchange;
 pub mod http;
 mod lookup;
 mod race;
+pub mod srv;
 #[cfg(test)]
 mod tests;
 

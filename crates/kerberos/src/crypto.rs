@@ -189,8 +189,6 @@ fn random<const N: usize>() -> Result<[u8; N]> {
     Ok(bytes)
 }
 
-pub const RANDOM_NUMBER_MAX: u32 = u32::MAX >> 2;
-
 /// A nonce or first sequence number. It has 30 bits, because some implementations read these fields as signed.
 pub fn random_number() -> Result<u32> {
     Ok(u32::from_be_bytes(random()?) >> 2)

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use hickory_proto::op::{Message, MessageType, OpCode};
+use paddock_dial::srv::{self, Resolver};
 
 use crate::NameRules;
 use crate::config::{self, Config};
@@ -13,7 +14,7 @@ use crate::kdc::{self, Request};
 use crate::keytab::Keytab;
 use crate::messages::{ApRequest, Authenticator, Ticket};
 use crate::principal::Principal;
-use crate::{acceptor, dns, ticket_cache};
+use crate::{acceptor, ticket_cache};
 
 /// Gives the input to every decoder. Panics if an invariant is violated.
 pub fn run(data: &[u8]) {
@@ -59,14 +60,14 @@ fn dns_reply(reply: &[u8]) {
         query.metadata.id = decoded.metadata.id;
         query.queries = decoded.queries;
     }
-    if let Ok(records) = dns::read_reply(&query, reply) {
-        let kdcs = dns::in_order(records).expect("random numbers");
-        assert!(kdcs.iter().all(|kdc| kdc.bytes().all(|byte| byte.is_ascii_graphic())), "{kdcs:?}");
+    if let Ok(records) = srv::read_reply(&query, reply) {
+        let kdcs = srv::in_order(records);
+        assert!(kdcs.iter().all(|(kdc, _)| kdc.bytes().all(|byte| byte.is_ascii_graphic())), "{kdcs:?}");
     }
 }
 
 fn texts(text: &str) {
-    assert!(!dns::name_servers(text).is_empty());
+    assert!(!Resolver::parse(text).name_servers.is_empty());
     assert!(config::split_flag(text).iter().all(|kdc| !kdc.is_empty()));
     let mut config = Config::default();
     if config.parse(Path::new("krb5.conf"), text, |_, _| Ok(())).is_ok() {

@@ -22,7 +22,6 @@ mod messages;
 mod name_rules;
 mod principal;
 mod replay;
-mod socket;
 #[cfg(test)]
 mod tests;
 mod ticket_cache;

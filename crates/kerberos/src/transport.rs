@@ -12,8 +12,11 @@ use std::{fmt, thread};
 
 use parking_lot::Mutex;
 
+use paddock_dial::exchange;
+use paddock_dial::srv::Resolver;
+
 use crate::config::{Config, Timeouts};
-use crate::{Error, Result, dns, kdc, socket};
+use crate::{Error, Result, dns, kdc};
 
 const PORT: u16 = 88;
 const TCP_LENGTH_BYTES: usize = 4;
@@ -46,7 +49,7 @@ fn locate(config: &Config, realm: &str) -> Result<(Vec<String>, String)> {
     } else if !listed.is_empty() {
         return Ok((listed.into_iter().map(str::to_owned).collect(), format!("[realms] in {}", config.source)));
     }
-    let found = if config.searches_dns() { dns::kdcs(&dns::system_name_servers(), realm) } else { Ok(Vec::new()) };
+    let found = if config.searches_dns() { dns::kdcs(&Resolver::of_system(), realm) } else { Ok(Vec::new()) };
     match found {
         Ok(kdcs) if !kdcs.is_empty() => Ok((kdcs, "the realm's SRV records in DNS".to_owned())),
         _ if !config.flag_kdcs().is_empty() => Ok(flag()),
@@ -68,8 +71,8 @@ impl Route {
         for _ in 0..timeouts.attempts {
             let Some(request) = request.upgrade().map(|request| request.to_vec()) else { break };
             let reply = match self.is_tcp {
-                true => socket::over_tcp(self.address, TCP_LENGTH_BYTES, &request, timeouts.each),
-                false => socket::over_udp(self.address, &request, timeouts.each),
+                true => exchange::over_tcp(self.address, TCP_LENGTH_BYTES, &request, timeouts.each),
+                false => exchange::over_udp(self.address, &request, timeouts.each),
             };
             match reply {
                 Ok(reply) => return kdc::why_no_answer(&reply).map_or(Ok(reply), |cause| Err(io::Error::other(cause))),

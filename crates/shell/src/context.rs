@@ -132,7 +132,7 @@ impl Context {
         if let Some(file) = &arguments.client_configuration {
             java.extend(properties::apply(file, &mut options)?);
         }
-        let (hosts, _) = servers::parse(connect.server()).map_err(|error| Failure::Message(error.to_string()))?;
+        let (hosts, _) = servers::parse_unexpanded(connect.server()).map_err(|error| Failure::Message(error.to_string()))?;
         let usage = Usage::Shell(&java, options.connect_timeout);
         options.transport = target::transport(connect, &hosts, None, usage).map_err(Failure::Message)?;
         let link = Link { server: connect.server().to_owned(), options, ..Link::default() };
@@ -248,7 +248,7 @@ impl Context {
     /// When `next` is invalid, or the server does not confirm the close. In the latter case, the session expires after its timeout.
     pub fn close(&self, next: Option<&str>) -> Result<(), Failure> {
         if let Some(server) = next {
-            servers::parse(server).map_err(|error| Failure::Message(error.to_string()))?;
+            servers::parse_unexpanded(server).map_err(|error| Failure::Message(error.to_string()))?;
         }
         let mut link = self.shared.link.lock();
         link.is_closed = next.is_none();
@@ -413,7 +413,7 @@ impl Link {
 }
 
 fn open(server: &str, options: &Options) -> Result<Session, Failure> {
-    let (hosts, chroot) = servers::parse(server).map_err(|error| Failure::Message(error.to_string()))?;
+    let (hosts, chroot) = servers::parse_unexpanded(server).map_err(|error| Failure::Message(error.to_string()))?;
     Session::open(&hosts, Options { chroot, ..options.clone() }).map_err(|error: SessionError| error.into())
 }
 

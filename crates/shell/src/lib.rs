@@ -107,10 +107,6 @@ impl Shell {
             }
         };
         self.context.remember(line);
-        // Accept `exit` only on a terminal. Scripts must behave as with zkCli, which has no such command.
-        if words == ["exit"] && io::stdin().is_terminal() {
-            return Flow::Quit;
-        }
         self.run_words(&words)
     }
 
@@ -146,7 +142,7 @@ impl Shell {
         }
         let written = output.finish(&outcome);
         self.context.print_events();
-        let is_quit = outcome.is_ok() && words[0] == "quit";
+        let is_quit = outcome.is_ok() && ["quit", "exit"].contains(&words[0].as_str());
         if !is_quit {
             self.code = outcome.as_ref().err().map_or(0, Failure::exit_code);
         }

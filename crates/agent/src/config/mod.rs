@@ -213,7 +213,7 @@ fn timeout(top: &Section<'_>) -> Result<Duration, String> {
 }
 
 pub(crate) fn ensemble(top: &Section<'_>) -> Result<Ensemble, String> {
-    let servers = top.parsed("servers", |text| servers::parse(text).map_err(|error| error.to_string()))?;
+    let servers = top.parsed("servers", |text| servers::parse_unexpanded(text).map_err(|error| error.to_string()))?;
     let (hosts, chroot) = servers.ok_or_else(|| top.error("servers", "missing; write servers = \"zk1,zk2,zk3\" above the first table"))?;
     let mut auth = Vec::new();
     if let Some(file) = top.path("auth_file")? {

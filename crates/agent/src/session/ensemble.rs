@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use paddock_client::frames::Ticket;
-use paddock_client::servers::Host;
+use paddock_client::servers::{self, Host};
 use paddock_client::session::{Options, Session, SessionError};
 use paddock_client::target::first_answer;
 use paddock_client::transport::Transport;
@@ -26,7 +26,7 @@ const CREATOR: (&str, &str) = ("auth", "");
 /// How to reach the servers.
 #[derive(Clone)]
 pub struct Ensemble {
-    /// The servers.
+    /// The servers, or the placeholder of [`servers::parse_unexpanded`].
     pub hosts: Vec<Host>,
     /// The chroot, or empty.
     pub chroot: String,
@@ -70,9 +70,10 @@ impl Ensemble {
     /// Names a server if every address that accepts connections fails to answer `srvr`, which needs neither a quorum nor a disk.
     pub(crate) fn hung_server(&self) -> Option<SocketAddr> {
         let limit = self.timeout / 10;
+        let hosts = servers::expand(&self.hosts, Instant::now() + limit).ok()?;
         let began = Instant::now();
         let mut open = Vec::new();
-        for host in &self.hosts {
+        for host in &hosts {
             for address in host.resolve().ok()? {
                 match TcpStream::connect_timeout(&address, limit) {
                     Ok(_) => open.push(address),
@@ -106,7 +107,8 @@ impl Ensemble {
     /// as Paddock, and one must be the leader. This check can take seconds, and its result is valid until the next leader change.
     pub fn sync_is_proof(&self) -> bool {
         let mut has_leader = false;
-        self.hosts.iter().all(|host| {
+        let hosts = servers::expand(&self.hosts, Instant::now() + self.timeout).unwrap_or_default();
+        hosts.iter().all(|host| {
             let Answer::Text(text) = words::ask_host(host, &self.transport, "srvr") else { return false };
             has_leader |= text.contains("Mode: leader") || text.contains("Mode: standalone");
             text.contains("-paddock-")

@@ -29,7 +29,7 @@ pub struct Connection {
 impl Connection {
     pub fn ensemble(&self) -> Result<Ensemble, Exit> {
         let usage = |why| (USAGE, why);
-        let (hosts, chroot) = servers::parse(self.session.connect.server()).map_err(|error| usage(error.to_string()))?;
+        let (hosts, chroot) = servers::parse_unexpanded(self.session.connect.server()).map_err(|error| usage(error.to_string()))?;
         let auth = self.session.credentials().map_err(usage)?;
         let timeout = self.session.session_timeout.filter(|timeout| TIMEOUTS.contains(timeout));
         let timeout = timeout.ok_or_else(|| usage("--session-timeout must be between 1s and 10m".to_owned()))?;

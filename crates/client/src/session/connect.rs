@@ -14,7 +14,7 @@ use super::probe::Probes;
 use super::{Purpose, Session, SessionError, unreadable};
 use crate::connection::Connection;
 use crate::sasl::Login;
-use crate::servers::Host;
+use crate::servers::{self, Host};
 use crate::socket::Socket;
 use crate::watches::SET_WATCHES_XID;
 
@@ -52,10 +52,26 @@ impl Session {
         (self.next_host..self.hosts.len()).chain(0..self.next_host)
     }
 
+    /// Follows the SRV records of a `dns-srv://` connection string.
+    pub(super) fn update_hosts(&mut self, deadline: Instant) -> Result<(), SessionError> {
+        let hosts = servers::expand(&self.named, deadline).map_err(|source| self.unreachable("the SRV lookup", source))?;
+        // Each lookup has another order, which must not restart the rotation.
+        if hosts.len() != self.hosts.len() || hosts.iter().any(|host| !self.hosts.contains(host)) {
+            self.hosts = hosts;
+            self.next_host = 0;
+            self.preferred = None;
+        }
+        Ok(())
+    }
+
     /// Tries each server once, and again if a probe finds that it works.
     pub(super) fn connect(&mut self, deadline: Instant) -> Result<Connection, SessionError> {
         if let Some(session) = self.expired {
             return Err(SessionError::Expired(session));
+        }
+        // An unfinished handshake refers to its server by index.
+        if self.handshake.is_none() {
+            self.update_hosts(deadline)?;
         }
         let mut failure = None;
         let mut tried = Vec::new();

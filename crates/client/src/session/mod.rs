@@ -208,6 +208,8 @@ enum Purpose {
 
 /// A session and its current connection, if any.
 pub struct Session {
+    /// The servers as given, which may be a placeholder for SRV records.
+    named: Vec<Host>,
     hosts: Vec<Host>,
     options: Options,
     /// The server to try next, an index into `hosts`.
@@ -265,6 +267,7 @@ impl Session {
 
     fn unconnected(hosts: &[Host], ticket: Ticket, options: Options, purpose: Purpose) -> Self {
         Self {
+            named: hosts.to_vec(),
             hosts: hosts.to_vec(),
             next_host: 0,
             used: Vec::new(),
@@ -283,6 +286,7 @@ impl Session {
     }
 
     fn start(mut self) -> Result<Self, SessionError> {
+        self.update_hosts(self.options.deadline(paddock_dial::LOOKUP_LIMIT))?;
         let names: Vec<&str> = self.hosts.iter().map(|host| host.name.as_str()).collect();
         if let Some(sasl) = self.options.transport.sasl() {
             names.iter().for_each(|name| sasl.prefetch(name));

@@ -52,7 +52,6 @@ pub fn unknown(name: &str, output: &Output) -> Failure {
     }
     let advice = match name {
         "cd" | "pwd" => "paths always begin at the root, or at the chroot of `connect HOST:PORT/CHROOT`",
-        "exit" => "`quit` ends the shell",
         "rm" => "`delete PATH` deletes a znode, and `deleteall PATH` a subtree",
         "mkdir" => "`create -p PATH` creates a znode with its parents",
         "cat" => "`get PATH` prints the data of a znode",

@@ -38,6 +38,7 @@ pub const COMMANDS: &[Command] = &[
         arguments: &[],
         run: quit,
     },
+    Command { name: "exit", usage: "", help: "The same as quit", flags: &[], arguments: &[], run: quit },
 ];
 
 fn help(_: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
@@ -69,7 +70,7 @@ fn redo(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
     let line = context.history().into_iter().find(|(other, _)| *other == number && number < own).map(|(_, line)| line);
     let line = line.ok_or_else(|| Failure::Message("Command index out of range".to_owned()))?;
     let words = words::split(&line).unwrap_or_default();
-    if words.first().is_some_and(|name| name == "redo" || name == "quit") {
+    if words.first().is_some_and(|name| ["redo", "quit", "exit"].contains(&name.as_str())) {
         return Err(Failure::Message(format!("{line:?} cannot be repeated")));
     }
     context.replace_last(&line);

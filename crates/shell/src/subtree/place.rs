@@ -27,7 +27,7 @@ impl RemoteSubtree {
     /// When the path is invalid, or no server is available.
     pub(super) fn open(context: &Context, call: &Call, index: usize) -> Result<Self, Failure> {
         let name = call.argument(index).ok_or(Failure::Usage(call.command))?;
-        let slash = name.find('/').ok_or_else(|| {
+        let slash = paddock_client::servers::path_start(name).ok_or_else(|| {
             Failure::Message(format!("{name}: a slash is missing; a subtree is /path, or host:port/path on another server"))
         })?;
         let (server, path) = name.split_at(slash);

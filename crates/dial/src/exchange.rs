@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 const REPLY_BYTES_MAX: usize = 1 << 20;
 
 /// Sends `request` and reads the reply. Each message has a big-endian length prefix of `width` bytes.
+///
+/// # Errors
+/// When no complete reply arrives in time.
 pub fn over_tcp(address: SocketAddr, width: usize, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
     let deadline = Instant::now() + timeout;
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
@@ -37,6 +40,10 @@ fn read_before(deadline: Instant, stream: &mut TcpStream, mut buffer: &mut [u8])
     Ok(())
 }
 
+/// Sends `request` as one datagram, and returns the first reply.
+///
+/// # Errors
+/// When no reply arrives in time.
 pub fn over_udp(address: SocketAddr, request: &[u8], timeout: Duration) -> io::Result<Vec<u8>> {
     let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;
