@@ -42,7 +42,7 @@ INSTRUCTIONS ?=
 .NOTPARALLEL:
 .PHONY: gate long datadir-long install-long released-debug
 .PHONY: packages packages-long run run-ensemble check test programs build build-disk-store build-pgo engine help fmt clean format lint lint-scripts unit docs compat bench side-by-side side-by-side-ensemble instructions \
-	sim sim-replicas failover failover-calm gray power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long compat-disk-store \
+	sim sim-replicas failover failover-calm gray power-cuts mistakes mistakes-simulated fuzz fuzz-corpus kills ensemble-chaos compositions soak hostile disk-store-long full-volumes compat-disk-store \
 	leader-changes self-repair-rounds agent-faults agent-recipes agent-times agent-tutorials hosts-long tenants-long side-by-side-tenants differential-long metrics-long web-long migration migration-large tls tls-clients sasl side-by-side-tls side-by-side-disk-store products zookeeper-suite
 
 ##@ Everyday targets
@@ -252,7 +252,10 @@ install-long: build ## cargo install, also from the URL of this repository
 	compat-tests/pytest compat-tests/install --long
 
 disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and switches; DISK_STORE_PERCENT (100)
-	compat-tests/pytest compat-tests/disk-store --long
+	compat-tests/pytest compat-tests/disk-store --long --ignore compat-tests/disk-store/test_full_volume.py
+
+full-volumes: build build-disk-store ## three members on small volumes under a znode leak and a full disk
+	compat-tests/pytest compat-tests/disk-store/test_full_volume.py --long
 
 compat-disk-store: build-disk-store ## the integration tests of make gate with the disk store and no cache; select with STAGES="java chaos"
 	TEST_PROFILE=disk PADDOCK=$(abspath $(or $(DISK_STORE),target/disk-store/paddock)) compat-tests/run $(STAGES)

@@ -17,6 +17,8 @@ class Ledger:
 
     def __init__(self, server, seed, names=40, sizes=SIZES):
         self.random, self.sizes = random.Random(seed), sizes
+        # Without growth, the writes only overwrite values, which a server accepts even on a full disk.
+        self.may_grow = True
         self.paths = [f"{parent}/{number}" for parent in PARENTS for number in range(names)]
         # Data by path after the acknowledged writes, and the changes of each later write.
         self.data, self.acknowledged, self.unanswered = {}, 0, collections.deque()
@@ -45,6 +47,10 @@ class Ledger:
 
     def _next(self, present):
         parts, changes = [(zk.SET_DATA, zk.set_data_body(ROOT, b""))], {}
+        if not self.may_grow:
+            changes = {path: self.random.randbytes(len(self.data[path])) for path in self.random.sample(list(self.data), 3)}
+            self.unanswered.append(changes)
+            return zk.multi_body(parts + [(zk.SET_DATA, zk.set_data_body(path, data)) for path, data in changes.items()])
         for path in self.random.sample(self.paths, 3):
             changes[path] = self.random.randbytes(self.random.choice(self.sizes))
             if path not in present:

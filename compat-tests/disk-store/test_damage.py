@@ -178,10 +178,12 @@ def test_member_repairs_its_store(tmp_path, options):
 def fill(folder, options, key):
     dice, server = random.Random(options.seed), stores.standalone(folder, {key: folder / "small" / "files"})
     disk = small_disk(server, folder / "small", 200)
-    # So many names that the tree grows, whatever a compaction frees.
+    # So many names that a table outgrows the free space, whatever a compaction frees.
     ledger = Ledger(server.start(), options.seed, names=10_000)
     for room in (0, *(dice.randrange(400_000) for _ in range(options.count(1, 10)))):
+        ledger.may_grow = True
         ledger.write(server, 100)
+        ledger.may_grow = False
         with open(disk / "ballast", "wb", buffering=0) as ballast:
             with contextlib.suppress(OSError):
                 while True:

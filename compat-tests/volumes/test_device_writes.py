@@ -74,6 +74,9 @@ def test_no_zeros_are_written_where_they_gain_nothing(disk, settings, size):
 
 
 def test_zeros_take_no_space_on_a_nearly_full_disk(disk):
+    # On such a disk, a value can be overwritten but cannot grow.
+    with client_on(disk) as client:
+        write(client, 1, 5000)
     with open(disk.path / "ballast", "wb") as ballast:
         space = os.statvfs(disk.path)
         os.posix_fallocate(ballast.fileno(), 0, space.f_bfree * space.f_frsize - (48 << 20))

@@ -154,13 +154,17 @@ impl Journal {
         self.log.disable_zeroing();
     }
 
-    /// Requests a disk store flush if the current log file exceeds `bytes`, so that older log files can be purged.
-    pub(crate) fn flush_beyond(&mut self, bytes: u64) -> Result<(), StorageError> {
-        if let Some((store, _)) = self.store.as_ref().filter(|_| self.log.size_bytes() > bytes) {
-            self.log.roll()?;
+    /// Begins a new log file if the current one exceeds `bytes`, and returns whether it did. Also requests a disk store flush, so that
+    /// older log files can be purged.
+    pub(crate) fn roll_beyond(&mut self, bytes: u64) -> Result<bool, StorageError> {
+        if self.log.size_bytes() <= bytes {
+            return Ok(false);
+        }
+        self.log.roll()?;
+        if let Some((store, _)) = &self.store {
             store.note_logged(self.log.last_zxid(), true);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Stores `currentEpoch` before the epoch's first txn is logged, because ZooKeeper does not start if the log ends in a later epoch.

@@ -36,4 +36,5 @@ pub(crate) use store::engines::RealEngines;
 pub(crate) use store::inspect::{Extent, REPLAY_THREADS, end_of_best_copy, inspect_either};
 pub(crate) use store::read_ahead::read_ahead;
 pub(crate) use store::start::StoreStart;
+pub(crate) use store::suspicion::note_read_error;
 pub(crate) use upload::Upload;

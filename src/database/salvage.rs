@@ -104,7 +104,7 @@ impl Salvage {
         if is_foreign || !matches!(store.check_identity(Some(link)), Ok(Some(_))) || !store.generations()?.contains(&link.generation) {
             return Ok(None);
         }
-        store.check_noted_damage()?;
+        store.check_noted_damage(link.generation)?;
         Ok(Some(store.head(&store.open(link.database, link.generation, Access::Read)?)?.zxid))
     }
 

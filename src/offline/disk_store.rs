@@ -13,9 +13,11 @@ use crate::config;
 use crate::database::{DatabaseSettings, Extent, inspect_either, write_tree};
 use crate::ids::Zxid;
 use crate::storage::directory::{log_dir_of_last_run, open_one, require_latest_log};
+use crate::storage::kept_history::DiskSpace;
 use crate::storage::snapshot_request::{RequestError, SNAPSHOTS};
 use crate::storage::{
-    FileSystem, FilesLock, IoContext, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError, StoreLink, list_snapshots,
+    Compression, FileSystem, FilesLock, IoContext, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError, StoreLink,
+    list_snapshots,
 };
 use crate::tree::disk::Head;
 
@@ -69,6 +71,11 @@ fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: 
         // The store is outdated, and a newer snapshot already exists.
         return Ok(found.report.snapshot.unwrap_or_default());
     };
+    let bytes = found.tree.snapshot_bytes();
+    let free_bytes = DiskSpace::of(&[&options.snap_dir]).free_bytes;
+    if settings.compression == Compression::None && bytes > free_bytes {
+        return Err(StorageError::snapshot_does_not_fit(&options.snap_dir, bytes, free_bytes));
+    }
     let is_exact = Head::read(engine.as_ref()).is_ok_and(|head| !head.is_fuzzy);
     // Omit the trailing sections if the store is fuzzy. Readers then assume that the snapshot may include later txns.
     let settings = DatabaseSettings {

@@ -220,6 +220,11 @@ impl Replica {
         self.common.zab.set_ceiling(ceiling);
     }
 
+    /// Sets the largest tree that this server's volumes can hold, as the bytes of its snapshot.
+    pub(crate) fn set_volume_limit(&mut self, limit: Option<i64>) {
+        self.common.zab.set_volume_limit(limit);
+    }
+
     /// Returns the server with the lowest memory limit for the tree, and that limit in bytes. Considers this server and the voters that
     /// keep their tree on disk (if `on_disk`) or in memory (otherwise).
     #[must_use]

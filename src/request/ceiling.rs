@@ -1,4 +1,5 @@
-//! Checks writes against the tree's memory limit, which the code calls the *ceiling* (docs/operating/memory.md).
+//! Checks writes against the tree's memory limit, which the code calls the *ceiling* (docs/operating/memory.md). The limit
+//! that follows from disk space uses the same rules.
 //!
 //! Only writes that grow the tree are rejected. A small reserve above the limit keeps locks and elections working. The reserve has tiers,
 //! so that one kind of write cannot use up the space of more important kinds. If a tree is already far above the limit, as after an
@@ -17,8 +18,19 @@ pub(super) const SMALL_GROWTH_BYTES: i64 = 2 << 10;
 const SESSION_SHARE_DIVISOR: i64 = 256;
 /// A subtree may grow up to the remainder of its reserve tier divided by this value, so the smallest application is rejected last.
 const SUBTREE_SHARE_DIVISOR: i64 = 2;
+/// Added to both sides of a comparison with the volume limit. Other files can fill a volume while the tree is tiny, and a reserve in
+/// proportion to that tree would hold no lock.
+const VOLUME_OFFSET_BYTES: i64 = 20 << 20;
 /// Shortest time between two warnings, ms.
 const WARNING_INTERVAL_MS: i64 = 10_000;
+
+/// The limit that rejects a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum GrowthLimit {
+    Memory,
+    /// Holds the largest tree that a quorum can store.
+    Volume(i64),
+}
 
 /// The reserve tier of a write, which determines how far above the memory limit it may grow the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,6 +120,8 @@ pub(super) struct PendingGrowth {
     /// The lowest reserve tier among the current multi's operations that grew the tree.
     pub(super) multi_reach: Option<Reach>,
     base: Option<Footprint>,
+    /// The reserve base of the volume limit while writes exceed that limit, and otherwise 0.
+    pub(super) volume_base: i64,
     pub(super) subtrees: SubtreeSizes,
     warned_ms: Option<i64>,
 }
@@ -130,6 +144,15 @@ impl PendingGrowth {
         };
         self.base = Some(base);
         Bounds { ceiling, base }
+    }
+
+    /// Returns the size and the bounds with which a [`Demand`] is checked against the volume limit. `applied` is the tree's size.
+    pub(super) fn volume_bounds(&mut self, applied: i64, limit: i64) -> (Footprint, Bounds) {
+        let size = applied + VOLUME_OFFSET_BYTES;
+        let ceiling = limit + VOLUME_OFFSET_BYTES;
+        self.volume_base = reserve_base(self.volume_base, ceiling, size);
+        let only_whole = |whole| Footprint { whole, ..Footprint::UNLIMITED };
+        (Footprint { whole: size, pinned: 0 }, Bounds { ceiling: only_whole(ceiling), base: only_whole(self.volume_base) })
     }
 
     /// The reserve base that the last check used.

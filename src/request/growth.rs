@@ -1,10 +1,10 @@
-//! Estimates how much each write grows the tree's memory, and rejects writes that exceed the memory limit.
+//! Estimates how much each write grows the tree's memory, and rejects writes that exceed the memory limit or the volume limit.
 //!
 //! The estimates must be conservative: too high for growth and too low for shrinkage. Exact values replace them when the txn is applied.
 
 use std::sync::Arc;
 
-use super::ceiling::{Bounds, Demand, Reach, SMALL_GROWTH_BYTES};
+use super::ceiling::{Bounds, Demand, GrowthLimit, Reach, SMALL_GROWTH_BYTES};
 use super::overlay::Record;
 use super::prepare::Prepare;
 use super::subtree_sizes::subtree_of;
@@ -66,8 +66,10 @@ impl Prepare<'_> {
         if self.overlay.is_in_multi() {
             let lowest = &mut self.overlay.growth.multi_reach;
             *lowest = Some(lowest.map_or(demand.reach, |lowest| lowest.min(demand.reach)));
-        } else if !self.fits(demand, self.overlay.growth.sum(), growth.whole + path.len() as i64, std::iter::once(path)) {
-            return Err(self.refuse(path));
+        } else if let Some(limit) =
+            self.exceeded(&demand, self.overlay.growth.sum(), growth.whole + path.len() as i64, std::iter::once(path))
+        {
+            return Err(self.refuse(path, limit));
         }
         Ok(growth)
     }
@@ -78,26 +80,53 @@ impl Prepare<'_> {
     /// The index of the operation that gets the refusal: the first one that can grow. The multi is undone then.
     pub(super) fn admit_multi<'b>(&mut self, before: Footprint, bodies: impl Iterator<Item = &'b Body<'b>> + Clone) -> Result<(), usize> {
         let Some(reach) = self.overlay.growth.multi_reach else { return Ok(()) };
-        if self.fits(Demand { growth: self.overlay.growth.sum() + -before, reach }, before, 0, bodies.clone().filter_map(written_path)) {
-            return Ok(());
-        }
+        let demand = Demand { growth: self.overlay.growth.sum() + -before, reach };
+        let Some(limit) = self.exceeded(&demand, before, 0, bodies.clone().filter_map(written_path)) else { return Ok(()) };
         let (index, path) = bodies.enumerate().find_map(|(index, body)| Some((index, written_path(body)?))).unwrap_or_default();
         self.overlay.undo_multi();
-        self.refuse(path);
+        self.refuse(path, limit);
         Err(index)
     }
 
-    /// Whether a request that writes `paths` fits within the memory limit or its reserve. `unlisted_bytes` is the part of its growth that
-    /// the overlay does not yet count among the session's ephemerals.
-    fn fits<'p>(&mut self, demand: Demand, pending: Footprint, unlisted_bytes: i64, paths: impl Iterator<Item = &'p str>) -> bool {
+    /// Returns the limit that a request exceeds, if any. `pending` is the growth of the earlier requests that are not applied yet.
+    fn exceeded<'p>(
+        &mut self,
+        demand: &Demand,
+        pending: Footprint,
+        unlisted_bytes: i64,
+        paths: impl Iterator<Item = &'p str> + Clone,
+    ) -> Option<GrowthLimit> {
         let applied = self.tree.footprint();
         let bounds = self.overlay.growth.bounds(applied, self.readers.ceiling(), || self.readers.reserve_base());
-        let size = applied + pending;
+        if !self.fits(demand, applied + pending, bounds, unlisted_bytes, paths.clone()) {
+            return Some(GrowthLimit::Memory);
+        }
+        // The volume limit refers to the size of a snapshot, because that is the same with both stores.
+        let stored = self.tree.snapshot_bytes() as i64;
+        let Some(limit) = self.readers.exceeded_volume_limit(stored + pending.whole + demand.growth.whole) else {
+            self.overlay.growth.volume_base = 0;
+            return None;
+        };
+        let (size, bounds) = self.overlay.growth.volume_bounds(stored, limit);
+        (!self.fits(demand, size + pending, bounds, unlisted_bytes, paths)).then_some(GrowthLimit::Volume(limit))
+    }
+
+    /// Whether a request that writes `paths` fits within a limit or its reserve. `unlisted_bytes` is the part of its growth that the
+    /// overlay does not yet count among the session's ephemerals.
+    #[inline]
+    fn fits<'p>(
+        &mut self,
+        demand: &Demand,
+        size: Footprint,
+        bounds: Bounds,
+        unlisted_bytes: i64,
+        paths: impl Iterator<Item = &'p str>,
+    ) -> bool {
         let session_bytes =
             || self.tree.ephemeral_footprint_of(self.session) + self.overlay.ephemeral_footprint_of(self.session.0) + unlisted_bytes;
         let is_super = || self.identities.iter().any(|identity| identity.scheme == "super");
         demand.fits(size, bounds, session_bytes)
-            || (is_super() && Demand { reach: Reach::Super, ..demand }.fits(size, bounds, || 0))
+            || (is_super() && Demand { reach: Reach::Super, ..*demand }.fits(size, bounds, || 0))
             || self.fits_small_subtree(demand.growth, size, bounds, paths)
     }
 
@@ -120,19 +149,30 @@ impl Prepare<'_> {
     }
 
     #[cold]
-    fn refuse(&mut self, path: &str) -> ErrorCode {
-        if self.overlay.growth.may_warn(self.time_ms) {
-            let size = self.tree.footprint() + self.overlay.growth.sum();
-            let ceiling = self.readers.ceiling();
-            let on_disk = ceiling.pinned - size.pinned < ceiling.whole - size.whole;
-            tracing::warn!(
+    fn refuse(&mut self, path: &str, limit: GrowthLimit) -> ErrorCode {
+        let logged_path = &path[..path.floor_char_boundary(200)];
+        match limit {
+            _ if !self.overlay.growth.may_warn(self.time_ms) => {}
+            GrowthLimit::Memory => {
+                let size = self.tree.footprint() + self.overlay.growth.sum();
+                let ceiling = self.readers.ceiling();
+                let on_disk = ceiling.pinned - size.pinned < ceiling.whole - size.whole;
+                tracing::warn!(
+                    session = %self.session,
+                    path = ?logged_path,
+                    bytes = size.in_store(on_disk),
+                    limit = ceiling.in_store(on_disk),
+                    key = "paddock.maxTreeBytes",
+                    "a write is refused: the tree has reached its memory limit; delete znodes, or give the members more memory"
+                );
+            }
+            GrowthLimit::Volume(limit) => tracing::warn!(
                 session = %self.session,
-                path = ?&path[..path.floor_char_boundary(200)],
-                bytes = size.in_store(on_disk),
-                limit = ceiling.in_store(on_disk),
-                key = "paddock.maxTreeBytes",
-                "a write is refused: the tree has reached its memory limit; delete znodes, or give the members more memory"
-            );
+                path = ?logged_path,
+                bytes = self.tree.snapshot_bytes(),
+                limit,
+                "a write is refused: no quorum has the disk space for it; delete znodes, free space, or enlarge the volumes"
+            ),
         }
         self.over_quota.push(path.to_owned());
         self.rules.limit_error()

@@ -24,6 +24,7 @@ const CONTAINER: i32 = 4;
 struct Members {
     ceiling: Footprint,
     base: Footprint,
+    volume_limit: i64,
 }
 
 impl Readers for Members {
@@ -38,6 +39,10 @@ impl Readers for Members {
     fn reserve_base(&self) -> Footprint {
         self.base
     }
+
+    fn exceeded_volume_limit(&self, tree_bytes: i64) -> Option<i64> {
+        (tree_bytes > self.volume_limit).then_some(self.volume_limit)
+    }
 }
 
 struct Leader {
@@ -45,6 +50,7 @@ struct Leader {
     overlay: Overlay,
     ceiling: Footprint,
     inherited: Footprint,
+    volume_limit: i64,
     session: i64,
     identities: Vec<Identity>,
     zxid: i64,
@@ -61,6 +67,7 @@ impl Leader {
             overlay,
             ceiling,
             inherited: Footprint::default(),
+            volume_limit: i64::MAX,
             session: 1,
             identities: Vec::new(),
             zxid: 0,
@@ -76,7 +83,7 @@ impl Leader {
             tree: &self.tree,
             overlay: &mut self.overlay,
             rules: &WriteRules { skip_acl: true, close_session_txn: true, ..WriteRules::default() },
-            readers: &Members { ceiling: self.ceiling, base: self.inherited },
+            readers: &Members { ceiling: self.ceiling, base: self.inherited, volume_limit: self.volume_limit },
             zxid: Zxid(self.zxid),
             time_ms: 1,
             session: SessionId(self.session),
@@ -266,4 +273,32 @@ fn a_disk_store_counts_what_it_cannot_evict() {
     assert!(leader.write(Write::CloseSession));
     assert_eq!(leader.tree.footprint().pinned, unpinned);
     assert!((990..1000).contains(&leader.flood(|_| create("/e", 10_000, LOCK))));
+}
+
+#[test]
+fn the_volume_limit_rejects_growth_but_keeps_locks_and_deletes() {
+    let mut leader = Leader::new(Footprint::UNLIMITED);
+    leader.volume_limit = 1 << 20;
+    assert!(leader.write(create("/big", 100_000, 0)) && leader.write(create("/locks", 0, 0)));
+    leader.flood(|_| create("/n", 10_000, SEQUENTIAL));
+    assert!((1_000_000..=1 << 20).contains(&leader.tree.snapshot_bytes()), "pipelined writes count");
+    assert!(!leader.write(set("/big", 200_000)) && leader.write(set("/big", 100_000)));
+    assert!(leader.write(create("/locks/l", 20, LOCK)));
+    assert!(leader.write(delete("/big")) && leader.write(create("/new", 90_000, 0)));
+}
+
+#[test]
+fn a_tiny_tree_on_a_full_volume_has_a_bounded_reserve_for_locks() {
+    let mut leader = Leader::new(Footprint::UNLIMITED);
+    assert!(leader.write(create("/locks", 0, 0)));
+    leader.volume_limit = 0;
+    assert!(!leader.write(create("/data", 1000, 0)));
+    let mut lock = |session| {
+        leader.session = session;
+        leader.write(create("/locks/l", 1000, LOCK))
+    };
+    let locks = (1..100_000).take_while(|session| lock(*session)).count();
+    assert!((1000..2000).contains(&locks), "{locks}");
+    leader.volume_limit = 1 << 30;
+    assert!(leader.write(create("/data", 1000, 0)));
 }

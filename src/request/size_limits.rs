@@ -23,6 +23,11 @@ pub trait Readers {
     fn reserve_base(&self) -> Footprint {
         Footprint::default()
     }
+
+    /// The largest tree that a quorum of them can store on disk, if a tree of `tree_bytes` is larger. Both are the bytes of a snapshot.
+    fn exceeded_volume_limit(&self, _tree_bytes: i64) -> Option<i64> {
+        None
+    }
 }
 
 impl Readers for bool {

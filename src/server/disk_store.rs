@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use paddock_engine::{Budget, EngineError};
 
+use super::disk::full::stop_after;
 use super::disk::listing_cache::{ListingCache, listing_interval};
 use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
@@ -17,6 +18,7 @@ use super::repair::{self, Repairs};
 use crate::config::{MemoryPlan, Settings};
 use crate::database::{
     DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
+    note_read_error,
 };
 use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
@@ -33,6 +35,8 @@ const POLL: Duration = Duration::from_millis(50);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval between checks whether `paddock history` needs a snapshot. Each flush also triggers a check.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
+/// The shortest pause between two attempts to read a store that was unreadable at startup.
+const REREAD_PAUSE: Duration = Duration::from_secs(5);
 
 /// Rejects `paddock.store=disk` if this binary was built without RocksDB.
 pub(super) fn check_available(settings: &Settings) -> Result<(), StorageError> {
@@ -74,14 +78,14 @@ pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn
     let snap_dir = data.directories.snap_dir().to_path_buf();
     let repairs = Arc::clone(&data.repairs);
     let on_failure = Arc::new(move |error: &EngineError| fail(error, &snap_dir, &failed, &repairs));
-    (store, Arc::new(RealEngines::new(budget, on_failure)))
+    (store, Arc::new(RealEngines::of_server(budget, on_failure)))
 }
 
 fn has_schedule(Settings { storage, .. }: &Settings) -> bool {
     storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some()
 }
 
-/// Exits or restarts after an engine failure. Corruption is recorded on disk, so that the next startup can repair it.
+/// Exits or restarts after an engine failure. Corruption and read errors are recorded on disk for the next startup.
 fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &Repairs) -> ! {
     // This thread may hold the replica lock, where file calls are normally forbidden. Allow them, because this function never returns.
     ForbidFileCalls::lift();
@@ -89,6 +93,12 @@ fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &R
     let failure = StorageError::store(&store.dir, &error.to_string(), &failure_advice(error, &RealFileSystem, snap_dir, store));
     if !store.dir.exists() {
         repairs.restart(&failure);
+    }
+    if error.is_full() {
+        repairs.restart_for_space(&failure);
+    }
+    if error.is_device_error() && note_read_error(&RealFileSystem, &store.dir, error).is_ok() {
+        repairs.restart_to_check(&failure);
     }
     if !matches!(error, EngineError::Damaged(_) | EngineError::Missing) {
         fatal(&failure);
@@ -98,6 +108,27 @@ fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &R
         Ok(true) => repairs.run_again(&failure),
         Ok(false) | Err(_) => repair::end(&failure),
     }
+}
+
+/// Keeps reading a store that was unreadable at startup, until the leader's data replaces it. If the fault has hit all members, there is no
+/// leader, and the ensemble returns only through this check.
+pub(super) fn watch_unreadable(store: &Arc<DiskStore>, repairs: &Arc<Repairs>) -> std::io::Result<()> {
+    if !store.awaits_readable_store() {
+        return Ok(());
+    }
+    let store = Arc::clone(store);
+    let repairs = Arc::clone(repairs);
+    let run = move || {
+        thread::sleep(REREAD_PAUSE);
+        while store.awaits_readable_store() {
+            let began = Instant::now();
+            if store.clear_suspicion() {
+                repairs.start_with_store();
+            }
+            thread::sleep(REREAD_PAUSE.max(began.elapsed()));
+        }
+    };
+    thread::Builder::new().name("store check".to_owned()).spawn(run).map(drop)
 }
 
 /// Starts the thread that flushes the disk store and starts its snapshots and quota counts. The thread runs until the process ends.
@@ -164,7 +195,7 @@ fn flush(store: &DiskStore, node: &Node, snapshots: &Snapshots) {
         Ok(()) => purger.iter().for_each(|purger| purger.purge_if_low_on_space()),
         // Data files were deleted. The log thread detects the deletion too, rewrites the files, and flushes the store again.
         Err(error) if is_gone(&error) => tracing::warn!(%error, "cannot flush the disk store: data files were deleted"),
-        Err(error) => fatal(&error),
+        Err(error) => stop_after(&error, &node.repairs),
     }
 }
 

@@ -210,6 +210,8 @@ impl Node {
         self.reload_count.fetch_add(1, SeqCst);
         self.with_replica(|replica| {
             replica.reload(state, now);
+            // The limit was derived from the size of the previous tree.
+            replica.set_volume_limit(None);
             self.update_replay_window(replica);
         });
     }

@@ -15,11 +15,11 @@ use tokio::signal::unix::Signal;
 use tokio::sync::watch;
 
 use super::clock::Clock;
-use super::disk::background_sync;
 use super::disk::log_thread::{self, LogThread};
 use super::disk::purge;
 use super::disk::snapshots::Snapshots;
 use super::disk::watch::Probe;
+use super::disk::{background_sync, full, volume_limit};
 use super::ensemble::drain::drain;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::ReceivedSnapshots;
@@ -90,8 +90,7 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartE
     let credentials = Credentials::load(&settings)?;
     let (ports, data) = open(&settings, repairs)?;
     findings::file::create(&settings.storage.data_dir);
-    let recovered = recover(&data, &settings, started)?;
-    let server = assemble(data, recovered, &settings, runtime.handle(), started)?;
+    let server = load(data, &settings, runtime.handle(), started)?;
     pacing.abort();
     let mut stopped = stop.subscribe();
     let served = runtime.block_on(async {
@@ -139,6 +138,18 @@ fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<(ClientPorts<Reser
     Ok((ports, Data::open(settings, repairs)?))
 }
 
+/// Recovers the data and assembles the server. A member whose disk is full waits for space.
+fn load(data: Data, settings: &Config, runtime: &Handle, started: Instant) -> Result<Server, StartError> {
+    let repairs = Arc::clone(&data.repairs);
+    full::await_space(settings, data.directories.snap_dir(), &repairs);
+    let recovered = recover(&data, settings, started).map_err(StartError::from);
+    recovered.and_then(|recovered| assemble(data, recovered, settings, runtime, started)).inspect_err(|error| {
+        if matches!(error, StartError::Storage(error) if error.is_full()) {
+            repairs.restart_for_space(error);
+        }
+    })
+}
+
 fn assemble(
     data: Data,
     RecoveredData { database, store, member, findings, records, seed }: RecoveredData,
@@ -171,6 +182,7 @@ fn assemble(
             store.flush()?;
         }
         journal = journal.with_store(Arc::clone(&store));
+        disk_store::watch_unreadable(&store, &data.repairs)?;
         disk_store::start(store, Arc::clone(&node), snapshots.clone(), settings)?;
     }
     let received_snapshots = node.ensemble.as_ref().map(|_| {
@@ -191,6 +203,7 @@ fn assemble(
     })?;
     let probe = (node.ensemble.is_some() && data.settings.log.force_sync).then(|| Probe::new(data.directories.log_dir()));
     background_sync::start(Arc::clone(&node), &data.fs, probe)?;
+    volume_limit::start(&node, &snapshots)?;
     scrub::start(&node, &snapshots, settings.storage.scrub_interval_hours)?;
     Ok(Server { node, data, snapshots, log_thread, received_snapshots })
 }

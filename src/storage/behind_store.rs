@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
+use super::kept_history::DiskSpace;
 use super::log::reader::{LogReader, last_txn};
 use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name};
 use super::paced_removal::remove_paced;
@@ -21,6 +22,8 @@ use crate::ids::Zxid;
 /// Cap on the bytes of old log that a purge keeps for synchronizing learners. The configured number of files is kept even if it exceeds
 /// this.
 const KEPT_BYTES_MAX: u64 = 1 << 30;
+/// That old log is also limited to the free disk space divided by this number, so that a purge on a full disk keeps none.
+const KEPT_FREE_DIVISOR: u64 = 4;
 
 /// The part of the log after `base`, the last txn that the disk store contains.
 pub(crate) struct LogTail<'a> {
@@ -146,10 +149,11 @@ fn removable_files(
     let first_needed = logs.iter().rposition(|(name, _)| *name <= needed).unwrap_or(0);
     let mut first_kept = first_needed;
     let mut bytes = 0;
+    let bytes_max = link.snapshot_bytes.min(KEPT_BYTES_MAX).min(DiskSpace::of(&[log_dir]).free_bytes / KEPT_FREE_DIVISOR);
     while first_kept > 0 {
         let path = log_dir.join(&logs[first_kept - 1].1);
         bytes += fs.len(&path).context("stat", &path)?;
-        if first_needed - first_kept >= retain && bytes > link.snapshot_bytes.min(KEPT_BYTES_MAX) {
+        if first_needed - first_kept >= retain && bytes > bytes_max {
             break;
         }
         first_kept -= 1;

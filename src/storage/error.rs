@@ -406,6 +406,13 @@ impl StorageError {
         Self::store(path, &problem, "Start that version; or let it take a snapshot, and move the store and version-2/paddock.store away")
     }
 
+    /// The error of a snapshot that is not started, because it would fill the volume of `dir`.
+    pub(crate) fn snapshot_does_not_fit(dir: &Path, needed_bytes: u64, free_bytes: u64) -> Self {
+        let needed_mib = needed_bytes.div_ceil(1 << 20);
+        let text = format!("it needs {needed_mib} MiB, but only {} MiB are free. Free space, or enlarge the volume", free_bytes >> 20);
+        Self::io("start a snapshot in", dir, io::Error::other(text))
+    }
+
     /// Wraps an I/O error with the operation and path that failed.
     pub(crate) fn io(operation: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io { operation, path: path.to_path_buf(), source: Arc::new(source) }

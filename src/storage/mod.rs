@@ -46,7 +46,7 @@ pub use log::scanner::{LogScanner, LogStart, ScanEnd, txn_time_ms, used_bytes};
 pub(crate) use log::writer::MakeRoom;
 pub use log::writer::{CommitStats, TxnLog, TxnLogOptions};
 pub use names::{LOCK_NAME, MARK_NAME, SnapshotName, list_logs, list_snapshots, parse_snapshot_name, snapshot_name};
-pub(crate) use names::{log_name, parse_log_name, remove_if_there};
+pub(crate) use names::{log_name, parse_log_name, parse_temporary_snapshot_name, remove_if_there};
 pub use purge::purge;
 pub(crate) use purge::{purge_before, purge_for_room};
 pub use recovery::{RecoveryOptions, RecoveryReport, Restore, inspect, rebuild, recover};

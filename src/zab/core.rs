@@ -18,6 +18,7 @@ use super::membership::{ConfigurationReader, Membership};
 use super::move_records::MoveRecords;
 use super::output::{NetworkOp, Output, StorageOp};
 use super::timing::Timing;
+use super::volume_limits::VolumeLimits;
 use super::vote_delay::{DelayReason, VoteDelay};
 use super::wire::lineage::Lineage;
 use super::wire::message::Message;
@@ -101,6 +102,7 @@ pub(super) struct Core {
     /// The first txn of the history, if that is known.
     pub(super) origin: Option<Zxid>,
     pub(super) ceilings: Ceilings,
+    pub(super) volumes: VolumeLimits,
     pub(super) move_records: MoveRecords,
     pub(super) health: Health,
     /// Whether client connections are being held open until this server serves again.
@@ -163,6 +165,7 @@ impl Core {
             digest_vote: DigestVote::default(),
             origin: None,
             ceilings: Ceilings::default(),
+            volumes: VolumeLimits::default(),
             move_records: MoveRecords::default(),
             health: Health::default(),
             keeps_connections: false,

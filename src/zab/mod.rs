@@ -40,6 +40,7 @@ mod output;
 mod quorum;
 mod reconfiguration;
 mod timing;
+mod volume_limits;
 mod vote_delay;
 mod wire;
 #[allow(clippy::module_inception)]

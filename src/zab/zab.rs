@@ -106,7 +106,7 @@ impl Zab {
         if let Err(reason) = result {
             self.end_role(reason, now_ms, outputs);
         }
-        if !self.core.ceilings.news.is_empty() {
+        if !self.core.ceilings.news.is_empty() || self.core.volumes.has_news {
             self.pass_on_ceilings(outputs);
         }
         self.advance(now_ms, outputs);
@@ -234,9 +234,31 @@ impl Zab {
         self.core.set_reserve_base(on_disk, bytes);
     }
 
-    /// Sends changed tree memory limits to the peers. A learner that has not sent ACKEPOCH yet reports its limit with ACKEPOCH instead.
+    /// Sets the largest tree that this server's volumes can hold, as the bytes of its snapshot. The leader is told after the next input.
+    pub(crate) fn set_volume_limit(&mut self, limit: Option<i64>) {
+        self.core.volumes.set_own(limit);
+    }
+
+    /// Returns the largest tree that a quorum can store, if this server leads and a tree of `tree_bytes` is larger.
+    #[inline]
+    pub(crate) fn exceeded_volume_limit(&self, tree_bytes: i64) -> Option<i64> {
+        match &self.role {
+            ZabRole::Leading(leader) if !self.core.volumes.is_below_all(tree_bytes) => {
+                Some(leader.volume_limit(&self.core)).filter(|limit| tree_bytes > *limit)
+            }
+            _ => None,
+        }
+    }
+
+    /// Sends changed memory and volume limits to the peers. A learner that has not sent ACKEPOCH yet reports them with ACKEPOCH instead.
     #[cold]
     fn pass_on_ceilings(&mut self, outputs: &mut Vec<Output>) {
+        if std::mem::take(&mut self.core.volumes.has_news)
+            && let ZabRole::Learning(learner) = &self.role
+            && learner.has_promised()
+        {
+            learner.report_volume_limit(&self.core, outputs);
+        }
         for server in std::mem::take(&mut self.core.ceilings.news) {
             match &self.role {
                 ZabRole::Leading(leader) => leader.spread_ceiling(server, &self.core, outputs),

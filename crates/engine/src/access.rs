@@ -9,7 +9,8 @@ pub enum Access {
     Create,
     /// Opens an existing store for reading and writing. Only one engine at a time may do so.
     Write,
-    /// Reads the durable state, without changing any file or taking a lock.
+    /// Reads the durable state, without changing any file or taking a lock. No engine may have the store open for writing: see
+    /// [`open_beside_writer`](crate::open_beside_writer) for that.
     Read,
 }
 
@@ -31,6 +32,21 @@ pub enum EngineError {
     /// The system refused an operation, as on a full disk.
     #[error("{0}")]
     Io(String),
+}
+
+/// The causes come from the text of RocksDB's messages, which is all that its C API provides.
+impl EngineError {
+    /// Whether the device failed a request. The fault may pass, so the store may be intact.
+    #[must_use]
+    pub fn is_device_error(&self) -> bool {
+        matches!(self, Self::Io(text) if text.contains("Input/output error") || text.contains("While pread"))
+    }
+
+    /// Whether the volume is full, or the user's quota on it is used up.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Io(text) if text.contains("No space left") || text.contains("Disk quota exceeded"))
+    }
 }
 
 /// A callback that exits the process when an open engine fails. It runs on the failing thread, which panics if the callback returns.

@@ -1,6 +1,6 @@
 //! The interface that a key-value engine must implement for the disk store.
 
-use crate::Batch;
+use crate::{Batch, EngineError};
 
 /// The value is not cached, and must be read from disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,19 @@ pub trait Engine: Send + Sync {
 
     /// Stops the server, because the engine's files or their content are damaged.
     fn fail(&self, reason: &str) -> !;
+
+    /// Stops the server because of an error that another reader of the engine's files has met.
+    fn fail_with(&self, error: &EngineError) -> ! {
+        self.fail(&error.to_string())
+    }
+
+    /// The free disk space that a compaction may need, in bytes.
+    fn compaction_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Rewrites all tables, which frees the space of deleted and overwritten values. This can take long.
+    fn compact(&self) {}
 
     /// Whether the engine accepts writes, which it does unless it was opened read-only.
     fn is_writable(&self) -> bool {

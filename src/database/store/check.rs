@@ -2,10 +2,9 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use paddock_engine::{Access, Budget, Engine, EngineError};
+use paddock_engine::{Engine, EngineError};
 
 use super::DiskStore;
 use crate::database::generation_number;
@@ -16,8 +15,6 @@ use crate::tree::disk::Head;
 
 /// The maximum lifetime of one engine view. An open view prevents the deletion of tables that compactions have replaced.
 const VIEW_TIME: Duration = Duration::from_secs(60);
-/// Pause before a second attempt to open the files, which a compaction may have changed during the first.
-const REOPEN_PAUSE: Duration = Duration::from_millis(500);
 /// The number of file descriptors that must remain free after opening a second engine instance.
 const SPARE_DESCRIPTORS: u64 = 64;
 const LINK_BYTES_MAX: usize = 64 << 10;
@@ -25,7 +22,7 @@ const LINK_BYTES_MAX: usize = 64 << 10;
 const KEYS_END: &[u8] = &[0xff];
 
 impl DiskStore {
-    fn folder(&self) -> PathBuf {
+    pub(crate) fn folder(&self) -> PathBuf {
         let number = self.generation.lock().number;
         let folder = self.dir.settings.dir.join(format!("generation.{number}"));
         debug_assert_eq!(generation_number(&folder), Some(number));
@@ -75,8 +72,9 @@ impl DiskStore {
         Ok(finding)
     }
 
-    /// Reads every table block to verify its checksum. Corruption is reported through [`Engine::fail`].
+    /// Reads every table block to verify its checksum. A fault is reported through [`Engine::fail_with`].
     pub(crate) fn check_tables(&self, pace: &Pace) {
+        self.evict_unless_read_directly();
         let mut from = Some(Vec::new());
         while let Some(key) = from.take() {
             let reader = self.second_engine().unwrap_or_else(|| self.engine());
@@ -89,30 +87,33 @@ impl DiskStore {
         }
     }
 
+    /// Evicts the files that the check would otherwise read from the page cache instead of the device. Clients depend on the cached
+    /// tables, so those are evicted only if they cannot be read with direct I/O.
+    fn evict_unless_read_directly(&self) {
+        let fs = self.dir.fs.as_ref();
+        let folder = self.folder();
+        let names = fs.list(&folder).unwrap_or_default();
+        let is_direct = has_descriptors_for(names.len() as u64) && paddock_engine::has_direct_reads(&folder);
+        let is_evicted = |path: &PathBuf| !is_direct || path.extension().is_none_or(|extension| extension != "sst");
+        // Closing the file `LOCK` would release the engine's lock.
+        let paths = names.iter().filter(|name| *name != "LOCK").map(|name| folder.join(name)).filter(is_evicted);
+        for file in paths.filter_map(|path| fs.open(&path).ok()) {
+            file.drop_cached(file.len().unwrap_or(0));
+        }
+    }
+
     /// Opens a second engine instance, which reads the files as a restart would, bypassing cached blocks. Returns `None` if there are too
     /// few file descriptors to keep all tables open, because a compaction could then delete one during the check.
     fn second_engine(&self) -> Option<Arc<dyn Engine>> {
-        let fs = self.dir.fs.as_ref();
         let folder = self.folder();
         let engine = self.engine();
-        let names = fs.list(&folder).ok()?;
-        for file in names.iter().filter_map(|name| fs.open(&folder.join(name)).ok()) {
-            file.drop_cached(file.len().unwrap_or(0));
-        }
-        if !has_descriptors_for(names.len() as u64) {
+        if !has_descriptors_for(self.dir.fs.list(&folder).ok()?.len() as u64) {
             return None;
         }
-        let open = || {
-            let engine = Arc::clone(&engine);
-            paddock_engine::open(&folder, Access::Read, Budget::split(0), Arc::new(move |error| engine.fail(&error.to_string())))
-        };
-        let opened = open().or_else(|_| {
-            thread::sleep(REOPEN_PAUSE);
-            open()
-        });
-        match opened {
-            Err(EngineError::Damaged(reason)) if folder == self.folder() && fs.list(&folder).is_ok_and(|now| now == names) => {
-                engine.fail(&reason)
+        let failing = Arc::clone(&engine);
+        match paddock_engine::open_to_scrub(&folder, Arc::new(move |error| failing.fail_with(error))) {
+            Err(error) if folder == self.folder() && (error.is_device_error() || matches!(error, EngineError::Damaged(_))) => {
+                engine.fail_with(&error)
             }
             opened => opened.ok(),
         }

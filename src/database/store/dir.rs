@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use paddock_engine::{Access, Batch, Engine, EngineError};
 
 use super::engines::Engines;
+use super::suspicion::SUSPICION_NAME;
 use crate::database::settings::DatabaseSettings;
 use crate::replica::Restored;
 use crate::storage::kept_files::Keeping;
@@ -20,8 +21,8 @@ use crate::tree::disk::{DiskOptions, Head, HeadError};
 
 const GENERATION_PREFIX: &str = "generation.";
 /// The file in which a running server records corruption. Startup does not read the engine's tables, so it would not notice otherwise.
-const DAMAGE_NOTE_NAME: &str = "damaged";
-const DAMAGE_NOTE_BYTES_MAX: usize = 64 << 10;
+pub(super) const DAMAGE_NOTE_NAME: &str = "damaged";
+pub(super) const DAMAGE_NOTE_BYTES_MAX: usize = 64 << 10;
 /// The directory that preserves the store that the last repair replaced.
 const KEPT_FOLDER: &str = "damaged-store";
 /// The engine key that holds the database id and the generation number. It is written last, and marks the generation as complete.
@@ -67,6 +68,10 @@ pub(super) fn rebuild_advice(fs: &dyn FileSystem, snap_dir: &Path, settings: &St
 pub(crate) fn failure_advice(error: &EngineError, fs: &dyn FileSystem, snap_dir: &Path, settings: &StoreSettings) -> String {
     match error {
         EngineError::Damaged(_) | EngineError::Missing => rebuild_advice(fs, snap_dir, settings),
+        EngineError::Io(_) if error.is_device_error() => {
+            "Keep the store, and check the disk and the kernel log. Each start reads the store again, and uses it if it is intact"
+                .to_owned()
+        }
         EngineError::Io(_) => {
             "Keep the store. Check the disk and its free space, the owner of the files and the limit on open files, then start again"
                 .to_owned()
@@ -131,7 +136,7 @@ pub(in crate::database) struct StoreDir {
 }
 
 impl StoreDir {
-    fn path(&self, number: u64) -> PathBuf {
+    pub(super) fn path(&self, number: u64) -> PathBuf {
         self.settings.dir.join(format!("{GENERATION_PREFIX}{number}"))
     }
 
@@ -160,7 +165,7 @@ impl StoreDir {
         for path in self.generations()?.into_iter().filter(|number| !new.contains(number)).map(|number| self.path(number)) {
             kept_files::link_all(fs, &path, &fs.list(&path).context("list", &path)?, &kept.join(path.file_name().unwrap_or_default()))?;
         }
-        kept_files::link_all(fs, &self.settings.dir, &[IDENTITY_NAME, DAMAGE_NOTE_NAME].map(str::to_owned), &kept)?;
+        kept_files::link_all(fs, &self.settings.dir, &[IDENTITY_NAME, DAMAGE_NOTE_NAME, SUSPICION_NAME].map(str::to_owned), &kept)?;
         if keeping == Keeping::Superseded { kept_files::mark_superseded(fs, &kept) } else { Ok(()) }
     }
 
@@ -179,30 +184,10 @@ impl StoreDir {
             );
         }
         generations.into_iter().for_each(|number| self.remove(number));
-        for (dir, name) in [(dir, DAMAGE_NOTE_NAME), (dir, IDENTITY_NAME), (snap_dir, STORE_LINK_NAME)] {
+        for (dir, name) in [(dir, DAMAGE_NOTE_NAME), (dir, SUSPICION_NAME), (dir, IDENTITY_NAME), (snap_dir, STORE_LINK_NAME)] {
             remove_if_there(fs, dir, name)?;
         }
         Ok(())
-    }
-
-    /// Fails if a running server has noted damage.
-    pub(in crate::database) fn check_noted_damage(&self) -> Result<(), StorageError> {
-        let fs = self.fs.as_ref();
-        let path = self.settings.dir.join(DAMAGE_NOTE_NAME);
-        if !fs.exists(&path).context("look for", &path)? {
-            return Ok(());
-        }
-        let note = whole_file::read(fs, &path, DAMAGE_NOTE_BYTES_MAX).unwrap_or_default();
-        Err(self.unusable(&format!(
-            "the last run detected corruption, and recorded it in {}: {}",
-            path.display(),
-            String::from_utf8_lossy(&note)
-        )))
-    }
-
-    /// Removes the corruption record. Called once the store link points to an intact generation.
-    pub(super) fn forget_damage(&self) -> Result<(), StorageError> {
-        remove_if_there(self.fs.as_ref(), &self.settings.dir, DAMAGE_NOTE_NAME).map(drop)
     }
 
     pub(in crate::database) fn remove(&self, number: u64) {
@@ -219,12 +204,7 @@ impl StoreDir {
     pub(in crate::database) fn open(&self, database: u64, number: u64, access: Access) -> Result<Generation, StorageError> {
         let path = self.path(number);
         let opened = if matches!(access, Access::Read) { self.engines.open_to_read(&path) } else { self.engines.open(&path) };
-        let engine = opened.map_err(|error| {
-            let advice = failure_advice(&error, self.fs.as_ref(), &self.options.snap_dir, &self.settings);
-            let is_damage = matches!(error, EngineError::Damaged(_) | EngineError::Missing);
-            let kind = if is_damage { StorageError::store_damaged } else { StorageError::store };
-            kind(&self.settings.dir, &format!("{} cannot be opened: {error}", path.display()), &advice)
-        })?;
+        let engine = opened.map_err(|error| self.engine_error(&path, "cannot be opened", &error))?;
         let generation = Generation { number, engine, is_linked: true, path, engines: Arc::clone(&self.engines) };
         self.head(&generation)?;
         match generation.engine.get(SEAL_KEY) {
@@ -234,6 +214,17 @@ impl StoreDir {
             }
             None => Err(self.head_error(HeadError::Missing)),
         }
+    }
+
+    /// The error of a generation that cannot be opened or read. An unreadable store is repaired like a corrupt one.
+    pub(super) fn engine_error(&self, path: &Path, what: &str, error: &EngineError) -> StorageError {
+        if error.is_full() {
+            return StorageError::io("open", path, std::io::Error::new(std::io::ErrorKind::StorageFull, error.clone()));
+        }
+        let advice = failure_advice(error, self.fs.as_ref(), &self.options.snap_dir, &self.settings);
+        let is_damage = error.is_device_error() || matches!(error, EngineError::Damaged(_) | EngineError::Missing);
+        let kind = if is_damage { StorageError::store_damaged } else { StorageError::store };
+        kind(&self.settings.dir, &format!("{} {what}: {error}", path.display()), &advice)
     }
 
     /// Reads the metadata record (last zxid and tree totals) that was written with the generation's last batch.

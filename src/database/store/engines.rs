@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use paddock_engine::{Access, Budget, Engine, EngineError, OnFailure};
 use parking_lot::Mutex;
 
+use super::suspicion::note_read_error;
 use crate::storage::{FileSystem, RealFileSystem};
 
 /// Creates, opens and removes engines. Error messages give the cause but not the path.
@@ -23,6 +24,11 @@ pub trait Engines: Send + Sync {
         self.open(dir)
     }
 
+    /// Reads all of an engine's files from the device, and verifies their checksums.
+    fn read_through(&self, dir: &Path) -> Result<(), EngineError> {
+        self.open_to_read(dir).map(drop)
+    }
+
     /// Lists the subdirectories of `store_dir`. The list is empty if `store_dir` does not exist.
     fn list(&self, store_dir: &Path) -> Result<Vec<PathBuf>, String>;
 
@@ -34,16 +40,34 @@ pub trait Engines: Send + Sync {
 pub(crate) struct RealEngines {
     budget: Budget,
     on_failure: OnFailure,
+    /// Whether this process holds the store's lock. Otherwise a running server may be writing to the store.
+    is_server: bool,
     created_or_opened: Mutex<Vec<(PathBuf, Weak<dyn Engine>)>>,
 }
 
 impl RealEngines {
     pub(crate) fn new(budget: Budget, on_failure: OnFailure) -> Self {
-        Self { budget, on_failure, created_or_opened: Mutex::default() }
+        Self { budget, on_failure, is_server: false, created_or_opened: Mutex::default() }
+    }
+
+    pub(crate) fn of_server(budget: Budget, on_failure: OnFailure) -> Self {
+        Self { is_server: true, ..Self::new(budget, on_failure) }
     }
 
     fn open_with(&self, dir: &Path, access: Access) -> Result<Arc<dyn Engine>, EngineError> {
-        let engine = paddock_engine::open(dir, access, self.budget, Arc::clone(&self.on_failure))?;
+        let on_failure = Arc::clone(&self.on_failure);
+        let opened = match access {
+            Access::Read if !self.is_server => paddock_engine::open_beside_writer(dir, self.budget, on_failure),
+            _ => paddock_engine::open(dir, access, self.budget, on_failure),
+        };
+        if let (Err(error), Some(store_dir)) = (&opened, dir.parent())
+            && self.is_server
+            && error.is_device_error()
+            && let Err(error) = note_read_error(&RealFileSystem, store_dir, error)
+        {
+            tracing::warn!(%error, "cannot record a read error: the store is checked again only at the next start");
+        }
+        let engine = opened?;
         self.created_or_opened.lock().push((dir.to_path_buf(), Arc::downgrade(&engine)));
         Ok(engine)
     }
@@ -62,6 +86,10 @@ impl Engines for RealEngines {
 
     fn open_to_read(&self, dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
         self.open_with(dir, Access::Read)
+    }
+
+    fn read_through(&self, dir: &Path) -> Result<(), EngineError> {
+        paddock_engine::read_through(dir)
     }
 
     fn list(&self, store_dir: &Path) -> Result<Vec<PathBuf>, String> {

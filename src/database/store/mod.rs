@@ -17,6 +17,7 @@ pub(super) mod inspect;
 pub(super) mod load;
 pub(super) mod read_ahead;
 pub(super) mod start;
+pub(super) mod suspicion;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::SeqCst};
@@ -121,7 +122,7 @@ impl DiskStore {
         Ok((Arc::new(store), database))
     }
 
-    pub(super) fn settings(&self) -> &StoreSettings {
+    pub(crate) fn settings(&self) -> &StoreSettings {
         &self.dir.settings
     }
 

@@ -217,7 +217,7 @@ impl StoreDir {
         if let Some(path) = missing {
             return stale(format!("found no {}, expected the history from there on", path.display()), link.durable);
         }
-        self.check_noted_damage()?;
+        self.check_noted_damage(link.generation)?;
         let generation = self.open(link.database, link.generation, Access::Read)?;
         let zxid = self.head(&generation)?.zxid;
         // This server flushes the store before it completes a snapshot, so a newer snapshot must have come from another server.

@@ -35,6 +35,10 @@ impl Readers for Zab {
     fn reserve_base(&self) -> Footprint {
         Footprint { whole: Zab::reserve_base(self, false), pinned: Zab::reserve_base(self, true) }
     }
+
+    fn exceeded_volume_limit(&self, tree_bytes: i64) -> Option<i64> {
+        Zab::exceeded_volume_limit(self, tree_bytes)
+    }
 }
 
 impl Common {

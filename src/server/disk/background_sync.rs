@@ -8,10 +8,10 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::Duration;
 
+use super::full::stop_after;
 use super::watch::{Caller, Probe};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
-use crate::server::process::fatal::fatal;
 use crate::storage::scrub::is_gone;
 use crate::storage::{FileSystem, StorageError};
 
@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Starts the thread, which ends after the log thread. `probe` is `None` on a standalone server, and with `forceSync=no`.
 pub(in crate::server) fn start(node: Arc<Node>, fs: &Arc<dyn FileSystem>, probe: Option<Probe>) -> io::Result<()> {
     let fs = node.disk.over_for(Caller::Background, fs);
-    let work = move || run(&node, fs.as_ref(), probe).unwrap_or_else(|error| fatal(&error));
+    let work = move || run(&node, fs.as_ref(), probe).unwrap_or_else(|error| stop_after(&error, &node.repairs));
     thread::Builder::new().name("background-sync".to_owned()).spawn(work).map(drop)
 }
 

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::command::Command;
+use super::full::stop_after;
 use super::group_commit::Group;
 use super::restore_job::Prepared;
 use super::snapshots::Snapshots;
@@ -22,7 +23,6 @@ use crate::server::clock::until_next;
 use crate::server::ensemble::ConfigFiles;
 use crate::server::ensemble::received_snapshots::ReceivedSnapshots;
 use crate::server::node::Node;
-use crate::server::process::fatal::fatal;
 use crate::server::queues::log_queue::LogBatch;
 use crate::server::repair::notices::Notice;
 use crate::server::repair::rewrite::RepairState;
@@ -40,7 +40,7 @@ const LARGE_BATCH: usize = 32;
 
 /// Bytes logged between checks of the free disk space. Also the smallest size at which low space causes a log roll.
 const SPACE_STEP_BYTES: usize = 256 << 10;
-/// With a disk store, a log file is limited to the free disk space divided by this number, because a purge always retains two log files.
+/// With purging, a log file is limited to the free disk space divided by this number, because a purge retains several log files.
 const FREE_SPACE_DIVISOR: u64 = 8;
 
 pub(in crate::server) struct LogThread {
@@ -66,7 +66,9 @@ pub(in crate::server) fn start(state: LogThread) -> io::Result<JoinHandle<()>> {
     let node = Arc::clone(&state.node);
     let state = Arc::new(Mutex::new(state));
     node.log_writer.get_or_init(|| Arc::downgrade(&state));
-    thread::Builder::new().name("log".to_owned()).spawn(move || run(&node, &state).unwrap_or_else(|error| fatal(&error)))
+    thread::Builder::new()
+        .name("log".to_owned())
+        .spawn(move || run(&node, &state).unwrap_or_else(|error| stop_after(&error, &node.repairs)))
 }
 
 fn run(node: &Node, state: &Mutex<LogThread>) -> Result<(), StorageError> {
@@ -98,8 +100,9 @@ fn run(node: &Node, state: &Mutex<LogThread>) -> Result<(), StorageError> {
 /// Logs a single queued txn on the calling event loop, to avoid waking the log thread. If `may_block` is false, the log thread logs it.
 pub(in crate::server) fn write_claimed(node: &Node, may_block: bool) {
     let state = node.log_writer.get().and_then(Weak::upgrade).filter(|_| may_block);
-    node.log
-        .finish_claim(state.as_deref(), |this, batch| this.append(&batch.commands, batch.since_ms).unwrap_or_else(|error| fatal(&error)));
+    node.log.finish_claim(state.as_deref(), |this, batch| {
+        this.append(&batch.commands, batch.since_ms).unwrap_or_else(|error| stop_after(&error, &node.repairs))
+    });
 }
 
 impl LogThread {
@@ -268,9 +271,23 @@ impl LogThread {
         if self.repair_state.unapplied.take_added(SPACE_STEP_BYTES) {
             self.node.regulate_memory();
             self.repair_state.unapplied.forget_before(self.node.shared.tree.read().last_zxid());
-            if let Some(purger) = self.snapshots.purger.as_ref().filter(|_| self.snapshots.store.is_some()) {
-                self.journal.flush_beyond((purger.free_bytes() / FREE_SPACE_DIVISOR).max(SPACE_STEP_BYTES as u64))?;
-            }
+            self.snapshots.measure_volumes_soon();
+            self.limit_log_file()?;
+        }
+        Ok(())
+    }
+
+    /// Begins a new log file early on a small volume, so that a purge can keep up with the writes.
+    fn limit_log_file(&mut self) -> Result<(), StorageError> {
+        let Some(purger) = &self.snapshots.purger else { return Ok(()) };
+        let bytes = (purger.free_bytes() / FREE_SPACE_DIVISOR).max(SPACE_STEP_BYTES as u64);
+        if self.snapshots.store.is_some() {
+            return self.journal.roll_beyond(bytes).map(drop);
+        }
+        // Snapshots must not write more than the log does.
+        let bytes = bytes.max(self.node.shared.tree.read().snapshot_bytes());
+        if self.snapshots.is_idle() && self.journal.roll_beyond(bytes)? {
+            self.snapshots.start(&self.node);
         }
         Ok(())
     }
@@ -346,6 +363,7 @@ impl LogThread {
         if self.snapshots.store.is_none() {
             self.snapshots.start(&self.node);
         }
+        self.snapshots.measure_volumes_soon();
         self.fetch_for_held_txns();
         self.tell(answer);
         Ok(())

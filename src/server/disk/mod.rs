@@ -3,6 +3,7 @@
 pub(super) mod background_drop;
 pub(super) mod background_sync;
 pub(super) mod command;
+pub(super) mod full;
 mod group_commit;
 pub(super) mod listing_cache;
 pub(super) mod log_thread;
@@ -12,4 +13,6 @@ pub(super) mod restore;
 pub(super) mod restore_job;
 pub(super) mod snapshots;
 pub(super) mod unapplied;
+pub(super) mod volume_limit;
+mod volumes;
 pub(super) mod watch;

@@ -72,12 +72,22 @@ impl Purger {
     /// Purges after a write failed on a full disk, including the files retained for `paddock history`.
     pub(in crate::server) fn purge_full_disk(&self, error: &StorageError) {
         tracing::warn!(%error, "the disk is full: purging old snapshots and logs, then retrying");
+        self.purge_history();
+    }
+
+    /// Purges all that neither recovery nor the configured number of snapshots needs.
+    pub(super) fn purge_history(&self) {
         self.purge_short(Ok(None));
+    }
+
+    /// Like [`Self::purge_history`], but keeps the files for `paddock history` that fit into their budget.
+    pub(super) fn purge_with_history_kept(&self) {
+        self.purge_short(self.base());
     }
 
     pub(in crate::server) fn purge_if_low_on_space(&self) {
         if self.free_bytes() < SHORT_BYTES {
-            self.purge_short(self.base());
+            self.purge_with_history_kept();
         }
     }
 

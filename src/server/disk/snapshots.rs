@@ -1,8 +1,8 @@
 //! Writes snapshots in the background. A snapshot may start only while all applied txns are committed, and never during a truncation.
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::thread;
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
@@ -45,6 +45,8 @@ pub(in crate::server) struct Snapshots {
     /// Requests from the scrub (the background integrity check) to the log thread.
     pub(in crate::server) questions: Arc<Questions>,
     pub(in crate::server) request_bell: Arc<RequestBell>,
+    /// The thread that measures the free space.
+    pub(super) volume_thread: Arc<OnceLock<Thread>>,
     newest: Arc<ListingCache<Option<(Zxid, String)>>>,
     work: Arc<Mutex<SnapshotWork>>,
     ended: Arc<Condvar>,
@@ -71,6 +73,7 @@ impl Snapshots {
             purger: None,
             questions,
             request_bell,
+            volume_thread: Arc::default(),
             newest: Arc::default(),
             work: Arc::default(),
             ended: Arc::default(),
@@ -169,7 +172,7 @@ impl Snapshots {
     fn run(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
         let started = Instant::now();
         page_cache::release_old_files(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir());
-        let written = self.retry_if_full(|| self.write(node));
+        let written = self.make_space(node).and_then(|()| self.retry_if_full(|| self.write(node)));
         match &written {
             Ok(Some((zxid, path))) => {
                 let took_ms = started.elapsed().as_millis() as u64;
@@ -186,6 +189,22 @@ impl Snapshots {
         }
         self.purger.iter().for_each(|purger| purger.purge_if_low_on_space());
         written
+    }
+
+    pub(super) fn measure_volumes_soon(&self) {
+        self.volume_thread.get().into_iter().for_each(Thread::unpark);
+    }
+
+    /// Fails if a snapshot would not fit even after a purge. The history is purged only for a snapshot that the server depends on.
+    fn make_space(&self, node: &Node) -> Result<(), StorageError> {
+        let bytes = node.shared.tree.read().snapshot_bytes();
+        if let Some(purger) = self.purger.as_ref().filter(|_| self.check_fit(bytes).is_err()) {
+            purger.purge_with_history_kept();
+            if self.are_needed() && self.check_fit(bytes).is_err() {
+                purger.purge_history();
+            }
+        }
+        self.check_fit(bytes)
     }
 
     /// Runs `work`, and retries it after a purge if the disk was full. Each attempt must create its files anew. The caller must not hold

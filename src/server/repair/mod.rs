@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
+use super::disk::full::WAIT_VARIABLE;
 use super::process::log_output::finish_log;
 use crate::config::Settings;
 use crate::database::OnWrongTree;
@@ -222,13 +223,48 @@ impl Repairs {
             finish_log();
             std::process::exit(0);
         }
-        finish_log();
-        let mut arguments = std::env::args_os();
-        // Prefer the real path, which preserves the process name. `/proc/self/exe` works even after an upgrade has replaced the file.
-        let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
-        let error = Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
+        let error = replace_process(|command| command.env_remove(WAIT_VARIABLE));
         end(&format_args!("{damage}. The server cannot restart itself: {error}"));
     }
+
+    /// Restarts a member whose disk is full, so that it waits for space. Returns if the server must exit instead.
+    pub(super) fn restart_for_space(&self, error: &dyn Display) {
+        if self.myid.is_none() || !self.config_file.as_deref().is_some_and(Path::is_file) {
+            return;
+        }
+        self.is_restarting.store(true, SeqCst);
+        if !self.is_stopping() {
+            tracing::error!(%error, "the disk is full: this member leaves the ensemble, and rejoins by itself once it has space");
+            let error = replace_process(|command| command.env(WAIT_VARIABLE, "1"));
+            tracing::error!(%error, "the server cannot restart itself");
+        }
+    }
+
+    /// Restarts after a read error, so that startup checks the disk store. Returns if self-repair is off or the server is standalone.
+    pub(super) fn restart_to_check(&self, error: &dyn Display) {
+        if self.may_restart.load(SeqCst) {
+            self.restart(error);
+        }
+    }
+
+    /// Restarts a member that waits without data, because its own store is readable again.
+    pub(super) fn start_with_store(&self) -> ! {
+        tracing::warn!("the disk store is readable again: restarting with the local data");
+        self.exec(&"the disk store is readable again, and will be used at the next start")
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(SeqCst)
+    }
+}
+
+/// Re-executes the binary with the same arguments. Returns only after a failure.
+fn replace_process(adjust: impl FnOnce(&mut Command) -> &mut Command) -> std::io::Error {
+    finish_log();
+    let mut arguments = std::env::args_os();
+    // Prefer the real path, which preserves the process name. `/proc/self/exe` works even after an upgrade has replaced the file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    adjust(Command::new(program).arg0(arguments.next().unwrap_or_default()).args(arguments)).exec()
 }
 
 /// Logs the corruption, and exits with status 3.

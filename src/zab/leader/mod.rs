@@ -34,6 +34,7 @@ use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
 use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacketKind};
+use super::wire::volume_report::VolumeReport;
 use crate::ids::{Epoch, ServerId, Zxid};
 use acks::Acks;
 use epoch_count::{Discovery, HistorySummary};
@@ -352,6 +353,7 @@ impl Leader {
             return Err(Reason::QuorumLost);
         }
         self.forget_absent_ceilings(core);
+        self.refresh_volume_limits(core);
         self.ping(outputs);
         Ok(())
     }
@@ -442,6 +444,9 @@ impl Leader {
                 Ok(())
             }
             (Packet::Unknown { type_code, data, .. }, stage) if stage != Stage::Connected => {
+                if let Some(report) = VolumeReport::of_packet(type_code, data.as_deref()) {
+                    self.volume_reported(link, report, core);
+                }
                 // Ignore packets of unknown types, which a later release may send.
                 let Some((message, epoch)) = Message::of_packet(type_code, data, Route::FromLearner) else { return Ok(()) };
                 self.signalled(link, message, epoch, core, outputs);

@@ -117,6 +117,8 @@ pub(in crate::zab) struct LearnerHandler {
     pub(in crate::zab) heartbeats: Option<Box<Heartbeats>>,
     /// Whether the learner would accept a leadership transfer, or `None` if it does not support transfers.
     pub(in crate::zab) is_willing: Option<bool>,
+    /// The largest tree that the follower's volumes can hold, if it has reported that.
+    pub(in crate::zab) volume_limit: Option<i64>,
 }
 
 /// Of the PINGs that are sent within this many milliseconds, only one has its send time recorded.

@@ -7,3 +7,4 @@ pub(super) mod notification;
 pub(super) mod packet;
 pub(super) mod pulse;
 pub(super) mod signal;
+pub(super) mod volume_report;

@@ -4,15 +4,21 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use rocksdb::properties::{self, PropName};
-use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, InfoLogger, LogLevel};
+use rocksdb::{ColumnFamilyDescriptor, DB, DEFAULT_COLUMN_FAMILY_NAME, InfoLogger, LogLevel, Options};
 use rustix::process::{Resource, getrlimit};
 
 use super::reclaim::Reclaimer;
-use super::{manifest, options};
+use super::{manifest, options, secondary};
 use crate::{Access, Budget, EngineError, OnFailure};
 
-/// A read-only open is retried, because a running server may delete a file after the reader has found it in the manifest.
-const READ_ATTEMPTS: usize = 5;
+/// How a database is opened.
+#[derive(Clone, Copy)]
+pub(super) enum Opening {
+    /// No other database has the directory open for writing.
+    Primary(Access),
+    /// Read-only, beside a possible writer. With `is_direct`, tables are read without the page cache where that is possible.
+    Secondary { is_direct: bool },
+}
 
 /// Shared by an engine and its views.
 pub(super) struct Database {
@@ -24,6 +30,8 @@ pub(super) struct Database {
     /// The cause of a background failure. It is captured from the log, because RocksDB's C API does not report it otherwise.
     background_error: Arc<OnceLock<String>>,
     on_failure: OnFailure,
+    /// Whether a writer may delete a table before this database has opened it.
+    may_lose_tables: bool,
 }
 
 /// A directory that is removed when this value is dropped.
@@ -41,35 +49,45 @@ impl Drop for Discarded {
 }
 
 impl Database {
-    pub(super) fn open(dir: &Path, access: Access, budget: Budget, on_failure: OnFailure) -> Result<Self, EngineError> {
+    pub(super) fn open(dir: &Path, opening: Opening, budget: Budget, on_failure: OnFailure) -> Result<Self, EngineError> {
         if dir.to_str().is_none() {
             return Err(EngineError::Io("the path is not UTF-8".to_owned()));
         }
         let background_error = Arc::new(OnceLock::new());
         let mut options = options::for_budget(budget).map_err(|error| EngineError::Io(error.into_string()))?;
+        if matches!(opening, Opening::Secondary { .. }) {
+            secondary::raise_file_limit();
+        }
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         options::limit_files(&mut options, files_max);
-        if access == Access::Read && dir.read_dir().map_or(0, Iterator::count) as u64 <= files_max / 2 {
-            // Keep all files open, so that they stay readable if a running server's compaction deletes them.
+        options.set_info_logger(logger(background_error.clone()));
+        let is_writer = matches!(opening, Opening::Primary(Access::Create | Access::Write));
+        // A reader opens all tables at once. That checks them, and keeps them readable if a writer's compaction deletes them.
+        let opens_all = !is_writer && dir.read_dir().map_or(0, Iterator::count) as u64 <= files_max / 2;
+        if opens_all {
             options.set_max_open_files(-1);
         }
-        options.create_if_missing(access == Access::Create);
-        options.set_info_logger(logger(background_error.clone()));
-        let attempt = || {
-            let family = [ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options.clone())];
-            let opened = match (access, manifest::check(dir)) {
-                (Access::Create, Err(EngineError::Missing)) | (Access::Write, Ok(())) => DB::open_cf_descriptors(&options, dir, family),
-                (Access::Read, Ok(())) => DB::open_cf_descriptors_read_only(&options, dir, family, false),
-                (Access::Create, Ok(())) => return Err(EngineError::Io("the directory already holds a store".to_owned())),
-                (_, Err(error)) => return Err(error),
-            };
-            opened.map_err(|error| classify(error.as_ref()))
+        let may_lose_tables = !opens_all && matches!(opening, Opening::Secondary { .. });
+        let db = match opening {
+            Opening::Primary(access) => open_primary(dir, access, options)?,
+            Opening::Secondary { is_direct } => {
+                options.set_use_direct_reads(is_direct && secondary::has_direct_reads(dir));
+                secondary::open(dir, &options)?
+            }
         };
-        let attempts = if access == Access::Read { READ_ATTEMPTS } else { 1 };
-        let db = (1..attempts).find_map(|_| attempt().ok()).map_or_else(attempt, Ok)?;
-        let reclaimer = (access != Access::Read).then(|| Reclaimer::start(dir, files_max)).transpose();
+        let reclaimer = is_writer.then(|| Reclaimer::start(dir, files_max)).transpose();
         let _reclaimer = reclaimer.map_err(|error| EngineError::Io(format!("cannot start a thread: {error}")))?;
-        Ok(Self { db, discarded: Discarded::default(), _reclaimer, background_error, on_failure })
+        Ok(Self { db, discarded: Discarded::default(), _reclaimer, background_error, on_failure, may_lose_tables })
+    }
+
+    pub(super) fn cause_of(&self, error: &rocksdb::Error) -> EngineError {
+        if self.may_lose_tables && error.as_ref().contains("No such file") {
+            return EngineError::Io(format!(
+                "the server has replaced a table that this process could not keep open. Raise the hard limit on open files to twice the \
+                 number of store files ({error})"
+            ));
+        }
+        classify(error.as_ref())
     }
 
     pub(super) fn discard(&self) {
@@ -82,7 +100,7 @@ impl Database {
     }
 
     pub(super) fn or_fail<T>(&self, result: Result<T, rocksdb::Error>) -> T {
-        result.unwrap_or_else(|error| self.fail(&classify(error.as_ref())))
+        result.unwrap_or_else(|error| self.fail(&self.cause_of(&error)))
     }
 
     pub(super) fn property(&self, name: &PropName) -> u64 {
@@ -96,6 +114,18 @@ impl Database {
             self.fail(&classify(reason));
         }
     }
+}
+
+fn open_primary(dir: &Path, access: Access, mut options: Options) -> Result<DB, EngineError> {
+    options.create_if_missing(access == Access::Create);
+    let family = [ColumnFamilyDescriptor::new(DEFAULT_COLUMN_FAMILY_NAME, options.clone())];
+    let opened = match (access, manifest::read(dir)) {
+        (Access::Create, Err(EngineError::Missing)) | (Access::Write, Ok(_)) => DB::open_cf_descriptors(&options, dir, family),
+        (Access::Read, Ok(_)) => DB::open_cf_descriptors_read_only(&options, dir, family, false),
+        (Access::Create, Ok(_)) => return Err(EngineError::Io("the directory already holds a store".to_owned())),
+        (_, Err(error)) => return Err(error),
+    };
+    opened.map_err(|error| classify(error.as_ref()))
 }
 
 /// RocksDB writes no file `LOG`: its messages go to the server's log.
@@ -119,7 +149,7 @@ fn background_error_in(line: &str) -> Option<&str> {
 }
 
 /// Classifies an error by its text, which is all that RocksDB's C API provides.
-fn classify(text: &str) -> EngineError {
+pub(super) fn classify(text: &str) -> EngineError {
     if text.contains("While lock file") || text.contains("lock hold by current process") {
         EngineError::Locked
     } else if (text.contains("IO error") && !text.contains("No such file")) || text.starts_with("Failed to create") {

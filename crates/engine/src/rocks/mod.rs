@@ -5,6 +5,7 @@ mod manifest;
 mod options;
 mod pace;
 mod reclaim;
+mod secondary;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -16,8 +17,9 @@ use std::time::{Duration, Instant};
 
 use rocksdb::{DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties};
 
-use self::database::Database;
+use self::database::{Database, Opening};
 use self::pace::Backlog;
+pub(crate) use self::secondary::has_direct_reads;
 use self::view::RocksView;
 use crate::{Access, Batch, Budget, Engine, EngineError, EngineFigures, EngineView, NeedsDisk, OnFailure};
 
@@ -47,11 +49,29 @@ struct Pacing {
 }
 
 pub(crate) fn open(dir: &Path, access: Access, budget: Budget, on_failure: OnFailure) -> Result<Arc<dyn Engine>, EngineError> {
+    Ok(engine(Database::open(dir, Opening::Primary(access), budget, on_failure)?, access, budget))
+}
+
+pub(crate) fn open_secondary(dir: &Path, budget: Budget, on_failure: OnFailure, is_direct: bool) -> Result<Arc<dyn Engine>, EngineError> {
+    Ok(engine(Database::open(dir, Opening::Secondary { is_direct }, budget, on_failure)?, Access::Read, budget))
+}
+
+pub(crate) fn read_through(dir: &Path) -> Result<(), EngineError> {
+    let database = Database::open(dir, Opening::Secondary { is_direct: true }, Budget::split(0), Arc::new(|_| ()))?;
+    let mut cursor = database.db.raw_iterator_opt(view::uncached());
+    cursor.seek_to_first();
+    while cursor.valid() {
+        cursor.next();
+    }
+    cursor.status().map_err(|error| database.cause_of(&error))
+}
+
+fn engine(database: Database, access: Access, budget: Budget) -> Arc<dyn Engine> {
     let mut without_waiting = WriteOptions::default();
     without_waiting.disable_wal(true);
     without_waiting.set_no_slowdown(true);
     let rocks = Rocks {
-        database: Arc::new(Database::open(dir, access, budget, on_failure)?),
+        database: Arc::new(database),
         access,
         budget,
         from_anywhere: reading(ReadTier::All),
@@ -64,7 +84,7 @@ pub(crate) fn open(dir: &Path, access: Access, budget: Budget, on_failure: OnFai
     if access == Access::Write {
         rocks.fit_filters();
     }
-    Ok(Arc::new(rocks))
+    Arc::new(rocks)
 }
 
 fn reading(tier: ReadTier) -> ReadOptions {
@@ -159,7 +179,8 @@ impl Engine for Rocks {
     }
 
     fn get_durable(&self, key: &[u8]) -> Option<Vec<u8>> {
-        self.database.or_fail(self.database.db.get_opt(key, &reading(ReadTier::Persisted)))
+        let tier = if self.is_writable() { ReadTier::Persisted } else { ReadTier::All };
+        self.database.or_fail(self.database.db.get_opt(key, &reading(tier)))
     }
 
     fn try_write(&self, batch: &Batch) -> bool {
@@ -183,11 +204,26 @@ impl Engine for Rocks {
     }
 
     fn view(&self) -> Box<dyn EngineView> {
-        Box::new(RocksView::new(self.database.clone(), |database| database.db.snapshot()))
+        // A read-only database never changes, and a secondary instance supports no snapshots.
+        Box::new(RocksView::new(self.database.clone(), |database| self.is_writable().then(|| database.db.snapshot())))
     }
 
     fn fail(&self, reason: &str) -> ! {
         self.database.fail(&EngineError::Damaged(reason.to_owned()))
+    }
+
+    fn fail_with(&self, error: &EngineError) -> ! {
+        self.database.fail(error)
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        let figures = self.figures();
+        options::compaction_bytes(self.budget, figures.disk_bytes + figures.write_buffer_bytes)
+    }
+
+    fn compact(&self) {
+        self.database.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        self.check();
     }
 
     fn is_writable(&self) -> bool {

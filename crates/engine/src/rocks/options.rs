@@ -13,6 +13,8 @@ const WRITE_BUFFERS: usize = 3;
 const LEVEL_0_FILES_MAX: u64 = 64;
 /// Files in level 0 at which a compaction begins.
 const LEVEL_0_FILES_DUE: u64 = 6;
+/// The size of one compaction, in tables. It covers a table and those that it overlaps in the next level, which is ten times as large.
+const COMPACTION_TABLES: u64 = 13;
 /// The Bloom filter size, which gives about 1 % false positives.
 pub(super) const FILTER_BITS_PER_KEY: u32 = 10;
 
@@ -83,13 +85,24 @@ pub(super) fn limit_files(options: &mut Options, limit: u64) {
     options.set_level_zero_stop_writes_trigger(level_0_files);
 }
 
+fn table_bytes(buffer: usize) -> u64 {
+    (2 * buffer).clamp(16 * MIB, 64 * MIB) as u64
+}
+
+/// The space that compactions fill before they delete their inputs. One compaction may rewrite all of a small store. The tenth is for the
+/// concurrent compactions of a large store.
+pub(super) fn compaction_bytes(budget: Budget, store_bytes: u64) -> u64 {
+    store_bytes.min(COMPACTION_TABLES * table_bytes(budget.write_buffers / WRITE_BUFFERS) + store_bytes / 10)
+}
+
 fn set_compaction(options: &mut Options, buffer: usize) {
     // The threads keep their normal priority: they take a mutex that a write needs while the tree is locked.
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     options.set_max_background_jobs((cores / 2).min(buffer / (4 * MIB)).clamp(2, 6) as i32);
     options.set_level_zero_file_num_compaction_trigger(LEVEL_0_FILES_DUE as i32);
     options.set_max_bytes_for_level_base(6 * buffer as u64);
-    options.set_target_file_size_base((2 * buffer).clamp(16 * MIB, 64 * MIB) as u64);
+    options.set_target_file_size_base(table_bytes(buffer));
+    options.set_max_compaction_bytes(COMPACTION_TABLES * table_bytes(buffer));
     options.set_compaction_readahead_size((buffer / 16).min(2 * MIB));
     options.set_soft_pending_compaction_bytes_limit(0);
     options.set_hard_pending_compaction_bytes_limit(0);

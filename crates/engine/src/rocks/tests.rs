@@ -14,6 +14,10 @@ fn open(dir: &Path, access: Access) -> Result<Arc<dyn Engine>, EngineError> {
     crate::open(dir, access, Budget::split(0), Arc::new(|error| resume_unwind(Box::new(error.clone()))))
 }
 
+fn open_beside(dir: &Path) -> Result<Arc<dyn Engine>, EngineError> {
+    crate::open_beside_writer(dir, Budget::split(0), Arc::new(|error| resume_unwind(Box::new(error.clone()))))
+}
+
 /// Runs `work`, and returns any error that was passed to the failure handler.
 fn caught<T>(work: impl FnOnce() -> T) -> Result<T, EngineError> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|error| *error.downcast().expect("a failure of the engine"))
@@ -63,9 +67,10 @@ fn each_access_mode_allows_only_its_own_operations() {
     let flushed = all(&*engine.view());
     engine.write(&batch([5], b"not flushed"));
     assert_eq!(open(dir.path(), Access::Write).err(), Some(EngineError::Locked));
-    assert_eq!(all(&*open(dir.path(), Access::Read).unwrap().view()), flushed);
+    assert_eq!(all(&*open_beside(dir.path()).unwrap().view()), flushed);
     drop(engine);
     let before = files(dir.path());
+    assert_eq!(all(&*open_beside(dir.path()).unwrap().view()), flushed);
     assert_eq!(all(&*open(dir.path(), Access::Read).unwrap().view()), flushed);
     assert!(open(dir.path(), Access::Create).is_err());
     for access in [Access::Read, Access::Write] {
@@ -76,6 +81,48 @@ fn each_access_mode_allows_only_its_own_operations() {
         fs::remove_file(file(dir.path(), part).0).unwrap();
         assert!(matches!(open(dir.path(), Access::Write), Err(EngineError::Damaged(_))), "{part}");
     }
+}
+
+#[test]
+fn a_reader_beside_the_writer_keeps_its_state_through_a_compaction() {
+    let (dir, engine) = store(3);
+    let flushed = all(&*engine.view());
+    let reader = open_beside(dir.path()).unwrap();
+    engine.write(&batch(0..10, b"later"));
+    engine.compact();
+    assert_eq!(all(&*reader.view()), flushed);
+    assert_eq!(reader.get_many(&[&[0; 4], &[0, 0, 0, 5]]), [Some(vec![2]), None]);
+    assert_eq!(all(&*open_beside(dir.path()).unwrap().view()), all(&*engine.view()));
+}
+
+/// RocksDB alone would open the state before the newest table.
+#[test]
+fn a_reader_beside_the_writer_notices_every_damaged_table() {
+    let (dir, engine) = store(3);
+    drop(engine);
+    assert_eq!(crate::read_through(dir.path()), Ok(()));
+    let (path, bytes) = file(dir.path(), ".sst");
+    for offset in [5, bytes.len() - 1] {
+        let mut flipped = bytes.clone();
+        flipped[offset] ^= 1;
+        fs::write(&path, flipped).unwrap();
+        assert!(matches!(crate::read_through(dir.path()), Err(EngineError::Damaged(_))), "{offset}");
+    }
+    fs::remove_file(path).unwrap();
+    assert!(matches!(open_beside(dir.path()), Err(EngineError::Damaged(reason)) if reason.contains(".sst is missing")));
+}
+
+#[test]
+fn a_compaction_frees_the_space_of_a_few_large_deleted_values() {
+    let (_dir, engine) = store(0);
+    engine.write(&batch(0..100, &std::iter::repeat_with(|| fastrand::u8(..)).take(10_000).collect::<Vec<_>>()));
+    engine.flush();
+    assert!(engine.compaction_bytes() > 1_000_000);
+    let mut deletes = Batch::default();
+    (0..100_u32).for_each(|key| deletes.delete(&key.to_be_bytes()));
+    engine.write(&deletes);
+    engine.compact();
+    assert_eq!(engine.figures().disk_bytes, 0);
 }
 
 #[test]
@@ -145,7 +192,7 @@ fn a_full_disk_stops_a_writer() {
         std::os::unix::fs::symlink("/dev/full", dir.path().join(format!("{number:06}.sst"))).unwrap();
     }
     let failure = caught(|| (0..100).for_each(|_| engine.write(&batch(0..1000, &[0; 1000]))));
-    assert!(matches!(&failure, Err(EngineError::Io(reason)) if reason.contains("No space left")), "{failure:?}");
+    assert!(failure.as_ref().is_err_and(|error| error.is_full() && !error.is_device_error()), "{failure:?}");
 }
 
 /// Each batch is larger than all write buffers, and the filters outgrow their part of the cache.

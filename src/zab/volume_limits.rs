@@ -1,0 +1,160 @@
+//! Decides how large the tree may grow before the members' disks are full (docs/protocol/quorum.md §17.4).
+//!
+//! A server's *volume limit* is the largest tree that its volumes can hold. Unlike the memory limit, the leader enforces the highest limit
+//! that a whole quorum reaches, so that one full disk cannot stop writes. Only synchronized voters count, because no others can store a
+//! write. A report belongs to its connection, and a voter that sends none, such as a ZooKeeper server, has no limit.
+
+use std::collections::BTreeMap;
+
+use super::core::Core;
+use super::input::LinkId;
+use super::leader::Leader;
+use super::learner::Learner;
+use super::output::Output;
+use super::wire::volume_report::VolumeReport;
+
+const UNLIMITED: i64 = i64::MAX;
+
+#[derive(Debug)]
+pub(super) struct VolumeLimits {
+    own: i64,
+    /// No follower's limit is below this value. It spares ordinary writes the search for a quorum.
+    lowest_reported: i64,
+    /// Whether the leader has not been told `own` yet.
+    pub(super) has_news: bool,
+}
+
+impl Default for VolumeLimits {
+    fn default() -> Self {
+        Self { own: UNLIMITED, lowest_reported: UNLIMITED, has_news: false }
+    }
+}
+
+impl VolumeLimits {
+    pub(super) fn set_own(&mut self, limit: Option<i64>) {
+        let limit = limit.unwrap_or(UNLIMITED);
+        self.has_news |= std::mem::replace(&mut self.own, limit) != limit;
+    }
+
+    /// Whether every voter's volumes can hold a tree of this size.
+    #[inline]
+    pub(super) fn is_below_all(&self, tree_bytes: i64) -> bool {
+        tree_bytes <= self.own.min(self.lowest_reported)
+    }
+}
+
+impl Leader {
+    pub(super) fn volume_reported(&mut self, link: LinkId, VolumeReport(limit): VolumeReport, core: &mut Core) {
+        if let Some(handler) = self.learners.get_mut(&link).filter(|handler| !handler.is_observer) {
+            handler.volume_limit = Some(limit);
+            core.volumes.lowest_reported = core.volumes.lowest_reported.min(limit);
+        }
+    }
+
+    /// Raises the lower bound of the followers' limits after a limit has risen or its follower has left.
+    pub(super) fn refresh_volume_limits(&self, core: &mut Core) {
+        core.volumes.lowest_reported = self.learners.values().filter_map(|handler| handler.volume_limit).min().unwrap_or(UNLIMITED);
+    }
+
+    /// The largest tree that a quorum can store. If the synchronized voters are no quorum, as during a reconfiguration, all must store it.
+    #[cold]
+    pub(super) fn volume_limit(&self, core: &Core) -> i64 {
+        let followers = self.learners.values().filter(|handler| handler.has_adopted() && !handler.is_observer);
+        let limits = followers.filter_map(|handler| Some((handler.sid?, handler.volume_limit.unwrap_or(UNLIMITED))));
+        let limits: BTreeMap<_, _> =
+            limits.filter(|(sid, _)| core.membership.is_participant(*sid)).chain([(core.own, core.volumes.own)]).collect();
+        core.membership.reached_by_quorum(&limits).or_else(|| limits.values().copied().min()).unwrap_or(UNLIMITED)
+    }
+}
+
+impl Learner {
+    /// Sends this voter's volume limit to a Paddock leader. Releases that have no such limit skip the packet.
+    pub(super) fn report_volume_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
+        if self.is_paddock && core.is_participant() {
+            self.send(VolumeReport(core.volumes.own).packet(), outputs);
+        }
+    }
+
+    /// Like [`Self::report_volume_limit`], for a new connection, on which no report means no limit.
+    pub(super) fn tell_volume_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
+        if core.volumes.own != UNLIMITED {
+            self.report_volume_limit(core, outputs);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::master::handler::{LearnerHandler, Stage};
+    use super::super::{Configuration, Membership, QuorumVerifier, Recovered, fixture};
+    use super::*;
+    use crate::ids::ServerId;
+
+    /// Server 1 leads with the limit `own`. `followers` are the ids and reports of the synchronized learners.
+    fn lead(membership: Membership, own: i64, followers: &[(i64, Option<i64>)]) -> (Leader, Core) {
+        let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
+        let mut leader = Leader::standalone(&core, 0);
+        core.membership = membership;
+        core.volumes.set_own(Some(own));
+        for &(sid, limit) in followers {
+            let link = LinkId(sid as u64);
+            let mut handler = LearnerHandler::new(link, 0);
+            handler.sid = Some(ServerId(sid));
+            handler.stage = Stage::Synced;
+            handler.is_observer = !core.membership.is_participant(ServerId(sid));
+            leader.learners.insert(link, handler);
+            limit.into_iter().for_each(|limit| leader.volume_reported(link, VolumeReport(limit), &mut core));
+        }
+        (leader, core)
+    }
+
+    fn limit(membership: Membership, own: i64, followers: &[(i64, Option<i64>)]) -> i64 {
+        let (leader, core) = lead(membership, own, followers);
+        let limit = leader.volume_limit(&core);
+        assert!(limit == UNLIMITED || !core.volumes.is_below_all(limit + 1), "the shortcut admits no more than the rule");
+        limit
+    }
+
+    fn three() -> Membership {
+        Membership::new(fixture::voters(3))
+    }
+
+    #[test]
+    fn one_full_volume_does_not_limit_what_a_quorum_can_store() {
+        assert_eq!(limit(three(), 900, &[(2, Some(0)), (3, Some(500))]), 500);
+        assert_eq!(limit(three(), 0, &[(2, Some(900)), (3, Some(500))]), 500, "the leader's own volume");
+        assert_eq!(limit(three(), 900, &[(2, Some(0)), (3, Some(10))]), 10, "two full volumes");
+        assert_eq!(limit(Membership::new(fixture::voters(1)), 70, &[]), 70);
+    }
+
+    #[test]
+    fn only_synchronized_voters_offer_their_space() {
+        assert_eq!(limit(three(), 900, &[(2, Some(10))]), 10, "an absent voter");
+        assert_eq!(limit(three(), 900, &[(2, Some(10)), (7, Some(900)), (8, None)]), 10, "observers with space");
+        assert_eq!(limit(three(), 900, &[(2, Some(800)), (7, Some(0)), (8, Some(0))]), 800, "full observers");
+        let (mut leader, mut core) = lead(three(), 900, &[(2, Some(10)), (3, Some(900))]);
+        leader.learners.get_mut(&LinkId(3)).expect("connected").stage = Stage::Syncing;
+        assert_eq!(leader.volume_limit(&core), 10);
+        leader.volume_reported(LinkId(2), VolumeReport(700), &mut core);
+        leader.refresh_volume_limits(&mut core);
+        assert!(leader.volume_limit(&core) == 700 && core.volumes.is_below_all(700), "space was freed");
+    }
+
+    #[test]
+    fn a_voter_that_reports_nothing_has_no_limit() {
+        assert_eq!(limit(three(), 0, &[(2, None), (3, None)]), UNLIMITED);
+        assert_eq!(limit(three(), 0, &[(2, Some(300)), (3, None)]), 300);
+    }
+
+    #[test]
+    fn weights_and_a_pending_configuration_decide_what_a_quorum_is() {
+        let groups = [(1, [(1, 1), (2, 3), (3, 1)].map(|(sid, weight)| (ServerId(sid), weight)).into())].into();
+        let weighted = Membership::new(Configuration::of(0, QuorumVerifier::Hierarchical { groups }));
+        assert_eq!(limit(weighted.clone(), 900, &[(2, Some(10)), (3, Some(900))]), 10);
+        assert_eq!(limit(weighted, 0, &[(2, Some(900)), (3, Some(0))]), 900);
+        let mut changing = three();
+        changing.propose(Configuration::of(5, QuorumVerifier::majority([1, 3, 4].map(ServerId))));
+        assert_eq!(limit(changing.clone(), 900, &[(2, Some(900)), (3, Some(10)), (4, Some(20))]), 20);
+        assert_eq!(limit(changing, 900, &[(2, Some(30))]), 30);
+    }
+}
