@@ -81,6 +81,16 @@ def test_the_chart_fits_the_release_of_bitnami():
     assert {"dataDir=/data/data", "db.autocreate=false"} <= set(of_kind(items, "ConfigMap")["data"]["zoo.cfg"].splitlines())
 
 
+def test_a_client_secret_sets_the_stores_of_one_direction():
+    items = objects(template("--set", "tls.quorum.enabled=true,tls.quorum.existingSecret=public,tls.quorum.existingClientSecret=private"))
+    pod = of_kind(items, "StatefulSet")["spec"]["template"]["spec"]
+    secrets = {volume["name"]: volume["secret"]["secretName"] for volume in pod["volumes"] if "secret" in volume}
+    mounted = {mount["mountPath"]: secrets.get(mount["name"]) for mount in pod["containers"][0]["volumeMounts"]}
+    keys = dict(line.split("=", 1) for line in of_kind(items, "ConfigMap")["data"]["zoo.cfg"].splitlines() if "=" in line)
+    stores = ("keyStore", "trustStore", "client.keyStore", "server.trustStore")
+    assert [mounted[os.path.dirname(keys[f"ssl.quorum.{store}.location"])] for store in stores] == ["public"] * 2 + ["private"] * 2
+
+
 def test_missing_log_is_noticed(tmp_path):
     script = of_kind(objects(template("-f", FROM_BITNAMI)), "ConfigMap")["data"]["has-log.sh"]
     for number, (files, code) in enumerate({"": 0, "snapshot.0": 3, "snapshot.0 log.1": 0, "snapshot.5 paddock.lock": 0}.items()):

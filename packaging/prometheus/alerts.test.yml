@@ -518,6 +518,19 @@ tests:
               runbook: docs/operating/troubleshooting.md#the-archive-is-behind-or-incomplete
   - interval: 1m
     input_series:
+      - {series: 'paddock_archive_certificate_problems{job="zk",instance="bad"}', values: '1x30'}
+      - {series: 'paddock_archive_certificate_problems{job="zk",instance="good"}', values: '0x18 1 0x10'}
+    alert_rule_test:
+      - alertname: PaddockArchiverCertificate
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: zk, instance: bad}
+            exp_annotations:
+              summary: A certificate of the archiver bad is expiring, or its renewal is unusable.
+              description: Replace the file that the archiver's log names. No restart is needed.
+              runbook: docs/operating/troubleshooting.md#certificate-expiring
+  - interval: 1m
+    input_series:
       - {series: 'paddock_archive_last_gap_timestamp_seconds{job="zk",instance="bad"}', values: '600x30'}
       - {series: 'paddock_archive_last_gap_timestamp_seconds{job="zk",instance="good"}', values: '0x30'}
     alert_rule_test:

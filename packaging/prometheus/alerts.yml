@@ -344,6 +344,14 @@ groups:
           summary: 'The archive of {{ $labels.instance }} has a new gap.'
           description: Unarchived logs were purged, or the ensemble was rolled back or lost data. Run paddock archive list to see the gap.
           runbook: docs/operating/archive.md#timelines-and-archive-ownership
+      - alert: PaddockArchiverCertificate
+        expr: 'paddock_archive_certificate_problems > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A certificate of the archiver {{ $labels.instance }} is expiring, or its renewal is unusable.'
+          description: Replace the file that the archiver's log names. No restart is needed.
+          runbook: docs/operating/troubleshooting.md#certificate-expiring
       - alert: PaddockArchiveUpkeepFailing
         expr: 'increase(paddock_archive_failures_total{task=~"base|retention"}[2h]) > 1'
         for: 10m

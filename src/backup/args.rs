@@ -179,7 +179,7 @@ pub(super) struct DataPaths {
     pub(super) member_count: usize,
     /// Whether the server is a member of an ensemble; `None` without a configuration.
     pub(super) is_member: Option<bool>,
-    settings: Option<Box<config::Settings>>,
+    settings: Option<Box<config::Config>>,
     /// Whether the leader accepts clients (`leaderServes`).
     pub(super) leader_serves: bool,
     /// Whether a log without a snapshot is accepted (`snapshot.trust.empty`).
@@ -211,7 +211,7 @@ impl DataPaths {
             config_file: Some(file.to_path_buf()),
             store_dir: storage.store.on_disk.then(|| storage.store_dir()),
             is_member: Some(ensemble.is_member),
-            settings: Some(examined.settings.clone().into()),
+            settings: Some(examined.config().into()),
             leader_serves: ensemble.leader_serves,
             member_count: examined.members.servers.len(),
             trust_empty: storage.trust_empty_snapshot,

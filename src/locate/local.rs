@@ -11,7 +11,7 @@ use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::Host;
 use crate::client::target::{self, LocalServer, Usage};
 use crate::client::transport::Transport;
-use crate::config::Settings;
+use crate::config::{Config, Settings};
 use crate::server::tls_options;
 use crate::time_limit;
 
@@ -32,14 +32,15 @@ pub(super) fn is_elsewhere(host: &Host) -> bool {
 }
 
 /// Describes the server on this host that is reached at `host`. Certificates and principals rarely name a loopback address.
-pub(super) fn describe(settings: Option<&Settings>, host: &Host, is_tls: bool) -> LocalServer {
+pub(super) fn describe(settings: Option<&Config>, host: &Host, is_tls: bool) -> LocalServer {
     let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let mut names = Vec::from_iter((!target::is_loopback(&host.name)).then(|| host.name.clone()));
     let mut server = LocalServer::default();
-    if let Some(Settings { ensemble, sasl, tls, .. }) = settings {
+    if let Some(Config { base: Settings { ensemble, sasl, tls, .. }, client_stores, quorum_stores, .. }) = settings {
         names.extend(sasl.principal_host());
         names.extend(ensemble.own_hosts().iter().filter_map(|name| Some(bound_host(Some(name), 0)?.name)));
-        let [client, quorum] = [&tls.client, &tls.quorum].map(tls_options);
+        let client = tls_options(&tls.client, client_stores);
+        let quorum = tls_options(&tls.quorum, quorum_stores);
         server.own = Some(client.clone());
         // A trust store verifies the server's peers, and may lack the server's own CA.
         for store in [client.trust_store, quorum.trust_store, client.key_store, quorum.key_store].into_iter().flatten() {
@@ -63,7 +64,7 @@ pub(super) fn describe(settings: Option<&Settings>, host: &Host, is_tls: bool) -
 }
 
 /// The client port of the server with these settings, and the transport for it.
-pub(crate) fn client_port(settings: &Settings, connect: &ConnectArguments, usage: Usage<'_>) -> Result<(Host, Transport), String> {
+pub(crate) fn client_port(settings: &Config, connect: &ConnectArguments, usage: Usage<'_>) -> Result<(Host, Transport), String> {
     let (host, is_tls) = LocalPorts::of(settings).choose(connect.tls.is_on()).ok_or("it has no client port")?;
     let transport = target::transport(connect, std::slice::from_ref(&host), Some(&describe(Some(settings), &host, is_tls)), usage)?;
     Ok((host, transport))

@@ -247,7 +247,7 @@ fn address_in(file: &Path, examined: &Examined, session: &SessionArguments) -> R
     let host = bound.unwrap_or_else(|| Host::loopback(port));
     let is_tls = http.force_https || (http.port_unification && session.connect.tls.is_on());
     let url = format!("{}://{host}{}", if is_tls { "https" } else { "http" }, http.command_url);
-    let server = local::describe(Some(&examined.settings), &host, is_tls);
+    let server = local::describe(Some(&examined.config()), &host, is_tls);
     let mut address = target::admin_server(&url, session, Some(&server)).map_err(LocateError::Arguments)?;
     address.local_obstacle = obstacle;
     Ok(address)
@@ -335,7 +335,7 @@ pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateErr
     }
     let tls = TlsArguments::from_arg_matches(matches).unwrap_or_default();
     let wants_tls = if name == "cli" { tls.is_on_with(&paddock_properties::flags::client_properties()) } else { tls.is_on() };
-    let settings = examine(file)?.settings;
+    let settings = examine(file)?.config();
     let Some((host, is_tls)) = LocalPorts::of(&settings).choose(wants_tls) else {
         return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
     };

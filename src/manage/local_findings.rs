@@ -80,7 +80,7 @@ fn start_problems(examined: &Examined) -> Vec<String> {
     // The other checks need valid settings.
     if problems.is_empty() {
         problems.extend(check_nearby(&examined.settings.storage).err().map(|error| error.to_string()));
-        problems.extend(Credentials::load(&examined.settings).err().map(|error| error.to_string()));
+        problems.extend(Credentials::load(&examined.config()).err().map(|error| error.to_string()));
         problems.extend(host_checks::obstacles(&examined.settings));
     }
     problems

@@ -107,7 +107,7 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
         console::message(problem);
     }
     let warn = |loaded: &Credentials| loaded.logins.warnings.iter().chain(&loaded.certificates.admin_warning).for_each(console::message);
-    let load = || Credentials::load(&examined.settings).inspect(warn).map_err(console::message);
+    let load = || Credentials::load(&examined.config()).inspect(warn).map_err(console::message);
     let passes = |loaded| (!tries_certificates || passes_certificate_trial(&loaded)) & passes_kdc_trial(&loaded, examined);
     let has_its_data = || check_nearby(&examined.settings.storage).map_err(console::message).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
@@ -150,7 +150,7 @@ fn is_zookeeper(answer: &Answer) -> bool {
 
 fn passes_comparison(examined: &Examined) -> bool {
     let is_tls_only = matches!(LocalPorts::of(&examined.settings).choose(false), Some((_, true)));
-    let comparison = match is_tls_only.then(|| client_port(&examined.settings, &target::from_variables().connect, Usage::Words)) {
+    let comparison = match is_tls_only.then(|| client_port(&examined.config(), &target::from_variables().connect, Usage::Words)) {
         None => paddock_migrate::compare_with_running(examined),
         Some(Ok((host, transport))) => paddock_migrate::compare_through(examined, host, &transport),
         Some(Err(why)) => {

@@ -194,7 +194,7 @@ impl Asked {
         let mut findings = Vec::new();
         let connect = ConnectArguments { tls: arguments.tls.clone(), ..ConnectArguments::default() };
         let transport = match examined {
-            Some(examined) => client_port(&examined.settings, &connect, Usage::Words).map(|(_, transport)| transport),
+            Some(examined) => client_port(&examined.config(), &connect, Usage::Words).map(|(_, transport)| transport),
             None => target::transport(&connect, std::slice::from_ref(&host), None, Usage::Words),
         };
         let is_tls = transport.as_ref().map_or(is_tls, Transport::is_tls);

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use paddock_console::{guarded, identity, systemd};
 use paddock_http::{HttpThread, Options, Reply, Request};
+use paddock_tls::watcher::{self, StoreNotice};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -103,9 +104,17 @@ fn warn_of_foreign_config(config: &Config) {
     }
 }
 
+/// `supervise` reports the problems.
+fn log_renewal(notice: StoreNotice<'_>) {
+    if let StoreNotice::Renewed(text) = notice {
+        log(text);
+    }
+}
+
 pub(crate) fn run(config: Config) -> Result<(), Failure> {
     reap_inherited();
     warn_of_foreign_config(&config);
+    watcher::report_to(log_renewal);
     let run_dir = config.run_dir.clone();
     guarded::create_dir_all(&run_dir).map_err(|error| config.error("run_dir", &format!("cannot create {}: {error}", run_dir.display())))?;
     let saved = Arc::new(SharedFile::open(&run_dir.join("session"), 0o600)?);
@@ -225,6 +234,7 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
             agent.set_problem("file guard", stale_files::spawn_guard(&agent.config, &agent.file_lease).map(|new| *file_guard = new).err());
             respawn_at = Moment::now() + TICK / 2;
         }
+        agent.set_problem("tls", check::certificate_problems().reduce(|first, next| format!("{first}; {next}")));
         // `status_text` takes the other threads' locks. If a thread hangs while holding one, systemd's watchdog therefore fires.
         let ready = if agent.view().lease.is_some() || Moment::now() >= ready_at { "READY=1\n" } else { "" };
         let sent = systemd::notify(&format!("{ready}WATCHDOG=1\nSTATUS={}", status_text(agent)));

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use paddock_dial::http::{Connected, HttpDialer, host_of};
+use paddock_tls::ClientStores;
 use paddock_tls::rustls::{ClientConfig, ClientConnection};
 use ureq::http::{Method, Request, Response};
 use ureq::unversioned::transport::{
@@ -52,7 +53,7 @@ impl HttpClient {
             .timeout_per_write(Some(silence_max))
             .timeout_global(time_max);
         let has_connected = Arc::<AtomicBool>::default();
-        let last = TlsConnector { config: transport.tls.clone(), has_connected: Arc::clone(&has_connected) };
+        let last = TlsConnector { stores: transport.tls.clone(), has_connected: Arc::clone(&has_connected) };
         let connector = ().chain(ConnectProxyConnector::default()).chain(HttpDialer::default()).chain(last);
         Self { agent: Agent::with_parts(config.build(), connector, HttpDialer::default()), has_connected }
     }
@@ -110,7 +111,7 @@ pub(crate) fn explained(error: Error) -> io::Error {
 
 #[derive(Debug)]
 struct TlsConnector {
-    config: Option<Arc<ClientConfig>>,
+    stores: Option<Arc<ClientStores>>,
     has_connected: Arc<AtomicBool>,
 }
 
@@ -119,8 +120,8 @@ impl<Inner: Link> Connector<Inner> for TlsConnector {
 
     fn connect(&self, details: &ConnectionDetails<'_>, inner: Option<Inner>) -> Result<Option<Self::Out>, Error> {
         let Some(inner) = inner else { return Ok(None) };
-        let link: Box<dyn Link> = match self.config.clone().filter(|_| details.needs_tls()) {
-            Some(config) => Box::new(TlsLink::open(config, details, Box::new(inner))?),
+        let link: Box<dyn Link> = match self.stores.as_ref().filter(|_| details.needs_tls()) {
+            Some(stores) => Box::new(TlsLink::open(stores.config(), details, Box::new(inner))?),
             None => Box::new(inner),
         };
         self.has_connected.store(true, Ordering::Relaxed);

@@ -14,12 +14,13 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Command, FromArgMatches};
 use paddock_console as console;
 use paddock_properties::flags::client_properties;
-use paddock_tls::{Options, Store};
+use paddock_tls::watcher::{self, StoreNotice};
+use paddock_tls::{ClientStores, Options, Store};
 
 use super::admin_server::Address;
 use super::connect_args::{ConnectArguments, SessionArguments};
 use super::sasl_args::missing_jaas;
-use super::servers::Host;
+use super::servers::{self, Host};
 use super::session::{self, Session};
 use super::tls_args::TlsArguments;
 use super::transport::Transport;
@@ -153,14 +154,18 @@ fn encryption(
 fn tls_transport(options: &Options, local: Option<&LocalServer>) -> Result<Transport, String> {
     let trusted = local.filter(|_| options.trust_store.is_none()).map_or(&[][..], |local| &local.trusted);
     let names = local.map(LocalServer::certificate_names).unwrap_or_default();
-    let config = paddock_tls::client_config_with(options, trusted, &names).map_err(|error| error.to_string())?;
-    Ok(Transport { tls: Some(config), ..Transport::default() })
+    watcher::report_to(|notice| {
+        if let StoreNotice::Problem(text) = notice {
+            console::message(format_args!("paddock: warning: {text}"));
+        }
+    });
+    ClientStores::load(options, trusted, &names).map(Transport::watching).map_err(|error| error.to_string())
 }
 
 fn any_answers(hosts: &[Host], transport: &Transport) -> bool {
     let transport = transport.clone();
     let ask = move |host| (!matches!(words::ask_host(&host, &transport, "srvr"), Answer::None(_))).then_some(());
-    first_answer(hosts.to_vec(), TRIAL_LIMIT, ask).is_some()
+    first_answer(servers::expand(hosts, Instant::now() + TRIAL_LIMIT).unwrap_or_default(), TRIAL_LIMIT, ask).is_some()
 }
 
 /// Adds the SASL credentials. The flags count only if no server refuses the resulting login.
@@ -231,7 +236,7 @@ pub fn admin_server(url: &str, session: &SessionArguments, local: Option<&LocalS
         };
         address.transport = inherited().map_or_else(|| tls_transport(&tls.options(&Properties::new())?, local), Ok)?;
     }
-    let has_certificate = address.transport.tls.as_ref().is_some_and(|config| config.client_auth_cert_resolver.has_certs());
+    let has_certificate = address.transport.tls.as_ref().is_some_and(|stores| stores.config().client_auth_cert_resolver.has_certs());
     address.logins.extend(has_certificate.then(|| "x509".to_owned()));
     if address.transport.is_tls() || is_loopback(&address.host.name) {
         address.logins.extend(session.auth.iter().filter_map(|auth| Some(format!("digest {}", auth.strip_prefix("digest:")?))));

@@ -107,6 +107,11 @@ impl TlsArguments {
             return Err("zookeeper.ssl.ocsp: OCSP is not supported; remove it, and give the CA's revocation list with --tls-crl".to_owned());
         }
         let mut options = Options::from_properties("zookeeper.ssl.", properties);
+        if self.tls_cert.is_some() {
+            options.client_key_store = None;
+        }
+        replace(&mut options.client_key_store, &None, &self.tls_password, &self.tls_password_file);
+        options.client_key_file = self.tls_key.clone().or(options.client_key_file);
         replace(&mut options.key_store, &self.tls_cert, &self.tls_password, &self.tls_password_file);
         replace(&mut options.trust_store, &self.tls_ca, &self.tls_ca_password, &self.tls_ca_password_file);
         options.key_file = self.tls_key.clone().or(options.key_file.filter(|_| self.tls_cert.is_none()));
@@ -144,6 +149,19 @@ mod tests {
             TlsArguments { tls_ca: Some("ca.p12".into()), tls_password: secret.clone(), tls_ca_password: secret, ..Default::default() };
         let text = format!("{tls:?}");
         assert!(text.contains("ca.p12") && !text.contains("secret"), "{text}");
+    }
+
+    #[test]
+    fn the_client_key_store_yields_only_to_the_option() {
+        let stores = ["keyStore", "client.keyStore", "trustStore", "server.trustStore"];
+        let properties = stores.map(|store| (format!("zookeeper.ssl.{store}.location"), store.to_owned())).into();
+        let used = |tls_cert: Option<&str>| {
+            let tls = TlsArguments { tls_cert: tls_cert.map(Into::into), tls_password: Some("given".to_owned()), ..Default::default() };
+            let Options { key_store, trust_store, .. } = tls.options(&properties).expect("valid").connecting();
+            assert_eq!(trust_store.expect("set").path, PathBuf::from("trustStore"));
+            key_store.filter(|store| store.password.is_some()).expect("it has the password").path
+        };
+        assert_eq!([used(None), used(Some("own"))], ["client.keyStore", "own"].map(PathBuf::from));
     }
 
     #[test]

@@ -5,7 +5,8 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
 
-use paddock_tls::rustls::{self, ClientConfig, ClientConnection};
+use paddock_tls::rustls::{self, ClientConnection};
+use paddock_tls::{ClientStores, watcher};
 
 use super::cause::ConnectionCause;
 
@@ -14,7 +15,7 @@ const CLOSED_IN_HANDSHAKE: &str = "it closed the connection in the handshake; ch
 /// The TLS and SASL settings for connections to servers. The default is plain TCP without SASL.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
-    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub(crate) tls: Option<Arc<ClientStores>>,
     pub(crate) sasl: Option<Arc<paddock_sasl::Client>>,
     /// Whether a connection continues without SASL if there is no ticket, as a Java client does.
     pub(crate) is_sasl_optional: bool,
@@ -23,12 +24,16 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// TLS with these options.
+    /// TLS with these options. A background thread reloads their files when they change.
     ///
     /// # Errors
     /// When a store or an option cannot be used.
     pub fn tls(options: &paddock_tls::Options) -> Result<Self, paddock_tls::Error> {
-        paddock_tls::client_config(options).map(|config| Self { tls: Some(config), ..Self::default() })
+        ClientStores::load(options, &[], &[]).map(Self::watching)
+    }
+
+    pub(crate) fn watching(stores: ClientStores) -> Self {
+        Self { tls: Some(watcher::watch(stores)), ..Self::default() }
     }
 
     /// Sets the SASL credentials with which a session authenticates each connection.
@@ -55,7 +60,12 @@ impl Transport {
     /// When `host` is neither a valid host name nor an IP address.
     pub fn stream(&self, tcp: TcpStream, host: &str) -> io::Result<Stream> {
         let start = |config| ClientConnection::new(config, paddock_tls::server_name(host)?).map(Box::new).map_err(io::Error::other);
-        Ok(Stream { tcp, tls: self.tls.clone().map(start).transpose()?, decrypted: VecDeque::new(), is_closed: false })
+        Ok(Stream {
+            tcp,
+            tls: self.tls.as_deref().map(ClientStores::config).map(start).transpose()?,
+            decrypted: VecDeque::new(),
+            is_closed: false,
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use smart_default::SmartDefault;
 
 use super::settings::Settings;
+use super::tls::DirectedStores;
 
 /// The values of all keys, as returned by [`Loaded::config`](crate::Loaded::config). It dereferences to [`Settings`].
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
@@ -21,6 +22,10 @@ pub struct Config {
     pub multi_read_bytes_max: Option<u64>,
     /// `paddock.metrics.totalSuffix`.
     pub counters_end_in_total: bool,
+    /// The `ssl.*` stores that apply to one direction.
+    pub client_stores: DirectedStores,
+    /// The `ssl.quorum.*` stores that apply to one direction.
+    pub quorum_stores: DirectedStores,
 }
 
 impl From<Settings> for Config {

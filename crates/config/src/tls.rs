@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use smart_default::SmartDefault;
 
+use super::config::Config;
 use super::error::Reason;
 use super::settings::{Secret, Settings};
 use super::text::trim;
@@ -84,6 +85,25 @@ pub struct SslSettings {
     pub detection_timeout_ms: u32,
     /// `client.certReload` or `sslQuorumReloadCertFiles`, default true (false in ZooKeeper): changed files are reloaded automatically.
     pub reloads: bool,
+}
+
+/// The stores that replace those of [`SslSettings`] in one direction, if they have a location.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DirectedStores {
+    /// `client.keyStore.*`: the certificate and key for outgoing connections.
+    pub client_key_store: StoreSettings,
+    /// `client.keyStore.keyLocation`: a PEM key in a file of its own.
+    pub client_key_location: Option<PathBuf>,
+    /// `server.trustStore.*`: the authorities that are accepted on incoming connections.
+    pub server_trust_store: StoreSettings,
+}
+
+impl Config {
+    /// The stores that a key beginning with `ssl.` belongs to.
+    pub(super) fn directed_of(&mut self, key: &str) -> &mut DirectedStores {
+        if key.starts_with(QUORUM_PREFIX) { &mut self.quorum_stores } else { &mut self.client_stores }
+    }
 }
 
 /// A key store or a trust store. Empty values count as not set, as in ZooKeeper.
@@ -283,6 +303,15 @@ mod tests {
         assert_eq!((client.client_auth, quorum.client_auth), (ClientAuth::Want, ClientAuth::Need));
         assert_eq!((client.trust_store.location, quorum.key_store.location), (None, Some("/q.jks".into())));
         assert_eq!(quorum.cipher_suites, ["A", "B"]);
+    }
+
+    #[test]
+    fn the_stores_of_one_direction_are_known_keys_of_their_own_prefix() {
+        let found = examined(&format!("{SECURE}ssl.server.trustStore.location=/t"), "-Dzookeeper.ssl.quorum.client.keyStore.location=/c");
+        assert!(found.problems.is_empty() && found.notices.is_empty(), "{found:?}");
+        let locations = |stores: DirectedStores| [stores.client_key_store.location, stores.server_trust_store.location];
+        assert_eq!(locations(found.config().client_stores), [None, Some("/t".into())]);
+        assert_eq!(locations(found.config().quorum_stores), [Some("/c".into()), None]);
     }
 
     #[test]

@@ -67,6 +67,19 @@ pub struct Examined {
     pub notices: Vec<Notice>,
 }
 
+impl Examined {
+    /// Returns [`Self::settings`] together with the keys that it has no field for. An invalid value leaves the key's default.
+    #[must_use]
+    pub fn config(&self) -> Config {
+        let mut config = Config::default();
+        for (key, value) in &self.values {
+            keys::set(&mut config, key, value);
+        }
+        config.base.clone_from(&self.settings);
+        config
+    }
+}
+
 /// The value of a key, and where it was set.
 #[derive(Clone)]
 struct Value {

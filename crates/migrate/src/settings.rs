@@ -65,6 +65,7 @@ fn judge_stores(examined: &Examined, report: &mut Report) {
         // A missing file is only a warning, because the check may run on a different machine.
         let level = if store.path.exists() { Level::Stop } else { Level::Caution };
         let is_member = prefix == "ssl.quorum." && tls.ssl_quorum && examined.settings.ensemble.is_member;
+        let options = if is_member { options } else { options.accepting() };
         match if is_member { Tls::load_for_member(options, examined.settings.ensemble.own_hosts()) } else { Tls::load(options) } {
             Ok(loaded) => {
                 let verdict = loaded.verdict();

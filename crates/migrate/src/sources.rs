@@ -41,7 +41,12 @@ pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report)
     let certificates = links.connect_to_others(report);
     if settings.tls.quorum.verifies_connecting_host() && stores.options().client_auth != ClientAuth::None {
         links.judge_own_sources(report);
-        links.judge_other_sources(&certificates, report);
+        // A handshake reveals only the certificate with which a member accepts connections.
+        if stores.options().client_key_store.is_none() {
+            links.judge_other_sources(&certificates, report);
+        } else {
+            report.add(Level::Caution, ABOUT, "the other members' client certificates were not tried: run this check on each member");
+        }
     }
     if report.findings.len() == count {
         report.add(Level::Good, ABOUT, format!("the certificates are valid for the addresses between server {id} and the other members"));

@@ -2,17 +2,12 @@
 //!
 //! Each trust store keeps its own revocation lists. The stores are never merged, so no other port trusts more than before.
 
-use std::sync::Arc;
-
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::certificate::Role;
-use crate::configs::{client_builder, server_name};
-use crate::options::{self, Options, Store};
-use crate::trust::Waiting;
+use crate::configs::server_name;
 use crate::verifier::Verifier;
 
 type Proof = Result<HandshakeSignatureValid, Error>;
@@ -26,22 +21,12 @@ pub(crate) struct AnyOf {
     aliases: Vec<ServerName<'static>>,
 }
 
-/// Like [`crate::client_config`], but also trusts the usable stores among `more_trusted`, and treats `aliases` as names of one server.
-/// If there are aliases, the added stores always verify the name, because they may also vouch for clients.
-pub fn client_config_with(options: &Options, more_trusted: &[Store], aliases: &[String]) -> Result<Arc<ClientConfig>, options::Error> {
-    let verify_server_name = options.verify_server_name || !aliases.is_empty();
-    let trusting =
-        |store: &Store| client_builder(&Options { trust_store: Some(store.clone()), verify_server_name, ..options.clone() }).ok();
-    let mut others = more_trusted.iter().filter_map(trusting);
-    let first = client_builder(options).or_else(|error| others.next().ok_or(error))?;
-    let mut config = Arc::unwrap_or_clone(first.client(Waiting::Blocking)?);
-    let verifiers = [first].into_iter().chain(others).map(|builder| builder.verifier(Role::Server, Waiting::Blocking)).collect();
-    let aliases = aliases.iter().filter_map(|name| server_name(name).ok()).collect();
-    config.dangerous().set_certificate_verifier(Arc::new(AnyOf { verifiers, hints: Vec::new(), aliases }));
-    Ok(Arc::new(config))
-}
-
 impl AnyOf {
+    /// `verifiers` must not be empty.
+    pub(crate) fn for_servers(verifiers: Vec<Verifier>, aliases: &[String]) -> Self {
+        Self { verifiers, hints: Vec::new(), aliases: aliases.iter().filter_map(|name| server_name(name).ok()).collect() }
+    }
+
     pub(crate) fn for_clients(verifiers: [Verifier; 2]) -> Self {
         let hints = verifiers.iter().flat_map(|verifier| verifier.trust.hints.clone()).collect();
         Self { verifiers: verifiers.into(), hints, aliases: Vec::new() }

@@ -1,7 +1,6 @@
 //! Builds rustls configurations from TLS options and the stores that they refer to.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::Resumption;
@@ -11,20 +10,15 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::{ClientConfig, ServerConfig, SupportedCipherSuite};
 
-use crate::asn1::now;
 use crate::certificate::{Role, parse_address};
 use crate::files::Files;
 use crate::key::{Keys, OwnKey};
-use crate::options::{ClientAuth, Error, Options, Store};
+use crate::options::{ClientAuth, Error, Options};
 use crate::signature::KeyKind;
 use crate::stores::{Stores, User};
 use crate::suites::{self, Versions};
 use crate::trust::{Trust, Waiting};
 use crate::verifier::Verifier;
-
-/// Where Debian, Red Hat, SUSE, and Alpine and macOS keep the system's CAs.
-const SYSTEM_TRUST_STORES: [&str; 4] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];
 
 /// Builds rustls configurations. Session resumption is disabled, because a resumed session would skip the expiry and revocation checks.
 pub struct Builder {
@@ -104,34 +98,6 @@ impl Builder {
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
-}
-
-/// The configuration of a client. It needs no key store; without a trust store it trusts the system's CAs. With `crl=true` a handshake
-/// blocks while it downloads a revocation list.
-pub fn client_config(options: &Options) -> Result<Arc<ClientConfig>, Error> {
-    client_builder(options)?.client(Waiting::Blocking)
-}
-
-pub(crate) fn client_builder(options: &Options) -> Result<Builder, Error> {
-    let mut options = options.clone();
-    if options.trust_store.is_none() {
-        let missing =
-            || options.error("trustStore.location", "not set, and the system has no CAs; name the file with the CA's certificate");
-        let path = SYSTEM_TRUST_STORES.iter().map(Path::new).find(|path| path.exists()).ok_or_else(missing)?;
-        options.trust_store = Some(Store { path: path.to_owned(), ..Store::default() });
-    }
-    let files = Files::read(&options)?;
-    let builder = Builder::new(&options, &files, &User::Client, &Trust::default())?;
-    // A server accepts a certificate outside its validity period only if that certificate is in its trust store. In other cases, fail here,
-    // because this error is more helpful than the server's TLS alert.
-    if let Some(file) = &files.key_store
-        && let Some(own) = builder.stores.keys.best(Role::Client, &[]).and_then(|own| own.chain().into_iter().next())
-        && !own.is_self_issued()
-        && builder.stores.trust.entry(own.encoded).is_none()
-    {
-        own.check_time(now()).map_err(|text| file.error(&options, &text))?;
-    }
-    Ok(builder)
 }
 
 /// The name that the certificate of `host` must have: a host name, or an address with or without brackets.

@@ -1,18 +1,20 @@
 //! Key stores, trust stores and rustls configurations, from ZooKeeper's `ssl.*` options.
 //!
 //! [`Options`] specify the files, `files` reads them, [`store`] decodes them, `stores` checks their contents, and `configs` builds the
-//! configurations. [`Tls`] repeats these steps when the files change. During a handshake, `verifier` asks `trust` to find a certification
-//! path to the trust store. `path` validates that path, and `lists` and `downloads` check it for revocation. Only `fetch` opens sockets or
-//! queries DNS, and only with `crl=true`.
+//! configurations. [`Tls`] repeats these steps for a server when the files change, and [`ClientStores`] for a client. During a handshake,
+//! `verifier` asks `trust` to find a certification path to the trust store. `path` validates that path, and `lists` and `downloads` check it
+//! for revocation. Only `fetch` opens sockets or queries DNS, and only with `crl=true`.
 
 mod alternatives;
 // Shared with paddock-kerberos; not an interface for others.
 #[doc(hidden)]
 pub mod asn1;
 mod certificate;
+mod client;
 mod configs;
 mod constraints;
 mod crl;
+mod directions;
 mod downloads;
 mod explain;
 mod fetch;
@@ -28,6 +30,7 @@ mod options;
 mod path;
 mod policies;
 mod refusal;
+mod renewable;
 mod renewal;
 mod signature;
 pub mod store;
@@ -38,15 +41,17 @@ mod tests;
 mod trust;
 mod verdict;
 mod verifier;
+pub mod watcher;
 
-pub use alternatives::client_config_with;
 pub use certificate::{AltName, Certificate};
-pub use configs::{client_config, server_name};
+pub use client::{ClientStores, client_config, client_config_with};
+pub use configs::server_name;
 pub use crl::Crl;
 pub use explain::explain;
 pub use name::is_distinguished_name;
 pub use options::{ClientAuth, Error, Options, Store};
-pub use renewal::{Refresh, Tls};
+pub use renewable::Refresh;
+pub use renewal::Tls;
 pub use rustls;
 pub use stores::Expiry;
 pub use verdict::Verdict;

@@ -47,6 +47,12 @@ pub struct Options {
     pub trust_store: Option<Store>,
     /// `keyStore.keyLocation`: the private key, if it has a file of its own.
     pub key_file: Option<PathBuf>,
+    /// `client.keyStore.*`: replaces `key_store` on outgoing connections.
+    pub client_key_store: Option<Store>,
+    /// `client.keyStore.keyLocation`: the private key of `client_key_store`, if it has a file of its own.
+    pub client_key_file: Option<PathBuf>,
+    /// `server.trustStore.*`: replaces `trust_store` on incoming connections.
+    pub server_trust_store: Option<Store>,
     /// `crl.location`: certificate revocation lists.
     pub crl_file: Option<PathBuf>,
     /// `crl`: each peer needs a revocation list, from the files or from a distribution point of its certificate.
@@ -87,6 +93,9 @@ impl Options {
             key_store: store("keyStore"),
             trust_store: store("trustStore"),
             key_file: get("keyStore.keyLocation").map(PathBuf::from),
+            client_key_store: store("client.keyStore"),
+            client_key_file: get("client.keyStore.keyLocation").map(PathBuf::from),
+            server_trust_store: store("server.trustStore"),
             crl_file: get("crl.location").map(PathBuf::from),
             require_crl: is("crl", "true"),
             protocol: get("protocol"),
@@ -101,9 +110,32 @@ impl Options {
         }
     }
 
-    /// Returns the full key or flag name of `key`, for use in messages.
+    /// The options for incoming connections only. As in ZooKeeper, a store is replaced as a whole, and inherits no password or type.
+    #[must_use]
+    pub fn accepting(&self) -> Self {
+        let trust_store = self.server_trust_store.clone().or_else(|| self.trust_store.clone());
+        Self { trust_store, client_key_store: None, client_key_file: None, ..self.clone() }
+    }
+
+    /// The options for outgoing connections only.
+    #[must_use]
+    pub fn connecting(&self) -> Self {
+        let mut options = Self { server_trust_store: None, ..self.clone() };
+        if self.client_key_store.is_some() {
+            options.key_store.clone_from(&self.client_key_store);
+            options.key_file.clone_from(&self.client_key_file);
+        }
+        options
+    }
+
+    /// Returns the full key or flag name of `key`, for use in messages. A replaced store is named by the key that replaced it.
     pub(crate) fn name(&self, key: &str) -> String {
+        let is_replaced = |store: &Option<Store>, by: &Option<Store>| by.is_some() && store == by;
         let rest = match key {
+            _ if key.starts_with("keyStore.") && is_replaced(&self.key_store, &self.client_key_store) => {
+                return format!("{}client.{key}", if self.prefix == Self::FLAGS { "zookeeper.ssl." } else { &self.prefix });
+            }
+            _ if key.starts_with("trustStore.") && is_replaced(&self.trust_store, &self.server_trust_store) => &format!("server.{key}"),
             _ if self.prefix != Self::FLAGS => key,
             "keyStore.location" => "cert",
             "keyStore.keyLocation" => "key",

@@ -5,32 +5,22 @@ use std::task::Poll;
 use std::time::Duration;
 use std::{fmt, io};
 
-use parking_lot::Mutex;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use crate::alternatives::AnyOf;
 use crate::certificate::Role;
-use crate::configs::{Builder, server_name};
+use crate::configs::server_name;
+use crate::directions::{Builders, Directions};
 use crate::files::Files;
 use crate::options::{ClientAuth, Error, Options};
 use crate::refusal::Refusal;
+use crate::renewable::{Refresh, Renewable};
 use crate::stores::{Expiry, User};
-use crate::trust::{POLL_PAUSE, Trust, Waiting};
+use crate::trust::{POLL_PAUSE, Waiting};
 use crate::verdict::Verdict;
 
-/// What [`Tls::refresh`] found.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refresh {
-    /// Nothing has changed since the last refresh.
-    Unchanged,
-    /// New connections use the new files.
-    Renewed,
-    /// The files changed and cannot be used; the old ones stay in use.
-    Failed(Error),
-}
-
 struct Current {
-    builder: Builder,
+    builders: Builders,
     need: Arc<ServerConfig>,
     want: Arc<ServerConfig>,
     none: Arc<ServerConfig>,
@@ -41,61 +31,61 @@ struct Current {
 }
 
 impl Current {
-    fn new(builder: Builder) -> Result<Self, Error> {
+    fn new(builders: Builders) -> Result<Self, Error> {
+        let accepting = &builders.accepting;
         Ok(Self {
-            need: builder.server(ClientAuth::Need, Waiting::Never)?,
-            want: builder.server(ClientAuth::Want, Waiting::Never)?,
-            none: builder.server(ClientAuth::None, Waiting::Never)?,
-            client: builder.client(Waiting::Never)?,
-            waiting_server: builder.server(builder.options.client_auth, Waiting::ByCaller)?,
-            waiting_client: builder.client(Waiting::ByCaller)?,
-            builder,
+            need: accepting.server(ClientAuth::Need, Waiting::Never)?,
+            want: accepting.server(ClientAuth::Want, Waiting::Never)?,
+            none: accepting.server(ClientAuth::None, Waiting::Never)?,
+            client: builders.connecting().client(Waiting::Never)?,
+            waiting_server: accepting.server(accepting.options.client_auth, Waiting::ByCaller)?,
+            waiting_client: builders.connecting().client(Waiting::ByCaller)?,
+            builders,
         })
     }
 
     /// Builds the configurations for changed files. Rejects new certificates if peers accept the old ones but would reject the new ones,
     /// because open connections would hide the problem until the next election. If only the trust store or a revocation list has changed,
     /// the change is accepted even if it locks this server out.
-    fn successor(&self, files: &Files, quorum: Option<&Tls>) -> Result<Self, Error> {
-        let new = self.rebuild(files)?;
+    fn successor(&self, options: &Directions<Options>, files: &Directions<Files>, quorum: Option<&Tls>) -> Result<Self, Error> {
+        let new = self.rebuild(options, files)?;
         if self.has_other_certificates(&new) {
             self.check_certificates(&new)?;
-            quorum.map_or(Ok(()), |quorum| quorum.check_shared_key_store(files))?;
+            quorum.map_or(Ok(()), |quorum| quorum.check_shared_key_store(&files.accepting))?;
         }
         Self::new(new)
     }
 
-    fn rebuild(&self, files: &Files) -> Result<Builder, Error> {
-        let old = &self.builder;
-        Builder::new(&old.options, files, &old.user, &old.stores.trust)
+    fn rebuild(&self, options: &Directions<Options>, files: &Directions<Files>) -> Result<Builders, Error> {
+        options.build(files, self.builders.user(), Some(&self.builders))
     }
 
-    fn has_other_certificates(&self, new: &Builder) -> bool {
-        let chains = |builder: &Builder| builder.stores.keys.0.iter().map(|own| own.certified.cert.clone()).collect::<Vec<_>>();
-        chains(&self.builder) != chains(new)
+    fn has_other_certificates(&self, new: &Builders) -> bool {
+        let chains = |builders: &Builders| {
+            builders.iter().flat_map(|builder| &builder.stores.keys.0).map(|own| own.certified.cert.clone()).collect::<Vec<_>>()
+        };
+        chains(&self.builders) != chains(new)
     }
 
-    fn check_certificates(&self, new: &Builder) -> Result<(), Error> {
+    fn check_certificates(&self, new: &Builders) -> Result<(), Error> {
         let verdict = Verdict::of(new, Waiting::Blocking);
-        verdict.worse_than(&Verdict::of(&self.builder, Waiting::Never)).cloned().map_or(Ok(()), Err)
+        verdict.worse_than(&Verdict::of(&self.builders, Waiting::Never)).cloned().map_or(Ok(()), Err)
     }
 }
 
 /// The configurations for one set of options. A connection keeps the one that it started with.
 pub struct Tls {
     options: Options,
-    /// The result of the last read of the files. This lock is held for a whole refresh, and is taken before the other locks.
-    seen: Mutex<Result<Files, Error>>,
-    /// Never locked while files are read or decoded.
-    current: Mutex<Arc<Current>>,
-    failure: Mutex<Option<Error>>,
+    directions: Directions<Options>,
+    state: Renewable<Directions<Files>, Current>,
 }
 
 impl Tls {
     /// The pause between two calls of [`Tls::poll_revocation`].
     pub const POLL_PAUSE: Duration = POLL_PAUSE;
 
-    /// Reads and checks the files. A server needs a key store, and a trust store unless it asks for no certificates.
+    /// Reads and checks the files. A server needs a key store, and a trust store unless it asks for no certificates. A port that
+    /// opens no connections should pass [`Options::accepting`], so that the stores of the other direction are not needed.
     pub fn load(options: Options) -> Result<Self, Error> {
         Self::load_for(options, &User::Server)
     }
@@ -106,17 +96,20 @@ impl Tls {
     }
 
     fn load_for(options: Options, user: &User) -> Result<Self, Error> {
-        let files = Files::read(&options)?;
-        let current = Current::new(Builder::new(&options, &files, user, &Trust::default())?)?;
-        if options.trust_store.is_none() && options.client_auth != ClientAuth::None {
+        let directions = Directions::of(&options);
+        let files = directions.read()?;
+        let current = Current::new(directions.build(&files, user, None)?)?;
+        if directions.accepting.trust_store.is_none() && options.client_auth != ClientAuth::None {
             let text = format!("not set; name the file with the CA of the peers, or set {}=none", options.name("clientAuth"));
             return Err(options.error("trustStore.location", &text));
+        } else if options.trust_store.is_none() && options.server_trust_store.is_some() && matches!(user, User::Member(_)) {
+            return Err(options.error("trustStore.location", "not set; name the file with the CA of the members' server certificates"));
         }
-        Ok(Self { options, seen: Mutex::new(Ok(files)), current: Mutex::new(Arc::new(current)), failure: Mutex::default() })
+        Ok(Self { options, directions, state: Renewable::new(files, current) })
     }
 
     fn current(&self) -> Arc<Current> {
-        self.current.lock().clone()
+        self.state.current()
     }
 
     /// The options from which the configurations were built.
@@ -145,8 +138,9 @@ impl Tls {
         if self.options.client_auth != ClientAuth::Need || other.options.client_auth == ClientAuth::None {
             return self.server();
         }
-        let verifiers = [self, other].map(|tls| tls.current().builder.verifier(Role::Client, Waiting::Never));
-        self.current().builder.server_verifying(Arc::new(AnyOf::for_clients(verifiers))).unwrap_or_else(|_| self.server())
+        let verifiers = [self, other].map(|tls| tls.current().builders.accepting.verifier(Role::Client, Waiting::Never));
+        let config = self.current().builders.accepting.server_verifying(Arc::new(AnyOf::for_clients(verifiers)));
+        config.unwrap_or_else(|_| self.server())
     }
 
     /// The configuration for a connection to another server that is opened now.
@@ -169,7 +163,7 @@ impl Tls {
     pub fn poll_revocation(&self, connection: &Connection) -> Poll<io::Result<()>> {
         let Some(chain) = connection.peer_certificates().filter(|_| self.options.require_crl) else { return Poll::Ready(Ok(())) };
         let role = if matches!(connection, Connection::Server(_)) { Role::Client } else { Role::Server };
-        match self.current().builder.verifier(role, Waiting::ByCaller).verify(chain) {
+        match self.current().builders.verifying(role).verifier(role, Waiting::ByCaller).verify(chain) {
             Err(Refusal::Pending) => Poll::Pending,
             outcome => Poll::Ready(outcome.map_err(|refusal| io::Error::new(io::ErrorKind::InvalidData, rustls::Error::from(refusal)))),
         }
@@ -179,21 +173,20 @@ impl Tls {
     /// holds the private key.
     pub fn trusts_client(&self, chain: &[Vec<u8>]) -> bool {
         let chain: Vec<_> = chain.iter().map(|der| der.as_slice().into()).collect();
-        self.current().builder.verifier(Role::Client, Waiting::Never).verify(&chain).is_ok()
+        self.current().builders.accepting.verifier(Role::Client, Waiting::Never).verify(&chain).is_ok()
     }
 
     /// Validates this server's certificates against its own trust store. Blocks while revocation lists are downloaded.
     pub fn verdict(&self) -> Verdict {
-        Verdict::of(&self.current().builder, Waiting::Blocking)
+        Verdict::of(&self.current().builders, Waiting::Blocking)
     }
 
     /// Like [`Tls::verdict`], but starts the downloads without waiting for them.
     pub fn verdict_at_once(&self) -> Verdict {
-        Verdict::of(&self.current().builder, Waiting::Never)
+        Verdict::of(&self.current().builders, Waiting::Never)
     }
 
-    /// Reloads the files if they have changed. Blocks. It compares their contents, because modification times and inodes do not reveal
-    /// swapped symbolic links or copies that preserve the time.
+    /// Reloads the files if they have changed. Blocks.
     pub fn refresh(&self) -> Refresh {
         self.refresh_with_quorum(None)
     }
@@ -201,37 +194,15 @@ impl Tls {
     /// Like [`Tls::refresh`], but also rejects a new key store that `quorum` has too, and rejects. Only the quorum's settings name the
     /// server's hosts and CA, so other ports cannot detect a wrong name or issuer by themselves.
     pub fn refresh_with_quorum(&self, quorum: Option<&Self>) -> Refresh {
-        let mut seen = self.seen.lock();
-        let files = Files::read(&self.options);
-        let changed = files != *seen;
-        if !changed && !self.failure().is_some_and(|failure| failure.is_temporary) {
-            return Refresh::Unchanged;
-        }
-        let successor = files.as_ref().map_err(Error::clone).and_then(|files| self.current().successor(files, quorum));
-        // A key store that was replaced during the check looked unrelated to the quorum's. The next refresh checks the new one.
-        if quorum.is_some() && successor.is_ok() && Files::read(&self.options) != files {
-            return Refresh::Unchanged;
-        }
-        *seen = files;
-        match successor {
-            Ok(new) => {
-                *self.current.lock() = Arc::new(new);
-                *self.failure.lock() = None;
-                Refresh::Renewed
-            }
-            Err(error) => {
-                let before = self.failure.lock().replace(error.clone());
-                if changed || before.as_ref() != Some(&error) { Refresh::Failed(error) } else { Refresh::Unchanged }
-            }
-        }
+        self.state.refresh(|| self.directions.read(), |current, files| current.successor(&self.directions, files, quorum))
     }
 
     /// Fails if this port has the key store of another port's `files`, and would reject its certificates. Reads the files again, so the
     /// result does not depend on which port is refreshed first. An unusable trust store says nothing about the certificates.
     fn check_shared_key_store(&self, files: &Files) -> Result<(), Error> {
         let current = self.current();
-        let own = Files::read(&self.options).ok().filter(|own| own.has_key_store_of(files));
-        match own.map(|own| current.rebuild(&own)) {
+        let own = self.directions.read().ok().filter(|own| own.accepting.has_key_store_of(files));
+        match own.map(|own| current.rebuild(&self.directions, &own)) {
             Some(Ok(new)) if current.has_other_certificates(&new) => current.check_certificates(&new),
             _ => Ok(()),
         }
@@ -239,25 +210,24 @@ impl Tls {
 
     /// The error that prevented the current files from being loaded, if any.
     pub fn failure(&self) -> Option<Error> {
-        self.failure.lock().clone()
+        self.state.failure()
     }
 
     /// The expiry dates of the certificates and lists in use, starting with this server's certificate. Entries are unique by store, subject
     /// and serial number. An expired trust store entry is included once a peer or a verdict has depended on it.
     pub fn expiries(&self) -> Vec<Expiry> {
-        let builder = &self.current().builder;
-        builder.stores.expiries(&self.options, &builder.user)
+        self.current().builders.expiries()
     }
 
     /// Returns a warning if this entry of [`Self::expiries`] is a certificate that expires within 14 days. The certificate must also be in
     /// the last tenth of its lifetime, which an automatically renewed certificate does not reach. Unused and reissued CAs are ignored.
     pub fn expiry_warning(&self, expiry: &Expiry) -> Option<String> {
-        self.current().builder.stores.expiry_warning(expiry)
+        self.current().builders.iter().find_map(|builder| builder.stores.expiry_warning(expiry))
     }
 
     /// Warnings to log about the stores in use, in addition to the verdict's findings.
     pub fn warnings(&self) -> Vec<String> {
-        self.current().builder.stores.warnings.clone()
+        self.current().builders.warnings()
     }
 }
 

@@ -36,6 +36,27 @@ impl Expiry {
         let file = file.map(|file| file.path.clone()).unwrap_or_default();
         Self { store, file, subject: certificate.subject(), serial: hex(certificate.serial), not_after: certificate.not_after }
     }
+
+    /// Keeps the latest date for each store, subject and serial number.
+    pub(crate) fn distinct(all: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut distinct: Vec<Self> = Vec::new();
+        for new in all {
+            match distinct.iter_mut().find(|old| (old.store, &old.serial, &old.subject) == (new.store, &new.serial, &new.subject)) {
+                Some(old) => old.not_after = old.not_after.max(new.not_after),
+                None => distinct.push(new),
+            }
+        }
+        distinct
+    }
+
+    /// Describes the problem if the date has passed.
+    #[must_use]
+    pub fn overdue(&self) -> Option<String> {
+        let Self { file, subject, serial, not_after, .. } = self;
+        (*not_after < now()).then(|| {
+            format!("a certificate or revocation list in use has expired: renew {subject} (serial {serial}) in {}", file.display())
+        })
+    }
 }
 
 /// Who uses the stores.
@@ -67,7 +88,7 @@ pub struct Stores {
     /// Lines for the log.
     pub warnings: Vec<String>,
     /// The expiry date of each entry of `trust`.
-    trust_expiries: Vec<Expiry>,
+    entry_expiries: Vec<Expiry>,
     list_expiries: Vec<Expiry>,
 }
 
@@ -125,7 +146,7 @@ impl Stores {
             return Err(file.error(options, text));
         }
         for certificate in trusted {
-            self.trust_expiries.push(Expiry::of("trust", options.trust_store.as_ref(), certificate));
+            self.entry_expiries.push(Expiry::of("trust", options.trust_store.as_ref(), certificate));
             if let Err(text) = certificate.check_time(now()) {
                 self.warnings.push(file.error(options, &format!("{text}. It is trusted for as long as it is in this file")).to_string());
             }
@@ -146,38 +167,37 @@ impl Stores {
         }
     }
 
-    /// The key that would be presented to a peer with the same trust store.
-    pub fn key_for(&self, role: Role) -> Option<&OwnKey> {
-        let hints: Vec<&[u8]> = self.trust.hints.iter().filter(|_| role == Role::Client).map(AsRef::as_ref).collect();
+    /// The key that would be presented to a peer with the trust store `peer`.
+    pub fn key_for(&self, role: Role, peer: &Trust) -> Option<&OwnKey> {
+        let hints: Vec<&[u8]> = peer.hints.iter().filter(|_| role == Role::Client).map(AsRef::as_ref).collect();
         self.keys.best(role, &hints)
     }
 
-    /// Lists the expiry dates. Omits expired CAs that nothing depends on, which are common in CA bundles and after a CA rotation.
-    pub fn expiries(&self, options: &Options, user: &User) -> Vec<Expiry> {
+    /// The expiry dates of the chain that [`Self::key_for`] selects. Omits expired CAs that the peer does not need.
+    pub fn key_expiries(&self, options: &Options, role: Role, peer: &Trust) -> Vec<Expiry> {
         let now = now();
-        let mut all = Vec::new();
-        for chain in user.roles().iter().filter_map(|&role| self.key_for(role)).map(OwnKey::chain) {
-            let is_needed = |ca: &Certificate<'_>| {
-                let has_valid_twin = chain.iter().any(|twin| twin.subject.parts == ca.subject.parts && twin.not_after >= now);
-                ca.not_after >= now || !(ca.is_self_issued() || has_valid_twin || self.trust.has_subject(ca))
-            };
-            let needed = chain.iter().take(1).chain(chain.iter().skip(1).filter(|ca| is_needed(ca)));
-            all.extend(needed.map(|certificate| Expiry::of("key", options.key_store.as_ref(), certificate)));
-        }
-        let has_valid = self.trust_expiries.iter().any(|expiry| expiry.not_after >= now);
-        for (expiry, entry) in self.trust_expiries.iter().zip(&self.trust.entries) {
-            if expiry.not_after >= now || !has_valid || entry.is_used.load(Relaxed) {
-                all.push(expiry.clone());
-            }
-        }
-        let mut distinct: Vec<Expiry> = Vec::new();
-        for new in all.into_iter().chain(self.list_expiries.iter().cloned()) {
-            match distinct.iter_mut().find(|old| (old.store, &old.serial, &old.subject) == (new.store, &new.serial, &new.subject)) {
-                Some(old) => old.not_after = old.not_after.max(new.not_after),
-                None => distinct.push(new),
-            }
-        }
-        distinct
+        let chain = self.key_for(role, peer).map(OwnKey::chain).unwrap_or_default();
+        let is_needed = |ca: &Certificate<'_>| {
+            let has_valid_twin = chain.iter().any(|twin| twin.subject.parts == ca.subject.parts && twin.not_after >= now);
+            ca.not_after >= now || !(ca.is_self_issued() || has_valid_twin || peer.has_subject(ca))
+        };
+        let needed = chain.iter().take(1).chain(chain.iter().skip(1).filter(|ca| is_needed(ca)));
+        needed.map(|certificate| Expiry::of("key", options.key_store.as_ref(), certificate)).collect()
+    }
+
+    /// The expiry dates of the trust store and the revocation lists. Omits expired CAs that nothing depends on, which are common in CA
+    /// bundles and after a CA rotation.
+    pub fn trust_expiries(&self) -> Vec<Expiry> {
+        let now = now();
+        let has_valid = self.entry_expiries.iter().any(|expiry| expiry.not_after >= now);
+        self.trust_expiries_with(|unused| unused.not_after >= now || !has_valid)
+    }
+
+    /// The expiry dates of the revocation lists, of the trust store's entries in use, and of the unused entries that `keeps` selects.
+    pub fn trust_expiries_with(&self, keeps: impl Fn(&Expiry) -> bool) -> Vec<Expiry> {
+        let entries = self.entry_expiries.iter().zip(&self.trust.entries);
+        let kept = entries.filter(|(expiry, entry)| entry.is_used.load(Relaxed) || keeps(expiry)).map(|(expiry, _)| expiry);
+        kept.chain(&self.list_expiries).cloned().collect()
     }
 
     /// See [`crate::Tls::expiry_warning`].
@@ -193,7 +213,7 @@ impl Stores {
             _ => return None,
         };
         let certificate = in_use.iter().find(|it| it.not_after == *not_after && hex(it.serial) == *serial)?;
-        let has_successor = *store == "trust" && self.trust_expiries.iter().any(|it| it.subject == *subject && it.not_after > *not_after);
+        let has_successor = *store == "trust" && self.entry_expiries.iter().any(|it| it.subject == *subject && it.not_after > *not_after);
         (!has_successor && remaining < (not_after - certificate.not_before) / 10).then(|| {
             format!("the certificate \"{subject}\" (serial {serial}) in {} expires at {}. Renew it", file.display(), date(*not_after))
         })

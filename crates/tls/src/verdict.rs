@@ -5,6 +5,7 @@ use rustls::CertificateError;
 use crate::asn1::now;
 use crate::certificate::{Certificate, Role, parse_address};
 use crate::configs::{Builder, server_name};
+use crate::directions::Builders;
 use crate::key::OwnKey;
 use crate::options::{ClientAuth, Error};
 use crate::refusal::Refusal;
@@ -30,12 +31,14 @@ impl Verdict {
         self.faults.iter().chain(&self.doubts).chain(&self.differences)
     }
 
-    pub(crate) fn of(builder: &Builder, waiting: Waiting) -> Self {
+    pub(crate) fn of(builders: &Builders, waiting: Waiting) -> Self {
         let mut verdict = Self::default();
-        for &role in builder.user.roles() {
-            let Some(key) = builder.stores.key_for(role) else { continue };
+        for &role in builders.user().roles() {
+            let builder = builders.presenting(role);
+            let peer = builders.verifying(role);
+            let Some(key) = builder.stores.key_for(role, &peer.stores.trust) else { continue };
             let Some(own) = key.chain().into_iter().next() else { continue };
-            let mut trial = Trial { builder, key, own, waiting, verdict: &mut verdict };
+            let mut trial = Trial { builder, peer, key, own, waiting, verdict: &mut verdict };
             match &builder.user {
                 User::Member(_) if role == Role::Client && builder.options.client_auth == ClientAuth::None => continue,
                 User::Member(hosts) => trial.as_member(role, hosts),
@@ -44,7 +47,7 @@ impl Verdict {
             trial.check_dates();
             trial.check_version();
         }
-        verdict.check_trusted_keys(builder);
+        builders.iter().for_each(|builder| verdict.check_trusted_keys(builder));
         verdict.faults.dedup();
         verdict.doubts.dedup();
         verdict.differences.dedup();
@@ -75,6 +78,8 @@ impl Verdict {
 /// Validates one of this server's keys for one role.
 struct Trial<'a> {
     builder: &'a Builder,
+    /// Stands in for the other end of the connection.
+    peer: &'a Builder,
     key: &'a OwnKey,
     own: Certificate<'a>,
     waiting: Waiting,
@@ -83,8 +88,8 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     fn verify(&self, role: Role) -> Result<(), Refusal> {
-        self.builder.stores.trust.note_holder(self.own.encoded);
-        let verifier = self.builder.verifier(role, self.waiting);
+        self.peer.stores.trust.note_holder(self.own.encoded);
+        let verifier = self.peer.verifier(role, self.waiting);
         // On a client port, the clients verify the host name using their own trust stores, so skip that check here.
         let checks_host = verifier.checks_host && self.builder.user != User::Server;
         Verifier { checks_host, ..verifier }.verify(&self.key.certified.cert)
@@ -121,7 +126,7 @@ impl Trial<'_> {
 
     /// A trust store that lists individual member certificates need not contain this member's own certificate.
     fn may_be_trusted_elsewhere(&self) -> bool {
-        let mut trusted = self.builder.stores.trust.entries.iter().filter_map(|entry| Certificate::parse(&entry.der));
+        let mut trusted = self.peer.stores.trust.entries.iter().filter_map(|entry| Certificate::parse(&entry.der));
         trusted.any(|other| self.own.is_self_issued() || (!other.is_ca() && other.subject.parts != self.own.issuer.parts))
     }
 

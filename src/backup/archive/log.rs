@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io::{self, IsTerminal};
 
+use paddock_tls::watcher::{self, StoreNotice};
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -22,6 +23,12 @@ pub(super) fn start() {
     if let Some(wrong) = wrong {
         warn(wrong);
     }
+    paddock_objects::report_credentials_to(|text| warn(text));
+    watcher::report_to(|notice| match notice {
+        StoreNotice::Renewed(text) => info(text),
+        StoreNotice::Problem(text) => warn(text),
+        _ => {}
+    });
 }
 
 pub(super) fn info(text: impl Display) {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use paddock_http::{HttpThread, Options, Reply, Request, Response};
+use paddock_tls::watcher;
 
 use crate::backup::{BackupError, Result, now_ms};
 
@@ -72,6 +73,11 @@ impl ArchiveMetrics {
         page += &single("last_gap_timestamp_seconds", "gauge", "End of the last gap; 0 for none.", seconds(self.gap_ms.load(Relaxed)));
         page += &single("ready", "gauge", "1 if the archiver stores and is not behind.", u8::from(self.is_ready()).into());
         page += &single("written_bytes_total", "counter", "Bytes written to the target.", self.written_bytes.load(Relaxed) as f64);
+        page += &single("certificate_problems", "gauge", "Expiring certificates and unusable renewals.", watcher::problems().len() as f64);
+        page += &head("certificate_expiry_seconds", "gauge", "Time until the earliest certificate expiry.");
+        for (store, left) in watcher::seconds_left() {
+            page += &format!("paddock_archive_certificate_expiry_seconds{{store=\"{store}\"}} {left}\n");
+        }
         page += &head("failures_total", "counter", "Failed attempts.");
         for (task, count) in TASK_NAMES.iter().zip(&self.failures) {
             page += &format!("paddock_archive_failures_total{{task=\"{task}\"}} {}\n", count.load(Relaxed));

@@ -4,12 +4,12 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-use paddock_tls::{Expiry, Options, Refresh, Store, Tls, Verdict};
+use paddock_tls::{Options, Refresh, Store, Tls, Verdict};
 
 use crate::admin::Metrics;
-use crate::config::{ClientAuth, Settings, SslSettings, StoreSettings};
+use crate::config::{ClientAuth, Config, DirectedStores, SslSettings, StoreSettings};
 use crate::findings::{self, Code};
 use crate::server::ensemble::checks;
 use crate::server::node::Node;
@@ -36,10 +36,11 @@ impl Certificates {
     ///
     /// # Errors
     /// Fails if a store cannot be loaded. For the AdminServer's stores, a failure only sets `admin_warning`.
-    pub(crate) fn load(settings: &Settings) -> Result<Self, paddock_tls::Error> {
+    pub(crate) fn load(settings: &Config) -> Result<Self, paddock_tls::Error> {
         let tls = &settings.tls;
         let http = &settings.http;
-        // As in ZooKeeper, the AdminServer uses the `ssl.quorum.*` settings. It needs a trust store only to verify client certificates.
+        // As in ZooKeeper, the AdminServer uses the `ssl.quorum.*` settings, without the stores for one direction. It needs a trust
+        // store only to verify client certificates.
         let admin =
             SslSettings { client_auth: if http.need_client_auth { ClientAuth::Need } else { ClientAuth::None }, ..tls.quorum.clone() };
         let kinds = [
@@ -52,8 +53,12 @@ impl Certificates {
         let mut admin_warning = None;
         for (ports, ssl, _) in kinds.into_iter().filter(|(_, _, is_used)| *is_used) {
             let loaded = match ports {
-                "quorum" if tls.ssl_quorum => Tls::load_for_member(tls_options(ssl), settings.ensemble.own_hosts()),
-                _ => Tls::load(tls_options(ssl)),
+                "quorum" if tls.ssl_quorum => {
+                    Tls::load_for_member(tls_options(ssl, &settings.quorum_stores), settings.ensemble.own_hosts())
+                }
+                "quorum" => Tls::load(tls_options(ssl, &settings.quorum_stores).accepting()),
+                "client" => Tls::load(tls_options(ssl, &settings.client_stores).accepting()),
+                _ => Tls::load(tls_options(ssl, &DirectedStores::default())),
             };
             let tls = match loaded {
                 Err(error) if ports == "admin" => {
@@ -111,18 +116,13 @@ impl Certificates {
 
     /// Reports expiring and expired certificates, expired revocation lists, and changed stores that cannot be loaded.
     fn report_problems(&self) {
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed();
         let mut found = Vec::new();
         for PortStores { ports, tls, .. } in &self.all {
             let expiries = tls.expiries();
             for expiry in &expiries {
                 found.extend(tls.expiry_warning(expiry).map(|text| (Code::CertificateExpiring, expiry.subject.clone(), text)));
             }
-            for Expiry { file, subject, serial, .. } in expiries.into_iter().filter(|expiry| expiry.not_after < now) {
-                let text =
-                    format!("a certificate or revocation list in use has expired: renew {subject} (serial {serial}) in {}", file.display());
-                found.push((Code::CertificateInvalid, subject, text));
-            }
+            found.extend(expiries.iter().filter_map(|expiry| Some((Code::CertificateInvalid, expiry.subject.clone(), expiry.overdue()?))));
             let failure = tls.failure().map(|error| format!("the changed {ports} certificates would fail at the next start: {error}"));
             found.extend(failure.map(|text| (Code::CertificateInvalid, (*ports).to_owned(), text)));
         }
@@ -205,11 +205,14 @@ impl PortStores {
 }
 
 /// Converts the settings under one prefix, such as `ssl.quorum.`, into `paddock_tls` options.
-pub(crate) fn tls_options(ssl: &SslSettings) -> Options {
+pub(crate) fn tls_options(ssl: &SslSettings, directed: &DirectedStores) -> Options {
     let mut options = Options::new(ssl.prefix);
     options.key_store = store(&ssl.key_store);
     options.trust_store = store(&ssl.trust_store);
     options.key_file = ssl.key_location.clone();
+    options.client_key_store = store(&directed.client_key_store);
+    options.client_key_file = directed.client_key_location.clone();
+    options.server_trust_store = store(&directed.server_trust_store);
     options.crl_file = ssl.crl_location.clone();
     options.require_crl = ssl.crl;
     options.protocol = ssl.protocol.clone();

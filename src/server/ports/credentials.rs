@@ -5,7 +5,7 @@ use std::sync::Arc;
 use paddock_sasl::Logins;
 
 use super::certificates::Certificates;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::net::peers::{OnRefusal, PeerSasl};
 use crate::server::error::StartError;
 use crate::server::node::Node;
@@ -20,7 +20,7 @@ impl Credentials {
     ///
     /// # Errors
     /// Fails if a key store, a trust store or the JAAS configuration cannot be loaded.
-    pub(crate) fn load(settings: &Settings) -> Result<Self, StartError> {
+    pub(crate) fn load(settings: &Config) -> Result<Self, StartError> {
         let certificates = Arc::new(Certificates::load(settings)?);
         let logins = Logins::load(&settings.sasl, settings.ensemble.is_member)?;
         logins.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));

@@ -36,6 +36,11 @@ pub(crate) fn ask_servers(config: &Config) -> Result<Result<Denials, String>, St
     }
 }
 
+/// The problems of the files in `[tls]`. The CAs count once a server has been contacted.
+pub(crate) fn certificate_problems() -> impl Iterator<Item = String> {
+    paddock_tls::watcher::problems().into_iter().map(|problem| problem.replace("--tls-", "tls."))
+}
+
 /// A failed trial login in the environment of the agent service.
 pub(super) struct RefusedLogin {
     pub message: String,
@@ -83,6 +88,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config), config.missing_writers()];
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
     text.extend(missing_checks(&config).map(|warning| format!("\nwarning: {warning}")));
+    text.extend(certificate_problems().map(|problem| format!("\nwarning: tls: {problem}")));
     for (name, role) in &config.roles {
         let Ok(database) = Database::new(role, &config.dir, &config.run_dir) else { continue };
         if let Err(why) = require_trusted_client(&config, role, author) {

@@ -84,6 +84,10 @@ fn state(agent: &Agent) -> Value {
     state
 }
 
+fn certificate_samples() -> Vec<(String, f64)> {
+    paddock_tls::watcher::seconds_left().into_iter().map(|(store, left)| (format!("{{store=\"{store}\"}}"), left as f64)).collect()
+}
+
 /// Renders the Prometheus metrics. Label values need no escaping, because they are service names that have already been validated.
 fn metrics(agent: &Agent) -> String {
     let view = agent.view();
@@ -107,6 +111,7 @@ fn metrics(agent: &Agent) -> String {
         one(view.lease.map(|lease| now.since(lease.sent).as_secs_f64())),
     );
     family("problems", "Number of problems that paddock agent status lists for this host.", one(Some(agent.problems().len() as f64)));
+    family("certificate_expiry_seconds", "Time until the earliest expiry in the files of [tls].", certificate_samples());
     family("role_term", "Number of the latest term.", roles(&|name| Some(view.roles[name].number() as f64)));
     family(
         "role_held",

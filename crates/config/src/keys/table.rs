@@ -374,6 +374,24 @@ pub(super) const TABLE: &[Section] = sections! {
         "ssl.[quorum.]trustStore.password": Unset("none"), Restart, ssl.trust_store.password = tls::password;
         /// A password file, which overrides `trustStore.password`.
         "ssl.[quorum.]trustStore.passwordPath": Unset("none"), Restart, ssl.trust_store.password_path = optional;
+        /// Replaces the whole `keyStore` on outgoing connections.
+        "ssl.[quorum.]client.keyStore.location": Unset("none"), Restart, directed.client_key_store.location = optional;
+        /// Its format.
+        "ssl.[quorum.]client.keyStore.type": Unset("detected"), Restart, directed.client_key_store.kind = optional;
+        /// Its separate PEM key (Paddock only).
+        "ssl.[quorum.]client.keyStore.keyLocation": Unset("none"), Restart, directed.client_key_location = optional;
+        /// Its password.
+        "ssl.[quorum.]client.keyStore.password": Unset("none"), Restart, directed.client_key_store.password = tls::password;
+        /// Its password file.
+        "ssl.[quorum.]client.keyStore.passwordPath": Unset("none"), Restart, directed.client_key_store.password_path = optional;
+        /// Replaces the whole `trustStore` on incoming connections.
+        "ssl.[quorum.]server.trustStore.location": Unset("none"), Restart, directed.server_trust_store.location = optional;
+        /// Its format.
+        "ssl.[quorum.]server.trustStore.type": Unset("detected"), Restart, directed.server_trust_store.kind = optional;
+        /// Its password.
+        "ssl.[quorum.]server.trustStore.password": Unset("none"), Restart, directed.server_trust_store.password = tls::password;
+        /// Its password file.
+        "ssl.[quorum.]server.trustStore.passwordPath": Unset("none"), Restart, directed.server_trust_store.password_path = optional;
         /// Loads changed client port certificates automatically. ZooKeeper's default is `false`.
         "client.certReload": Is("true"), Restart, tls.client.reloads = property_bool;
         /// Loads changed quorum certificates automatically. ZooKeeper's default is `false`.

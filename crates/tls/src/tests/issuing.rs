@@ -21,6 +21,7 @@ pub const SCOPE: u8 = 28;
 pub const CERTIFICATE_ISSUER: u8 = 29;
 pub const NAME_CONSTRAINTS: u8 = 30;
 pub const POLICIES: u8 = 32;
+pub const EXTENDED_KEY_USAGE: u8 = 37;
 pub const TRUE: &[u8] = &[BOOLEAN, 1, 0xff];
 const ED25519: &[u8] = &[SEQUENCE, 5, OID, 3, 0x2b, 0x65, 0x70];
 const UTF8_STRING: u8 = 0x0c;
@@ -60,7 +61,7 @@ fn sign(issuer: &str, fields: &[&[u8]]) -> Vec<u8> {
 
 /// A certificate before it is signed. Its default serial number is its subject's name.
 pub struct Draft<'a> {
-    subject: &'a str,
+    pub subject: &'a str,
     serial: &'a str,
     days: [i64; 2],
     extensions: Vec<u8>,

@@ -1,5 +1,7 @@
 //! Tests that use the keytool and openssl files in `fixtures/`. The scripts there describe each file. Handshakes run in memory.
 
+mod client_tests;
+mod direction_tests;
 mod handshake_tests;
 pub mod issuing;
 mod name_tests;
@@ -13,8 +15,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
+use crate::certificate::Role;
 use crate::*;
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
@@ -55,6 +60,27 @@ impl Folder {
     /// Concatenates the files `parts` into the file `name`.
     fn join(&self, name: &str, parts: &[&str]) {
         self.write(name, parts.iter().flat_map(|part| self.read(part)).collect::<Vec<_>>());
+    }
+
+    /// Writes DER certificates as PEM, after the key that `issuing` derives for `owner`, if there is one.
+    fn write_pem(&self, name: &str, owner: Option<&str>, certificates: &[Vec<u8>]) {
+        let block = |label: &str, der: &[u8]| format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der));
+        let key = owner.map(|owner| block("PRIVATE KEY", &issuing::private_key(owner)));
+        self.write(name, key.into_iter().chain(certificates.iter().map(|der| block("CERTIFICATE", der))).collect::<String>());
+    }
+
+    /// Writes the key store `file`, with a certificate for localhost that `issuer` has signed for one `role`.
+    fn issue(&self, file: &str, draft: issuing::Draft<'_>, role: Role, issuer: &str) {
+        let usage = [asn1::OID, 8, 0x2b, 6, 1, 5, 5, 7, 3, if role == Role::Server { 1 } else { 2 }];
+        let owner = draft.subject;
+        let draft = draft.with(issuing::ALT_NAMES, false, &issuing::nested(&[asn1::SEQUENCE, 0x82], b"localhost"));
+        let certificate = draft.with(issuing::EXTENDED_KEY_USAGE, false, &issuing::nested(&[asn1::SEQUENCE], &usage)).by(issuer);
+        self.write_pem(file, Some(owner), &[certificate]);
+    }
+
+    /// Writes a trust store for each of these CAs, in a file with its name.
+    fn add_cas(&self, names: &[&str]) {
+        names.iter().for_each(|name| self.write_pem(name, None, &[issuing::ca(name).by(name)]));
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -134,6 +134,11 @@ sslQuorum=true
 {{ $prefix }}.keyStore.keyLocation=/tls/{{ $kind }}/tls.key
 {{ $prefix }}.trustStore.location=/tls/{{ $kind }}/ca.crt
 {{- end }}
+{{- if $tls.existingClientSecret }}
+{{ $prefix }}.client.keyStore.location=/tls/{{ $kind }}-client/tls.crt
+{{ $prefix }}.client.keyStore.keyLocation=/tls/{{ $kind }}-client/tls.key
+{{ $prefix }}.server.trustStore.location=/tls/{{ $kind }}-client/ca.crt
+{{- end }}
 {{ $prefix }}.clientAuth={{ $tls.auth }}
 {{- end }}
 {{- end }}

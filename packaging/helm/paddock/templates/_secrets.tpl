@@ -33,6 +33,9 @@ What Bitnami's chart has generated stays in them, since Helm deletes an object t
 {{- if $tls.enabled }}
 {{- $message := printf "tls.%s.existingSecret must name a secret with tls.crt, tls.key and ca.crt" $kind }}
 tls/{{ $kind }}: {{ $tls.existingSecret | default (get $own (printf "%s-crt" $kind)) | required $message | quote }}
+{{- with $tls.existingClientSecret }}
+tls/{{ $kind }}-client: {{ quote . }}
+{{- end }}
 {{- if $tls.existingSecretKeystoreKey }}
 {{- $message := printf "a key store needs tls.%s.passwordsSecretName, or keystorePassword and truststorePassword" $kind }}
 passwords/{{ $kind }}: {{ $tls.passwordsSecretName | default (get $own (printf "%s-tls-pass" $kind)) | required $message | quote }}

@@ -38,7 +38,7 @@ pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, r
         .map_err(|reason| Error::new(403, "NOT_A_CLIENT", reason))?;
     let mut identities = [vec![Identity::of_address(address.ip())], certified].concat();
     if request.header("authorization").is_some() {
-        let message = "authentication failed; use Basic, \"digest USER:PASSWORD\", or a certificate that ssl.trustStore accepts";
+        let message = "authentication failed; use Basic, \"digest USER:PASSWORD\", or a certificate that the client port accepts";
         let mut granted = authorization::identities(services, request).map_err(|_| Error::new(401, "AUTH_FAILED", message))?;
         granted.retain(|identity| identity.scheme != "ip" && !identities.contains(identity));
         identities.extend(granted);
@@ -58,7 +58,7 @@ fn check_ports(Settings { network, tls, http, .. }: &Settings, is_loopback: bool
     }
     let has_secure_port = tls.secure_client_port.is_some();
     if has_secure_port && tls.client.client_auth == ClientAuth::Need && transport < Transport::TlsWithCertificate {
-        Err("this server serves only clients with a certificate; use HTTPS with one that ssl.trustStore accepts")
+        Err("this server serves only clients with a certificate; use HTTPS with one that the client port accepts")
     } else if has_secure_port && transport < Transport::Tls {
         Err("this server serves clients only over TLS; use HTTPS")
     } else if http.data_enabled || (has_secure_port && reaches(&tls.secure_client_port_address)) {

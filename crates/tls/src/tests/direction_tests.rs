@@ -1,0 +1,77 @@
+//! Separate stores for incoming and outgoing connections: the CA `public` signs server certificates, and `private` client certificates.
+
+use super::issuing::leaf;
+use super::*;
+
+fn member() -> (Folder, Options) {
+    let folder = Folder::new();
+    folder.add_cas(&["public", "private"]);
+    folder.issue("in", leaf("in"), Role::Server, "public");
+    folder.issue("out", leaf("out"), Role::Client, "private");
+    let stores = [("keyStore", "in"), ("trustStore", "public"), ("client.keyStore", "out"), ("server.trustStore", "private")];
+    let keys = stores.map(|(store, file)| (format!("ssl.{store}.location"), folder.path(file).display().to_string()));
+    (folder, Options::from_properties("ssl.", &keys.into()))
+}
+
+fn load_member(options: &Options) -> Result<Tls, Error> {
+    Tls::load_for_member(options.clone(), vec!["localhost".to_owned()])
+}
+
+#[test]
+fn the_server_trust_store_alone_admits_clients() {
+    let (folder, options) = member();
+    folder.issue("stranger", leaf("stranger"), Role::Client, "public");
+    for server in [load(&options), load(&options.accepting()), load(&Options { trust_store: None, ..options.accepting() })] {
+        assert_outcome("private CA", handshake(&server, &folder.options("out", "public")), "accepted");
+        assert!(handshake(&server, &folder.options("stranger", "public")).is_err());
+        assert_eq!(["out", "stranger"].map(|name| server.trusts_client(&[folder.certificate(name)])), [true, false]);
+    }
+}
+
+#[test]
+fn members_connect_with_the_client_key_store() {
+    let (folder, options) = member();
+    let tls = load_member(&options).expect("loads");
+    assert_eq!(tls.verdict(), Verdict::default());
+    assert_outcome("a member", handshake_of(tls.server(), tls.client()), "accepted");
+    assert_outcome("a command", handshake(&tls, &options), "accepted");
+    let subjects: Vec<_> = tls.expiries().into_iter().map(|expiry| expiry.subject).collect();
+    assert_eq!(subjects, ["CN=in", "CN=out", "CN=private", "CN=public"]);
+    // The CA of the clients cannot vouch for a server.
+    folder.issue("impostor", leaf("impostor"), Role::Server, "private");
+    assert!(handshake_of(load(&folder.options("impostor", "private")).server(), tls.client()).is_err());
+}
+
+#[test]
+fn errors_name_the_store_of_their_direction() {
+    let (folder, good) = member();
+    let store = |name| Some(Store { path: folder.path(name), ..Store::default() });
+    for (options, expected) in [
+        (Options { client_key_store: None, ..good.clone() }, "ssl.keyStore.location: in: the other members would refuse"),
+        (Options { server_trust_store: None, ..good.clone() }, "ssl.client.keyStore.location: out: the other members would refuse"),
+        (Options { client_key_store: store("absent"), ..good.clone() }, "ssl.client.keyStore.location: absent: cannot read"),
+        (Options { server_trust_store: store("absent"), ..good.clone() }, "ssl.server.trustStore.location: absent: cannot read"),
+        (Options { trust_store: None, ..good.clone() }, "ssl.trustStore.location: not set"),
+        (
+            Options { server_trust_store: store("ca.p12"), ..folder.options("in", "ca.p12") },
+            "the file needs a password; set ssl.server.trustStore.password",
+        ),
+    ] {
+        let outcome = load_member(&options).and_then(|tls| tls.verdict().faults.pop().map_or(Ok(()), Err));
+        assert_outcome("a member", outcome.map_err(|error| error.to_string().replace(&*folder.path("").to_string_lossy(), "")), expected);
+    }
+}
+
+#[test]
+fn both_directions_are_renewed_unless_members_would_refuse_the_result() {
+    let (folder, options) = member();
+    let tls = load_member(&options).expect("loads");
+    folder.add_cas(&["next"]);
+    folder.issue("out", leaf("new"), Role::Client, "next");
+    assert!(matches!(tls.refresh(), Refresh::Failed(_)));
+    assert_outcome("the old certificate", handshake_of(tls.server(), tls.client()), "accepted");
+    folder.join("private", &["next"]);
+    assert_eq!(tls.refresh(), Refresh::Renewed);
+    assert_outcome("the new certificate", handshake_of(load(&folder.options("in", "next")).server(), tls.client()), "accepted");
+    assert!(tls.trusts_client(&[folder.certificate("out")]));
+}
