@@ -66,6 +66,6 @@ def test_commands_find_the_servers_and_sessions_follow_the_records(dns, tmp_path
     dns.ports = [second.port]
     first.stop()
     run_paddock("cli", "-server", SERVICE, "set", "/app/value", "after")
-    wait_for_output("watch", "after")
+    wait_for_output("watch", '"data":"after"')
     assert "Mode: follower" in run_paddock("status", "--server", SERVICE).stdout
     wait_for(lambda: "hosts  a" in run_paddock("agent", "status", "--config", config).stdout, "the agent")

@@ -20,12 +20,12 @@ def test_programs_reconnect_after_a_ca_rotation_and_report_an_expiring_certifica
     own = site.ca.issue("program", period=(time.time() - 100 * DAY, time.time() + DAY)).pem
     trusted = folder / "trusted.pem"
     trusted.write_text(site.ca.pem.read_text())
-    https = {**admin_settings(), "admin.forceHttps": "true", "admin.needClientAuth": "true"}
-    server = site.server(https).start()
+    https = {**admin_settings(), "admin.forceHttps": "true", "admin.needClientAuth": "true", "admin.changes.enabled": "true"}
+    server = site.server({**https, "X509AuthenticationProvider.superUser": "CN=program,O=Paddock"}).start()
     secure = f"{HOST}:{server.secure_port}"
     agent_port, archiver_port = free_port(), free_port()
     agent_file = folder / "agent.toml"
-    agent_file.write_text(f'servers = "{secure}"\nname = "a"\ndir = "agent"\nlisten = "{HOST}:{agent_port}"\n'
+    agent_file.write_text(f'servers = "{secure}"\nname = "a"\ndir = "state"\nlisten = "{HOST}:{agent_port}"\n'
                           f'[tls]\nca = "{trusted}"\ncert = "{own}"\n')
     monkeypatch.setenv("PADDOCK_ADMIN_AUTHORIZATION", "x509")
     tls = ("--tls-ca", trusted, "--tls-cert", own)
@@ -61,8 +61,8 @@ def test_programs_reconnect_after_a_ca_rotation_and_report_an_expiring_certifica
 
     new = certificates.Authority(folder, "new")
     replace(trusted, new.pem.read_text())
-    replace(own, new.issue("renewed").pem.read_text())
-    wait_for_logs('the client certificate is "CN=renewed', ["agent", "archiver"])
+    replace(own, new.issue("program").pem.read_text())
+    wait_for_logs("certificates renewed", ["agent", "archiver"])
     leaf = new.issue("server")
     server.settings |= certificates.settings(leaf, new) | certificates.settings(leaf, new, "ssl.quorum.")
     server.stop()
@@ -71,7 +71,7 @@ def test_programs_reconnect_after_a_ca_rotation_and_report_an_expiring_certifica
     server.start()
     with Client(server.port, None) as client:
         client.set_data("/value", b"after")
-    wait_for_logs("after", ["watch"])
+    wait_for_logs('"data":"after"', ["watch"])
     wait_for(lambda: metric(agent_port, "paddock_agent_fresh") == 1 and not metric(agent_port, "paddock_agent_problems"), "a sound agent")
     wait_for(lambda: metric(archiver_port, "paddock_archive_written_bytes_total") > written, "archived writes")
     wait_for(lambda: servers.four_letter(server, "cons").count("sid=") == 3, "the sessions of the agent, watch and lock")

@@ -92,7 +92,7 @@ def test_commands_and_the_admin_server_use_the_stores_of_their_direction(site):
     stores = Stores(site)
     port = free_port()
     https = {**admin_settings(), "admin.serverPort": str(port), "admin.forceHttps": "true", "admin.needClientAuth": "true"}
-    server = site.server({**stores.settings, **https}).start()
+    server = site.server({**stores.settings, **https, "X509AuthenticationProvider.superUser": "CN=application,O=Paddock"}).start()
     secure = f"{HOST}:{server.secure_port}"
     assert "Client SSL: true" in run_paddock("status", server.config_path, "--tls").stdout
     properties = site.folder / "client.properties"
@@ -100,8 +100,8 @@ def test_commands_and_the_admin_server_use_the_stores_of_their_direction(site):
     properties.write_text("".join(f"zookeeper.{key}={value}\n" for key, value in keys.items() if key.startswith(("ssl.", "client."))))
     shell = ("cli", "--server", secure, "--client-configuration", properties)
     assert "CN=member" in run_paddock(*shell, input="whoami\nexit\nno-such-command\n").stdout
-    with Client(server.secure_port, stores.client) as client:
-        client.set_acl("/", [(31, "x509", f"CN={name},O=Paddock") for name in ("application", "alice")])
+    # The handshake accepts this certificate, because the quorum's trust store has its CA. It must get no identity.
+    namesake = site.context("application")
 
     def snapshot_status(context: ssl.SSLContext):
         request = urllib.request.Request(f"https://{HOST}:{port}/commands/snapshot?streaming=false", headers={"Authorization": "x509"})
@@ -111,4 +111,4 @@ def test_commands_and_the_admin_server_use_the_stores_of_their_direction(site):
         except urllib.error.HTTPError as error:
             return error.code
 
-    assert [snapshot_status(context) for context in (site.alice, stores.client)] == [401, 200]
+    assert [snapshot_status(context) for context in (namesake, stores.client)] == [401, 200]
