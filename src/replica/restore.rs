@@ -9,6 +9,7 @@ use crate::proto::txn::{Body, Txn};
 use crate::tree::acl::{AclEntry, AclId, Identity};
 use crate::tree::data_tree::DataTree;
 use crate::tree::recent_events::ReplayLimits;
+use crate::tree::snapshot_acl_ids::SnapshotAclIds;
 use crate::tree::stat::{OwnerRules, StatFields};
 use crate::zab::Configuration;
 
@@ -21,6 +22,7 @@ pub struct Restored {
     rules: OwnerRules,
     digest_enabled: bool,
     tree: DataTree,
+    acl_ids: SnapshotAclIds,
     sessions: BTreeMap<SessionId, i32>,
     /// The zxid and digest stored in the snapshot. The tree must have this digest once the log is replayed up to this zxid.
     snapshot_digest: Option<(Zxid, u64)>,
@@ -44,6 +46,7 @@ impl Restored {
             rules,
             digest_enabled,
             tree,
+            acl_ids: SnapshotAclIds::default(),
             sessions: BTreeMap::new(),
             snapshot_digest: None,
             digest_mismatches: 0,
@@ -91,20 +94,19 @@ impl Restored {
     /// Adds an entry from the snapshot's ACL cache.
     ///
     /// # Errors
-    /// When `id` is outside the range of ACL ids that a server can assign.
+    /// When `id` is negative.
     pub fn acl(&mut self, id: i64, entries: Vec<(i32, Option<String>, Option<String>)>) -> Result<(), String> {
-        let (AclId(number), entries) = Self::acl_of_snapshot(id, entries)?;
-        self.tree.acls_mut().put(number, entries);
+        let AclId(number) = self.acl_ids.of_list(id, self.tree.acls())?;
+        self.tree.acls_mut().put(number, Self::acl_of_snapshot(entries));
         Ok(())
     }
 
-    pub(crate) fn acl_of_snapshot(id: i64, entries: Vec<(i32, Option<String>, Option<String>)>) -> Result<(AclId, Vec<AclEntry>), String> {
+    pub(crate) fn acl_of_snapshot(entries: Vec<(i32, Option<String>, Option<String>)>) -> Vec<AclEntry> {
         let entry = |(perms, scheme, id): (i32, Option<String>, Option<String>)| AclEntry {
             perms,
             who: Identity { scheme: scheme.unwrap_or_default(), id: id.unwrap_or_default() },
         };
-        let id = AclId::from_disk(id).filter(|&id| id != AclId::OPEN).ok_or_else(|| format!("ACL id {id} is out of range"))?;
-        Ok((id, entries.into_iter().map(entry).collect()))
+        entries.into_iter().map(entry).collect()
     }
 
     /// Adds a znode from the snapshot.
@@ -112,13 +114,14 @@ impl Restored {
     /// # Errors
     /// When the znode is inconsistent with the part of the snapshot that is already loaded.
     pub fn znode(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatFields) -> Result<(), String> {
-        let acl = AclId::from_disk(acl).ok_or_else(|| format!("ACL id {acl} of {path} is out of range"))?;
+        let acl = self.acl_ids.of_znode(acl, path, self.tree.acls())?;
         self.tree.load_node(path, data, acl, stat)
     }
 
     /// Finishes loading the snapshot and recounts quota usage, which log replay then updates incrementally. `digest` holds the zxid,
     /// version and value of the stored digest. In a fuzzy snapshot, that zxid may be later than `zxid`.
     pub fn snapshot_loaded(&mut self, zxid: Zxid, digest: Option<(Zxid, i32, i64)>) {
+        self.acl_ids = SnapshotAclIds::default();
         self.tree.acls_mut().purge_unused();
         self.tree.setup_quotas();
         self.tree.set_last_zxid(zxid);

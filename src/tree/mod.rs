@@ -23,6 +23,7 @@ pub mod recent_events;
 pub mod scan;
 mod size_classes;
 mod slab;
+pub(crate) mod snapshot_acl_ids;
 pub mod snapshot_walk;
 pub mod stat;
 pub mod store;

@@ -10,9 +10,9 @@ use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
 use crate::replica::Restored;
 use crate::storage::{RecoveryReport, Restore, Sections, SnapshotAclEntry, SnapshotVisitor, StorageError};
-use crate::tree::acl::AclId;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{Fetch, Loader};
+use crate::tree::snapshot_acl_ids::SnapshotAclIds;
 use crate::tree::stat::StatFields;
 
 /// Znodes are prefetched for this many bytes of txns at a time, which is about 10,000 small txns.
@@ -24,6 +24,7 @@ const PROGRESS_STEP: u64 = 500_000;
 pub(super) struct StoreLoad<'a> {
     dir: &'a StoreDir,
     loader: Option<Loader>,
+    acl_ids: SnapshotAclIds,
     pub(super) skips_sessions: bool,
     target: WithRecent,
     /// The generation being built, if any. An existing generation receives replayed txns only when they no longer fit in memory, because
@@ -53,6 +54,7 @@ impl<'a> StoreLoad<'a> {
         Self {
             dir,
             loader: None,
+            acl_ids: SnapshotAclIds::default(),
             skips_sessions: false,
             committed: Zxid::ZERO,
             target,
@@ -141,9 +143,9 @@ impl SnapshotVisitor for StoreLoad<'_> {
     }
 
     fn acl(&mut self, id: i64, entries: Vec<SnapshotAclEntry>) -> Result<(), String> {
-        let (id, entries) = Restored::acl_of_snapshot(id, entries)?;
         if let Some(loader) = &mut self.loader {
-            loader.acl(id, entries);
+            let id = self.acl_ids.of_list(id, loader.acls())?;
+            loader.acl(id, Restored::acl_of_snapshot(entries));
         }
         Ok(())
     }
@@ -151,12 +153,13 @@ impl SnapshotVisitor for StoreLoad<'_> {
     fn znode(&mut self, path: &str, data: Option<&[u8]>, acl: i64, stat: StatPersisted) -> Result<(), String> {
         let StatPersisted { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, pzxid } = stat;
         let stat = StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner };
-        let acl = AclId::from_disk(acl).ok_or_else(|| format!("ACL id {acl} of {path} is out of range"))?;
         self.znodes += 1;
         if self.znodes.is_multiple_of(PROGRESS_STEP) {
             tracing::info!(znodes = self.znodes, "building the disk store: reading the snapshot");
         }
-        self.loader.as_mut().map_or(Ok(()), |loader| loader.znode(path, data, acl, stat))
+        let Some(loader) = &mut self.loader else { return Ok(()) };
+        let acl = self.acl_ids.of_znode(acl, path, loader.acls())?;
+        loader.znode(path, data, acl, stat)
     }
 }
 

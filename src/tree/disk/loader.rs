@@ -49,6 +49,10 @@ impl Loader {
         self.acls.put(id.0, entries);
     }
 
+    pub(crate) fn acls(&self) -> &AclTable {
+        &self.acls
+    }
+
     /// A znode of the snapshot.
     ///
     /// # Errors
