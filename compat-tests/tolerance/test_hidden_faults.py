@@ -258,18 +258,16 @@ def test_a_server_that_a_follower_does_not_list_promises_no_more_than_holds(tmp_
 
 @pytest.mark.slow
 def test_a_quorum_port_that_is_open_for_a_check_does_not_disturb_transfers(tmp_path):
-    """The observer's check connections do not arrive, so the followers' quorum ports are still open during each transfer."""
+    """The leader's check connections do not arrive, so the followers' quorum ports are still open during each transfer."""
     with Network(tmp_path, 4) as network:
         *voters, observer = network.hosts
         for host in network.hosts:
             host.settings["server.4"] += ":observer"
         network.start(voters[0], last=observer)
-        for successor in [voters[1], voters[2], voters[0]] * 2:
-            observer.block_new_connections("output", f"tcp dport {QUORUM_PORT}", "reject with tcp reset")
-            table = observer.table()
-            assert "failover-check-failed" in table["members"][3]["findings"]
-            assert table["exit_status"] == 0, "an observer's problem does not threaten the quorum"
-            observer.nft("flush ruleset")
+        for leader, successor in [(voters[0], voters[1]), (voters[1], voters[2]), (voters[2], voters[0])] * 2:
+            leader.block_new_connections("output", f"tcp dport {QUORUM_PORT}", "reject with tcp reset")
+            assert "failover-check-failed" in observer.table()["members"][leader.sid - 1]["findings"]
+            leader.nft("flush ruleset")
             epoch = int((successor.data_dir / "version-2/currentEpoch").read_text())
             assert successor.paddock("transfer-leader", str(successor.sid)).returncode == 0
             observer.wait_until_it_runs("status", "--ensemble")

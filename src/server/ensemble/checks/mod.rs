@@ -1,4 +1,4 @@
-//! Connection checks: each member tries the connections that a failover would need, because established connections hide a later mistake
+//! Connection checks: each voter tries the connections that a failover would need, because established connections hide a later mistake
 //! in a firewall, in DNS or in the credentials (docs/protocol/quorum.md §2.8).
 //!
 //! This file holds the results, and answers other members' queries about checks. No decision of the server may depend on the results.
@@ -92,7 +92,7 @@ impl ConnectionChecks {
     }
 }
 
-/// Makes all members check again, because reloaded certificates affect connections in both directions.
+/// Makes all voters check again, because reloaded certificates affect connections in both directions.
 pub(in crate::server) fn repeat_after_reload(node: &Node) {
     if let Some(ensemble) = &node.ensemble {
         ensemble.checks.state.lock().is_reloaded = true;
@@ -100,11 +100,11 @@ pub(in crate::server) fn repeat_after_reload(node: &Node) {
     }
 }
 
-/// Makes all members check now, and returns the ids of those that have finished in time.
+/// Makes all voters check now, and returns the ids of those that have finished in time.
 pub(in crate::server) async fn run_everywhere(node: &Arc<Node>) -> Vec<i64> {
     let Some(ensemble) = &node.ensemble else { return Vec::new() };
-    let members = ensemble.members.current().servers;
-    let rounds: JoinSet<_> = members.into_keys().map(|id| timeout(ROUND_WAIT, run_on(Arc::clone(node), id))).collect();
+    let voters = tolerance::quorum_rule(&ensemble.members.current()).participants();
+    let rounds: JoinSet<_> = voters.into_iter().map(|id| timeout(ROUND_WAIT, run_on(Arc::clone(node), id))).collect();
     rounds.join_all().await.into_iter().filter_map(|finished| finished.ok().flatten()).collect()
 }
 

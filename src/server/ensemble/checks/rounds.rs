@@ -43,12 +43,12 @@ pub(in crate::server) async fn run(node: Arc<Node>, settings: Settings, is_secur
         let current = ensemble.members.current();
         if current != members {
             members = current;
-            targets = targets_of(own, &members, settings.peers.observer_master_port.is_some());
+            targets = targets_of(own, &members);
             checks.state.lock().results.clear();
         }
         let is_reloaded = std::mem::take(&mut checks.state.lock().is_reloaded);
         if is_reloaded {
-            members.servers.keys().for_each(|&id| drop(CheckQuery::StartChecks.send(peers, id)));
+            quorum_rule(&members).participants().into_iter().for_each(|id| drop(CheckQuery::StartChecks.send(peers, id)));
         }
         let round = checks.state.lock().requested_round;
         let is_full_round = now >= round_due || round > checks.state.lock().finished_round;
@@ -68,10 +68,11 @@ pub(in crate::server) async fn run(node: Arc<Node>, settings: Settings, is_secur
     }
 }
 
-/// The voters to which `own` may have to connect after a failover, and that can be checked.
-fn targets_of(own: ServerId, members: &Members, has_observer_masters: bool) -> BTreeSet<ServerId> {
+/// The voters to which `own` may have to connect after a failover, and that can be checked. Observers check nothing: the failure
+/// tolerance does not depend on them, and the queries of many observers would crowd out those of the voters.
+fn targets_of(own: ServerId, members: &Members) -> BTreeSet<ServerId> {
     let verifier = quorum_rule(members);
-    if !members.servers.contains_key(&own) || (has_observer_masters && !verifier.is_participant(own)) {
+    if !verifier.is_participant(own) {
         return BTreeSet::new();
     }
     let voters = voters_with_weight(&verifier);
@@ -141,16 +142,15 @@ mod tests {
 
     #[test]
     fn only_possible_leaders_with_their_own_quorum_port_are_checked() {
-        let targets = |own: i64, more: &str, has_observer_masters: bool| {
+        let targets = |own: i64, more: &str| {
             let text = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{more}");
             let (members, _) = Members::parse(text.as_bytes()).expect("valid lines");
-            Vec::from_iter(targets_of(ServerId(own), &members, has_observer_masters).into_iter().map(|id| id.0))
+            Vec::from_iter(targets_of(ServerId(own), &members).into_iter().map(|id| id.0))
         };
-        assert_eq!(targets(1, "server.4=d:1:2:observer", true), [2, 3]);
-        assert_eq!(targets(4, "server.4=d:1:2:observer", false), [1, 2, 3]);
-        assert!(targets(4, "server.4=d:1:2:observer", true).is_empty());
-        assert!(targets(4, "", false).is_empty());
-        assert_eq!(targets(1, "group.1=1:2:3\nweight.3=0", false), [2]);
-        assert_eq!(targets(1, "server.4=c:1:3", false), [2]);
+        assert_eq!(targets(1, "server.4=d:1:2:observer"), [2, 3]);
+        assert!(targets(4, "server.4=d:1:2:observer").is_empty());
+        assert!(targets(4, "").is_empty());
+        assert_eq!(targets(1, "group.1=1:2:3\nweight.3=0"), [2]);
+        assert_eq!(targets(1, "server.4=c:1:3"), [2]);
     }
 }
