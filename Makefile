@@ -334,7 +334,11 @@ years: build build-disk-store ## servers, agents and archivers through MONTHS (1
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores
-	compat-tests/pytest compat-tests/memory --long
+	compat-tests/pytest compat-tests/memory --long --ignore compat-tests/memory/test_wide.py
+
+.PHONY: stalled-learners
+stalled-learners: build build-disk-store ## twenty stalled observers, or one stalled follower, beside voters in cgroups of 128 MiB; as root
+	compat-tests/pytest compat-tests/memory/test_wide.py --long
 
 hostile: build ## attacks by clients, larger than in make gate; HOSTILE=--table compares with ZooKeeper
 	compat-tests/hostile/run $(HOSTILE)

@@ -21,9 +21,14 @@ impl Spliced {
         if payload.len() < LARGE_BYTES {
             self.copied.extend_from_slice(payload);
         } else {
-            self.shared.push((self.copied.len(), payload.clone()));
-            self.shared_bytes += payload.len();
+            self.share(payload.clone());
         }
+    }
+
+    /// Appends a reference to `payload`, whatever its size.
+    pub(crate) fn share(&mut self, payload: Bytes) {
+        self.shared_bytes += payload.len();
+        self.shared.push((self.copied.len(), payload));
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -133,7 +133,8 @@ impl OutputQueue {
 
     /// Removes the bytes that a vectored write has taken from the buffers returned by [`Self::following`].
     fn remove_following(&mut self, mut written: usize) {
-        self.sealed_bytes -= written;
+        // Another thread may have discarded those buffers during the write.
+        self.sealed_bytes = self.sealed_bytes.saturating_sub(written);
         while let Some(whole) = self.sealed.pop_front_if(|front| front.len() <= written) {
             written -= whole.len();
         }
@@ -271,6 +272,15 @@ mod tests {
             assert_eq!(sent, b"abcdefghij");
             assert!(queue.is_idle());
         }
+    }
+
+    #[test]
+    fn a_queue_can_be_discarded_during_a_vectored_write() {
+        let mut queue = OutputQueue::default();
+        ["ab", "cd", "ef"].into_iter().for_each(|part| queue.insert(part.into()));
+        let first = queue.begin_write().expect("something waits");
+        queue.discard();
+        assert!(queue.written(first, &Ok(3)).is_none() && queue.is_idle());
     }
 
     #[test]

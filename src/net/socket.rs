@@ -3,6 +3,7 @@
 //! TLS is applied transparently by `tls/session.rs`, so queues and callers see only plaintext. Client sockets are in
 //! `clients/connection/socket.rs`.
 
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::io::{self, IoSlice, Write};
 use std::net::{Shutdown, TcpStream};
@@ -19,6 +20,7 @@ use tokio::time::timeout;
 
 use super::output::OutputQueue;
 use super::tls::{Decrypter, RecordWriter, Session};
+use crate::spliced::LARGE_BYTES;
 
 /// The maximum number of further buffers that one vectored write takes from the output queue.
 const FOLLOWING_MAX: usize = 31;
@@ -71,9 +73,12 @@ impl Socket {
     /// Writes `next` and then the output queue, until the queue is empty or the socket is full. Calls `written` after each write.
     pub(super) fn write<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, written: impl FnMut(&mut S)) {
         let try_write = |bytes: &[u8]| {
-            let following = if self.is_encrypted() { Vec::new() } else { state.lock().as_mut().following(FOLLOWING_MAX) };
+            let following = state.lock().as_mut().following(FOLLOWING_MAX);
             if following.is_empty() {
                 return self.try_write(bytes);
+            }
+            if self.is_encrypted() {
+                return self.try_write(&join_small(bytes, &following));
             }
             let slices: Vec<_> = std::iter::once(bytes).chain(following.iter().map(Bytes::as_ref)).map(IoSlice::new).collect();
             self.stream().write_vectored(&slices)
@@ -122,6 +127,19 @@ impl Drop for Socket {
     fn drop(&mut self) {
         let _ = self.stream().shutdown(Shutdown::Write);
     }
+}
+
+/// Joins `first` with the buffers after it while they are small, because TLS needs a system call for each buffer. After `WouldBlock`, the
+/// next result begins with the same bytes, as TLS requires, because the output queue grows only at its end.
+fn join_small<'a>(first: &'a [u8], following: &[Bytes]) -> Cow<'a, [u8]> {
+    let mut joined = Cow::Borrowed(first);
+    for next in following {
+        if joined.len() >= LARGE_BYTES || next.len() >= LARGE_BYTES {
+            break;
+        }
+        joined.to_mut().extend_from_slice(next);
+    }
+    joined
 }
 
 /// Writes `next`, which came from [`OutputQueue::begin_write`], and then the rest of the queue, until the queue is empty or the socket is

@@ -17,6 +17,7 @@ use paddock::storage::Received;
 use paddock::zab::{Input, Introduction, LinkId, NOTIFICATION_VERSION, NetworkOp, Notification, Packet, ServerState, Vote};
 pub use paddock_test_ports::free_port;
 use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -186,6 +187,9 @@ pub fn settings(sid: i64, members: &Addresses) -> PeerSettings {
 }
 
 pub async fn start_with(settings: PeerSettings) -> Server {
+    // Tests that run in parallel each hold both ends of 256 connections, which exceeds the usual soft limit.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("any process may raise its soft limit");
     let (inbox, shelf) = (Arc::new(Inbox::default()), Arc::new(Shelf::default()));
     let peers = Peers::start(settings, inbox.clone(), Arc::new(Factory(shelf.clone()))).await.expect("the election port is free");
     Server { peers, inbox, shelf }

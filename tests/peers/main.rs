@@ -9,3 +9,4 @@ mod observers;
 mod quorum;
 mod signals;
 mod snapshots;
+mod wide;

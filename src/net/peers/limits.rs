@@ -39,14 +39,18 @@ pub const LOOK_UP_REFRESH: Duration = Duration::from_secs(60);
 /// Interval at which a failed DNS lookup of a member's name is retried in the background.
 pub const LOOK_UP_RETRY: Duration = Duration::from_secs(5);
 
-/// Maximum number of connections per port that have not completed their handshake. One more evicts the oldest.
+/// Maximum number of connections per port that have not completed their handshake. One more evicts the oldest. A port for learners
+/// also allows one for each learner that could still connect.
 pub const PENDING_HANDSHAKES_MAX: usize = 64;
 
-/// Maximum number of election connections from servers outside the configuration, such as servers that are about to join.
-pub const OUTSIDERS_MAX: usize = 64;
+/// Maximum number of election connections from servers outside the configuration, such as observers that the voters do not list.
+pub const OUTSIDERS_MAX: usize = LEARNERS_MAX;
 
 /// Maximum number of connected learners. Further connections are closed.
 pub const LEARNERS_MAX: usize = 256;
+
+/// How many followers are accepted beyond [`LEARNERS_MAX`], so that observers cannot keep a leader from its quorum.
+pub(super) const EXTRA_FOLLOWERS_MAX: usize = 32;
 
 /// Maximum payload size in bytes of a learner's first packet. Known versions send 20, 28 or 36 bytes.
 pub const FIRST_PACKET_DATA_BYTES_MAX: usize = 1 << 10;
@@ -64,8 +68,14 @@ pub const READ_BYTES: usize = 64 << 10;
 /// A connection is closed when its output queue exceeds this many bytes.
 pub const LINK_QUEUE_BYTES_MAX: usize = 256 << 20;
 
-/// Maximum total size of all learners' output queues. Each learner gets an equal share, capped at [`LINK_QUEUE_BYTES_MAX`].
+/// Maximum memory of all learners' output queues: one half for the followers, and one half for the observers.
 pub const LEARNERS_QUEUE_BYTES_MAX: usize = 1 << 30;
+
+/// The memory of all learners' output queues is checked whenever this many bytes have been queued.
+pub(super) const QUEUE_CHECK_BYTES: usize = 1 << 20;
+
+/// Maximum unsent bytes in the kernel's buffer for an observer, which counts towards a cgroup's memory. Bytes in flight are not limited.
+pub(super) const OBSERVER_UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// Maximum bytes of history that a follower queues at once while synchronizing an observer. This is in addition to
 /// `observerMaster.sizeLimit`, which bounds the txns committed in the meantime.
@@ -76,6 +86,9 @@ pub const LINK_QUEUE_BYTES_ROOM: usize = 1 << 20;
 
 /// Size of the largest output buffer that a connection keeps for reuse. It is enough for a batch of proposals on a busy connection.
 pub const LINK_BUFFER_BYTES_KEPT: usize = 256 << 10;
+
+/// Like [`LINK_BUFFER_BYTES_KEPT`], for a connection to an observer.
+pub(super) const OBSERVER_BUFFER_BYTES_KEPT: usize = 32 << 10;
 
 /// Packets batched for other servers are moved to their connections' output queues once the batch reaches this many bytes.
 pub const OUTBOX_BYTES_MAX: usize = 256 << 10;

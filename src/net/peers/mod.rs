@@ -25,6 +25,7 @@ mod transport;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +42,7 @@ pub use election::frame::{Notifications, notification_frame, take_notifications}
 pub use election::handshake::{ANONYMOUS, Greeting, GreetingError};
 pub use election::inquiries::{Inquiry, MemberQuestion, NoAnswer};
 pub use quorum::decoder::PacketDecoder;
+pub(crate) use quorum::learner_queues::QueueRoom;
 pub use quorum::outbox::Outbox;
 pub use settings::{Addresses, PeerSettings, data_bytes_max};
 pub(crate) use transport::host_check::HostCheck;
@@ -50,7 +52,7 @@ pub use transport::tls::PeerTls;
 
 use self::election::heartbeat_repeater::HeartbeatRepeater;
 use self::election::links::ElectionLinks;
-use self::limits::{BIND_PAUSE, LINK_THREADS};
+use self::limits::{BIND_PAUSE, LINK_THREADS, PENDING_HANDSHAKES_MAX};
 use self::quorum::links::{LearnerPort, QuorumLinks};
 use self::transport::endpoints;
 use self::transport::names::Names;
@@ -185,6 +187,11 @@ impl Peers {
         self.election.inquiries.ask(self.election.peer(member), question)
     }
 
+    /// Asks another member for its wall clock. The future returns bounds on how many milliseconds that clock is ahead of this server's.
+    pub(crate) fn ask_clock(&self, member: ServerId) -> impl Future<Output = Option<RangeInclusive<i64>>> + use<> {
+        self.election.inquiries.ask_clock(self.election.peer(member))
+    }
+
     /// Checks which newly connected members support [`Self::ask`], so that a member that stalls later is reported as late rather than as
     /// unsupported.
     pub fn greet_new_links(&self) {
@@ -225,9 +232,14 @@ impl Peers {
         format!("{settings:?} {:?}", self.quorum.silence_limit_ms())
     }
 
-    /// Caps each learner's output queue at `bytes`, which the caller derives from the available memory.
-    pub(crate) fn set_queue_room(&self, bytes: usize) {
-        self.quorum.set_memory_cap(bytes);
+    /// Limits the learners' output queues to `room`, which the caller derives from the available memory.
+    pub(crate) fn set_queue_room(&self, room: QueueRoom) {
+        self.quorum.set_queue_room(room);
+    }
+
+    /// Disconnects lagging learners until their output queues are within the limits, and returns the memory of the remaining queues.
+    pub(crate) fn enforce_queue_limits(&self) -> usize {
+        self.quorum.enforce_queue_limits()
     }
 
     /// Resets the connection to a learner, which forces the learner to reconnect. This may run the replica, so the caller must hold no
@@ -347,7 +359,7 @@ fn election_port(settings: &PeerSettings, addresses: Vec<HostPort>, bound: Vec<T
     let weak = Arc::downgrade(election);
     let accept = Arc::new(move |stream: TcpStream, address: SocketAddr| {
         let Some(election) = weak.upgrade() else { return };
-        pending.spawn(|entry| election::link::receive_greeting(election, stream, address, entry));
+        pending.spawn(PENDING_HANDSHAKES_MAX, |entry| election::link::receive_greeting(election, stream, address, entry));
     });
     Port::new(rules, addresses, bound, accept)
 }

@@ -130,10 +130,11 @@ impl Node {
     pub(super) fn regulate_memory(&self) {
         let mut regulation = self.regulator.0.lock();
         let Some(Regulation { room, on_disk, given }) = regulation.as_mut() else { return };
+        let queued = self.peers().map_or(0, |peers| peers.enforce_queue_limits());
         let reading = self.stats.measure_memory(&self.table).unwrap_or(Reading { spare: usize::MAX / 4, ..Reading::default() });
         let largest_txn = self.log.take_largest_txn_bytes();
         let tree = self.shared.tree.read();
-        let held = Usage { reading, tree: tree.footprint().in_store(*on_disk) as usize, saved: tree.saved_bytes(), largest_txn };
+        let held = Usage { reading, tree: tree.footprint().in_store(*on_disk) as usize, saved: tree.saved_bytes(), queued, largest_txn };
         let grants = room.follow(held, self.clock.monotonic().now_ms());
         let ended = tree.end_snapshot_beyond(grants.snapshot_bytes);
         drop(tree);
@@ -146,7 +147,7 @@ impl Node {
             );
         }
         if let Some(peers) = self.peers() {
-            peers.set_queue_room(grants.link_bytes);
+            peers.set_queue_room(grants.queues);
         }
         let for_replica = (grants.ceiling_bytes.map(|bytes| Ceiling { bytes: bytes as i64, on_disk: *on_disk }), grants.sessions);
         if given.replace(for_replica) != Some(for_replica) {

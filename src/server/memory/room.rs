@@ -2,6 +2,7 @@
 
 use crate::config::{MemoryPlan, Settings};
 use crate::net::Reading;
+use crate::net::peers::QueueRoom;
 use crate::proto::limits::reserve_bytes;
 
 const MIB: usize = 1 << 20;
@@ -20,6 +21,8 @@ pub(super) struct Usage {
     pub(super) tree: usize,
     /// Old znode versions retained for snapshots in progress.
     pub(super) saved: usize,
+    /// The send queues of all learners.
+    pub(super) queued: usize,
     /// The largest txn since the last measurement.
     pub(super) largest_txn: usize,
 }
@@ -30,7 +33,7 @@ pub(super) struct Grants {
     pub(super) ceiling_bytes: Option<usize>,
     pub(super) sessions: u32,
     pub(super) snapshot_bytes: usize,
-    pub(super) link_bytes: usize,
+    pub(super) queues: QueueRoom,
 }
 
 /// Turns successive memory measurements into limits.
@@ -67,18 +70,24 @@ impl Allotment {
     pub(super) fn follow(&mut self, held: Usage, now_ms: i64) -> Grants {
         let weight = ((std::mem::replace(&mut self.measured_ms, now_ms) - now_ms).min(0) as f64 / HALF_LIFE_MS).exp2();
         let Reading { resident, buffers, watches, spare } = held.reading;
-        for (peak, now) in
-            [(&mut self.buffers, buffers + held.saved), (&mut self.watches, watches), (&mut self.largest_txn, held.largest_txn)]
-        {
+        let temporary = buffers + held.saved + held.queued;
+        for (peak, now) in [(&mut self.buffers, temporary), (&mut self.watches, watches), (&mut self.largest_txn, held.largest_txn)] {
             *peak = now.max((*peak as f64 * weight) as usize);
         }
         let buffer_bytes_min = self.plan.buffer_bytes_min as usize;
         let link_bytes_min = LINK_BYTES_MIN + self.plan.history_bytes_max as usize + 4 * self.largest_txn;
+        // The queues' own memory counts as available, or the observers' queues would lower the followers' limit.
+        let for_queues = |divisor: usize, bytes_min: usize| ((spare + held.queued) / divisor).max(bytes_min).next_multiple_of(MIB);
         Grants {
             ceiling_bytes: self.plan.tree_bytes_max.map(|full| self.ceiling(full as usize, held.tree, resident)),
             sessions: if spare > buffer_bytes_min { self.plan.sessions_max } else { self.plan.sessions_min },
             snapshot_bytes: (held.saved + spare).saturating_sub(buffer_bytes_min).max(buffer_bytes_min / 2),
-            link_bytes: (spare / 2).max(link_bytes_min).next_multiple_of(MIB),
+            queues: QueueRoom {
+                follower: for_queues(2, link_bytes_min),
+                // Two followers each have their own copy of small txns. More learners share one copy.
+                followers: for_queues(2, 2 * link_bytes_min),
+                observers: for_queues(4, link_bytes_min),
+            },
         }
     }
 
@@ -157,9 +166,20 @@ mod tests {
         let empty = Server::new(None).grants([0, 8, 0, 0]);
         let full = Server::new(None).grants([432, 480, 0, 0]);
         assert_eq!(
-            [empty.link_bytes, empty.snapshot_bytes, full.link_bytes, full.snapshot_bytes].map(|bytes| bytes / MIB),
+            [empty.queues.follower, empty.snapshot_bytes, full.queues.follower, full.snapshot_bytes].map(|bytes| bytes / MIB),
             [234, 448, 20, 10]
         );
         assert_eq!([empty.sessions, full.sessions], [1_000_000, 32_768]);
+        assert_eq!([empty.queues.observers, full.queues.followers, full.queues.observers].map(|bytes| bytes / MIB), [117, 39, 20]);
+    }
+
+    #[test]
+    fn queued_bytes_lower_neither_the_queue_limits_nor_the_tree_memory_limit() {
+        let grants = |queued: usize| {
+            let reading = Reading { resident: (380 + queued) * MIB, spare: (96 - queued) * MIB, ..Reading::default() };
+            let grants = Server::new(None).0.follow(Usage { reading, tree: 370 * MIB, queued: queued * MIB, ..Usage::default() }, 1);
+            (grants.queues, grants.ceiling_bytes)
+        };
+        assert_eq!(grants(80), grants(0));
     }
 }

@@ -45,6 +45,7 @@ mod tests {
     #[test]
     fn reserved_descriptors_cover_all_peer_connections() {
         let (ports, members, files) = (3, 255, 64);
+        // A learner's connection and its handshake share one limit.
         let taken: usize = [ports * PENDING_HANDSHAKES_MAX, LEARNERS_MAX, OUTSIDERS_MAX, members, files].iter().sum();
         assert!(taken as u64 <= OWN_FILES, "{taken}");
     }

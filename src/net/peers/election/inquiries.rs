@@ -4,9 +4,10 @@
 //! Payloads are opaque to this module and never reach the replica. Delivery is best effort: any question or answer may be lost.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf, BufMut, Bytes};
 use parking_lot::Mutex;
@@ -31,7 +32,7 @@ const QUESTIONS_MAX: usize = 32;
 /// How long to wait for a member's answer.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 
-/// A question or an answer. An empty question asks only whether the member answers at all.
+/// A question or an answer. An empty question asks whether the member answers at all, and its answer is the wall clock.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Inquiry {
     is_answer: bool,
@@ -147,6 +148,20 @@ impl Inquiries {
         }
     }
 
+    /// Asks for the peer's wall clock. The future returns bounds on how many milliseconds that clock is ahead of this server's. The peer
+    /// reads its clock between this server's two readings, so a delay of either message only widens the bounds.
+    pub(in crate::net::peers) fn ask_clock(&self, peer: Option<Arc<Peer>>) -> impl Future<Output = Option<RangeInclusive<i64>>> + use<> {
+        let before_ms = wall_ms();
+        // A Paddock server shows its support by announcing its settings. ZooKeeper would log the question.
+        let answer = self.ask(peer.filter(|peer| peer.state.lock().inquiry_support == InquirySupport::Supported), Bytes::new());
+        async move {
+            // The answer of a release up to 0.7.0 is empty.
+            let peer_ms = i64::from_be_bytes(*answer.await.ok()?.first_chunk()?);
+            let after_ms = wall_ms();
+            Some(peer_ms.saturating_sub(before_ms.max(after_ms))..=peer_ms.saturating_sub(before_ms.min(after_ms)))
+        }
+    }
+
     fn send(&self, peer: &Peer, body: Bytes) -> Result<oneshot::Receiver<Bytes>, NoAnswer> {
         let mut state = peer.state.lock();
         match state.inquiry_support {
@@ -191,10 +206,14 @@ impl Inquiries {
             return;
         }
         match (MemberQuestion { from: Arc::clone(from), number, body }) {
-            question if question.body.is_empty() => question.answer(Bytes::new()),
+            question if question.body.is_empty() => question.answer(Bytes::copy_from_slice(&wall_ms().to_be_bytes())),
             question => _ = self.received.try_send(question),
         }
     }
+}
+
+fn wall_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
 }
 
 #[cfg(test)]

@@ -266,7 +266,11 @@ impl ElectionLinks {
         }
         let outsiders = table.by_sid.values().filter(|peer| !peer.state.lock().is_member()).count();
         if outsiders >= OUTSIDERS_MAX {
-            tracing::debug!(%sid, limit = OUTSIDERS_MAX, "too many servers outside the configuration on the election port: closing");
+            let text = format!(
+                "rejected server {sid} on the election port, because {OUTSIDERS_MAX} servers that this server does not list are already \
+                 connected. Add the observers to this server's server.N lines, or remove some"
+            );
+            findings::count(Code::PeerRejected, &text);
             return None;
         }
         let peer = Arc::new(Peer::new(sid, Vec::new()));

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -12,6 +12,7 @@ use super::history_steps::HistorySteps;
 use super::link::Link;
 use super::links::QuorumLinks;
 use super::packet_reader::{PacketReader, ReadStop};
+use super::queue_group::QueueGroup;
 use super::snapshot;
 use crate::config::HostPort;
 use crate::ids::ServerId;
@@ -44,7 +45,9 @@ pub(in crate::net::peers) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId,
             return;
         }
     };
-    let link = Arc::new(Link::new(id, socket, Arc::new(AtomicUsize::new(settings.queue_bytes_max))));
+    let group = QueueGroup::default();
+    group.queue_bytes_max.store(settings.queue_bytes_max, Relaxed);
+    let link = Arc::new(Link::new(id, socket, Arc::new(group)));
     if quorum.set_leader(&link) {
         // Serve the connection in a separate task, because the connecting task can be aborted.
         let reading = PacketReader::new(reader, decoder, quorum.silence_limit_ms());

@@ -63,11 +63,8 @@ pub(in crate::net::peers) async fn serve(
     };
     decoder.set_limit(settings.data_bytes_max_of(&first));
     let tls = socket.is_encrypted();
-    let added = quorum.add_learner(port, |id| {
-        let link = Link::new(id, socket, quorum.learner_queue());
-        (Arc::new(link), PacketReader::new(reader, decoder, quorum.silence_limit_ms()))
-    });
-    let Some((link, mut reading)) = added else { return };
+    let Some(link) = quorum.add_learner(port, socket, &first) else { return };
+    let mut reading = PacketReader::new(reader, decoder, quorum.silence_limit_ms());
     tracing::info!(%address, port = port.name(), tls, "a learner connected");
     let info = if let Packet::FollowerInfo(info) | Packet::ObserverInfo(info) = first { Some(info) } else { None };
     if info.is_some_and(|info| info.reads_checksums) {

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,8 +13,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::checksums;
+use super::queue_group::{QueueGroup, QueueReferences};
 use crate::net::output::OutputQueue;
-use crate::net::peers::limits::{CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OUTBOX_BYTES_MAX, READ_BYTES};
+use crate::net::peers::limits::{
+    CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OBSERVER_BUFFER_BYTES_KEPT, OBSERVER_UNSENT_BYTES_MAX, OUTBOX_BYTES_MAX,
+    READ_BYTES,
+};
 use crate::net::socket::{Socket, SocketReader};
 use crate::spliced::Spliced;
 use crate::zab::LinkId;
@@ -47,8 +51,7 @@ struct LinkState {
 #[derive(Debug)]
 pub(in crate::net::peers) struct Link {
     pub(in crate::net::peers) id: LinkId,
-    /// The output queue limit in bytes. All learner connections use the same value, which depends on the number of learners.
-    queue_bytes_max: Arc<AtomicUsize>,
+    references: Arc<QueueReferences>,
     pub(in crate::net::peers) socket: Socket,
     /// Wakes the connection's task.
     wake: Notify,
@@ -69,9 +72,19 @@ pub(in crate::net::peers) struct LinkStatus {
     pub(super) is_streaming: bool,
 }
 
+/// The size of a connection's output queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LinkBacklog {
+    pub(super) private_bytes: usize,
+    /// The bytes in buffers that other queues may share.
+    pub(super) shared_bytes: usize,
+    /// False if the queue is short and the socket has space, so that the next flush will probably empty the queue.
+    pub(super) is_lagging: bool,
+}
+
 impl Link {
     /// Creates an open connection that writes to `socket`. The connection's task owns the reading half.
-    pub(in crate::net::peers) fn new(id: LinkId, socket: Socket, queue_bytes_max: Arc<AtomicUsize>) -> Self {
+    pub(super) fn new(id: LinkId, socket: Socket, group: Arc<QueueGroup>) -> Self {
         let state = LinkState {
             phase: LinkPhase::Open,
             output: OutputQueue::keeping(LINK_BUFFER_BYTES_KEPT),
@@ -81,35 +94,64 @@ impl Link {
             blocked: None,
             close_by: None,
         };
-        Self { id, queue_bytes_max, socket, wake: Notify::new(), drained: Notify::new(), state: Mutex::new(state) }
+        let references = QueueReferences::new(group);
+        Self { id, references, socket, wake: Notify::new(), drained: Notify::new(), state: Mutex::new(state) }
+    }
+
+    /// Reduces the memory that a new connection uses outside its output queue, because a server can have hundreds of observers.
+    pub(super) fn use_small_buffers(&self) {
+        self.state.lock().output = OutputQueue::keeping(OBSERVER_BUFFER_BYTES_KEPT);
+        if let Err(error) = SockRef::from(self.socket.stream()).set_tcp_notsent_lowat(OBSERVER_UNSENT_BYTES_MAX) {
+            tracing::debug!(%error, "cannot limit the socket buffer of an observer");
+        }
     }
 
     /// Switches the output to checksummed frames, and queues the marker packet that announces the switch.
     pub(super) fn begin_frames(&self) {
         let mut state = self.state.lock();
-        if !std::mem::replace(&mut state.has_frames, true) {
+        if !std::mem::replace(&mut state.has_frames, true) && state.phase != LinkPhase::Closed {
             checksums::begin().encode(state.output.queue());
         }
     }
 
     /// Queues `packets`, which holds space for a frame header followed by complete packets. May swap the buffer to avoid a copy. Returns
-    /// true if these are the first packets since the last flush.
-    pub(in crate::net::peers) fn send(&self, packets: &mut Spliced) -> bool {
+    /// true if these are the first packets since the last flush. `segments` are the buffers of which `packets` may refer to a part.
+    pub(in crate::net::peers) fn send(&self, packets: &mut Spliced, segments: &[&[Bytes]]) -> bool {
         let mut state = self.state.lock();
         if state.phase != LinkPhase::Open {
             return false;
         }
-        state.queue(packets);
-        let limit = self.queue_bytes_max.load(Relaxed);
+        state.queue(packets, |part| self.references.refer_to(part, segments));
+        let limit = self.references.group.queue_bytes_max.load(Relaxed);
         if state.queued_bytes() > limit {
-            let address = self.socket.peer_address();
-            tracing::warn!(%address, bytes = state.queued_bytes(), limit, "the other server reads too slowly: closing the link");
-            state.phase = LinkPhase::Closed;
             drop(state);
-            self.wake_all();
+            self.close_for_memory(limit);
             return false;
         }
         !std::mem::replace(&mut state.is_dirty, true)
+    }
+
+    /// Frees the output queue, which has exceeded `limit` alone or together with others. The connection's task closes the socket, because
+    /// the replica must be informed first.
+    #[cold]
+    pub(super) fn close_for_memory(&self, limit: usize) {
+        let bytes = self.state.lock().abort();
+        let address = self.socket.peer_address();
+        tracing::warn!(%address, bytes, limit, "the other server reads too slowly: closing the link");
+        self.wake_all();
+    }
+
+    pub(super) fn is_in(&self, group: &Arc<QueueGroup>) -> bool {
+        Arc::ptr_eq(&self.references.group, group)
+    }
+
+    pub(super) fn backlog(&self) -> LinkBacklog {
+        let state = self.state.lock();
+        let bytes = state.queued_bytes();
+        // The references also include buffers that are being written, or are partly written.
+        let shared_bytes = self.references.bytes().min(bytes);
+        let is_lagging = state.phase == LinkPhase::Open && (state.blocked.is_some() || bytes > LINK_QUEUE_BYTES_ROOM);
+        LinkBacklog { private_bytes: bytes - shared_bytes, shared_bytes, is_lagging }
     }
 
     /// Writes the output queue until it is empty or the socket is full. Any thread may call it; one writes at a time.
@@ -133,7 +175,7 @@ impl Link {
 
     /// Returns the size and limit of the output queue in bytes.
     pub(in crate::net::peers) fn queue(&self) -> (usize, usize) {
-        (self.state.lock().queued_bytes(), self.queue_bytes_max.load(Relaxed))
+        (self.state.lock().queued_bytes(), self.references.group.queue_bytes_max.load(Relaxed))
     }
 
     /// Returns the remote address and the number of queued bytes.
@@ -160,7 +202,7 @@ impl Link {
 
     /// Closes the connection immediately, without sending the output queue.
     pub(in crate::net::peers) fn close(&self) {
-        self.state.lock().phase = LinkPhase::Closed;
+        self.state.lock().abort();
         self.socket.close();
         self.wake_all();
     }
@@ -184,7 +226,10 @@ impl Link {
             let plain = std::mem::take(&mut slice);
             plain.chunks(OUTBOX_BYTES_MAX).for_each(|part| checksums::put_frame(part, &mut slice));
         }
-        append(self.state.lock().output.queue(), slice);
+        let mut state = self.state.lock();
+        if state.phase != LinkPhase::Closed {
+            append(state.output.queue(), slice);
+        }
     }
 
     /// Ends the snapshot transfer, and queues the packets that were held back during it.
@@ -262,7 +307,17 @@ impl AsMut<OutputQueue> for LinkState {
 }
 
 impl LinkState {
-    fn queue(&mut self, packets: &mut Spliced) {
+    /// Closes the connection and frees its output queue, whose size it returns. Nothing may be queued afterwards, because the other server
+    /// would receive a stream with a gap.
+    fn abort(&mut self) -> usize {
+        let bytes = self.queued_bytes();
+        self.phase = LinkPhase::Closed;
+        self.output.discard();
+        self.after_snapshot = None;
+        bytes
+    }
+
+    fn queue(&mut self, packets: &mut Spliced, refer_to: impl Fn(&Bytes) -> Bytes) {
         if self.has_frames {
             checksums::complete_frame(packets);
         }
@@ -279,7 +334,7 @@ impl LinkState {
             for (copied, payload) in packets.runs(unused_head) {
                 // A slice instead of this copy would keep the outbox's whole buffer alive for a few bytes of headers.
                 self.output.insert(Bytes::copy_from_slice(copied));
-                self.output.insert(payload.cloned().unwrap_or_default());
+                self.output.insert(payload.map(&refer_to).unwrap_or_default());
             }
         }
     }

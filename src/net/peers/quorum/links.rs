@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use tokio::task::AbortHandle;
 
 use super::leader_link;
 use super::learner_link;
+use super::learner_queues::{LearnerQueues, QueueRoom};
 use super::link::Link;
 use super::outbox::Outbox;
 use super::packet_reader::is_corruption;
@@ -27,11 +28,12 @@ use crate::ids::ServerId;
 use crate::net::peers::diagnosis::JoinAttempt;
 use crate::net::peers::driver::{PeerInbox, SnapshotFactory, SnapshotSource};
 use crate::net::peers::election::links::ElectionLinks;
-use crate::net::peers::limits::{LEARNERS_MAX, LEARNERS_QUEUE_BYTES_MAX, LINK_QUEUE_BYTES_MAX, QUORUM_BIND_PAUSE};
+use crate::net::peers::limits::{EXTRA_FOLLOWERS_MAX, LEARNERS_MAX, PENDING_HANDSHAKES_MAX, QUEUE_CHECK_BYTES, QUORUM_BIND_PAUSE};
 use crate::net::peers::settings::{Addresses, PeerSettings, observer_master_addresses, quorum_addresses};
 use crate::net::peers::transport::pending_handshakes::PendingHandshakes;
 use crate::net::peers::transport::port::{Port, PortRules};
-use crate::zab::{CloseReason, Input, LinkId};
+use crate::net::socket::Socket;
+use crate::zab::{CloseReason, Input, LinkId, Packet};
 
 /// The first id for learner connections. `zab` assigns the ids of leader connections, which always stay below this value.
 const FIRST_LEARNER: u64 = 1 << 32;
@@ -47,10 +49,6 @@ pub(in crate::net::peers) struct QuorumLinks {
     table: Mutex<QuorumLinkTable>,
     /// The ports for learners; none after [`Self::stop`].
     ports: Mutex<Vec<(LearnerPort, Port)>>,
-    /// Limit on the output queue of each learner, bytes.
-    learner_queue_bytes_max: Arc<AtomicUsize>,
-    /// An additional cap in bytes on each learner's output queue, derived from the available memory.
-    memory_cap_bytes: AtomicUsize,
     pub(in crate::net::peers) join_attempt: Mutex<Option<JoinAttempt>>,
 }
 
@@ -64,6 +62,9 @@ struct QuorumLinkTable {
     is_stopped: bool,
     learners: BTreeMap<LinkId, Arc<Link>>,
     learner_count: u64,
+    queues: LearnerQueues,
+    /// The bytes posted since the memory of all learners' queues was last checked.
+    unchecked_bytes: usize,
     leader: Option<(LinkId, LeaderSlot)>,
     /// For each member, the number of connections closed because data from that member was corrupted in transit.
     damaged: BTreeMap<ServerId, u64>,
@@ -78,6 +79,11 @@ impl QuorumLinkTable {
             Some((leader, LeaderSlot::Linked(link))) if *leader == id => Some(link),
             _ => self.learners.get(&id),
         }
+    }
+
+    fn enforce_queue_limits(&mut self) -> usize {
+        self.unchecked_bytes = 0;
+        self.queues.enforce(&self.learners.values())
     }
 }
 
@@ -120,7 +126,6 @@ impl QuorumLinks {
     ) -> Arc<Self> {
         let table = QuorumLinkTable { members: settings.members.clone(), ..QuorumLinkTable::default() };
         let runtime = Handle::current();
-        let learner_queue_bytes_max = Arc::new(AtomicUsize::new(settings.queue_bytes_max));
         let quorum = Arc::new(Self {
             silence_limit_ms: Arc::new(AtomicU64::new(settings.silence_limit_ms)),
             settings,
@@ -130,8 +135,6 @@ impl QuorumLinks {
             runtime,
             table: Mutex::new(table),
             ports: Mutex::default(),
-            learner_queue_bytes_max,
-            memory_cap_bytes: usize::MAX.into(),
             join_attempt: Mutex::default(),
         });
         *quorum.ports.lock() = [LearnerPort::Quorum, LearnerPort::ObserverMaster].map(|kind| (kind, quorum.port(kind))).into();
@@ -147,7 +150,9 @@ impl QuorumLinks {
         let weak = Arc::downgrade(self);
         let accept = Arc::new(move |stream: TcpStream, address: SocketAddr| {
             let Some(quorum) = weak.upgrade() else { return };
-            pending.spawn(|entry| learner_link::serve(quorum, kind, stream, address, entry));
+            // After an election, all learners connect at once, and must not evict each other's handshakes.
+            let limit = (PENDING_HANDSHAKES_MAX + LEARNERS_MAX).saturating_sub(quorum.table.lock().learners.len());
+            pending.spawn(limit, |entry| learner_link::serve(quorum, kind, stream, address, entry));
         });
         Port::new(rules, Vec::new(), Vec::new(), accept)
     }
@@ -244,14 +249,18 @@ impl QuorumLinks {
     /// Moves the packets in `outbox` to their connections' output queues. Packets for a closed connection are dropped.
     pub(in crate::net::peers) fn post(&self, outbox: &mut Outbox) {
         let mut table = self.table.lock();
-        outbox.post(|id, packets| {
+        let posted_bytes = outbox.post(table.learners.len(), |id, packets, segments| {
             let Some(link) = table.link(id) else { return false };
-            if link.send(packets) {
+            if link.send(packets, segments) {
                 let link = Arc::clone(link);
                 table.dirty.push(link);
             }
             true
         });
+        table.unchecked_bytes += posted_bytes;
+        if table.unchecked_bytes >= QUEUE_CHECK_BYTES {
+            table.enforce_queue_limits();
+        }
     }
 
     /// Writes the packets queued since the last call.
@@ -280,23 +289,31 @@ impl QuorumLinks {
 
     // Learners.
 
-    /// Adds a learner that has sent its first packet. `None` when the port is closed, or there are too many learners.
-    pub(super) fn add_learner<T>(&self, kind: LearnerPort, make: impl FnOnce(LinkId) -> (Arc<Link>, T)) -> Option<(Arc<Link>, T)> {
+    /// Adds a learner that has sent its `first` packet. `None` when the port is closed, or there are too many learners.
+    pub(super) fn add_learner(&self, kind: LearnerPort, socket: Socket, first: &Packet) -> Option<Arc<Link>> {
         let mut table = self.table.lock();
-        if table.open != Some(kind) || table.learners.len() >= LEARNERS_MAX {
+        if table.open != Some(kind) {
             return None;
         }
-        let id = LinkId(FIRST_LEARNER + table.learner_count);
+        let is_observer = kind == LearnerPort::ObserverMaster || matches!(first, Packet::ObserverInfo(_));
+        let is_member = matches!(first, Packet::FollowerInfo(info) if info.sid.is_some_and(|sid| table.members.contains_key(&sid)));
+        if table.learners.len() >= LEARNERS_MAX + if is_member && !is_observer { EXTRA_FOLLOWERS_MAX } else { 0 } {
+            drop(table);
+            let text = format!(
+                "rejected a server at {}, because this server already has {LEARNERS_MAX} followers and observers. Remove observers, or \
+                 spread them over the followers with observerMasterPort",
+                socket.peer_address()
+            );
+            findings::count(Code::PeerRejected, &text);
+            return None;
+        }
+        let link = Arc::new(Link::new(LinkId(FIRST_LEARNER + table.learner_count), socket, table.queues.group(is_observer)));
+        if is_observer {
+            link.use_small_buffers();
+        }
         table.learner_count += 1;
-        let (link, rest) = make(id);
-        table.learners.insert(id, Arc::clone(&link));
-        self.update_queue_limits(&table);
-        Some((link, rest))
-    }
-
-    /// The limit on the output queue of each learner.
-    pub(in crate::net::peers) fn learner_queue(&self) -> Arc<AtomicUsize> {
-        Arc::clone(&self.learner_queue_bytes_max)
+        table.learners.insert(link.id, Arc::clone(&link));
+        Some(link)
     }
 
     /// Returns the shared timeout after which a connection without incoming data is closed.
@@ -314,27 +331,24 @@ impl QuorumLinks {
         self.update_queue_limits(&self.table.lock());
     }
 
-    pub(in crate::net::peers) fn set_memory_cap(&self, bytes: usize) {
-        if self.memory_cap_bytes.swap(bytes, Relaxed) != bytes {
-            self.update_queue_limits(&self.table.lock());
-        }
+    pub(in crate::net::peers) fn set_queue_room(&self, room: QueueRoom) {
+        let mut table = self.table.lock();
+        table.queues.room = room;
+        self.update_queue_limits(&table);
+    }
+
+    /// Disconnects lagging learners until the queues are within their limits, and returns the memory of the remaining queues.
+    pub(in crate::net::peers) fn enforce_queue_limits(&self) -> usize {
+        self.table.lock().enforce_queue_limits()
     }
 
     fn update_queue_limits(&self, table: &QuorumLinkTable) {
-        let settings = self.current_settings();
-        // A server with little memory has a lower per-connection limit. Scale the total for all learners by the same factor.
-        let share = settings.queue_bytes_max * (LEARNERS_QUEUE_BYTES_MAX / LINK_QUEUE_BYTES_MAX) / table.learners.len().max(1);
-        let limit =
-            if table.open == Some(LearnerPort::ObserverMaster) { settings.observer_queue_bytes_max } else { settings.queue_bytes_max };
-        self.learner_queue_bytes_max.store(share.min(limit).min(self.memory_cap_bytes.load(Relaxed)), Relaxed);
+        table.queues.update_limits(&self.current_settings(), table.open == Some(LearnerPort::ObserverMaster));
     }
 
     /// Removes a learner from the table.
     fn remove_learner(&self, id: LinkId) -> Option<Arc<Link>> {
-        let mut table = self.table.lock();
-        let link = table.learners.remove(&id);
-        self.update_queue_limits(&table);
-        link
+        self.table.lock().learners.remove(&id)
     }
 
     /// Closes a learner's connection after sending its output queue. If the learner timed out, the queue is discarded instead: the learner

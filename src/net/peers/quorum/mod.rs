@@ -2,12 +2,15 @@
 
 mod checksums;
 pub(super) mod decoder;
+mod fan_out;
 mod history_steps;
 mod leader_link;
 mod learner_link;
+pub(super) mod learner_queues;
 mod link;
 pub(super) mod links;
 pub(super) mod outbox;
 mod packet_reader;
 mod probe;
+mod queue_group;
 mod snapshot;

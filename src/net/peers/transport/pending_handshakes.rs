@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
-use crate::net::peers::limits::PENDING_HANDSHAKES_MAX;
-
 /// Shortest time between two log lines about evicted connections.
 const LOG_PAUSE: Duration = Duration::from_secs(1);
 
@@ -42,13 +40,14 @@ impl Drop for PendingHandshake {
 }
 
 impl PendingHandshakes {
-    /// Spawns the task for a new connection, and evicts the oldest connection if the table is full. The task must drop the guard that it
-    /// receives once its handshake is complete.
+    /// Spawns the task for a new connection, and evicts the oldest connection if there are more than `limit`. The task must drop the guard
+    /// that it receives once its handshake is complete.
     pub(in crate::net::peers) fn spawn<F: Future<Output = ()> + Send + 'static>(
         self: &Arc<Self>,
+        limit: usize,
         task: impl FnOnce(PendingHandshake) -> F,
     ) {
-        let (number, oldest) = self.add();
+        let (number, oldest) = self.add(limit);
         if let Some(oldest) = oldest {
             oldest.abort();
         }
@@ -61,16 +60,16 @@ impl PendingHandshakes {
     }
 
     /// Adds an entry. Returns its number, and the task of an evicted connection.
-    fn add(&self) -> (u64, Option<AbortHandle>) {
+    fn add(&self, limit: usize) -> (u64, Option<AbortHandle>) {
         let mut entries = self.entries.lock();
         let number = entries.next;
         entries.next += 1;
         entries.tasks.push_back((number, None));
-        let oldest = if entries.tasks.len() > PENDING_HANDSHAKES_MAX { entries.tasks.pop_front() } else { None };
+        let oldest = if entries.tasks.len() > limit { entries.tasks.pop_front() } else { None };
         // A flood of connections must not flood the log.
         if oldest.is_some() && entries.logged.is_none_or(|logged| logged.elapsed() >= LOG_PAUSE) {
             entries.logged = Some(Instant::now());
-            tracing::info!(limit = PENDING_HANDSHAKES_MAX, "too many connections without a handshake: closing the oldest");
+            tracing::info!(limit, "too many connections without a handshake: closing the oldest");
         }
         (number, oldest.and_then(|(_, task)| task))
     }
@@ -79,6 +78,7 @@ impl PendingHandshakes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::peers::limits::PENDING_HANDSHAKES_MAX;
 
     #[tokio::test]
     async fn the_oldest_connection_is_evicted() {
@@ -86,7 +86,7 @@ mod tests {
         let (sender, mut ended) = tokio::sync::mpsc::unbounded_channel();
         for connection in 0..PENDING_HANDSHAKES_MAX + 2 {
             let sender = sender.clone();
-            pending.spawn(|entry| async move {
+            pending.spawn(PENDING_HANDSHAKES_MAX, |entry| async move {
                 struct Tell(usize, tokio::sync::mpsc::UnboundedSender<usize>);
                 impl Drop for Tell {
                     fn drop(&mut self) {
@@ -107,7 +107,7 @@ mod tests {
     async fn an_entry_is_removed_after_the_handshake() {
         let pending = Arc::new(PendingHandshakes::default());
         let (sender, done) = tokio::sync::oneshot::channel();
-        pending.spawn(|entry| async move {
+        pending.spawn(PENDING_HANDSHAKES_MAX, |entry| async move {
             drop(entry);
             let _ = sender.send(());
         });
