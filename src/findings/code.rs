@@ -64,6 +64,7 @@ codes! {
     DiskStalled "disk-stalled" Outage,
     SlowFsync "slow-fsync" Failure,
     CpuStarvation "cpu-starvation" Outage,
+    ClockDifference "clock-difference" Fault,
     TreeMemory "tree-memory" Fault,
     OpenFiles "open-files" Failure,
     // Connections between servers.
@@ -90,6 +91,7 @@ codes! {
     SnapshotRefused "snapshot-refused" Failure,
     ClientAhead "client-ahead" Failure,
     ClientMemory "client-memory" Failure,
+    SequenceExhaustion "sequence-exhaustion" Fault,
     QuotaExceeded "quota-exceeded" Failure,
     SessionExpired "session-expired" Symptom,
 }

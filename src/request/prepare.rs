@@ -155,7 +155,11 @@ impl Prepare<'_> {
         let parent = self.existing(parent_path)?;
         self.allowed(&parent, perms::CREATE)?;
         let path = if is_sequential(flags) {
-            Cow::Owned(format!("{path}{:010}", sequence_number(parent_path, parent.stat.cversion).ok_or(self.rules.limit_error())?))
+            let Some(number) = sequence_number(parent_path, parent.stat.cversion) else {
+                self.tree.ending_sequences.note(parent_path, 0);
+                return Err(self.rules.limit_error());
+            };
+            Cow::Owned(format!("{path}{number:010}"))
         } else {
             path
         };
@@ -378,10 +382,6 @@ impl Prepare<'_> {
     }
 }
 
-/// From this sequence number on, the server periodically warns that the numbers are running out.
-const LAST_NUMBERS_FROM: i32 = 2_000_000_000;
-const NUMBERS_PER_WARNING: i32 = 10_000_000;
-
 /// Returns the suffix for a sequential znode, which is the parent's cversion.
 ///
 /// ZooKeeper's cversion stops at `i32::MAX` (`DataTree.createNode` only raises it), so all later creates get the same number and two
@@ -396,21 +396,7 @@ fn sequence_number(parent: &str, cversion: i32) -> Option<i32> {
         findings::count(Code::QuotaExceeded, &text);
         return None;
     }
-    if is_told(cversion) {
-        let left = i32::MAX - 1 - cversion;
-        tracing::warn!(
-            parent,
-            number = cversion,
-            left,
-            "sequence numbers end at 2147483646, and this parent is close to that limit, after which sequential creates fail: use another \
-             parent"
-        );
-    }
     Some(cversion)
-}
-
-fn is_told(number: i32) -> bool {
-    number >= LAST_NUMBERS_FROM && (number % NUMBERS_PER_WARNING == 0 || number == i32::MAX - 1)
 }
 
 fn failed_multi(count: usize, failed: usize, error: ErrorCode) -> Body<'static> {
@@ -590,9 +576,30 @@ mod tests {
     }
 
     #[test]
-    fn nearly_exhausted_sequence_numbers_cause_periodic_warnings() {
-        let told = |numbers: std::ops::RangeInclusive<i32>| numbers.filter(|number| is_told(*number)).count();
-        assert_eq!([told(0..=9), told(1_999_999_990..=2_000_000_010), told(i32::MAX - 10..=i32::MAX), told(-10..=0)], [0, 1, 1, 0]);
+    fn a_parent_is_reported_from_its_last_sequential_creates_until_it_is_deleted() {
+        let mut bench = Bench::new(WriteRules::default());
+        let reported = |bench: &Bench| bench.tree.ending_sequences.poll(0);
+        bench.apply(create("/queue", b"", 0));
+        apply_create(&mut bench, "/queue/n-1999999998", 1_999_999_999);
+        bench.apply(create("/queue/n-", b"", 2));
+        bench.apply(create("/queue/without-a-number", b"", 0));
+        assert_eq!(reported(&bench), [], "only sequential creates can fail");
+        bench.apply(create("/queue/n-", b"", 2));
+        assert_eq!(reported(&bench), [("/queue".to_owned(), 147_483_645)]);
+        let queue = bench.tree.find("/queue").expect("created");
+        let zxid = bench.zxid + 1;
+        let header = TxnHeader { client_id: SESSION.0, cxid: 1, zxid, time: 1, type_: OpCode::DELETE.0 };
+        let body = Body::Delete(records::DeleteTxn { path: Some(bench.tree.path(queue).into()) });
+        bench.tree.apply(&Txn { header, body, digest: None }, &mut ());
+        assert_eq!(reported(&bench), []);
+    }
+
+    #[test]
+    fn a_refused_sequential_create_reports_its_parent() {
+        let mut bench = Bench::new(WriteRules::default());
+        apply_create(&mut bench, "/first", i32::MAX);
+        assert_eq!(bench.prepare(SESSION, create("/a-", b"", 2)), Err(ErrorCode::QUOTA_EXCEEDED));
+        assert_eq!(bench.tree.ending_sequences.poll(0), [("/".to_owned(), 0)]);
     }
 
     #[test]

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::acl::{AclEntry, AclId, AclList, AclTable, Identity, perms};
 use super::charset::CharsetOffsets;
 use super::disk::DiskState;
+use super::ending_sequences::EndingSequences;
 use super::footprint::Pinned;
 use super::list_cache::ListCache;
 use super::path;
@@ -41,6 +42,7 @@ pub struct DataTree {
     /// Snapshots in progress.
     pub(super) walks: Mutex<Vec<Frozen>>,
     pub(crate) long_lists: ListCache,
+    pub(crate) ending_sequences: EndingSequences,
     pub(super) quotas: QuotaIndex,
     /// The znode count and data size of subtrees that were counted for a quota. They are maintained incrementally, because a recount blocks
     /// all requests and a client could trigger it repeatedly.
@@ -134,6 +136,7 @@ impl DataTree {
             acls: AclTable::default(),
             walks: Mutex::default(),
             long_lists: ListCache::default(),
+            ending_sequences: EndingSequences::default(),
             quotas: QuotaIndex::default(),
             subtree_sizes: BTreeMap::new(),
             ephemerals: BTreeMap::new(),
@@ -324,6 +327,7 @@ impl DataTree {
     pub(super) fn create(&mut self, parent: NodeId, new: Creation<'_>) -> NodeId {
         self.before_change(parent);
         self.raise_cversion(parent, new.parent_cversion, new.zxid);
+        self.ending_sequences.created(new.path, new.parent_cversion);
         let stat = StatFields::created(new.zxid.0, new.time_ms, new.owner);
         let in_digest = !path::is_excluded_from_digest(new.path);
         let id = self.insert(parent, &NewNode { path: new.path, data: new.data, acl: new.acl, stat, in_digest });
@@ -361,6 +365,7 @@ impl DataTree {
             self.before_change(parent);
         }
         self.quota_node_deleted(path);
+        self.ending_sequences.deleted(path);
         let bytes = self.data_len(id) as i64;
         self.count_in_quota(path, -1, -bytes);
         self.resize_subtrees(id, -1, -bytes);

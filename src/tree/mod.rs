@@ -9,6 +9,7 @@ pub mod data_tree;
 mod defragment;
 pub mod digest;
 pub mod disk;
+mod ending_sequences;
 pub mod footprint;
 mod invariants;
 mod list_cache;

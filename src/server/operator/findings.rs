@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use super::settings_mismatch;
 use super::trends::{CHECK_SECONDS, Trends};
 use super::view::NodeView;
+use super::{clock_difference, settings_mismatch};
 use crate::config::Settings;
 use crate::findings::{self, Code, disk_space};
 use crate::server::clock::until_next;
@@ -41,6 +41,8 @@ async fn poll(node: Arc<Node>, view: Arc<NodeView>, repair_command: String) {
         if second == 0 {
             trends.check(&node, &view, &settings);
             settings_mismatch::check(&node, &settings);
+            tokio::spawn(clock_difference::check(Arc::clone(&node)));
+            check_sequences(&node);
         }
         ensemble::findings::update(&node, &settings.ensemble, &repair_command);
         let seconds = node.disk.wait_ms() / 1000;
@@ -49,6 +51,18 @@ async fn poll(node: Arc<Node>, view: Arc<NodeView>, repair_command: String) {
         findings::set(Code::DiskStalled, "", (seconds > 0).then(stall));
         findings::tick();
     }
+}
+
+fn check_sequences(node: &Node) {
+    let describe = |(parent, left): (String, i32)| {
+        let text = format!(
+            "only {left} sequence numbers are left, after which sequential creates fail. Use another parent znode, or delete and \
+             recreate {parent:?}"
+        );
+        (Code::SequenceExhaustion, parent, text)
+    };
+    let parents = node.shared.tree.read().ending_sequences.poll(CHECK_SECONDS);
+    findings::replace(&[Code::SequenceExhaustion], &Vec::from_iter(parents.into_iter().map(describe)));
 }
 
 fn check_files(node: &Node, Settings { storage, ensemble, .. }: &Settings) {

@@ -1,6 +1,7 @@
 //! Lets operators inspect and control a running server, through metrics, configuration reloads and admin operations.
 
 mod backlog;
+mod clock_difference;
 mod directory_size;
 pub(super) mod findings;
 mod limits;
