@@ -71,7 +71,10 @@ impl Database {
         let db = match opening {
             Opening::Primary(access) => open_primary(dir, access, options)?,
             Opening::Secondary { is_direct } => {
-                options.set_use_direct_reads(is_direct && secondary::has_direct_reads(dir));
+                if is_direct {
+                    options::use_own_cache(&mut options, budget);
+                    options.set_use_direct_reads(secondary::has_direct_reads(dir));
+                }
                 secondary::open(dir, &options)?
             }
         };

@@ -41,13 +41,24 @@ pub(super) fn block_cache(bytes: usize) -> Cache {
     if let Some((_, cache)) = caches.iter().find(|(size, _)| *size == bytes) {
         return cache.clone();
     }
+    let cache = new_cache(bytes);
+    caches.push((bytes, cache.clone()));
+    cache
+}
+
+/// Makes an engine read every block from its file. A shared cache may hold an intact copy of a corrupt block.
+pub(super) fn use_own_cache(options: &mut Options, budget: Budget) {
+    let mut table = table(budget);
+    table.set_block_cache(&new_cache(budget.block_cache));
+    options.set_block_based_table_factory(&table);
+}
+
+fn new_cache(bytes: usize) -> Cache {
     let mut options = LruCacheOptions::default();
     options.set_capacity(bytes);
     // Keep the cache shards large, because each must hold many complete Bloom filters.
     options.set_num_shard_bits((bytes / (32 * MIB)).clamp(1, 64).ilog2().cast_signed());
-    let cache = Cache::new_lru_cache_opts(&options);
-    caches.push((bytes, cache.clone()));
-    cache
+    Cache::new_lru_cache_opts(&options)
 }
 
 pub(super) fn for_budget(budget: Budget) -> Result<Options, rocksdb::Error> {
