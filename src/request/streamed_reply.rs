@@ -7,16 +7,13 @@ use std::collections::VecDeque;
 use jute::{Encode, writer};
 
 use super::child_order;
-use crate::tree::disk::{DescendantCount, FrozenTree};
+use crate::tree::disk::{CACHED_CHILDREN_MAX, DescendantCount, FrozenTree};
 use crate::tree::znode::Znode;
 
 /// Znodes that one step reads.
 const STEP_ZNODES: usize = 2048;
 /// Bytes of names after which a step ends.
 const STEP_BYTES: usize = 128 << 10;
-
-/// Above this many children, even a cached list is streamed, because encoding it under the lock would block writes for milliseconds.
-const CACHED_CHILDREN_MAX: u32 = 100_000;
 
 /// Whether a disk store streams this znode's child list. Short lists are never streamed, because they must be in ZooKeeper's order.
 #[must_use]

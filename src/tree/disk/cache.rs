@@ -10,6 +10,7 @@ use super::absent::AbsentPaths;
 use super::head::Head;
 use super::layer::{Layer, WriteStamps};
 use super::layout::{Ranks, ZnodeRecord};
+use super::long_lists::ListPasses;
 use super::slots::{CacheFlags, CacheSlot, CacheSlots};
 use crate::ids::Zxid;
 use crate::tree::data_tree::DataTree;
@@ -34,6 +35,7 @@ pub(in crate::tree) struct DiskState {
     pub(super) views: Arc<()>,
     pub(in crate::tree) slots: CacheSlots,
     pub(super) absent: AbsentPaths,
+    pub(super) list_passes: ListPasses,
     pub(super) layer: Layer,
     pub(super) stamps: WriteStamps,
     pub(super) ranks: Ranks,
@@ -105,6 +107,7 @@ impl DiskState {
             views: Arc::new(()),
             slots: CacheSlots::default(),
             absent: AbsentPaths::new(cache_bytes),
+            list_passes: ListPasses::default(),
             layer: Layer::default(),
             stamps: WriteStamps::new(),
             ranks: Ranks::default(),
@@ -123,6 +126,10 @@ impl DiskState {
             added_bytes: 0,
             hand: 0,
         }
+    }
+
+    pub(super) fn free_bytes(&self) -> usize {
+        self.bytes_max.saturating_sub(self.bytes)
     }
 
     /// Accounts for a cache entry whose size changed from `old` to `new` bytes.

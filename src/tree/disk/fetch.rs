@@ -9,6 +9,7 @@ use paddock_engine::Engine;
 
 use super::absent::ABSENT_PATH_BYTES_MAX;
 use super::layout::{self, DATA, ZNODE, path_key};
+use super::long_lists::ListStep;
 use super::lookup::ancestors_beyond;
 use super::slots::CacheFlags;
 use crate::proto::txn::{Body, Txn};
@@ -30,7 +31,7 @@ pub enum Need {
     Stat,
     /// The stat, the ACL and the data.
     Data,
-    /// The stat, the ACL and the children, unless the child list is long.
+    /// The stat, the ACL and the children, unless the child list is long and rarely read.
     Children,
     /// Like `Stat`, for a path that probably does not exist. The engine's in-memory filters can usually answer.
     Vacancy,
@@ -58,6 +59,8 @@ struct FetchSource {
 pub struct Fetch {
     source: Option<FetchSource>,
     wants: Vec<Want>,
+    /// The long lists to continue, by their parents' keys. Each parent is also in `wants`.
+    steps: BTreeMap<Vec<u8>, ListStep>,
     /// Values by key, so parents come first.
     znodes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     data: Vec<(String, Vec<u8>)>,
@@ -85,7 +88,10 @@ impl Fetch {
     /// Adds the lookups of a later fetch to this fetch. Neither fetch may have run yet.
     pub fn append(&mut self, mut later: Self) {
         match &later.source {
-            Some(source) if self.is_for(&source.identity) => self.wants.append(&mut later.wants),
+            Some(source) if self.is_for(&source.identity) => {
+                self.wants.append(&mut later.wants);
+                self.steps.append(&mut later.steps);
+            }
             Some(_) => *self = later,
             None => {}
         }
@@ -98,7 +104,12 @@ impl Fetch {
         self.wants.dedup();
         let size = self.wants.len().div_ceil(parts.max(1));
         let mut wants = self.wants.into_iter();
-        let part = || Self { source: self.source.clone(), wants: wants.by_ref().take(size).collect(), is_part: true, ..Self::default() };
+        let part = || {
+            let wants: Vec<_> = wants.by_ref().take(size).collect();
+            let lists = wants.iter().filter(|want| want.need == Need::Children);
+            let steps = lists.filter_map(|want| self.steps.remove_entry(&want.key)).collect();
+            Self { source: self.source.clone(), wants, steps, is_part: true, ..Self::default() }
+        };
         std::iter::repeat_with(part).take_while(|part| !part.is_empty()).collect()
     }
 
@@ -151,6 +162,11 @@ impl Fetch {
                 let [from, to] = layout::level_range(path, 1);
                 engine.view().scan(&from, &to, &mut |key, value| self.keep(key, Some(value.to_vec())));
             }
+            Need::Children => {
+                if let Some(step) = self.steps.remove(&want.key) {
+                    step.run(engine, &mut |key, value| self.keep(key, Some(value.to_vec())));
+                }
+            }
             _ => {}
         }
     }
@@ -168,12 +184,17 @@ impl DataTree {
     pub fn need(&self, path: &str, need: Need, fetch: &mut Fetch) {
         let Some(disk) = &self.disk else { return };
         let path = path::canonical(path);
+        let mut step = None;
         let want = if let Some(id) = self.store.find(path) {
             let slot = &disk.slots[id];
             slot.mark_used();
             match need {
                 Need::Data if slot.lacks_data() => {}
-                Need::Children if !self.has_cached_children(id) && !self.has_long_list(id) => {
+                Need::Children if !self.has_cached_children(id) => {
+                    if self.has_long_list(id) {
+                        let Some(next) = self.list_step(id, path) else { return };
+                        step = Some(next);
+                    }
                     self.store.children(id).for_each(|child| disk.slots[child].mark_used());
                 }
                 _ => return,
@@ -194,6 +215,7 @@ impl DataTree {
             let source = FetchSource { engine: Arc::clone(&disk.engine), identity: Arc::clone(&disk.identity), stamp: disk.stamps.now };
             *fetch = Fetch { source: Some(source), ..Fetch::default() };
         }
+        fetch.steps.extend(step.map(|step| (want.key.clone(), step)));
         fetch.wants.push(want);
     }
 

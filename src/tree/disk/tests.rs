@@ -371,3 +371,26 @@ fn corrupt_record_data_is_neither_cached_nor_returned() {
         assert!(failure.contains("does not match its digest"), "{failure}");
     }
 }
+
+#[test]
+fn a_long_list_is_cached_if_it_is_read_often_and_fits() {
+    const CHILDREN: usize = 10_001;
+    // The values make the list take two steps, and 6 MB in the cache.
+    let mut stores = cold(0, family(CHILDREN), 400);
+    let mut cached_after = |cache_bytes, listings| {
+        stores.cache_bytes = cache_bytes;
+        stores.reopen();
+        for _ in 0..listings {
+            let mut fetch = Fetch::default();
+            stores.disk.need("/a", Need::Children, &mut fetch);
+            for mut part in fetch.split(2) {
+                part.run();
+                stores.disk.admit(part);
+            }
+        }
+        stores.disk.store.child_count(stores.disk.find_cached("/a").expect("fetched")) as usize
+    };
+    assert_eq!(cached_after(8 << 20, 3), 0, "a rare listing evicts nothing");
+    assert_eq!(cached_after(4 << 20, 10), 0, "the names fit, but the values do not");
+    assert_eq!(cached_after(8 << 20, 10), CHILDREN);
+}
