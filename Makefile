@@ -252,10 +252,14 @@ install-long: build ## cargo install, also from the URL of this repository
 	compat-tests/pytest compat-tests/install --long
 
 disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and switches; DISK_STORE_PERCENT (100)
-	compat-tests/pytest compat-tests/disk-store --long --ignore compat-tests/disk-store/test_full_volume.py
+	compat-tests/pytest compat-tests/disk-store --long --ignore compat-tests/disk-store/test_full_volume.py -k 'not four_times_the_memory'
 
 full-volumes: build build-disk-store ## three members on small volumes under a znode leak and a full disk
 	compat-tests/pytest compat-tests/disk-store/test_full_volume.py --long
+
+.PHONY: large-recovery
+large-recovery: build build-disk-store ## undo, restores and backups of a tree of four times RECOVERY_MEMORY_MIB (192); as root
+	compat-tests/pytest compat-tests/disk-store --long -k four_times_the_memory -s
 
 compat-disk-store: build-disk-store ## the integration tests of make gate with the disk store and no cache; select with STAGES="java chaos"
 	TEST_PROFILE=disk PADDOCK=$(abspath $(or $(DISK_STORE),target/disk-store/paddock)) compat-tests/run $(STAGES)

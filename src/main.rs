@@ -150,11 +150,8 @@ fn may_need_disk_store(command: &ProgramCommand) -> bool {
         // A pipe can be read only once.
         ProgramCommand::Server { arguments, .. } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
         ProgramCommand::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
-        ProgramCommand::Agent(_)
-        | ProgramCommand::Archive(_)
-        | ProgramCommand::Tool(_)
-        | ProgramCommand::Cli(_)
-        | ProgramCommand::Bench(_) => false,
+        ProgramCommand::Archive(arguments) => arguments.rebuilds_tree(),
+        ProgramCommand::Agent(_) | ProgramCommand::Tool(_) | ProgramCommand::Cli(_) | ProgramCommand::Bench(_) => false,
         ProgramCommand::Status(_)
         | ProgramCommand::Top(_)
         | ProgramCommand::TransferLeader(_)

@@ -215,7 +215,11 @@ impl DataPaths {
             leader_serves: ensemble.leader_serves,
             member_count: examined.members.servers.len(),
             trust_empty: storage.trust_empty_snapshot,
-            form: SnapshotSections { with_digest: storage.digest_enabled, with_last_zxid: storage.serialize_last_processed_zxid },
+            form: SnapshotSections {
+                with_digest: storage.digest_enabled,
+                with_last_zxid: storage.serialize_last_processed_zxid,
+                ..Default::default()
+            },
             ..Self::new(&storage.data_dir, Some(&storage.data_log_dir))
         })
     }
@@ -279,6 +283,12 @@ impl fmt::Display for BackupSource {
 }
 
 impl Arguments {
+    /// Whether the operator asked for the log. This struct cannot gain a field that tells the default from the same number.
+    pub(super) fn asks_for_history(&self) -> bool {
+        let is_given = || std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--history"));
+        self.history > 0 && (self.history != HISTORY_DEFAULT || is_given())
+    }
+
     pub(super) fn source(&self) -> Result<BackupSource> {
         let hosts = |text: &str| match servers::parse(text) {
             Ok((hosts, _)) => Ok(hosts),

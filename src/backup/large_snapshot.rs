@@ -16,24 +16,29 @@ use crate::tree::path::is_excluded_from_digest;
 use crate::tree::stat::StatFields;
 
 /// Size above which a snapshot is not loaded.
-pub(super) const LARGE_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 256 << 20 };
+pub(super) const LARGE_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 
 /// A backup's snapshot file, which holds the exact state at one zxid.
 pub(super) struct LargeSnapshot {
     path: PathBuf,
+    compression: Compression,
     pub(super) bytes: u64,
     pub(super) summary: StateSummary,
 }
 
 impl LargeSnapshot {
-    /// Reads the snapshot of `last`; `None` unless there is one of more than `bytes_min`.
+    /// Reads the snapshot of `last`; `None` unless there is one that is compressed or has more than `bytes_min`.
     pub(super) fn read(snap_dir: &Path, last: Zxid, bytes_min: u64) -> Result<Option<Self>, StorageError> {
-        let path = snap_dir.join(snapshot_name(last, Compression::None));
-        let Some(bytes) = path.metadata().ok().map(|file| file.len()).filter(|bytes| *bytes > bytes_min) else { return Ok(None) };
+        let file = |compression| {
+            let path = snap_dir.join(snapshot_name(last, compression));
+            Some((path.metadata().ok()?.len(), path, compression))
+        };
+        let plain = file(Compression::None).filter(|(bytes, ..)| *bytes > bytes_min);
+        let Some((bytes, path, compression)) = plain.or_else(|| file(Compression::Snappy)) else { return Ok(None) };
         // Start at 1 to match a server's znode count, which includes the root twice.
         let mut summary = StateSummary { last, znodes: 1, sessions: 0, digest: 0 };
-        read_snapshot(&RealFileSystem, &path, Compression::None, &mut summary)?;
-        Ok(Some(Self { path, bytes, summary }))
+        read_snapshot(&RealFileSystem, &path, compression, &mut summary)?;
+        Ok(Some(Self { path, compression, bytes, summary }))
     }
 
     /// Changes the snapshot's zxid to a later one, without changing its znodes or sessions.
@@ -44,11 +49,11 @@ impl LargeSnapshot {
 
     pub(super) fn write(&self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
         let StateSummary { last, digest, .. } = self.summary;
-        let writer = SnapshotWriter::new(Arc::new(RealFileSystem), snap_dir, last, Compression::None)?;
+        let writer = SnapshotWriter::new(Arc::new(RealFileSystem), snap_dir, last, form.compression)?;
         let digest = form.with_digest.then_some((last, DIGEST_VERSION, digest as i64));
         let last_zxid = form.with_last_zxid.then_some(last);
         // The new file already exists with the right owner, and the backup may be readable only by root.
-        as_caller(|| copy_snapshot(&RealFileSystem, &self.path, Compression::None, writer, |_| Sections { digest, last_zxid })).map(drop)
+        as_caller(|| copy_snapshot(&RealFileSystem, &self.path, self.compression, writer, |_| Sections { digest, last_zxid })).map(drop)
     }
 }
 

@@ -3,7 +3,8 @@
 //! One of the `sources` gives the state at one zxid. `state` writes it as a snapshot of exactly that zxid, reads
 //! the result back as a start of the server would, and compares. `folder` gives the backup its name when everything is durable, and
 //! `manifest` lists its files with their checksums. `log_copy` adds an older snapshot and the log since then, so that `restore` can also
-//! go back to any transaction in between. `archive` is `paddock archive`, which copies every transaction as it comes.
+//! go back to any transaction in between. `replay` rebuilds such a state in bounded memory.
+//! `archive` is `paddock archive`, which copies every transaction as it comes.
 //!
 //! `past` implements the commands that read the history: `paddock undo`, `paddock restore --path`, `paddock history` and `paddock changes`.
 
@@ -17,6 +18,7 @@ mod manifest;
 mod members;
 mod new_epoch;
 mod past;
+mod replay;
 mod restore;
 mod restore_intent;
 mod running_server;
@@ -210,21 +212,17 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let options = partial.options();
     console::status("writing the snapshot");
     partial.check_room(origin.state.snapshot_bytes())?;
-    let is_large = origin.state.is_on_disk() && origin.state.snapshot_bytes() > large_snapshot::LARGE_BYTES;
-    if is_large && arguments.history > 0 {
-        origin.notes.push(
-            "the backup has no history (transaction log): history is verified in memory, and this disk store is too large for that"
-                .to_owned(),
-        );
-    }
+    let is_on_disk = origin.state.is_on_disk();
     // Keep this snapshot separate for now, so that verifying the history has to replay the log.
     folder.write(|| origin.state.write(&partial.exact(), &source.form()))?;
     let mut first = summary.last;
-    console::status("copying the log");
-    if let BackupSource::Directory(directory) = &source
-        && !is_large
-    {
-        first = sources::log_copy::copy(directory, &partial, &summary, arguments.history)?.unwrap_or(first);
+    if let BackupSource::Directory(directory) = &source {
+        console::status("copying the log");
+        let history = sources::log_copy::copy(directory, &partial, &summary, arguments.history, is_on_disk)?;
+        first = history.first.unwrap_or(first);
+        origin.notes.extend(history.note);
+    } else if arguments.asks_for_history() {
+        origin.notes.push("the backup has no history (transaction log): --history needs --config or --data-dir as the source".to_owned());
     }
     let (path, manifest) = folder.write(|| {
         partial.add_exact()?;

@@ -21,6 +21,7 @@ use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
 use super::new_epoch::{MOVED_AWAY, NewEpoch};
 use super::past::go_back;
+use super::replay::{Workspace, scratch};
 use super::restore_intent::RestoreIntent;
 use super::running_server::{self, old_data};
 use super::sources::log_copy;
@@ -36,7 +37,7 @@ use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{ACCEPT_LOSS_NAME, ACCEPTED_COPY_NAME, RESTORE_DIR, VERSION_DIR, WAITING_NAME, noted_log_dir};
 use crate::storage::waiting_note::WAITING_LOSS_NAME;
 use crate::storage::{
-    FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
+    Compression, FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
     restore_record, umask_for_copy,
 };
 use crate::times;
@@ -45,7 +46,8 @@ use crate::zab::{RestoreRecord, TreeDigest};
 /// The entries that a data directory may contain and still count as empty for a restore.
 const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", RESTORE_DIR];
 /// Name prefixes that are also allowed, such as those of rotated audit and writer logs, and of data that was moved aside.
-const HARMLESS_PREFIXES: [&str; 5] = [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY];
+const HARMLESS_PREFIXES: [&str; 6] =
+    [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY, scratch::PREFIX];
 /// Status files that describe the old data. A restore deletes them.
 const OUTDATED: [&str; 5] = [WAITING_NAME, WAITING_LOSS_NAME, ACCEPTED_COPY_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
 /// The maximum number of file names in the error for a non-empty directory.
@@ -71,10 +73,11 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     // This check comes first, because the next one advises moving files away.
     drop(as_caller(|| running_server::exclude(&target))?);
     check_empty(&target)?;
+    let workspace = as_caller(|| Workspace::of_restore(&target))?;
     let RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks } =
         as_caller(|| match Archive::open(source)? {
-            Some(archive) => from_archive(source, &archive, limit),
-            None => from_backups(source, limit),
+            Some(archive) => from_archive(source, &archive, limit, &workspace),
+            None => from_backups(source, limit, &workspace),
         })?;
     let summary = state.summary();
     if arguments.keep_sessions {
@@ -137,13 +140,13 @@ struct RestoreOrigin {
     remarks: Vec<String>,
 }
 
-fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
+fn from_backups(source: &Path, limit: Moment, workspace: &Workspace) -> Result<RestoreOrigin> {
     let BackupChoice { backup: stored, zxid, source_end, notes: remarks } = choose(source, limit)?;
     let backup = stored.path.clone();
     let manifest = &stored.manifest;
     console::status(format_args!("checking {}", backup.display()));
     manifest.check_files(&backup)?;
-    let state = read(&backup, manifest, zxid)?;
+    let state = read(&backup, manifest, zxid, workspace)?;
     let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
     let of_backup = manifest.last.epoch().max(Epoch(epochs.accepted.max(epochs.current).unwrap_or(0)));
     let description = format!("a backup of {}, taken at {}", manifest.source, manifest.started);
@@ -154,9 +157,9 @@ fn from_backups(source: &Path, limit: Moment) -> Result<RestoreOrigin> {
     Ok(RestoreOrigin { backup, state, epochs, of_backup, description, time_ms, has_later_txns, umask, remarks })
 }
 
-fn from_archive(source: &Path, archive: &Archive, limit: Moment) -> Result<RestoreOrigin> {
+fn from_archive(source: &Path, archive: &Archive, limit: Moment, workspace: &Workspace) -> Result<RestoreOrigin> {
     console::status(format_args!("replaying {}", source.display()));
-    let (state, point) = archive.state_at(limit)?;
+    let (state, point) = archive.state_in(workspace, limit)?;
     Ok(RestoreOrigin {
         backup: source.to_path_buf(),
         state: state.into(),
@@ -206,13 +209,13 @@ impl Chosen {
     }
 }
 
-fn read(backup: &Path, manifest: &Manifest, zxid: Zxid) -> Result<Chosen> {
+fn read(backup: &Path, manifest: &Manifest, zxid: Zxid, workspace: &Workspace) -> Result<Chosen> {
     let options = options(backup);
     let large = if zxid == manifest.last { LargeSnapshot::read(&options.snap_dir, zxid, LARGE_BYTES)? } else { None };
     let state = match large {
         Some(large) => Chosen::Large(large),
         None if zxid == manifest.last => state::load(&options)?.into(),
-        None => state::load_up_to(&options, zxid)?.into(),
+        None => state::replay(&options, Some(zxid), workspace)?.into(),
     };
     let found = state.summary();
     if zxid == manifest.last && !manifest.is_of(&found) {
@@ -307,8 +310,7 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, u
     created.map_err(|error| BackupError::io("create", &prepared.snap_dir, &error))?;
     keep_private(&target.data_dir, &prepared.snap_dir)?;
     let expected = StateSummary { last: at, ..state.summary() };
-    let form = target.form;
-    let written = check_room(&target.data_dir, state.snapshot_bytes()).and_then(|()| {
+    let written = form_that_fits(target, state.snapshot_bytes()).and_then(|form| {
         state.write(at, &prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;
         loss_record::store(&RealFileSystem, &prepared.snap_dir, (!keeps_sessions).then_some(at))?;
@@ -331,6 +333,15 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, u
     remove(&temporary)?;
     written?;
     RealFileSystem.sync_dir(&target.data_dir).map_err(|error| BackupError::io("sync", &target.data_dir, &error))
+}
+
+/// Fails if the snapshot cannot fit. For a disk store, whose volume is sized for compressed data, compresses a snapshot that would leave
+/// too little space for building the store.
+fn form_that_fits(target: &DataPaths, bytes: u64) -> Result<SnapshotSections> {
+    if target.store_dir.is_some() && bytes > LARGE_BYTES && check_room(&target.data_dir, 3 * bytes).is_err() {
+        return Ok(SnapshotSections { compression: Compression::Snappy, ..target.form });
+    }
+    check_room(&target.data_dir, bytes).map(|()| target.form)
 }
 
 /// Whether root writes into a directory that the server can use only through its group, as with `fsGroup` in Kubernetes.

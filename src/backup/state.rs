@@ -1,20 +1,23 @@
-//! Loads a database into memory with the server's recovery code, and writes it as a single snapshot.
+//! Loads a database with the server's recovery code, and writes it as a single snapshot.
 
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::BackupError;
+use super::replay::Workspace;
+use super::replay::scratch::ScratchDirectory;
+use crate::console::identity::as_caller;
 use crate::database::{self, DatabaseSettings, Extent, RestoredDatabase};
 use crate::ids::{SessionId, Zxid};
 use crate::replica::Restored;
 use crate::storage::{
     self, Compression, FileSystem, RealFileSystem, RecoveryOptions, Restore, Sections, SnapshotWriter, StorageError, TxnLogOptions,
-    read_snapshot,
+    compression_of, read_snapshot,
 };
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::DIGEST_VERSION;
 use crate::tree::snapshot_walk::Walked;
-use crate::tree::stat::OwnerRules;
 
 /// Bytes of znodes written at once.
 const SLICE_BYTES: usize = 1 << 20;
@@ -24,11 +27,13 @@ const SLICE_BYTES: usize = 1 << 20;
 pub(super) struct SnapshotSections {
     pub(super) with_digest: bool,
     pub(super) with_last_zxid: bool,
+    /// How the whole file is compressed. A reader finds that out from the file's name.
+    pub(super) compression: Compression,
 }
 
 impl Default for SnapshotSections {
     fn default() -> Self {
-        Self { with_digest: true, with_last_zxid: true }
+        Self { with_digest: true, with_last_zxid: true, compression: Compression::None }
     }
 }
 
@@ -36,6 +41,9 @@ impl Default for SnapshotSections {
 pub(super) struct LoadedState {
     tree: DataTree,
     sessions: Vec<(SessionId, i32)>,
+    differs_at: Option<Zxid>,
+    /// The directory of a temporary store. Declared after `tree`, so that the engine is closed before its files are removed.
+    scratch: Option<ScratchDirectory>,
 }
 
 /// The values that are compared to check that two states are equal.
@@ -71,41 +79,42 @@ pub(super) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Res
         return Err(StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid });
     }
     let RestoredDatabase { tree, sessions, .. } = found;
-    Ok(LoadedState { tree, sessions })
+    Ok(LoadedState { tree, sessions, differs_at: None, scratch: None })
 }
 
-/// Reads the state after the last txn up to `limit`. Changes nothing.
-pub(super) fn load_up_to(options: &RecoveryOptions, limit: Zxid) -> Result<LoadedState, StorageError> {
-    let mut target = LoadedState::begin();
-    storage::rebuild(&RealFileSystem, options, limit, &mut target)?;
-    LoadedState::finish(target).map_err(|zxid| StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid })
+/// Reads the state of a backup's files after the last txn up to `limit`, or at their end. Fails if its digest is wrong.
+pub(super) fn replay(options: &RecoveryOptions, limit: Option<Zxid>, workspace: &Workspace) -> Result<LoadedState, BackupError> {
+    let (state, ()) = workspace.replay(|target| match limit {
+        Some(limit) => Ok(storage::rebuild(&RealFileSystem, options, limit, target).map(drop)?),
+        None => Ok(storage::inspect(&RealFileSystem, options, target).map(drop)?),
+    })?;
+    Ok(state.checked().map_err(|zxid| StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid })?)
 }
 
 impl LoadedState {
-    /// An empty state, to be filled with a snapshot and txns.
-    pub(super) fn begin() -> Restored {
-        Restored::new(fastrand::u64(..), OwnerRules::default(), true)
+    /// Completes the state after its snapshot and txns were applied.
+    pub(super) fn new(target: Restored, scratch: Option<ScratchDirectory>) -> Self {
+        let differs_at = target.differs_at();
+        let (tree, sessions) = target.finish();
+        Self { tree, sessions, differs_at, scratch }
     }
 
-    /// Completes the state after its snapshot and txns were applied. On a digest mismatch, returns the zxid of the mismatch as the error.
-    pub(super) fn finish(target: Restored) -> Result<Self, Zxid> {
-        if let Some(zxid) = target.differs_at() {
-            return Err(zxid);
-        }
-        let (tree, sessions) = target.finish();
-        Ok(Self { tree, sessions })
+    /// On a digest mismatch, returns the zxid of the mismatch as the error.
+    pub(super) fn checked(self) -> Result<Self, Zxid> {
+        self.differs_at.map_or(Ok(self), Err)
     }
 
     /// Loads a snapshot without a log. The state's zxid is the last one that the snapshot records, or `begun` if it records none. Also
     /// returns whether there is a digest mismatch.
-    pub(super) fn of_snapshot(path: &Path, compression: Compression, begun: Zxid) -> Result<(Self, bool), StorageError> {
-        let mut target = Self::begin();
-        Restore::reset(&mut target, true);
-        let sections = read_snapshot(&RealFileSystem, path, compression, &mut target)?;
-        Restore::snapshot_loaded(&mut target, sections.last_zxid.unwrap_or(begun).max(begun), sections);
-        let differs = target.differs_at().is_some();
-        let (tree, sessions) = target.finish();
-        Ok((Self { tree, sessions }, differs))
+    pub(super) fn of_snapshot(path: &Path, begun: Zxid, workspace: &Workspace) -> Result<(Self, bool), BackupError> {
+        let (state, ()) = workspace.replay(|target| {
+            target.reset(true);
+            let sections = read_snapshot(&RealFileSystem, path, compression_of(&RealFileSystem, path)?, target)?;
+            target.snapshot_loaded(sections.last_zxid.unwrap_or(begun).max(begun), sections);
+            Ok(())
+        })?;
+        let differs = state.differs_at.is_some();
+        Ok((state, differs))
     }
 
     /// Changes the state's zxid to a later one, without changing its znodes or sessions.
@@ -115,7 +124,7 @@ impl LoadedState {
     }
 
     pub(super) fn summary(&self) -> StateSummary {
-        let Self { tree, sessions } = self;
+        let Self { tree, sessions, .. } = self;
         StateSummary { last: tree.last_zxid(), znodes: tree.node_count(), sessions: sessions.len(), digest: tree.digest() }
     }
 
@@ -132,9 +141,11 @@ impl LoadedState {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let mut bytes = Vec::new();
         let start = self.tree.begin_snapshot(&self.sessions, &mut bytes);
-        let mut writer = SnapshotWriter::new(fs, snap_dir, start.zxid, Compression::None)?;
+        let mut writer = SnapshotWriter::new(fs, snap_dir, start.zxid, form.compression)?;
         loop {
-            let walked = self.tree.continue_snapshot(&start.walk, SLICE_BYTES, &mut bytes);
+            let mut walk = || self.tree.continue_snapshot(&start.walk, SLICE_BYTES, &mut bytes);
+            // A temporary store may belong to root, while the snapshot is written as the server's user.
+            let walked = if self.scratch.is_some() { as_caller(walk) } else { walk() };
             writer.write(&bytes)?;
             bytes.clear();
             if walked != Walked::More {

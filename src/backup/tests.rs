@@ -373,6 +373,19 @@ fn a_source_with_a_missing_log_or_corruption_is_refused() {
 }
 
 #[test]
+fn a_backup_says_why_it_has_no_history() {
+    let place = Place::new(3);
+    assert_eq!(place.back_up(None).expect("a sound source").notes, [""; 0]);
+    place.take_snapshot();
+    place.write("data/version-2/snapshot.0", "corrupt");
+    let notes = place.back_up(None).expect("a sound source").notes.concat();
+    assert!(notes.contains("has no history") && notes.contains("snapshot.0 is unusable"), "{notes}");
+    fs::remove_file(place.path("data/version-2/snapshot.0")).expect("there");
+    let notes = place.back_up(None).expect("a sound source").notes.concat();
+    assert!(notes.contains("has no history") && notes.contains("no older snapshot"), "{notes}");
+}
+
+#[test]
 fn a_large_snapshot_is_summarized_and_copied_without_loading_it() {
     let place = Place::new(9);
     place.back_up(None).expect("a sound source");

@@ -61,6 +61,7 @@ codes! {
     // The host's resources.
     DiskSpaceLow "disk-space-low" Fault,
     SnapshotFailed "snapshot-failed" Outage,
+    NoHistoryBase "no-history-base" Fault,
     DiskStalled "disk-stalled" Outage,
     SlowFsync "slow-fsync" Failure,
     CpuStarvation "cpu-starvation" Outage,

@@ -8,19 +8,19 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use paddock_engine::{Budget, EngineError};
 
 use super::disk::full::stop_after;
-use super::disk::listing_cache::{ListingCache, listing_interval};
+use super::disk::history_base::BaseKeeper;
+use super::disk::listing_cache::ListingCache;
 use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
 use super::node::Node;
 use super::process::fatal::fatal;
 use super::repair::recover::Data;
 use super::repair::{self, Repairs};
-use crate::config::{MemoryPlan, Settings};
+use crate::config::{MemoryPlan, Settings, StorageSettings};
 use crate::database::{
     DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
     note_read_error,
 };
-use crate::ids::Zxid;
 use crate::replica::{Input, Replica};
 use crate::storage::scrub::is_gone;
 use crate::storage::snapshot_request::SNAPSHOTS;
@@ -72,7 +72,7 @@ pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn
         cache_bytes: budget.znode_cache,
         flush_bytes: FLUSH_BYTES,
         fetch_threads: REPLAY_THREADS,
-        has_schedule: has_schedule(settings),
+        has_schedule: has_schedule(storage),
     };
     let failed = store.clone();
     let snap_dir = data.directories.snap_dir().to_path_buf();
@@ -81,7 +81,7 @@ pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn
     (store, Arc::new(RealEngines::of_server(budget, on_failure)))
 }
 
-fn has_schedule(Settings { storage, .. }: &Settings) -> bool {
+pub(super) fn has_schedule(storage: &StorageSettings) -> bool {
     storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some()
 }
 
@@ -140,8 +140,9 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
     let mut counting = None;
     let mut answering = None;
     let mut looked = None::<Instant>;
-    let mut declined = None;
-    let has_schedule = has_schedule(settings);
+    let mut base_keeper = BaseKeeper::default();
+    let history_age = Duration::from_millis(settings.storage.history_age_ms);
+    let has_schedule = has_schedule(&settings.storage);
     let mut logged = store.last_logged();
     let has_requests = ListingCache::default();
     let run = move || loop {
@@ -174,7 +175,7 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
         }
         if !has_schedule && looked.is_none_or(|at| at.elapsed() >= HISTORY_INTERVAL) {
             looked = Some(Instant::now());
-            keep_history(&node, &snapshots, &mut declined);
+            base_keeper.check(&node, &snapshots, history_age);
         }
         let dir = snapshots.directories.snap_dir();
         let list = || SNAPSHOTS.waiting(snapshots.fs.as_ref(), dir).ok().map(|ids| !ids.is_empty());
@@ -196,25 +197,6 @@ fn flush(store: &DiskStore, node: &Node, snapshots: &Snapshots) {
         // Data files were deleted. The log thread detects the deletion too, rewrites the files, and flushes the store again.
         Err(error) if is_gone(&error) => tracing::warn!(%error, "cannot flush the disk store: data files were deleted"),
         Err(error) => stop_after(&error, &node.repairs),
-    }
-}
-
-/// Starts a snapshot if `paddock history` needs one. Undoing a deletion requires an older state, which the disk store does not retain.
-/// `declined` is the zxid and time of the last check that needed none. An idle server checks rarely, because a check visits every old file.
-fn keep_history(node: &Arc<Node>, snapshots: &Snapshots, declined: &mut Option<(Zxid, Instant)>) {
-    let Some(purger) = snapshots.purger.as_ref().filter(|_| snapshots.is_idle()) else { return };
-    let tree = node.shared.tree.read();
-    let applied = tree.last_zxid();
-    let bytes = tree.snapshot_bytes();
-    drop(tree);
-    let dirs = [snapshots.directories.snap_dir(), snapshots.directories.log_dir()];
-    if declined.is_some_and(|(zxid, at)| zxid == applied && at.elapsed() < listing_interval(&dirs)) {
-        return;
-    }
-    if purger.wants_snapshot(applied, bytes) {
-        snapshots.start(node);
-    } else {
-        *declined = Some((applied, Instant::now()));
     }
 }
 

@@ -13,9 +13,10 @@ use crate::ids::Zxid;
 
 /// Disk space that retained history must leave free. On a small disk, the reserve is a quarter of the disk instead.
 const RESERVE_BYTES: u64 = 1 << 30;
-/// A server with a disk store writes snapshots for `paddock history` only if this many would fit in the space allowed for history. That
-/// leaves room for two snapshots and the same amount of log.
-const SNAPSHOTS_PER_BUDGET: u64 = 4;
+/// If this many snapshots fit in the space allowed for history, it has room for two snapshots and the same amount of log.
+pub(crate) const SNAPSHOTS_PER_BUDGET: u64 = 4;
+/// A snapshot is worth writing only if it will serve a log of at least its own size divided by this number.
+const SNAPSHOT_BYTES_PER_LOG_BYTE: u64 = 8;
 
 /// A snapshot or a log file.
 #[derive(Clone, Copy)]
@@ -47,6 +48,11 @@ impl DiskSpace {
             bytes: least.bytes.min(space.f_blocks.saturating_mul(space.f_frsize)),
             free_bytes: least.free_bytes.min(space.f_bavail.saturating_mul(space.f_frsize)),
         })
+    }
+
+    /// The free space that history may take. The rest is a reserve, which is at least `needed_bytes`.
+    pub(crate) fn spare_bytes(self, needed_bytes: u64) -> u64 {
+        self.free_bytes.saturating_sub(RESERVE_BYTES.min(self.bytes / 4).max(needed_bytes))
     }
 }
 
@@ -85,11 +91,24 @@ impl KeptHistory {
         self.snapshots.iter().filter(|snapshot| snapshot.zxid >= base).chain(logs).map(|file| file.bytes).sum()
     }
 
+    pub(crate) fn largest_base_bytes(&self) -> u64 {
+        self.bases().map(|base| base.bytes).max().unwrap_or(0)
+    }
+
     /// Returns how many bytes old snapshots and logs may occupy: `limit`, or by default a quarter of the disk. The result is capped at half
     /// of the space that is free or already used by these files, not counting a reserve that must stay free.
-    pub(crate) fn room(&self, limit: Option<u64>, disk: DiskSpace) -> u64 {
-        let shared = disk.free_bytes.saturating_add(self.bytes_from(Zxid::ZERO)).saturating_sub(RESERVE_BYTES.min(disk.bytes / 4));
-        limit.unwrap_or(disk.bytes / 4).min(shared / 2)
+    ///
+    /// `base_bytes` is the size of a snapshot that a disk store writes only for the history, and otherwise 0. Two such snapshots count
+    /// neither against the quarter nor against the half, because a single one can take a third of the disk.
+    pub(crate) fn room(&self, limit: Option<u64>, disk: DiskSpace, base_bytes: u64, needed_bytes: u64) -> u64 {
+        let shared =
+            DiskSpace { free_bytes: disk.free_bytes.saturating_add(self.bytes_from(Zxid::ZERO)), ..disk }.spare_bytes(needed_bytes);
+        limit.unwrap_or(disk.bytes / 4 + 2 * base_bytes).min(shared / 2 + base_bytes).min(shared)
+    }
+
+    /// Whether `room` suffices for a snapshot of `bytes` and a useful amount of log.
+    pub(crate) fn can_hold(room: u64, bytes: u64) -> bool {
+        bytes + bytes / SNAPSHOT_BYTES_PER_LOG_BYTE <= room
     }
 
     /// Returns the oldest snapshot that a purge must keep. This is the newest snapshot at least `age` old, or the oldest if none is that
@@ -103,11 +122,19 @@ impl KeptHistory {
     /// Whether a server with the disk store, which needs no snapshots for recovery, should write a snapshot for `paddock history` to start
     /// from. `snapshot_bytes` is the expected snapshot size, and `room` is the disk space allowed for old snapshots and logs.
     pub(crate) fn wants_snapshot(&self, now: SystemTime, age: Duration, room: u64, applied: Zxid, snapshot_bytes: u64) -> bool {
-        let share = room / SNAPSHOTS_PER_BUDGET;
+        // The log that each of two snapshots can keep.
+        let share = (room.saturating_sub(2 * snapshot_bytes) / 2).min(room / SNAPSHOTS_PER_BUDGET);
         let is_outdated = |newest: &HistoryFile| {
-            newest.zxid < applied && (is_older(newest, now, age) || self.bytes_from(newest.zxid) - newest.bytes > share)
+            // A new snapshot would not free the log file that is being written, so a file that began before `newest` does not count.
+            let log_bytes: u64 = self.logs.iter().filter(|log| log.zxid > newest.zxid).map(|log| log.bytes).sum();
+            let is_old = is_older(newest, now, age);
+            if share >= snapshot_bytes / SNAPSHOT_BYTES_PER_LOG_BYTE {
+                return is_old || log_bytes > share;
+            }
+            // A second snapshot would soon displace the first, and with it the whole history. Put that off as long as possible.
+            (is_old && log_bytes < share) || newest.bytes + log_bytes > room
         };
-        snapshot_bytes <= share && self.bases().next_back().is_none_or(is_outdated)
+        Self::can_hold(room, snapshot_bytes) && self.bases().next_back().is_none_or(|newest| newest.zxid < applied && is_outdated(newest))
     }
 }
 
@@ -157,7 +184,7 @@ mod tests {
 
     #[test]
     fn the_history_budget_shrinks_with_the_free_disk_space() {
-        let room = |limit, gib: u64, free_bytes| history(&[]).room(limit, DiskSpace { bytes: gib * GIB, free_bytes });
+        let room = |limit, gib: u64, free_bytes| history(&[]).room(limit, DiskSpace { bytes: gib * GIB, free_bytes }, 0, 0);
         assert_eq!(
             [room(None, 100, 90 * GIB), room(Some(GIB), 100, 90 * GIB), room(Some(500 * GIB), 100, 91 * GIB)],
             [25 * GIB, GIB, 45 * GIB]
@@ -171,6 +198,34 @@ mod tests {
         assert!(wants(&[], 2, 1000, 150) && wants(&[1], 25, 1000, 150) && wants(&[1], 2, 39, 150));
         assert!(!wants(&[1], 24, 1000, 150), "the last one will do");
         assert!(!wants(&[1], 25, 1000, 100), "nothing was written");
-        assert!(!wants(&[], 2, 19, 150), "it does not fit");
+        assert!(!wants(&[], 2, 4, 150), "it does not fit");
+    }
+
+    /// Writes 100 GiB of log, a GiB per hour, beside a store and snapshots of 16 GiB. Returns the hours that can be undone after each hour.
+    fn undoable_hours(disk_gib: u64) -> Vec<i64> {
+        const STORE: u64 = 16 * GIB;
+        let mut kept = history(&[]);
+        let hours = (1..=100).map(|hour| {
+            let zxid = Zxid(i64::from(hour) * 100);
+            let used = |kept: &KeptHistory| STORE + kept.bytes_from(Zxid::ZERO);
+            kept.logs.push(HistoryFile { zxid: Zxid(zxid.0 - 99), bytes: GIB, written: at(hour) });
+            let room = kept.room(None, DiskSpace { bytes: disk_gib * GIB, free_bytes: disk_gib * GIB - used(&kept) }, STORE, STORE / 3);
+            let is_wanted = kept.wants_snapshot(at(hour), HOUR * 24, room, zxid, STORE);
+            let base = kept.base(at(hour), HOUR * 24, room - if is_wanted { STORE } else { 0 }).unwrap_or(zxid);
+            kept.snapshots.retain(|snapshot| snapshot.zxid >= base);
+            kept.logs.retain(|log| log.zxid > base);
+            kept.snapshots.extend(is_wanted.then_some(HistoryFile { zxid, bytes: STORE, written: at(hour) }));
+            assert!(used(&kept) + STORE / 3 <= disk_gib * GIB, "compaction has room in hour {hour}");
+            (zxid.0 - kept.bases().next().expect("a base").zxid.0) / 100
+        });
+        hours.collect()
+    }
+
+    #[test]
+    fn three_times_the_store_and_the_log_suffice_for_a_history() {
+        let tight = undoable_hours(3 * 16 + 2);
+        assert!(tight.iter().max() >= Some(&10) && tight.iter().filter(|hours| **hours == 0).count() < 10, "{tight:?}");
+        let ample = undoable_hours(3 * 16 + 200);
+        assert!(ample[24..].iter().all(|hours| *hours >= 24), "{ample:?}");
     }
 }

@@ -279,6 +279,10 @@ impl DataTree {
         self.is_fuzzy = is_fuzzy;
     }
 
+    pub(crate) fn is_fuzzy(&self) -> bool {
+        self.is_fuzzy
+    }
+
     /// Compares the tree's digest with the leader's digest for the last applied txn. A fuzzy tree always passes, and stops being fuzzy at
     /// the first match.
     pub fn agrees_with(&mut self, digest: u64) -> bool {

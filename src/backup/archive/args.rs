@@ -60,6 +60,14 @@ pub struct ArchiveArguments {
     pub(super) admin: AdminArguments,
 }
 
+impl ArchiveArguments {
+    /// Whether the command rebuilds the tree, for which it may need a temporary disk store.
+    #[must_use]
+    pub fn rebuilds_tree(&self) -> bool {
+        matches!(self.command, Some(ArchiveCommand::Verify(_)))
+    }
+}
+
 // No doc comment: clap would show it as the description of the command.
 #[derive(Args)]
 struct KeepOption {

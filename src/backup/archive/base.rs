@@ -2,9 +2,9 @@
 //! last and marks the base as complete.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{self, BufRead, Read};
 use std::os::fd::AsRawFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -12,12 +12,13 @@ use serde_json::{Value, json};
 use super::catalog::{Base, LineId, SnapshotId};
 use super::segment::{compress, decompress};
 use super::store::{ObjectStore, with_retries};
+use crate::backup::replay::scratch;
 use crate::backup::sources::admin_server::{DownloadError, download};
 use crate::backup::state::StateSummary;
 use crate::backup::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
 use crate::ids::Zxid;
-use crate::storage::{RealFileSystem, Restore, StorageError, compression_of, read_snapshot};
+use crate::storage::{RealFileSystem, Restore, compression_of, read_snapshot, read_snapshot_from};
 
 const PART_BYTES: u64 = 8 << 20;
 /// Uploads are retried, so that a short outage of the target does not require a new snapshot.
@@ -25,19 +26,23 @@ const PART_ATTEMPTS: u32 = 30;
 const PART_PAUSE: Duration = Duration::from_secs(1);
 
 /// An anonymous temporary file, which disappears even if the process is killed.
-pub(super) struct Scratch(File);
+pub(super) struct Scratch {
+    file: File,
+    dir: PathBuf,
+}
 
 impl Scratch {
     pub(super) fn new() -> Result<Self> {
-        tempfile::tempfile().map(Self).map_err(|error| Self::failure(&error))
+        let create = |dir: &Path| Ok(Self { file: tempfile::tempfile_in(dir)?, dir: dir.to_owned() });
+        let last_resort = std::env::temp_dir();
+        scratch::on_disk(None, create)?.map_or_else(|| create(&last_resort), Ok).map_err(|error| Self::failure(&last_resort, &error))
     }
 
     pub(super) fn path(&self) -> PathBuf {
-        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
     }
 
-    fn failure(error: &dyn std::fmt::Display) -> BackupError {
-        let dir = std::env::temp_dir();
+    fn failure(dir: &Path, error: &dyn std::fmt::Display) -> BackupError {
         BackupError::new(format!(
             "cannot store a temporary snapshot in {}: {error}. Set TMPDIR to a directory with enough free space",
             dir.display()
@@ -64,7 +69,7 @@ impl LocalSnapshot {
     pub(super) fn fetch(member: &Address) -> Result<Self> {
         let file = Scratch::new()?;
         let zxid = download(member, &file.path()).map_err(|error| match error {
-            DownloadError::File(error) => Scratch::failure(&error),
+            DownloadError::File(error) => Scratch::failure(&file.dir, &error),
             DownloadError::TooSoon(_) | DownloadError::Server(_) => BackupError::Unavailable(error.to_string()),
         })?;
         Self::check(file, zxid).map_err(|error| BackupError::Unavailable(format!("{member} sent an unusable snapshot: {error}")))
@@ -89,7 +94,7 @@ impl LocalSnapshot {
         let mut part = Vec::new();
         loop {
             part.clear();
-            (&self.file.0).take(PART_BYTES).read_to_end(&mut part).map_err(|error| Scratch::failure(&error))?;
+            (&self.file.file).take(PART_BYTES).read_to_end(&mut part).map_err(|error| Scratch::failure(&self.file.dir, &error))?;
             if part.is_empty() {
                 break;
             }
@@ -108,24 +113,64 @@ impl LocalSnapshot {
     }
 }
 
+/// The content of a base snapshot. Its parts are fetched one at a time.
+struct PartReader<'a> {
+    store: &'a ObjectStore,
+    names: &'a mut (dyn Iterator<Item = String> + Send),
+    part: io::Cursor<Vec<u8>>,
+    /// Why a part could not be read. The snapshot's parser would report every such cause as corruption.
+    failure: Option<BackupError>,
+}
+
+impl PartReader<'_> {
+    fn fetch(&self, name: &str) -> Result<Vec<u8>> {
+        let store = self.store;
+        let object = store.get(name)?.ok_or_else(|| BackupError::Damaged(format!("{store}/{name} is missing")))?;
+        decompress(&object).map_err(|why| store.damaged(name, why))
+    }
+}
+
+impl BufRead for PartReader<'_> {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.failure.is_none()
+            && self.part.fill_buf()?.is_empty()
+            && let Some(name) = self.names.next()
+        {
+            self.part = io::Cursor::default();
+            match self.fetch(&name) {
+                Ok(part) => self.part = io::Cursor::new(part),
+                Err(failure) => self.failure = Some(failure),
+            }
+        }
+        self.part.fill_buf()
+    }
+
+    fn consume(&mut self, bytes: usize) {
+        self.part.consume(bytes);
+    }
+}
+
+impl Read for PartReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.fill_buf()?;
+        self.part.read(buffer)
+    }
+}
+
 /// Replaces the state of `target` with the content of a base snapshot.
 pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut impl Restore) -> Result<()> {
     let manifest = line.manifest(base);
     let parts = store.get_json(&manifest)?["parts"].as_u64().filter(|parts| *parts > 0);
-    let mut file = Scratch::new()?;
-    for index in 0..parts.ok_or_else(|| store.damaged(&manifest, "the manifest lists no snapshot parts"))? {
-        let name = line.part(base.snapshot, index);
-        let object = store.get(&name)?.ok_or_else(|| BackupError::Damaged(format!("{store}/{name} is missing")))?;
-        file.0.write_all(&decompress(&object).map_err(|why| store.damaged(&name, why))?).map_err(|error| Scratch::failure(&error))?;
-    }
+    let parts = parts.ok_or_else(|| store.damaged(&manifest, "the manifest lists no snapshot parts"))?;
+    let names = &mut (0..parts).map(|index| line.part(base.snapshot, index));
+    let mut reader = PartReader { store, names, part: io::Cursor::default(), failure: None };
     let damaged =
         |why: &dyn std::fmt::Display| store.damaged(&manifest, format_args!("its parts do not form the expected snapshot: {why}"));
     target.reset(true);
-    let compression = compression_of(&RealFileSystem, &file.path())?;
-    let sections = read_snapshot(&RealFileSystem, &file.path(), compression, target).map_err(|error| match error {
-        StorageError::SnapshotDamaged { reason, .. } => damaged(&reason),
-        error => Scratch::failure(&error),
-    })?;
+    let read = read_snapshot_from(&mut reader, target);
+    // The manifest may list parts beyond the snapshot's end.
+    let read = read.and_then(|sections| io::copy(&mut reader, &mut io::sink()).map(|_| sections).map_err(|error| error.to_string()));
+    let sections = reader.failure.map_or_else(|| read.map_err(|why| damaged(&why)), Err)?;
     if let Some(other) = sections.last_zxid.filter(|last| *last != base.snapshot.zxid) {
         return Err(damaged(&format_args!("they belong to a snapshot at transaction {other}")));
     }

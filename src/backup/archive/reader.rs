@@ -7,6 +7,7 @@ use super::base;
 use super::catalog::{self, ArchiveLine, Base, LineEnd};
 use super::segment::{self, LoggedTxn};
 use super::store::ObjectStore;
+use crate::backup::replay::Workspace;
 use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result, print_notes};
 use crate::history::{HistorySource, Moment, Subtree};
@@ -82,10 +83,9 @@ impl Archive {
     }
 
     /// Rebuilds the tree at `moment`, and verifies it against the last txn's digest.
-    pub(in crate::backup) fn state_at(&self, moment: Moment) -> Result<(LoadedState, ArchivePoint)> {
-        let mut target = LoadedState::begin();
-        let point = self.rebuild_into(moment, &mut target)?;
-        match LoadedState::finish(target) {
+    pub(in crate::backup) fn state_in(&self, workspace: &Workspace, moment: Moment) -> Result<(LoadedState, ArchivePoint)> {
+        let (state, point) = workspace.replay(|target| self.rebuild_into(moment, target))?;
+        match state.checked() {
             Ok(state) => Ok((state.at(point.last), point)),
             Err(zxid) => Err(BackupError::new(format!(
                 "the tree from {} has a digest mismatch at transaction {zxid}. `paddock archive verify` shows which periods are intact",

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::catalog::{ArchiveLine, Base, LineEnd};
 use super::reader::Archive;
 use super::{base, retention};
-use crate::backup::state::LoadedState;
+use crate::backup::replay::Workspace;
 use crate::backup::{BackupError, BackupReport, Result};
 use crate::history::Moment;
 use crate::{console, times};
@@ -84,11 +84,12 @@ pub(super) fn verify(location: &Path) -> Result<BackupReport> {
 fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, next: Option<&Base>) -> Result<()> {
     let store = &archive.store;
     let id = line.0.id;
-    let mut target = LoadedState::begin();
-    base::load(store, id, base, &mut target)?;
-    archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), &mut target)?;
+    let (state, _) = Workspace::bounded(None)?.replay(|target| {
+        base::load(store, id, base, target)?;
+        archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), target)
+    })?;
     let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} after transaction {} {why}", base.snapshot.zxid));
-    let found = LoadedState::finish(target).map_err(|zxid| wrong(format!("has a digest mismatch at transaction {zxid}")))?.summary();
+    let found = state.checked().map_err(|zxid| wrong(format!("has a digest mismatch at transaction {zxid}")))?.summary();
     // An unreadable manifest is reported when its own base is verified.
     let expected = next.map(|next| store.get_json(&id.manifest(next))).transpose()?.filter(Value::is_object);
     match expected {

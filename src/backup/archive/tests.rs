@@ -91,9 +91,11 @@ impl Written {
     }
 
     fn base(mut self, zxid: Zxid) -> Self {
-        let (mut target, scratch, dir) = (LoadedState::begin(), Scratch::new().expect("a file"), self.dir.path());
+        let scratch = Scratch::new().expect("a file");
+        let dir = self.dir.path();
+        let mut target = crate::replica::Restored::new(1, Default::default(), true);
         self.payloads.iter().for_each(|payload| target.txn(payload).expect("a txn"));
-        let state = LoadedState::finish(target).expect("sound");
+        let state = LoadedState::new(target, None).checked().expect("sound");
         state.at(zxid).write(dir, &SnapshotSections::default()).expect("writable");
         let file = dir.join(snapshot_name(zxid, Compression::None));
         fs::copy(&file, scratch.path()).and_then(|_| fs::remove_file(&file)).expect("writable");
@@ -506,4 +508,10 @@ fn a_snapshot_with_lost_txns_does_not_become_a_base() {
     written.tail.offer_base(lost.upload(&written.store, LineId(1)).expect("writable"));
     let next = Epoch(600).zxid().0 + 1;
     assert!(!written.segment(next, next).tail.has_offered_base());
+}
+
+impl Archive {
+    fn state_at(&self, moment: Moment) -> crate::backup::Result<(LoadedState, super::reader::ArchivePoint)> {
+        self.state_in(&crate::backup::replay::Workspace::bounded(None)?, moment)
+    }
 }

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use crate::backup::folder::Partial;
 use crate::backup::manifest::SavedEpochs;
+use crate::backup::replay::Workspace;
 use crate::backup::restore::parse_zxid;
 use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result, SourceDetails};
 use crate::client::admin_server::{Address, Exchange};
 use crate::ids::Zxid;
 use crate::locate::{AdminFailure, explain};
-use crate::storage::{RealFileSystem, compression_of};
 
 /// The server writes its snapshot before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
@@ -41,11 +41,12 @@ pub(in crate::backup) enum DownloadError {
 
 pub(in crate::backup) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
     let path = partial.received().snap_dir.join("answer");
+    let workspace = Workspace::bounded(Some(partial.path()))?;
     let mut attempt = 1;
     loop {
         match download(address, &path) {
             Ok(begun) => {
-                let (state, differs) = LoadedState::of_snapshot(&path, compression_of(&RealFileSystem, &path)?, begun)?;
+                let (state, differs) = LoadedState::of_snapshot(&path, begun, &workspace)?;
                 let last = state.summary().last;
                 // During concurrent writes, the digest in a ZooKeeper snapshot may not match its znodes.
                 if last == begun && differs && attempt == ATTEMPTS {

@@ -22,6 +22,7 @@ use paddock_sasl::{Port, quorum};
 
 use crate::backup::folder::Partial;
 use crate::backup::manifest::SavedEpochs;
+use crate::backup::replay::Workspace;
 use crate::backup::state::{self, LOG_OPTIONS};
 use crate::backup::{BackupError, Result, SourceDetails};
 use crate::client::cause::ConnectionCause;
@@ -78,6 +79,7 @@ pub(in crate::backup) fn receive(
     to_leader: &Transport,
     partial: &Partial,
 ) -> Result<SourceDetails> {
+    let workspace = Workspace::bounded(Some(partial.path()))?;
     let mut attempt = 1;
     let epoch = loop {
         let received = quorum_addresses(ensemble, transport).and_then(|hosts| receive_once(&hosts, to_leader, partial));
@@ -89,7 +91,7 @@ pub(in crate::backup) fn receive(
             received => break received?,
         }
     };
-    let state = state::load(&partial.received())?;
+    let state = state::replay(&partial.received(), None, &workspace)?;
     let epochs = SavedEpochs { accepted: Some(epoch.0), current: Some(epoch.0) };
     Ok(SourceDetails { state, epochs, notes: Vec::new() })
 }

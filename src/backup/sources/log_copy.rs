@@ -1,6 +1,7 @@
 //! Adds an older snapshot and the subsequent log to a backup, for point-in-time restores.
 //!
 //! This history is kept only if replaying it yields exactly the backup's state. Otherwise a shorter history is tried, and finally none.
+//! A note reports each such omission.
 //! Replay can fail because a member that received a snapshot from its leader has a gap in its log.
 
 use std::fs::File;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use crate::backup::args::DataPaths;
 use crate::backup::folder::Partial;
+use crate::backup::replay::Workspace;
 use crate::backup::state::{self, LOG_OPTIONS, StateSummary};
 use crate::backup::{BackupError, Result};
 use crate::console::guarded;
@@ -23,52 +25,79 @@ use crate::storage::{
 /// Bytes of records written at once.
 const BATCH_BYTES: usize = 4 << 20;
 
-/// Copies the history, going back at most `count` snapshots. Returns its first zxid, or `None` if nothing was copied.
-pub(in crate::backup) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary, count: usize) -> Result<Option<Zxid>> {
-    if count == 0 || replacement_marker(&RealFileSystem, &source.options().snap_dir)?.is_some() {
-        return Ok(None);
+/// The history that a backup contains.
+#[derive(Default)]
+pub(in crate::backup) struct CopiedHistory {
+    /// The first zxid, or `None` if nothing was copied.
+    pub(in crate::backup) first: Option<Zxid>,
+    /// Why some or all of the requested log is missing.
+    pub(in crate::backup) note: Option<String>,
+}
+
+/// Copies the history, going back at most `count` snapshots. `is_on_disk` says whether the source is a disk store.
+pub(in crate::backup) fn copy(
+    source: &DataPaths,
+    partial: &Partial,
+    summary: &StateSummary,
+    count: usize,
+    is_on_disk: bool,
+) -> Result<CopiedHistory> {
+    let from = source.options();
+    if count == 0 || summary.last == Zxid::ZERO || list_logs(&RealFileSystem, &from.log_dir)?.is_empty() {
+        return Ok(CopiedHistory::default());
     }
-    let mut snapshots = list_snapshots(&RealFileSystem, &source.options().snap_dir)?;
+    let omitted = |why: &str| CopiedHistory { first: None, note: Some(format!("the backup has no history (transaction log): {why}")) };
+    if replacement_marker(&RealFileSystem, &from.snap_dir)?.is_some() {
+        return Ok(omitted("the server is replacing its snapshots and log"));
+    }
+    let workspace = if is_on_disk { Workspace::bounded(Some(partial.path()))? } else { Workspace::MEMORY };
+    let mut snapshots = list_snapshots(&RealFileSystem, &from.snap_dir)?;
     snapshots.retain(|snapshot| snapshot.zxid < summary.last);
     snapshots.truncate(count);
+    let mut failure = None;
     while let Some(snapshot) = snapshots.pop() {
-        match copy_since(source, partial, summary.last, &snapshot) {
-            Ok(()) => {}
-            // A source file is corrupt, or was purged during the copy.
-            Err(CopyError::Source) => {
-                partial.clear()?;
-                continue;
-            }
-            Err(CopyError::Fatal(failure)) => return Err(failure),
-        }
-        match partial.write(|| state::load(&partial.options())) {
-            Ok(state) if state.summary() == *summary => return Ok(Some(snapshot.zxid)),
-            _ => partial.clear()?,
-        }
+        let why = match copy_since(source, partial, summary.last, &snapshot) {
+            Ok(()) => match partial.write(|| state::replay(&partial.options(), None, &workspace).map(|state| state.summary())) {
+                Ok(found) if found == *summary => {
+                    let note = failure.map(|why| format!("the backup's history begins only at transaction {}: {why}", snapshot.zxid));
+                    return Ok(CopiedHistory { first: Some(snapshot.zxid), note });
+                }
+                Ok(found) => format!("its log leads to {found}"),
+                Err(error) => error.to_string(),
+            },
+            Err(CopyError::Source(why)) => why,
+            // A disk store's history can take several times the space of its state, and must not cost the operator the backup.
+            Err(CopyError::NoRoom(error)) if is_on_disk => error.to_string(),
+            Err(CopyError::NoRoom(error) | CopyError::Fatal(error)) => return Err(error),
+        };
+        failure = Some(format!("the history since {} is unusable: {why}", snapshot.name));
+        partial.clear()?;
     }
-    Ok(None)
+    Ok(omitted(failure.as_deref().unwrap_or("the source has no older snapshot from which the log could be replayed")))
 }
 
 enum CopyError {
-    /// A source file is missing or corrupt.
-    Source,
+    /// A source file is corrupt, or was purged during the copy.
+    Source(String),
+    /// The backup's disk is too full.
+    NoRoom(BackupError),
     /// The backup cannot be written.
     Fatal(BackupError),
 }
 
 impl From<StorageError> for CopyError {
-    fn from(_: StorageError) -> Self {
-        Self::Source
+    fn from(error: StorageError) -> Self {
+        Self::Source(error.to_string())
     }
 }
 
 fn copy_since(source: &DataPaths, partial: &Partial, last: Zxid, snapshot: &SnapshotName) -> std::result::Result<(), CopyError> {
     let from = source.options();
     // Open the files before copying, so that they stay readable even if the server purges them.
-    let image = guarded::open(from.snap_dir.join(&snapshot.name)).map_err(|_| CopyError::Source)?;
+    let image = guarded::open(from.snap_dir.join(&snapshot.name)).map_err(|error| CopyError::Source(error.to_string()))?;
     let logs = open_logs(&from.log_dir, snapshot.zxid, last)?;
     let log_bytes: u64 = logs.iter().map(|(_, used)| used).sum();
-    partial.check_room(image.metadata().map_or(0, |data| data.len()) + log_bytes).map_err(CopyError::Fatal)?;
+    partial.check_room(image.metadata().map_or(0, |data| data.len()) + log_bytes).map_err(CopyError::NoRoom)?;
     let to = partial.options();
     partial.write(|| {
         copy_file(image, &to.snap_dir.join(&snapshot.name)).map_err(CopyError::Fatal)?;

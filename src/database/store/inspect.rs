@@ -17,8 +17,8 @@ use crate::database::settings::DatabaseSettings;
 use crate::ids::Zxid;
 use crate::storage::{FileSystem, RealFileSystem, RecoveryOptions, RecoveryReport, StorageError, StoreIdentity, StoreLink, list_snapshots};
 
-/// The disk store's cache size in offline tools.
-const TOOL_CACHE_BYTES: u64 = 256 << 20;
+/// The disk store's cache size in offline tools, which may share a server's memory limit.
+pub(crate) const TOOL_CACHE_BYTES: u64 = 32 << 20;
 /// Threads that read ahead in a replay. They wait for the disk most of the time.
 pub(crate) const REPLAY_THREADS: usize = 16;
 

@@ -12,7 +12,7 @@ const ZNODES_PER_THREAD: usize = 64;
 const TXNS_AT_ONCE: usize = 10_000;
 
 /// Splits a fetch across threads and runs it. Returns the parts for the caller to add to the cache.
-pub(super) fn run_in_parts(fetch: Fetch, threads_max: usize) -> Vec<Fetch> {
+pub(crate) fn run_in_parts(fetch: Fetch, threads_max: usize) -> Vec<Fetch> {
     let threads = fetch.len().div_ceil(ZNODES_PER_THREAD).min(threads_max);
     let mut parts = fetch.split(threads);
     if let Some((own, others)) = parts.split_first_mut() {

@@ -5,6 +5,7 @@ pub(super) mod background_sync;
 pub(super) mod command;
 pub(super) mod full;
 mod group_commit;
+pub(super) mod history_base;
 pub(super) mod listing_cache;
 pub(super) mod log_thread;
 pub(super) mod purge;

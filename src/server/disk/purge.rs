@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{MissedTickBehavior, interval};
@@ -22,6 +23,10 @@ pub(in crate::server) struct Purger {
     store_dir: PathBuf,
     history_age: Duration,
     history_bytes: Option<u64>,
+    /// Whether the server writes snapshots only for `paddock history`.
+    writes_bases: bool,
+    /// The free space that such snapshots and their log must leave for compaction.
+    needed_bytes: AtomicU64,
 }
 
 impl Purger {
@@ -36,7 +41,17 @@ impl Purger {
         let store_dir = settings.store_dir();
         let history_age = Duration::from_millis(settings.history_age_ms);
         let history_bytes = settings.history_bytes;
-        Some(Arc::new(Self { fs: Arc::clone(fs), directories: Arc::clone(directories), retain, store_dir, history_age, history_bytes }))
+        let writes_bases = settings.store.on_disk && !crate::server::disk_store::has_schedule(settings);
+        Some(Arc::new(Self {
+            fs: Arc::clone(fs),
+            directories: Arc::clone(directories),
+            retain,
+            store_dir,
+            history_age,
+            history_bytes,
+            writes_bases,
+            needed_bytes: AtomicU64::new(0),
+        }))
     }
 
     fn space(&self) -> DiskSpace {
@@ -48,25 +63,48 @@ impl Purger {
         self.space().free_bytes
     }
 
-    /// Lists the snapshots and logs, with the disk space that `paddock history` may use for them. `None` if history retention is off.
-    fn history(&self) -> Result<Option<(KeptHistory, u64)>, StorageError> {
-        if self.history_age.is_zero() {
-            return Ok(None);
-        }
-        let history = KeptHistory::list(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir())?;
-        let room = history.room(self.history_bytes, self.space());
-        Ok(Some((history, room)))
+    /// Makes a disk store's history shrink before the free space falls to `bytes`, where the volume counts as low.
+    pub(super) fn leave_free(&self, bytes: u64) {
+        self.needed_bytes.store(if self.writes_bases { bytes } else { 0 }, Relaxed);
+    }
+
+    pub(super) fn list(&self) -> Result<KeptHistory, StorageError> {
+        KeptHistory::list(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir())
+    }
+
+    /// The disk space that `paddock history` may use, if the next snapshot has `next_bytes`.
+    pub(super) fn room(&self, history: &KeptHistory, next_bytes: u64) -> u64 {
+        // After a mass deletion the next snapshot is small, but the undo needs an earlier, large one.
+        let base_bytes = if self.writes_bases { history.largest_base_bytes().max(next_bytes) } else { 0 };
+        history.room(self.history_bytes, self.space(), base_bytes, self.needed_bytes.load(Relaxed))
     }
 
     /// The zxid of the oldest snapshot to retain for `paddock history`.
     fn base(&self) -> Result<Option<Zxid>, StorageError> {
-        Ok(self.history()?.and_then(|(history, room)| history.base(SystemTime::now(), self.history_age, room)))
+        if self.history_age.is_zero() {
+            return Ok(None);
+        }
+        let history = self.list()?;
+        Ok(history.base(SystemTime::now(), self.history_age, self.room(&history, 0)))
     }
 
-    /// Whether `paddock history` needs a new snapshot and the disk has space for it. Used by a disk store without scheduled snapshots.
-    pub(in crate::server) fn wants_snapshot(&self, applied: Zxid, snapshot_bytes: u64) -> bool {
-        let history = self.history().ok().flatten();
-        history.is_some_and(|(history, room)| history.wants_snapshot(SystemTime::now(), self.history_age, room, applied, snapshot_bytes))
+    /// Purges now what would be purged after a snapshot of `bytes`, if the disk cannot hold both. Returns whether the snapshot fits.
+    pub(super) fn make_room_for_base(&self, history: &KeptHistory, room: u64, bytes: u64) -> bool {
+        let fits = || self.space().spare_bytes(self.needed_bytes.load(Relaxed)) >= bytes;
+        if !fits() {
+            self.purge_short(Ok(history.base(SystemTime::now(), self.history_age, room.saturating_sub(bytes))));
+        }
+        fits()
+    }
+
+    /// Lets a requested snapshot, such as an archiver's, replace the history's base on a volume that cannot hold both.
+    pub(super) fn make_room_for_requested(&self, bytes: u64) {
+        // The snapshot reports a directory that cannot be listed.
+        let Some(history) = self.list().ok().filter(|_| self.writes_bases) else { return };
+        let room = self.room(&history, bytes);
+        if KeptHistory::can_hold(room, bytes) {
+            self.make_room_for_base(&history, room, bytes);
+        }
     }
 
     /// Purges after a write failed on a full disk, including the files retained for `paddock history`.

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::history_base::CompressedSizes;
 use super::listing_cache::ListingCache;
 use super::purge::Purger;
 use super::request_bell::RequestBell;
@@ -15,7 +16,8 @@ use crate::findings::{self, Code};
 use crate::ids::Zxid;
 use crate::server::node::Node;
 use crate::server::repair::scrub::Questions;
-use crate::storage::{Directories, FileSystem, StorageError, list_snapshots, page_cache};
+use crate::storage::kept_history::DiskSpace;
+use crate::storage::{Compression, Directories, FileSystem, StorageError, list_snapshots, page_cache};
 
 /// Interval between checks whether the disk store's engine has received all txns that the snapshot contains.
 const STORE_WRITE_POLL: Duration = Duration::from_millis(10);
@@ -47,6 +49,7 @@ pub(in crate::server) struct Snapshots {
     pub(in crate::server) request_bell: Arc<RequestBell>,
     /// The thread that measures the free space.
     pub(super) volume_thread: Arc<OnceLock<Thread>>,
+    pub(super) compressed: Arc<CompressedSizes>,
     newest: Arc<ListingCache<Option<(Zxid, String)>>>,
     work: Arc<Mutex<SnapshotWork>>,
     ended: Arc<Condvar>,
@@ -74,6 +77,7 @@ impl Snapshots {
             questions,
             request_bell,
             volume_thread: Arc::default(),
+            compressed: Arc::default(),
             newest: Arc::default(),
             work: Arc::default(),
             ended: Arc::default(),
@@ -164,12 +168,43 @@ impl Snapshots {
         Some((zxid, modified.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64))
     }
 
+    /// A handle whose snapshots are compressed, even if `snapshot.compression.method` is not set.
+    pub(super) fn compressing(&self) -> Self {
+        let compression = Some(self.settings.compression).filter(|set| *set != Compression::None).unwrap_or(Compression::Snappy);
+        Self { settings: Arc::new(DatabaseSettings { compression, ..DatabaseSettings::clone(&self.settings) }), ..self.clone() }
+    }
+
+    /// The expected size of a file whose uncompressed size is `plain_bytes`.
+    pub(super) fn expected_bytes(&self, plain_bytes: u64) -> u64 {
+        let Some(store) = self.store.as_ref().filter(|_| self.settings.compression != Compression::None) else { return plain_bytes };
+        let figures = store.engine().figures();
+        self.compressed.expected(plain_bytes, figures.disk_bytes + figures.write_buffer_bytes)
+    }
+
     fn end(&self) {
         self.work.lock().is_running = false;
         self.ended.notify_all();
     }
 
+    /// Writes a snapshot. A disk store compresses one that would take half of the free space, because its volume is sized for the store.
     fn run(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
+        let plain_bytes = node.shared.tree.read().snapshot_bytes();
+        let is_large = self.store.is_some() && plain_bytes > DiskSpace::of(&[self.directories.snap_dir()]).free_bytes / 2;
+        let writer = if is_large { self.compressing() } else { self.clone() };
+        if let Some(purger) = self.purger.as_ref().filter(|_| is_large) {
+            purger.make_room_for_requested(writer.expected_bytes(plain_bytes));
+        }
+        let written = writer.run_as_set(node);
+        match &written {
+            _ if writer.settings.compression == Compression::None => {}
+            Ok(Some((_, path))) => self.fs.len(path).into_iter().for_each(|bytes| self.compressed.note_written(plain_bytes, bytes)),
+            Ok(None) => {}
+            Err(_) => self.compressed.note_failure(),
+        }
+        written
+    }
+
+    fn run_as_set(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
         let started = Instant::now();
         page_cache::release_old_files(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir());
         let written = self.make_space(node).and_then(|()| self.retry_if_full(|| self.write(node)));

@@ -108,6 +108,7 @@ impl VolumeKeeper {
         let reloads = self.node.reload_count.load(SeqCst);
         let tree_bytes = self.node.shared.tree.read().snapshot_bytes();
         let Some(volume) = self.snapshots.tightest_volume(tree_bytes) else { return };
+        self.snapshots.purger.iter().for_each(|purger| purger.leave_free(volume.low_bytes()));
         let limit = self.filter.follow(Instant::now(), tree_bytes as i64, volume.growth_bytes());
         self.node.with_replica(|replica| {
             if self.node.reload_count.load(SeqCst) == reloads {

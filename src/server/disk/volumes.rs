@@ -54,7 +54,11 @@ impl Headroom {
 
     /// Whether the server warns and frees space, because rejections are near.
     pub(super) fn is_low(&self) -> bool {
-        self.free_bytes() < self.needed_bytes() / 4 * 5
+        self.free_bytes() < self.low_bytes()
+    }
+
+    pub(super) fn low_bytes(&self) -> u64 {
+        self.needed_bytes() / 4 * 5
     }
 }
 
@@ -86,9 +90,12 @@ impl Snapshots {
         list_snapshots(self.fs.as_ref(), dir).unwrap_or_default().into_iter().filter_map(move |name| self.fs.len(&dir.join(name.name)).ok())
     }
 
-    /// The size of the next snapshot of a tree of `tree_bytes`. Only the last snapshot tells how well the tree compresses.
+    /// The size of the next snapshot of a tree of `tree_bytes`. With the memory store, only the last one tells how well it compresses.
     fn next_file_bytes(&self, tree_bytes: u64) -> u64 {
-        if self.settings.compression == Compression::None { tree_bytes } else { self.file_sizes().next().unwrap_or(0).min(tree_bytes) }
+        if self.store.is_some() || self.settings.compression == Compression::None {
+            return self.expected_bytes(tree_bytes);
+        }
+        self.file_sizes().next().unwrap_or(0).min(tree_bytes)
     }
 
     fn unfinished_bytes(&self) -> u64 {

@@ -41,16 +41,21 @@ impl Compression {
 pub fn compression_of(fs: &dyn FileSystem, path: &Path) -> Result<Compression, StorageError> {
     let mut head = [0; XERIAL_MAGIC.len()];
     let read = fs.open(path).context("open", path)?.read_at(&mut head, 0).context("read", path)?;
-    Ok(match &head[..read] {
-        [0x1f, 0x8b, ..] => Compression::Gzip,
-        head if head == XERIAL_MAGIC => Compression::Snappy,
-        [b'Z', b'K', b'S', b'N', ..] => Compression::None,
-        _ => match path.extension().and_then(|extension| extension.to_str()) {
-            Some("gz") => Compression::Gzip,
-            Some("snappy") => Compression::Snappy,
-            _ => Compression::None,
-        },
-    })
+    let of_name = || match path.extension().and_then(|extension| extension.to_str()) {
+        Some("gz") => Compression::Gzip,
+        Some("snappy") => Compression::Snappy,
+        _ => Compression::None,
+    };
+    Ok(compression_of_head(&head[..read]).unwrap_or_else(of_name))
+}
+
+/// Detects the compression from a snapshot's first bytes.
+pub(super) fn compression_of_head(head: &[u8]) -> Option<Compression> {
+    match head {
+        [0x1f, 0x8b, ..] => Some(Compression::Gzip),
+        [b'Z', b'K', b'S', b'N', ..] => Some(Compression::None),
+        _ => head.starts_with(&XERIAL_MAGIC).then_some(Compression::Snappy),
+    }
 }
 
 const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
@@ -123,7 +128,7 @@ fn write_block(inner: &mut impl Write, block: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Wraps `inner` in a reader that decompresses it.
-pub(super) fn decoder<R: Read + Send + 'static>(compression: Compression, mut inner: R) -> io::Result<Box<dyn Read + Send>> {
+pub(super) fn decoder<'a, R: Read + Send + 'a>(compression: Compression, mut inner: R) -> io::Result<Box<dyn Read + Send + 'a>> {
     Ok(match compression {
         Compression::None => Box::new(inner),
         Compression::Gzip => Box::new(GzDecoder::new(inner)),

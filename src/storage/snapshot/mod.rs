@@ -285,23 +285,19 @@ pub(super) fn read_copied(
     let source = decoder(compression, FileReader { file, position: 0 });
     let damaged = |offset, reason| StorageError::SnapshotDamaged { path: path.to_path_buf(), offset, reason };
     let source = source.map_err(|error| damaged(0, error.to_string()))?;
-    let chunk = vec![0; FILL_BYTES];
-    let mut body = ChecksummedStream {
-        source,
-        chunk,
-        buffer: Vec::new(),
-        start: 0,
-        hashed: 0,
-        consumed: 0,
-        adler: simd_adler32::Adler32::new(),
-        copier,
-    };
+    let mut body = ChecksummedStream::new(source, copier);
     body.read_all(visitor).map_err(|reason| damaged(body.consumed, reason))
 }
 
+/// Like [`read_snapshot`], for a snapshot that is not in a file. The error is the reason why the bytes are not a snapshot.
+pub(crate) fn read_snapshot_from(source: &mut (dyn io::BufRead + Send), visitor: &mut impl SnapshotVisitor) -> Result<Sections, String> {
+    let compression = codec::compression_of_head(source.fill_buf().map_err(|error| error.to_string())?).unwrap_or_default();
+    ChecksummedStream::new(decoder(compression, source).map_err(|error| error.to_string())?, None).read_all(visitor)
+}
+
 /// The uncompressed stream with its running checksum.
-struct ChecksummedStream<'a> {
-    source: Box<dyn Read + Send>,
+struct ChecksummedStream<'a, 'b> {
+    source: Box<dyn Read + Send + 'b>,
     chunk: Vec<u8>,
     buffer: Vec<u8>,
     start: usize,
@@ -314,7 +310,12 @@ struct ChecksummedStream<'a> {
 
 const FILL_BYTES: usize = 64 << 10;
 
-impl ChecksummedStream<'_> {
+impl<'a, 'b> ChecksummedStream<'a, 'b> {
+    fn new(source: Box<dyn Read + Send + 'b>, copier: Option<Copier<'a>>) -> Self {
+        let chunk = vec![0; FILL_BYTES];
+        Self { source, chunk, buffer: Vec::new(), start: 0, hashed: 0, consumed: 0, adler: simd_adler32::Adler32::new(), copier }
+    }
+
     /// Consumes `n` bytes. The buffer grows only as data is read, so a corrupt length cannot allocate more than the file contains.
     fn take(&mut self, n: usize) -> Result<&[u8], String> {
         while self.buffer.len() - self.start < n {

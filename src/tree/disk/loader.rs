@@ -15,7 +15,7 @@ use crate::ids::{SessionId, Zxid};
 use crate::tree::acl::{AclEntry, AclId, AclTable};
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::node_digest;
-use crate::tree::stat::{OwnerRules, StatFields};
+use crate::tree::stat::{OwnerRules, StatFields, TTL_MASK, TTL_MS_MAX};
 use crate::tree::store::NodeId;
 use crate::tree::{path, quota};
 
@@ -29,13 +29,22 @@ pub struct Loader {
     acls: AclTable,
     ranks: Ranks,
     head: Head,
+    has_ttl_znodes: bool,
 }
 
 impl Loader {
     /// `engine` is empty.
     #[must_use]
     pub fn new(engine: Arc<dyn Engine>) -> Self {
-        Self { engine, batch: Batch::default(), key: Vec::new(), acls: AclTable::default(), ranks: Ranks::default(), head: Head::default() }
+        Self {
+            engine,
+            batch: Batch::default(),
+            key: Vec::new(),
+            acls: AclTable::default(),
+            ranks: Ranks::default(),
+            head: Head::default(),
+            has_ttl_znodes: false,
+        }
     }
 
     /// A session of the snapshot.
@@ -67,6 +76,7 @@ impl Loader {
             _ => {}
         }
         self.acls.add_loaded_use(acl);
+        self.has_ttl_znodes |= stat.ephemeral_owner & !TTL_MS_MAX == TTL_MASK;
         let record = ZnodeRecord {
             stat,
             acl,
@@ -90,11 +100,20 @@ impl Loader {
 
     /// The znodes of a new database, in place of a snapshot.
     pub fn predefined(&mut self) {
-        let tree = DataTree::new(0, OwnerRules::default(), true);
+        self.copy(&DataTree::new(0, OwnerRules::default(), true));
+    }
+
+    /// The ACLs and znodes of a tree in memory. The rest of a snapshot may follow.
+    pub(crate) fn copy(&mut self, tree: &DataTree) {
         tree.acls().iter().for_each(|(id, list)| self.acl(id, list.entries().to_vec()));
-        for id in (0..tree.store.len() as u32).map(NodeId) {
-            self.znode(&tree.path(id), tree.store.data(id), tree.store.acl(id), tree.stat_fields(id)).expect("predefined paths are valid");
+        for id in (0..tree.store.slot_count()).map(NodeId).filter(|&id| tree.store.contains(id)) {
+            self.znode(&tree.path(id), tree.store.data(id), tree.store.acl(id), tree.stat_fields(id)).expect("a tree's paths are valid");
         }
+    }
+
+    /// The rules for a reader without the server's configuration. With the default rules, TTL znodes would stay cached like ephemerals.
+    pub(crate) fn owner_rules(&self) -> OwnerRules {
+        OwnerRules { extended_types: self.has_ttl_znodes, emulate_353: false }
     }
 
     fn put(&mut self, path: &str, record: &ZnodeRecord<'_>) {
