@@ -46,9 +46,11 @@ def test_a_day_of_history_survives_autopurge_but_not_a_manual_purge(tmp_path):
     write_snapshots(server, 4)
     paddock(tmp_path, "cli", "--server", server.address, "deleteall", "/app")
     write_snapshots(server, 5)
-    first, second, base, young = files(server)[:4]
-    make_older(young, 23)
-    since = make_older(base, 25)
+    first, second, base, *younger = files(server)
+    # The longest interval between snapshots does not count, because it may come from a wrong clock.
+    for path, hours in zip(younger[2::-1], (10, 20, 30), strict=True):
+        make_older(path, hours)
+    since = make_older(base, 40)
     wait_for(lambda: not first.exists() and not second.exists(), "the purge", SECONDS)
     paddock(tmp_path, "status", server.config_path, says=f"History: since {since}\nMode")
     [words] = undo_commands(paddock(tmp_path, "history", "/", "--config", server.config_path))

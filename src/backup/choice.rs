@@ -3,13 +3,14 @@
 //! After a recovery, a backup's log spans the zxids and times of the lost writes without containing them. A backup's range therefore does
 //! not prove that it has the requested state.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::folder::{containing, list};
+use super::folder::{containing, list, time_in_name};
 use super::lost_writes::{StoredBackup, skips_epochs};
 use super::sources::log_copy::around;
 use super::{BackupError, Result, manifest};
 use crate::history::Moment;
+use crate::history::time_search::{ClockStep, TimeCandidate, TxnStamp, require_one};
 use crate::ids::Zxid;
 
 pub(super) struct BackupChoice {
@@ -32,6 +33,10 @@ pub(super) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
             ranges.chain(notes).collect::<Vec<_>>().join("; ")
         )));
     };
+    if let Moment::Time(time_ms) = moment {
+        check_dates(&backups[index..], zxid, time_ms)?;
+    }
+    notes.extend(backups.iter().zip(&backups[1..]).filter_map(|(earlier, later)| earlier.order_note(later)));
     for (position, other) in backups.iter().enumerate().filter(|(position, _)| *position != index) {
         let evidence = other.loss_evidence(&backups[position + 1..]);
         notes.extend(evidence.map(|evidence| format!("{} is not used, but {}", other.path.display(), evidence.describe())));
@@ -42,6 +47,18 @@ pub(super) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
     let newest = folder.and_then(|folder| list(folder).ok()?.pop()).filter(|newest| *newest != backup.path);
     notes.extend(newest.map(|newest| format!("the newest backup, {}, is not used", newest.display())));
     Ok(BackupChoice { backup, zxid, source_end, notes })
+}
+
+/// Fails if a backup after the chosen one, which is the first of `backups`, has a date that the clock had passed before. The chosen backup
+/// may then be dated in the future, and end long before `time_ms`.
+fn check_dates(backups: &[StoredBackup], zxid: Zxid, time_ms: i64) -> Result<()> {
+    let chosen = &backups[0];
+    let end = |backup: &StoredBackup| TxnStamp { zxid: backup.manifest.last, time_ms: backup.manifest.started_ms().unwrap_or(i64::MAX) };
+    let is_backdated = |later: &TxnStamp| ClockStep::between(end(chosen), later.time_ms).is_some_and(|step| step.repeats(time_ms));
+    let rival = backups[1..].iter().map(end).rfind(is_backdated).filter(|rival| rival.zxid != zxid);
+    let Some(rival) = rival else { return Ok(()) };
+    let own = TxnStamp { zxid, time_ms: chosen.time_of(zxid).unwrap_or(end(chosen).time_ms) };
+    require_one(time_ms, &[own, rival].map(TimeCandidate::After)).map_err(BackupError::Other)
 }
 
 /// Returns the readable backups, oldest first, and a note for each unreadable backup.
@@ -60,10 +77,12 @@ fn candidates(path: &Path, moment: Moment) -> Result<(Vec<StoredBackup>, Vec<Str
     }
     let mut backups = Vec::new();
     let mut notes = Vec::new();
+    // An unreadable backup has no known sequence number, so it also counts as the newest if its name has a later time than the newest's.
+    let may_be_newest = |path: &PathBuf| paths.last().is_some_and(|last| last == path || time_in_name(path) > time_in_name(last));
     for path in &paths {
         match StoredBackup::read(path) {
             Ok(backup) => backups.push(backup),
-            Err(error) if moment == Moment::End && paths.last() == Some(path) => {
+            Err(error) if moment == Moment::End && may_be_newest(path) => {
                 return Err(BackupError::new(format!(
                     "the newest backup cannot be used: {error}. Check that it is complete and that this user may read it, or give the \
                      path of an older backup"
@@ -82,6 +101,7 @@ fn best(backups: &[StoredBackup], moment: Moment) -> Result<Option<(usize, Zxid)
         match reach(backup, moment) {
             Ok(Some(BackupReach::Exact(zxid))) => return Ok(Some((index, zxid))),
             Ok(Some(BackupReach::Earlier { written_ms, zxid })) => closest = closest.max(Some((written_ms, zxid, index))),
+            Ok(Some(BackupReach::Ambiguous(why))) => return Err(BackupError::Other(why)),
             Err(error) if closest.is_none() => return Err(error),
             Ok(None) | Err(_) => {}
         }
@@ -97,6 +117,8 @@ enum BackupReach {
         written_ms: Option<i64>,
         zxid: Zxid,
     },
+    /// The backup has several states for the time.
+    Ambiguous(String),
 }
 
 /// Returns `None` if the backup does not cover `moment`.
@@ -110,7 +132,12 @@ fn reach(backup: &StoredBackup, moment: Moment) -> Result<Option<BackupReach>> {
         Moment::Time(time_ms) if !manifest.covers(time_ms) => return Ok(None),
         _ => {}
     }
-    let (logged, next) = around(&backup.log_dir(), moment)?;
+    let (logged, next, candidates) = around(&backup.log_dir(), moment)?;
+    if let Moment::Time(time_ms) = moment
+        && let Err(why) = require_one(time_ms, &candidates)
+    {
+        return Ok(Some(BackupReach::Ambiguous(why)));
+    }
     let last = logged.unwrap_or_default().max(manifest.first);
     let earlier = |zxid| BackupReach::Earlier { written_ms: backup.time_of(last), zxid };
     Ok(match moment {

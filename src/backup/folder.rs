@@ -63,6 +63,13 @@ impl Folder {
         Ok(folder)
     }
 
+    /// The sequence number of a new backup: its start time in milliseconds, raised above the numbers of all existing backups. A plain count
+    /// would misorder backups that are collected from several directories, and could not be compared with backups that have no number.
+    pub(super) fn next_sequence(&self, started_ms: i64) -> Result<i64> {
+        let readable = list(&self.path)?.into_iter().rev().find(|path| Manifest::read(path).is_ok());
+        Ok(readable.and_then(|path| sequence_of(&path)).map_or(started_ms, |highest| started_ms.max(highest.saturating_add(1))))
+    }
+
     pub(super) fn begin(&self) -> Result<Partial> {
         let partial =
             Partial { folder: self.path.clone(), path: self.path.join(PARTIAL), is_finished: false, is_of_server: self.is_of_server };
@@ -94,7 +101,11 @@ impl Folder {
         for (index, backup) in backups.iter().enumerate().take(backups.len().saturating_sub(count.max(1) as usize)) {
             let path = &backup.path;
             let Some(evidence) = backup.loss_evidence(&backups[index + 1..]) else {
-                old.push(path.clone());
+                let neighbours = &backups[index.saturating_sub(1)..=index + 1];
+                match neighbours.iter().zip(&neighbours[1..]).find_map(|(earlier, later)| earlier.order_note(later)) {
+                    Some(why) => notes.push(format!("{} is not removed, since {why}. Remove it once you do not need it", path.display())),
+                    None => old.push(path.clone()),
+                }
                 continue;
             };
             let marker = path.join(KEEP_NAME);
@@ -118,9 +129,15 @@ fn as_writer<T>(is_of_server: bool, work: impl FnOnce() -> T) -> T {
 }
 
 /// The time in the name that `paddock backup` gave to a backup.
-fn time_in_name(backup: &Path) -> Option<i64> {
+pub(super) fn time_in_name(backup: &Path) -> Option<i64> {
     let (day, rest) = backup.file_name()?.to_str()?.strip_prefix(PREFIX)?.split_once('T')?;
     times::parse(&format!("{day}T{}Z", rest.split_once('Z')?.0.replace('-', ":")))
+}
+
+/// A backup's sequence number, or else its start time.
+fn sequence_of(backup: &Path) -> Option<i64> {
+    let manifest = Manifest::read(backup).ok();
+    manifest.as_ref().and_then(|manifest| manifest.sequence).or(time_in_name(backup)).or_else(|| manifest?.started_ms())
 }
 
 /// The parent directory of `backup`, if `paddock backup` manages it.
@@ -137,9 +154,8 @@ pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
         (name.starts_with(PREFIX) && path.join(manifest::NAME).exists()) || (time_in_name(path).is_some() && !path.is_file())
     };
     let mut found: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(is_backup).collect();
-    let started_ms = |path: &Path| time_in_name(path).or_else(|| times::parse(&Manifest::read(path).ok()?.started));
     // The length orders the numbered backups of one second.
-    found.sort_by_cached_key(|path| (started_ms(path).unwrap_or(i64::MAX), path.as_os_str().len(), path.clone()));
+    found.sort_by_cached_key(|path| (sequence_of(path).unwrap_or(i64::MAX), path.as_os_str().len(), path.clone()));
     Ok(found)
 }
 

@@ -72,13 +72,29 @@ impl StoredBackup {
         if later.is_empty() || later.iter().any(|other| other.manifest.has_state_of(own)) {
             return None;
         }
-        let lags = |other: &Self| other.manifest.last < own.last && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms));
+        let lags = |other: &Self| {
+            // Timestamps are no evidence if the dates of the two backups show that a clock was wrong.
+            let are_dates_in_order = own.started_ms() <= other.manifest.started_ms();
+            are_dates_in_order && other.manifest.last < own.last && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms))
+        };
         match later.iter().find(|other| !lags(other)) {
             None => Some(LossEvidence::Lag),
             Some(next) if next.manifest.last <= own.last => Some(LossEvidence::LowerZxids),
             Some(next) if skips_epochs(own.last, next.manifest.last) => Some(LossEvidence::SkippedEpochs),
             Some(next) => next.contradicts(self).then_some(LossEvidence::OtherTxns),
         }
+    }
+
+    /// Explains why it is unknown whether this backup precedes `next`. Backups without sequence numbers are ordered by their dates alone.
+    pub(super) fn order_note(&self, next: &Self) -> Option<String> {
+        let is_doubtful = self.manifest.sequence.is_none() && next.manifest.sequence.is_none() && next.manifest.last < self.manifest.last;
+        is_doubtful.then(|| {
+            format!(
+                "{} has a later date but a lower zxid than {}, so a wrong clock may have reversed their order",
+                next.path.display(),
+                self.path.display()
+            )
+        })
     }
 
     /// Whether this backup has another history than an `earlier` backup with a lower zxid.

@@ -76,6 +76,9 @@ pub(super) struct Manifest {
     pub(super) source: String,
     pub(super) started: String,
     finished: String,
+    /// Orders the backups of a directory (`Folder::next_sequence`). Versions up to 0.7.0 write none.
+    #[serde(default)]
+    pub(super) sequence: Option<i64>,
     files: Vec<Entry>,
 }
 
@@ -93,6 +96,7 @@ impl Manifest {
         partial: &Partial,
         source: String,
         (started_ms, finished_ms): (i64, i64),
+        sequence: i64,
         first: Zxid,
         summary: &StateSummary,
     ) -> Result<Self> {
@@ -105,6 +109,7 @@ impl Manifest {
             source,
             started: times::utc(started_ms),
             finished: times::utc(finished_ms),
+            sequence: Some(sequence),
             files: entries(partial.path())?,
         })
     }
@@ -137,9 +142,13 @@ impl Manifest {
         json
     }
 
+    pub(super) fn started_ms(&self) -> Option<i64> {
+        times::parse(&self.started)
+    }
+
     /// Whether everything that was acknowledged up to a time, in ms since 1970, is in the backup.
     pub(super) fn covers(&self, time_ms: i64) -> bool {
-        times::parse(&self.started).is_some_and(|started_ms| started_ms > time_ms)
+        self.started_ms().is_some_and(|started_ms| started_ms > time_ms)
     }
 
     /// Whether the backup certainly began after a time. `started` has only whole seconds.

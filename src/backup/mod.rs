@@ -196,6 +196,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let source = arguments.source()?;
     let started_ms = now_ms();
     let folder = Folder::open(&arguments.folder)?;
+    let sequence = console::identity::as_caller(|| folder.next_sequence(started_ms))?;
     let partial = folder.begin()?;
     console::status(format_args!("reading {source}"));
     let mut origin = match &source {
@@ -229,7 +230,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
         origin.epochs.store(&options.snap_dir, summary.last)?;
         console::status("verifying the backup");
         summary = verify(&partial, &summary)?;
-        let manifest = Manifest::new(&partial, source.to_string(), (started_ms, now_ms()), first, &summary)?;
+        let manifest = Manifest::new(&partial, source.to_string(), (started_ms, now_ms()), sequence, first, &summary)?;
         Result::Ok((partial.finish(&manifest, started_ms)?, manifest))
     })?;
     let (removed, kept) = console::identity::as_caller(|| folder.keep(arguments.keep, &path))?;

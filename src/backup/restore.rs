@@ -100,7 +100,6 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     {
         notes.push(format!("there is no transaction {asked} in the source: the last one before it is {}", summary.last));
     }
-    let time_ms = if let Moment::Time(asked_ms) = limit { Some(asked_ms) } else { time_ms };
     let moment = time_ms.map(|time_ms| format!(", as of {}", times::Times::local().own(time_ms))).unwrap_or_default();
     let text = format!(
         "{}: restored up to transaction {}, {} znodes, from {}{moment}\nsource: {description}\n",

@@ -700,6 +700,83 @@ fn an_unreadable_backup_is_neither_skipped_nor_removed() {
     assert!(place.restore(&place.path("backups"), "target", Some("2"), None).expect("restored").notes.concat().contains("was skipped"));
 }
 
+/// Changes the newest backup as if the clock had shown `year`. A released version writes no sequence number.
+fn redate(place: &Place, year: u32, is_released: bool) -> PathBuf {
+    let path = place.path(&format!("backups/backup-{year}-01-01T00-00-00Z"));
+    fs::rename(place.newest(), &path).expect("movable");
+    let file = path.join("backup.json");
+    let mut manifest: serde_json::Value = serde_json::from_slice(&fs::read(&file).expect("there")).expect("JSON");
+    manifest["started"] = format!("{year}-01-01T00:00:00Z").into();
+    manifest.as_object_mut().expect("an object").retain(|key, _| !is_released || key != "sequence");
+    fs::write(file, manifest.to_string()).expect("writable");
+    path
+}
+
+#[test]
+fn a_backup_with_a_wrong_date_keeps_its_place_in_the_order() {
+    for (year, is_released) in [(2999, false), (1999, false), (2999, true)] {
+        let place = Place::new(2);
+        place.back_up(None).expect("an intact source");
+        place.append(3, 3);
+        place.back_up(None).expect("an intact source");
+        let misdated = redate(&place, year, is_released);
+        assert_eq!(place.newest(), misdated);
+        for (zxid, is_kept) in [(4, true), (5, false)] {
+            place.append(zxid, zxid);
+            place.back_up(Some(2)).expect("an intact source");
+            let report = place.restore(&place.path("backups"), &format!("{zxid}"), None, None).expect("restored");
+            assert_eq!((place.last(&format!("{zxid}")), misdated.exists()), (zxid, is_kept), "{year}: {:?}", report.notes);
+            if is_kept && year == 2999 {
+                assert_refused(place.restore(&place.path("backups"), "time", None, Some("2500-01-01T00:00:00Z")), "is ambiguous");
+            }
+        }
+    }
+}
+
+#[test]
+fn released_backups_whose_zxids_contradict_their_dates_are_both_kept() {
+    let place = Place::new(2);
+    place.back_up(None).expect("an intact source");
+    let earlier = redate(&place, 2020, true);
+    place.append(3, 3);
+    place.back_up(None).expect("an intact source");
+    let later = redate(&place, 2019, true);
+    let report = place.restore(&place.path("backups"), "target", None, None).expect("restored");
+    assert!(report.notes.concat().contains("a later date but a lower zxid"), "{:?}", report.notes);
+    place.append(4, 4);
+    place.back_up(Some(1)).expect("an intact source");
+    assert!(earlier.exists() && later.exists());
+}
+
+#[test]
+fn a_restore_prints_the_time_that_it_reached_and_refuses_an_ambiguous_time() {
+    let place = Place::new(60);
+    place.back_up(None).expect("an intact source");
+    let report = place.restore(&place.path("backups"), "idle", None, Some("2026-01-01T05:00:00Z")).expect("restored");
+    assert_eq!(report.json["time"], "2026-01-01T00:01:00Z");
+    // The first txn of this epoch has the timestamp of txn 2.
+    place.append((1 << 32) + 1, (1 << 32) + 70);
+    place.back_up(None).expect("an intact source");
+    let time = "2026-01-01T00:00:30Z";
+    let mut files = Past::of_server(&DataPaths::new(&place.path("data"), None)).expect("readable");
+    let of_files = files.subtree("/", Moment::Time(times::parse(time).expect("a time"))).err().expect("refused").to_string();
+    for said in [why(place.restore(&place.path("backups"), "ambiguous", None, Some(time))), of_files] {
+        assert!(said.contains("--to-zxid 0x1e ") && said.contains("--to-zxid 0x10000001d "), "{said}");
+    }
+    let (subtree, _) = files.subtree("/", Moment::Time(times::parse("2026-01-01T00:01:05Z").expect("a time"))).expect("unique");
+    assert_eq!(subtree.time_ms.map(times::utc).as_deref(), Some("2026-01-01T00:01:05Z"));
+}
+
+#[test]
+fn a_time_before_the_oldest_log_is_not_answered_with_the_snapshot_before_that_log() {
+    let place = Place::new(5);
+    place.take_snapshot();
+    place.append(6, 9);
+    fs::remove_file(place.path("data/version-2/log.1")).expect("there");
+    let mut files = Past::of_server(&DataPaths::new(&place.path("data"), None)).expect("readable");
+    assert_refused(files.subtree("/", Moment::Time(times::parse("2026-01-01T00:00:02Z").expect("a time"))), "has no state");
+}
+
 fn open(place: &Place, log: &str) -> std::result::Result<crate::storage::Directories, crate::storage::StorageError> {
     crate::storage::Directories::open(&(Arc::new(RealFileSystem) as _), &place.path("target"), &place.path(log), true)
 }

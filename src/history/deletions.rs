@@ -201,6 +201,8 @@ pub(super) struct FoundDeletions {
 pub(super) struct DeletionFinder {
     path: String,
     since_ms: i64,
+    /// The first txn at or after `since_ms`. Later txns are listed whatever their timestamps, because a clock may have been behind.
+    first_listed: Option<i64>,
     lists_routine: bool,
     sessions: HashMap<i64, SessionWork>,
     ephemerals: HashSet<u64>,
@@ -219,6 +221,7 @@ impl DeletionFinder {
     }
 
     pub(super) fn take(&mut self, header: &TxnHeader, changes: &[Change<'_>]) {
+        self.first_listed = self.first_listed.or((header.time >= self.since_ms).then_some(header.zxid));
         // Ignore a znode that a multi creates and immediately deletes: no client saw it. An undo does this to raise a sequence counter.
         let is_unseen =
             |pair: &[Change<'_>]| matches!(pair, [Change { action: ZnodeAction::Create { .. }, path }, next] if next.path == *path);
@@ -315,7 +318,7 @@ impl DeletionFinder {
         if !deletion.is_always_routine() {
             place.count(&deletion);
         }
-        if deletion.last.time < self.since_ms {
+        if self.first_listed.is_none_or(|first| deletion.last.zxid < first) && deletion.last.time < self.since_ms {
             return;
         }
         deletion.record.is_routine = !has_path && (deletion.is_always_routine() || place.is_usual(&deletion));

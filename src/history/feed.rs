@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::change::{Change, ZnodeAction, changes, decode};
+use super::source::starts_before;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::path::is_within;
 use crate::storage::{LogScanner, ScanEnd, StorageError, log_header, put_record, txn_time_ms};
@@ -105,8 +106,7 @@ fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
 /// # Errors
 /// Fails if the log cannot be read, or may be missing a txn from that time on.
 pub fn find_time(log: &mut LogScanner, since_ms: i64, applied: Zxid) -> Result<Zxid, FeedError> {
-    let start = log.starts(Zxid::ZERO)?.rfind(|start| !matches!(start, Ok(start) if start.time_ms >= since_ms)).transpose()?;
-    let after = start.map_or(Zxid::ZERO, |start| start.after);
+    let after = starts_before(log, since_ms)?.last().map_or(Zxid::ZERO, |start| start.after);
     match log.scan(after, &mut |zxid, payload| zxid <= applied && txn_time_ms(payload) < since_ms)? {
         (last, ScanEnd::Gap) if last < applied => Err(gone(log, last, applied)),
         (last, _) => Ok(last),

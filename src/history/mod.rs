@@ -18,6 +18,7 @@ mod source;
 mod subtree;
 #[cfg(test)]
 mod tests;
+pub(crate) mod time_search;
 pub mod writers;
 
 pub use moment::{Moment, parse_time, parse_zxid};

@@ -89,6 +89,8 @@ pub(crate) struct Removed {
     pub(crate) deleted_ancestors: Subtree,
     /// The deleted znodes that were later recreated, and then deleted again outside this deletion.
     pub(crate) deleted_again: BTreeSet<String>,
+    /// When the deletion began. Servers up to version 0.7.0 do not send it.
+    pub(crate) time_ms: Option<i64>,
 }
 
 /// The paths that the deletion has removed.
@@ -132,9 +134,11 @@ impl Removed {
         let mut znodes = Subtree::below("/", bytes_max);
         let mut deleted_ancestors = Subtree::below("/", bytes_max);
         let mut deleted_again = BTreeSet::new();
+        let mut time_ms = None;
         source.follow(id.first(), &mut |payload| {
             let txn = decode(payload)?;
             selector.begin(&txn.header);
+            time_ms.get_or_insert(txn.header.time);
             for change in changes(&txn) {
                 match change.action {
                     ZnodeAction::Delete { .. } if selector.has(&txn.header, &change) => {
@@ -168,16 +172,17 @@ impl Removed {
                 unknown.count()
             ));
         }
-        Ok(Self { znodes, ancestors, deleted_ancestors, deleted_again })
+        Ok(Self { znodes, ancestors, deleted_ancestors, deleted_again, time_ms })
     }
 
     /// Builds the response body of `/v1/past`.
     pub(crate) fn to_json(&self) -> String {
         let ancestors = json!(self.ancestors);
+        let time = json!(self.time_ms);
         let again = json!(self.deleted_again);
         let deleted = self.deleted_ancestors.to_json();
         format!(
-            "{{\"ancestors\":{ancestors},\"deletedAgain\":{again},\"deletedAncestors\":{deleted},\"znodes\":{}}}\n",
+            "{{\"ancestors\":{ancestors},\"deletedAgain\":{again},\"deletedAncestors\":{deleted},\"time\":{time},\"znodes\":{}}}\n",
             self.znodes.to_json()
         )
     }
@@ -192,7 +197,13 @@ impl Removed {
         if let Some(list) = answer.get("deletedAncestors") {
             deleted_ancestors.read_json(list)?;
         }
-        Some(Self { znodes, deleted_ancestors, ancestors: paths("ancestors")?, deleted_again: paths("deletedAgain")? })
+        Some(Self {
+            znodes,
+            deleted_ancestors,
+            ancestors: paths("ancestors")?,
+            deleted_again: paths("deletedAgain")?,
+            time_ms: answer["time"].as_i64(),
+        })
     }
 }
 

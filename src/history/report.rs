@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
 use super::deletions::{DeletionFinder, FoundDeletions};
 use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData, to_json};
+use super::time_search::{TimeCandidate, TimeSearch, TxnStamp};
 use super::{HistorySource, Moment, Subtree};
 use crate::ids::Zxid;
 use crate::proto::path::is_within;
@@ -50,12 +51,15 @@ struct Findings<'a> {
     kept_bytes: usize,
     total: usize,
     deletions: DeletionFinder,
+    /// Looks for the state just before `since_ms`.
+    search: Option<TimeSearch>,
 }
 
 impl Findings<'_> {
     fn take(&mut self, payload: &[u8]) -> Result<(), String> {
         let txn = decode(payload)?;
         let changes = changes(&txn);
+        self.search.iter_mut().for_each(|search| search.add(TxnStamp::of(Zxid(txn.header.zxid), payload)));
         self.deletions.take(&txn.header, &changes);
         if self.first_ms.is_none() && self.query.since_ms.is_some_and(|since_ms| txn.header.time < since_ms) {
             return Ok(());
@@ -77,6 +81,21 @@ impl Findings<'_> {
     }
 }
 
+/// A report changes nothing and cannot start at a zxid, so an ambiguous start time is not an error.
+fn ambiguity_note(candidates: &[TimeCandidate]) -> Option<String> {
+    let zxid = |candidate: &TimeCandidate| match candidate {
+        TimeCandidate::After(stamp) => format!("after transaction {}", stamp.zxid),
+        TimeCandidate::Before(stamp) => format!("before transaction {}", stamp.zxid),
+    };
+    let [first, .., last] = candidates else { return None };
+    Some(format!(
+        "the start time is ambiguous, because a clock was wrong: it lies {} at the earliest, and {} at the latest. Changes are listed in \
+         zxid order, from the first with a later timestamp. If some are missing, give an earlier time",
+        zxid(first),
+        zxid(last)
+    ))
+}
+
 /// Builds the report as JSON, without the authors of the changes. `writers::add_to` adds those.
 ///
 /// # Errors
@@ -88,11 +107,13 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
 /// Like [`make`], but returns a record. With `lists_routine`, routine deletions are listed too, and deletions are not merged.
 pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
     let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
-    let mut found = Findings { query, first_ms: None, txns: VecDeque::new(), kept_changes: 0, kept_bytes: 0, total: 0, deletions };
+    let search = query.since_ms.map(|since_ms| TimeSearch::new(since_ms.saturating_sub(1)));
+    let mut found = Findings { query, first_ms: None, txns: VecDeque::new(), kept_changes: 0, kept_bytes: 0, total: 0, deletions, search };
     let from_ms = query.since_ms.map(|since_ms| since_ms.saturating_sub(LOOKBACK_MS));
     let mut failure = None;
     let mut notes = source.replay(from_ms, &mut |payload| failure = found.take(payload).err().or(failure.take()))?;
     notes.extend(failure);
+    notes.extend(found.search.and_then(|search| ambiguity_note(&search.finish())));
     let FoundDeletions { listed: deletions, omitted, routines, omitted_routines } = found.deletions.finish(query.limit);
     let txns = found.txns.iter().map(|(payload, _)| decode(payload)).collect::<Result<Vec<_>, _>>()?;
     let listed = list(source, query, &txns, found.kept_changes.saturating_sub(query.limit));

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::time_search::{TimeSearch, TxnStamp, require_one};
 use super::{Moment, Subtree};
 use crate::ids::Zxid;
 use crate::storage::{
@@ -51,6 +52,12 @@ fn text(error: StorageError) -> String {
     error.to_string()
 }
 
+/// The log files before the first one that starts at or after `time_ms`. Later files can start earlier again, if a clock was wrong. An
+/// unreadable file is skipped here, and fails a scan that needs it.
+pub(super) fn starts_before(log: &LogScanner, time_ms: i64) -> Result<Vec<LogStart>, StorageError> {
+    Ok(log.starts(Zxid::ZERO)?.flatten().take_while(|start| start.time_ms < time_ms).collect())
+}
+
 impl Files {
     /// Creates a source that reads these two `version-2` directories.
     #[must_use]
@@ -59,24 +66,44 @@ impl Files {
         Self { snap_dir: snap_dir.to_path_buf(), log, last: Zxid(i64::MAX), replay_bytes: 1 << 30 }
     }
 
-    /// Finds the newest log file that starts at or before `moment`.
-    fn log_start_for(&self, moment: Moment) -> Result<Option<LogStart>, String> {
-        let is_later = |start: &LogStart| start.after >= self.last || moment.excludes(start.after.next(), start.time_ms);
-        self.log.starts(Zxid::ZERO).map_err(text)?.rfind(|start| !start.as_ref().is_ok_and(is_later)).transpose().map_err(text)
-    }
-
     /// Converts a time into a zxid. The log must contain a txn after that time, because otherwise the files could belong to a lagging
     /// member that is missing earlier txns.
     fn resolve(&mut self, moment: Moment) -> Result<Moment, String> {
-        let Moment::Time(_) = moment else { return Ok(moment) };
-        let after = self.log_start_for(moment)?.map_or(Zxid::ZERO, |start| start.after);
-        let mut later = None;
-        let mut visit = |zxid, payload: &[u8]| {
-            later = moment.excludes(zxid, txn_time_ms(payload)).then_some(zxid);
-            later.is_none()
-        };
-        self.log.scan(after, &mut visit).map_err(text)?;
-        later.filter(|zxid| *zxid <= self.last).map(Moment::Before).ok_or_else(|| self.out_of_reach(moment))
+        let Moment::Time(time_ms) = moment else { return Ok(moment) };
+        let mut search = TimeSearch::new(time_ms);
+        let after_gaps = self.search(time_ms, &mut search).map_err(text)?;
+        // The time may lie anywhere within a gap.
+        let later = search.first_later.filter(|zxid| !after_gaps.contains(zxid));
+        require_one(time_ms, &search.finish())?;
+        later.map(Moment::Before).ok_or_else(|| self.out_of_reach(moment))
+    }
+
+    /// Reads the log from about `replay_bytes` before `time_ms` to its end, because any later txn may have an earlier timestamp. Returns
+    /// the first txn after each gap.
+    fn search(&mut self, time_ms: i64, search: &mut TimeSearch) -> Result<Vec<Zxid>, StorageError> {
+        let mut after = Zxid::ZERO;
+        let mut bytes = 0;
+        for start in starts_before(&self.log, time_ms.saturating_add(1))?.iter().rev() {
+            after = start.after;
+            bytes += start.bytes;
+            if bytes >= self.replay_bytes {
+                break;
+            }
+        }
+        let mut after_gaps = Vec::new();
+        let counted = self.last;
+        loop {
+            let (last, end) = self.log.scan(after, &mut |zxid, payload| {
+                if after < zxid && zxid <= counted {
+                    search.add(TxnStamp::of(zxid, payload));
+                }
+                zxid <= counted
+            })?;
+            let next = if end == ScanEnd::Gap && last < counted { self.log.behind_gap(last)? } else { None };
+            let Some(next) = next else { return Ok(after_gaps) };
+            after = next.after;
+            after_gaps.push(after.next());
+        }
     }
 
     /// Applies the txns after `after`, up to `moment`. Returns the last zxid applied, and whether `moment` was reached.
@@ -89,6 +116,9 @@ impl Files {
                 refused = Some(zxid);
             } else if zxid > after {
                 outcome = target.txn(zxid, payload);
+            }
+            if refused.is_none() {
+                target.time_ms = Some(txn_time_ms(payload));
             }
             refused.is_none() && outcome.is_ok()
         };
@@ -162,11 +192,16 @@ impl Files {
 
     /// Returns the log file at which a replay starts, and whether older log files exist.
     fn replay_start(&self, since_ms: Option<i64>) -> Result<(Option<LogStart>, bool), StorageError> {
+        if let Some(since_ms) = since_ms {
+            let earlier = starts_before(&self.log, since_ms)?;
+            let start = earlier.last().map_or_else(|| self.log.starts(Zxid::ZERO)?.next().transpose(), |start| Ok(Some(*start)))?;
+            return Ok((start, earlier.len() > 1));
+        }
         let mut chosen = None::<LogStart>;
         let mut bytes = 0;
         for start in self.log.starts(Zxid::ZERO)?.rev() {
             let start = start?;
-            if chosen.is_some_and(|chosen| since_ms.map_or(bytes >= self.replay_bytes, |since_ms| chosen.time_ms < since_ms)) {
+            if chosen.is_some() && bytes >= self.replay_bytes {
                 return Ok((chosen, true));
             }
             chosen = Some(start);

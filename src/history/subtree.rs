@@ -66,6 +66,8 @@ pub struct Subtree {
     is_whole: bool,
     /// The latest txn whose effect is visible in the snapshot. ZooKeeper keeps applying txns while it writes a snapshot.
     snapshot_end: Zxid,
+    /// The timestamp of the rebuilt state, if the source knows it.
+    pub(crate) time_ms: Option<i64>,
 }
 
 fn entry(perms: i32, scheme: Option<String>, id: Option<String>) -> Acl<'static> {
@@ -95,6 +97,7 @@ impl Subtree {
             bytes_max,
             is_whole: false,
             snapshot_end: Zxid::ZERO,
+            time_ms: None,
         }
     }
 
@@ -265,6 +268,7 @@ impl Restore for Subtree {
         self.bytes = 0;
         self.is_whole = false;
         self.snapshot_end = Zxid::ZERO;
+        self.time_ms = None;
     }
 
     fn snapshot_loaded(&mut self, zxid: Zxid, sections: Sections) {

@@ -44,9 +44,13 @@ struct Log(tempfile::TempDir);
 
 impl Log {
     fn new(txns: Vec<(i64, Part)>) -> Self {
+        Self::with_clock(txns, |zxid| zxid * 1000)
+    }
+
+    fn with_clock(txns: Vec<(i64, Part)>, time_of: fn(i64) -> i64) -> Self {
         let (dir, mut bytes) = (tempfile::tempdir().expect("a directory"), log_header().to_vec());
         for (zxid, (client_id, (op, body))) in (1..).zip(txns) {
-            put_record(&mut bytes, &txn::encode(&TxnHeader { client_id, cxid: 1, zxid, time: zxid * 1000, type_: op.0 }, &body, None));
+            put_record(&mut bytes, &txn::encode(&TxnHeader { client_id, cxid: 1, zxid, time: time_of(zxid), type_: op.0 }, &body, None));
         }
         std::fs::write(dir.path().join(log_name(Zxid(1))), bytes).expect("writable");
         Self(dir)
@@ -196,4 +200,14 @@ fn a_report_has_the_documented_keys_and_reads_back_unchanged() {
     report["changes"][0]["ttl"] = 5.into();
     let record: super::records::ReportRecord = serde_json::from_value(report.clone()).expect("a report");
     assert_eq!(super::records::to_json(&record), report);
+}
+
+#[test]
+fn a_report_since_a_time_includes_a_deletion_that_a_wrong_clock_has_backdated() {
+    let txns = vec![(1, create("/app", "")), (1, set("/app", b"")), (2, delete("/app")), (1, create("/other", ""))];
+    let log = Log::with_clock(txns, |zxid| if zxid == 3 { 0 } else { zxid * 100_000 });
+    let query = ReportQuery { path: "/app".to_owned(), is_recursive: false, since_ms: Some(150_000), limit: 9 };
+    let report = report::make(&mut log.files(), &query).expect("readable");
+    assert_eq!(column(&report["deletions"], "zxid"), json!(["0x3"]));
+    assert!(report["notes"].to_string().contains("after transaction 0x1 at the earliest, and after transaction 0x3"), "{report}");
 }

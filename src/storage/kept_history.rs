@@ -115,7 +115,7 @@ impl KeptHistory {
     /// old. If the files from there on exceed `room` bytes, returns the first later snapshot that fits.
     pub(crate) fn base(&self, now: SystemTime, age: Duration, room: u64) -> Option<Zxid> {
         let bases: Vec<_> = self.bases().collect();
-        let wanted = &bases[bases.iter().rposition(|base| is_older(base, now, age)).unwrap_or(0)..];
+        let wanted = &bases[newest_expired(&bases, now, age).unwrap_or(0)..];
         wanted.get(wanted.partition_point(|base| self.bytes_from(base.zxid) > room)).map(|base| base.zxid)
     }
 
@@ -127,7 +127,7 @@ impl KeptHistory {
         let is_outdated = |newest: &HistoryFile| {
             // A new snapshot would not free the log file that is being written, so a file that began before `newest` does not count.
             let log_bytes: u64 = self.logs.iter().filter(|log| log.zxid > newest.zxid).map(|log| log.bytes).sum();
-            let is_old = is_older(newest, now, age);
+            let is_old = distance(newest.written, now) >= age;
             if share >= snapshot_bytes / SNAPSHOT_BYTES_PER_LOG_BYTE {
                 return is_old || log_bytes > share;
             }
@@ -143,8 +143,20 @@ fn has_log(snapshot: Zxid, first_log: Option<Zxid>) -> bool {
     first_log.is_none_or(|first| first <= snapshot.next() || first.counter() <= 1)
 }
 
-fn is_older(file: &HistoryFile, now: SystemTime, age: Duration) -> bool {
-    now.duration_since(file.written).is_ok_and(|passed| passed >= age)
+/// The index of the newest snapshot that is at least `age` old without the longest interval between it, the later snapshots and `now`. A
+/// wrong clock, or its correction, looks like one long interval.
+fn newest_expired(bases: &[&HistoryFile], now: SystemTime, age: Duration) -> Option<usize> {
+    let mut later = now;
+    let mut longest = Duration::ZERO;
+    bases.iter().rposition(|base| {
+        longest = longest.max(later.duration_since(base.written).unwrap_or_default());
+        later = base.written;
+        now.duration_since(base.written).is_ok_and(|passed| passed.saturating_sub(longest) >= age)
+    })
+}
+
+fn distance(one: SystemTime, other: SystemTime) -> Duration {
+    one.duration_since(other).unwrap_or_else(|reversed| reversed.duration())
 }
 
 #[cfg(test)]
@@ -170,9 +182,20 @@ mod tests {
     fn the_base_snapshot_respects_retention_period_and_space_budget() {
         let history = history(&[1, 2, 3, 4, 5]);
         let base = |hours, room| history.base(at(6), HOUR * hours, room).map(|zxid| zxid.0);
-        assert_eq!([base(3, 1000), base(24, 1000), base(1, 1000)], [Some(300), Some(100), Some(500)]);
+        assert_eq!([base(3, 1000), base(24, 1000), base(1, 1000)], [Some(200), Some(100), Some(400)]);
         assert_eq!([base(24, 43), base(24, 42), base(24, 20)], [Some(300), Some(400), None]);
         assert_eq!(history.base(at(0), HOUR, 1000), Some(Zxid(100)), "a clock that was set back removes nothing");
+    }
+
+    #[test]
+    fn a_wrong_clock_neither_shortens_the_history_nor_postpones_a_snapshot() {
+        let mut history = history(&[101, 102, 103, 104, 105]);
+        let base = |history: &KeptHistory, now| history.base(at(now), HOUR * 3, 1000).map(|zxid| zxid.0 / 100);
+        assert_eq!(base(&history, 9000), Some(102), "the clock is ahead");
+        history.snapshots[4].written = at(1);
+        assert_eq!(base(&history, 106), Some(101), "the clock was behind");
+        history.snapshots[4].written = at(9000);
+        assert!(history.wants_snapshot(at(106), HOUR * 24, 1000, Zxid(20_000), 5));
     }
 
     #[test]

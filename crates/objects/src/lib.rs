@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
-use object_store::{BackoffConfig, ObjectStoreExt, PutMode, RetryConfig};
+use object_store::{BackoffConfig, ListResult, ObjectStoreExt, PutMode, RetryConfig};
 
 use crate::clouds::Cloud;
 pub use crate::credentials_file::report_credentials_to;
@@ -26,8 +26,6 @@ use crate::variables::Variables;
 
 /// The forms of a location, for messages.
 pub const FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
-/// A listing with more objects than this is assumed to be endless.
-const LISTED_MAX: usize = 10_000_000;
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
@@ -87,25 +85,62 @@ impl Objects {
     /// When the store cannot be reached, or refuses.
     pub fn list(&self) -> Result<Vec<(String, u64)>, Error> {
         let mut found = Vec::new();
-        let mut token = None::<String>;
-        loop {
-            let options = PaginatedListOptions { page_token: token.clone(), ..PaginatedListOptions::default() };
-            let prefix = Some(self.prefix.as_str()).filter(|prefix| !prefix.is_empty());
-            let page = self.run(self.cloud.pages().list_paginated(prefix, options)).map_err(|failure| self.error("list", "", &failure))?;
-            for object in page.result.objects {
-                found.extend(object.location.as_ref().strip_prefix(&self.prefix).map(|name| (name.to_owned(), object.size)));
+        self.visit("", "", &mut |name, bytes| {
+            found.push((name.to_owned(), bytes));
+            true
+        })?;
+        Ok(found)
+    }
+
+    /// Passes the name and size of each object to `visit` in ascending order, until `visit` returns false. Lists only the names that start
+    /// with `prefix` and sort after `after`.
+    ///
+    /// # Errors
+    /// As for `list`.
+    pub fn visit(&self, prefix: &str, after: &str, visit: &mut dyn FnMut(&str, u64) -> bool) -> Result<(), Error> {
+        let offset = (!after.is_empty()).then(|| format!("{}{after}", self.prefix));
+        self.pages(prefix, PaginatedListOptions { offset, ..PaginatedListOptions::default() }, &mut |page| {
+            let named = page.objects.iter().filter_map(|object| Some((object.location.as_ref().strip_prefix(&self.prefix)?, object.size)));
+            // Some stores, such as Azure's emulator, ignore the offset.
+            named.filter(|(name, _)| *name > after && name.starts_with(prefix)).all(|(name, bytes)| visit(name, bytes))
+        })
+    }
+
+    /// The distinct parts before the first slash of the names that start with `prefix`. Some stores include folders that have become empty.
+    ///
+    /// # Errors
+    /// As for `list`.
+    pub fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
+        let mut found = Vec::new();
+        self.pages(prefix, PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() }, &mut |page| {
+            found.extend(page.common_prefixes.iter().filter_map(|path| path.as_ref().strip_prefix(&self.prefix)).map(str::to_owned));
+            true
+        })?;
+        Ok(found)
+    }
+
+    /// Passes the pages of a listing to `visit`, until it returns false.
+    fn pages(&self, prefix: &str, mut options: PaginatedListOptions, visit: &mut dyn FnMut(ListResult) -> bool) -> Result<(), Error> {
+        let prefix = format!("{}{prefix}", self.prefix);
+        // The token of the last page whose number is a power of two. A listing that runs in a cycle eventually returns it again.
+        let mut earlier_token = None;
+        for number in 1_u64.. {
+            let request = self.cloud.pages().list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options.clone());
+            let page = self.run(request).map_err(|failure| self.error("list", "", &failure))?;
+            options.page_token = page.page_token.filter(|next| !next.is_empty());
+            if !visit(page.result) || options.page_token.is_none() {
+                break;
             }
-            match page.page_token.filter(|next| !next.is_empty()) {
-                None => return Ok(found),
-                next if next != token && found.len() < LISTED_MAX => token = next,
-                _ => {
-                    return Err(Error::Unavailable(format!(
-                        "cannot list {}: the listing repeats a page or has too many objects",
-                        self.origin
-                    )));
-                }
+            if options.page_token == earlier_token {
+                return Err(Error::Unavailable(format!("cannot list {}: the listing repeats a page", self.origin)));
             }
+            if number.is_power_of_two() {
+                earlier_token.clone_from(&options.page_token);
+            }
+            // The token includes the position.
+            options.offset = None;
         }
+        Ok(())
     }
 
     /// The content of an object; `None` if there is none.

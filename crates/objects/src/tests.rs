@@ -95,6 +95,22 @@ fn a_list_is_read_page_by_page_on_one_connection() {
 }
 
 #[test]
+fn a_partial_listing_filters_for_a_store_that_ignores_the_offset_and_stops_early() {
+    let entry = |key| format!("<Contents><Key>a b+/{key}</Key><Size>7</Size><LastModified>2026-12-21T09:30:00Z</LastModified></Contents>");
+    let entries = ["x1", "x2", "x3", "x4"].map(entry).concat();
+    let page = format!("<ListBucketResult>{entries}<NextContinuationToken>next</NextContinuationToken></ListBucketResult>");
+    let server = Mock::new(vec![answer(200, &page)]);
+    let mut names = Vec::new();
+    let mut visit = |name: &str, _| {
+        names.push(name.to_owned());
+        name < "x3"
+    };
+    server.s3(&[]).visit("x", "x1", &mut visit).expect("listed");
+    assert_eq!(names, ["x2", "x3"]);
+    assert!(matches!(&server.heads()[..], [head] if head.contains("start-after=")));
+}
+
+#[test]
 fn only_create_is_conditional_and_each_write_has_its_checksum_and_encryption() {
     let server = Mock::new(vec![answer(200, ""), answer(412, ""), answer(200, "")]);
     let objects = server.s3(&[("AWS_SSE_KMS_KEY_ID", "mine")]);

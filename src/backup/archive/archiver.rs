@@ -15,6 +15,8 @@ use super::catalog::{self, ArchiveLine, Base, LineId, MARKER};
 use super::feed::{self, FeedCursor, MemberCopy};
 use super::metrics::{ArchiveMetrics, ArchiveTask, TASK_NAMES};
 use super::owner::{self, Succession};
+use super::retention::RetentionLimits;
+use super::steady_clock::SteadyClock;
 use super::store::ObjectStore;
 use super::tail::LineTail;
 use super::{log, retention};
@@ -44,6 +46,8 @@ struct Archiver<'a> {
     silence_max: Duration,
     metrics: Arc<ArchiveMetrics>,
     phase: ArchiverPhase,
+    /// `None` until the archive has been read.
+    clock: Option<SteadyClock>,
     /// Whether the feed has been read successfully. Until then, a configuration error is fatal. Afterwards, the archiver keeps retrying.
     has_worked: bool,
     upload: Option<JoinHandle<Result<StoredSnapshot>>>,
@@ -77,6 +81,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
     let members = FeedMembers::locate(&arguments.admin, &arguments.config)?;
     let store = Arc::new(ObjectStore::for_archiver(arguments.target.as_deref().expect("clap demands a target"))?);
     let metrics = Arc::new(ArchiveMetrics { interval: arguments.interval, complete_ms: now_ms().into(), ..ArchiveMetrics::default() });
+    *metrics.current.lock() = Some(Instant::now());
     let _http = arguments.metrics.map(|address| metrics.serve(address)).transpose()?;
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGTERM, SIGINT] {
@@ -93,6 +98,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
         silence_max: feed::SILENCE_FIRST,
         metrics,
         phase: ArchiverPhase::Joining,
+        clock: None,
         has_worked: false,
         upload: None,
         next_base: now,
@@ -172,6 +178,7 @@ impl Archiver<'_> {
                 }
             }
             tail.interval = self.arguments.interval;
+            tail.clock = self.clock;
             self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
             tail.restorable_ms().into_iter().for_each(|time_ms| self.metrics.complete_ms.store(time_ms, Release));
         }
@@ -227,12 +234,12 @@ impl Archiver<'_> {
     }
 
     /// Initializes the archive if necessary, and finds the position from which to continue.
-    fn open_target(&self) -> Result<ArchiverPhase> {
+    fn open_target(&mut self) -> Result<ArchiverPhase> {
         let store = &*self.store;
         let marker = catalog::marker_text();
         if !catalog::is_archive(store)? {
             // Another archiver may have just written the marker.
-            if let Some((name, _)) = store.list()?.first().filter(|_| !catalog::is_archive(store).unwrap_or(false)) {
+            if let Some(name) = store.any_name("")?.filter(|_| !catalog::is_archive(store).unwrap_or(false)) {
                 return Err(BackupError::new(format!(
                     "{store} is not an archive, and already holds {name}. Use an empty directory or prefix"
                 )));
@@ -247,7 +254,11 @@ impl Archiver<'_> {
             Ok(_) | Err(BackupError::Unavailable(_)) => {}
             Err(error) => return Err(error),
         }
-        let Some(line) = catalog::lines(store)?.pop() else { return Ok(ArchiverPhase::Beginning(LineId(1))) };
+        let newest = catalog::line_before(store, None)?;
+        let recorded = newest.as_ref().map(|line| SteadyClock::resume(store, line, now_ms())).transpose()?;
+        // The archive's reading is behind this process's after failed writes, and ahead after another archiver has run for longer.
+        self.clock = self.clock.into_iter().chain(recorded).max_by_key(|clock| clock.now_ms()).or(Some(SteadyClock::at(now_ms())));
+        let Some(line) = newest else { return Ok(ArchiverPhase::Beginning(LineId(1))) };
         match LineTail::resume(store, &line) {
             Ok(tail) => Ok(ArchiverPhase::Following(Box::new(tail))),
             Err(BackupError::Damaged(why)) => Ok(ArchiverPhase::Succeeding(Succession::new(store, line.id, why, None)?.into())),
@@ -293,6 +304,7 @@ impl Archiver<'_> {
             return Ok(());
         };
         tail.interval = self.arguments.interval;
+        tail.clock = self.clock;
         self.next_retention = Instant::now();
         log::info(format_args!("starting timeline {}/{line} at transaction {zxid}", self.store));
         self.metrics.gap_ms.store(tail.gap_ms, Relaxed);
@@ -334,11 +346,12 @@ impl Archiver<'_> {
 
     /// Reads the next page of the change feed into `tail`, and returns its size in bytes.
     fn read(&mut self, tail: &mut LineTail) -> Result<usize> {
+        let asked = Instant::now();
         let asked_ms = now_ms();
         let page = feed::read(&mut self.members, tail.cursor, &mut self.silence_max);
         let Some(page) = self.note_read(page)? else { return Ok(0) };
         tail.members = self.members.names();
-        tail.add(&page, asked_ms);
+        tail.add(&page, asked, asked_ms);
         self.has_worked = true;
         Ok(page.records.len())
     }
@@ -354,6 +367,7 @@ impl Archiver<'_> {
         }
         if let Some(time_ms) = tail.restorable_ms() {
             self.metrics.complete_ms.store(time_ms, Release);
+            tail.stored_current.into_iter().for_each(|current| *self.metrics.current.lock() = Some(current));
             self.metrics.has_stored.fetch_or(bytes > 0 || tail.progress_error.is_none(), Release);
         }
         tail.progress_error.as_ref().map_or(Ok(()), |why| Err(BackupError::new(why)))
@@ -366,7 +380,7 @@ impl Archiver<'_> {
             None => {}
         }
         let is_due = |(base, bytes): (Base, u64)| {
-            let is_old = now_ms().saturating_sub(base.from_ms) >= self.arguments.base_interval.as_millis() as i64;
+            let is_old = tail.is_base_old(self.arguments.base_interval, now_ms());
             tail.cursor.zxid > base.snapshot.zxid && (is_old || tail.log_bytes >= LOG_BYTES_PER_BASE_MIN.max(LOG_PER_BASE * bytes))
         };
         let stores_log = self.failing[ArchiveTask::Write as usize].is_none() || tail.progress_error.is_some();
@@ -399,7 +413,7 @@ impl Archiver<'_> {
             ArchiverPhase::Beginning(line) if *line > LineId(1) => None,
             _ => return,
         };
-        if self.retention.is_none() && Instant::now() >= self.next_retention {
+        if let Some(clock) = self.clock.filter(|_| self.retention.is_none() && Instant::now() >= self.next_retention) {
             let store = Arc::clone(&self.store);
             let members = self.members.all().to_vec();
             let keep = self.arguments.keep.0;
@@ -407,7 +421,7 @@ impl Archiver<'_> {
                 Instant::now() + keep.map_or(Duration::MAX, |keep| keep / 4).min(self.arguments.base_interval).min(RETENTION_PERIOD_MAX);
             self.retention = Some(thread::spawn(move || Upkeep {
                 copies: own.map(|(line, cursor, _)| (line, feed::copies_at(&members, cursor))),
-                newest: prune(&store, keep).and_then(|()| Ok(catalog::lines(&store)?.pop().unwrap_or_default())),
+                newest: prune(&store, keep, clock).and_then(|()| Ok(catalog::line_before(&store, None)?.unwrap_or_default())),
                 had_base: own.is_some_and(|(.., has_base)| has_base),
             }));
         }
@@ -427,7 +441,7 @@ impl Archiver<'_> {
 }
 
 /// Only `--keep` changes the retention that the archive has recorded.
-fn prune(store: &ObjectStore, wanted: Option<Duration>) -> Result<()> {
+fn prune(store: &ObjectStore, wanted: Option<Duration>, clock: SteadyClock) -> Result<()> {
     let recorded = retention::recorded(store)?;
     let keep = wanted.or(recorded).map_or_else(|| retention::harmless(store, now_ms()), Ok)?;
     let is_new = recorded.map(|recorded| recorded.as_millis()) != Some(keep.as_millis());
@@ -437,7 +451,9 @@ fn prune(store: &ObjectStore, wanted: Option<Duration>) -> Result<()> {
     }
     // Report a failure only after pruning, because this write fails on a full target.
     let noted = if is_new { retention::record(store, keep) } else { Ok(()) };
-    let removed = retention::prune(store, now_ms() - keep.as_millis() as i64, now_ms())?;
+    let keep_ms = keep.as_millis() as i64;
+    let limits = RetentionLimits { from_ms: now_ms() - keep_ms, steady_from_ms: clock.now_ms().saturating_sub(keep_ms), now_ms: now_ms() };
+    let removed = retention::prune(store, limits)?;
     if removed > 0 {
         log::info(format_args!("removed {removed} old objects"));
     }

@@ -5,12 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::listing::{SegmentEntry, ZXID_MAX};
 use super::segment::{self, TxnHead};
+use super::steady_clock;
 use super::store::ObjectStore;
 use crate::backup::lost_writes::skips_epochs;
 use crate::backup::{BackupError, Result};
+use crate::history::time_search::ClockStep;
 use crate::ids::Zxid;
 
 /// The object that marks a directory or prefix as an archive.
@@ -23,7 +26,7 @@ const OVERLAP_MS_MAX: i64 = 2000;
 /// Whether the store holds an archive. Fails if this version cannot read it.
 pub(super) fn is_archive(store: &ObjectStore) -> Result<bool> {
     let Some(marker) = store.get(MARKER)? else { return Ok(false) };
-    match serde_json::from_slice::<serde_json::Value>(&marker).ok().and_then(|marker| marker["format"].as_i64()) {
+    match serde_json::from_slice::<Value>(&marker).ok().and_then(|marker| marker["format"].as_i64()) {
         Some(FORMAT) => Ok(true),
         Some(later) if later > FORMAT => Err(BackupError::new(format!(
             "{store} was written by a later version of Paddock (format {later}, this version reads {FORMAT}): use that version"
@@ -74,6 +77,10 @@ impl LineId {
         format!("{self}/snapshot.{:016x}.{}.{index:06}.gz", snapshot.zxid.0, snapshot.taken_ms)
     }
 
+    pub(super) fn clock_step(self, step: ClockStep) -> String {
+        format!("{self}/clock.{:016x}.{}.{}.json", step.from.zxid.0, step.from.time_ms, step.to_ms)
+    }
+
     pub(super) fn manifest(self, base: &Base) -> String {
         format!("{self}/base.{:016x}.{}.{}.json", base.snapshot.zxid.0, base.snapshot.taken_ms, base.from_ms)
     }
@@ -94,15 +101,16 @@ pub(super) struct Base {
     pub(super) from_ms: i64,
 }
 
-/// The objects of a timeline. All lists are sorted, the oldest first.
+/// A timeline's bases and the end of its log. `listing` finds the other objects on demand.
 #[derive(Default, Debug)]
 pub(super) struct ArchiveLine {
     pub(super) id: LineId,
+    /// Sorted, the oldest first.
     pub(super) bases: Vec<Base>,
-    /// For each segment, the zxid that precedes its first txn, and the segment's size in bytes.
-    pub(super) segments: Vec<(Zxid, u64)>,
-    /// The parts of snapshots, each with its index and size.
-    pub(super) parts: Vec<(SnapshotId, u64, u64)>,
+    /// The zxid after which the newest segment is named.
+    pub(super) last_segment: Option<Zxid>,
+    /// Set by the commands that need every segment, which then list the log only once.
+    pub(super) all_segments: Option<Vec<SegmentEntry>>,
 }
 
 /// The extent of a timeline.
@@ -115,6 +123,8 @@ pub(super) struct LineEnd {
     pub(super) last: Zxid,
     /// The timeline has all txns up to this time.
     pub(super) complete_ms: i64,
+    /// The steady clock's reading at the timeline's end.
+    pub(super) steady_ms: Option<i64>,
     /// The timeline's start time, or the previous timeline's end as recorded at that start, whichever is later.
     pub(super) began_ms: Option<i64>,
 }
@@ -126,41 +136,68 @@ impl LineEnd {
     }
 }
 
-/// The timelines of an archive, the oldest first. Objects with other names are ignored.
-pub(super) fn lines(store: &ObjectStore) -> Result<Vec<ArchiveLine>> {
-    let mut lines = BTreeMap::new();
-    for (name, bytes) in store.list()? {
-        let Some((folder, file)) = name.split_once('/') else { continue };
-        let Some(id) = LineId::parse(folder).filter(|_| !file.is_empty()) else { continue };
-        lines.entry(id).or_insert_with(|| ArchiveLine { id, ..ArchiveLine::default() }).add(&name, file, bytes);
+/// The numbers of the timelines' folders, the oldest first. Folders with other names are ignored.
+fn line_ids(store: &ObjectStore) -> Result<Vec<LineId>> {
+    let mut ids: Vec<_> = store.line_folders()?.iter().filter_map(|name| LineId::parse(name)).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    Ok(ids)
+}
+
+/// Opens a timeline. Returns `None` if it has no objects.
+pub(super) fn line(store: &ObjectStore, id: LineId) -> Result<Option<ArchiveLine>> {
+    let mut line = ArchiveLine { id, bases: id.bases(store)?, ..ArchiveLine::default() };
+    let noted = zxid_of(&optional_json(store, &id.progress())?["last_zxid"]);
+    let guess = noted.max(line.bases.last().map(|base| base.snapshot.zxid));
+    line.last_segment = line.find_segment(store, guess.unwrap_or_default(), ZXID_MAX)?;
+    let exists = !line.bases.is_empty() || line.last_segment.is_some() || store.any_name(&format!("{id}/"))?.is_some();
+    Ok(exists.then_some(line))
+}
+
+/// Opens the newest timeline, or the newest one before `limit`.
+pub(super) fn line_before(store: &ObjectStore, limit: Option<LineId>) -> Result<Option<ArchiveLine>> {
+    let earlier = line_ids(store)?.into_iter().rev().filter(|id| limit.is_none_or(|limit| *id < limit));
+    earlier.map(|id| line(store, id)).find_map(Result::transpose).transpose()
+}
+
+/// Reads an object that the caller can do without. Returns `Null` if the store refuses it, as for an archival storage class.
+fn optional_json(store: &ObjectStore, name: &str) -> Result<Value> {
+    match store.get_json(name) {
+        Err(BackupError::Other(_)) => Ok(Value::Null),
+        read => read,
     }
-    for line in lines.values_mut() {
-        line.bases.sort_unstable();
-        line.segments.sort_unstable();
-        line.parts.sort_unstable();
-    }
-    Ok(lines.into_values().collect())
 }
 
 /// The timelines of an archive with their extents, the oldest first.
 pub(super) type Timelines = Vec<(ArchiveLine, LineEnd)>;
 
-/// Reads the extent of each timeline. An unreadable older timeline must not block the newest, so its extent is estimated from the object
-/// names, and its error is returned separately.
-pub(super) fn timelines(store: &ObjectStore) -> Result<(Timelines, BTreeMap<LineId, String>)> {
-    let lines = lines(store)?;
-    let newest = lines.last().map(|line| line.id);
+/// Reads the extents of the timelines up to the first that satisfies `is_enough`, and of the newest. An unreadable older timeline must not
+/// block the newest, so its extent is estimated from the object names, and its error is returned separately.
+pub(super) fn timelines(
+    store: &ObjectStore,
+    is_enough: impl Fn(&ArchiveLine, LineEnd) -> bool,
+) -> Result<(Timelines, BTreeMap<LineId, String>)> {
+    let mut ids = line_ids(store)?;
     let mut unreadable = BTreeMap::new();
-    let mut found = Vec::new();
-    for line in lines {
+    let mut found = Timelines::new();
+    let newest = std::iter::from_fn(|| ids.pop()).map(|id| line(store, id)).find_map(Result::transpose).transpose()?;
+    for id in ids {
+        if found.last().is_some_and(|(line, end)| is_enough(line, *end)) {
+            break;
+        }
+        let Some(line) = line(store, id)? else { continue };
         let end = match line.end(store) {
-            Err(BackupError::Other(why)) if Some(line.id) != newest => {
-                unreadable.insert(line.id, why);
-                LineEnd { last: line.segments.last().map_or(Zxid::ZERO, |(after, _)| *after), ..LineEnd::default() }
+            Err(BackupError::Other(why)) => {
+                unreadable.insert(id, why);
+                LineEnd { last: line.last_segment.unwrap_or_default(), ..LineEnd::default() }
             }
             end => end?,
         };
         found.push((line, end));
+    }
+    if let Some(newest) = newest {
+        let end = newest.end(store)?;
+        found.push((newest, end));
     }
     Ok((found, unreadable))
 }
@@ -175,45 +212,30 @@ pub(super) fn may_have_lost_writes(lines: &[(ArchiveLine, LineEnd)], index: usiz
     let (next, next_end) = &later[skipped];
     let first = next_end.first.unwrap_or(next.bases[0].snapshot.zxid);
     let last = line.highest(*end);
-    let has_data = !line.bases.is_empty() || !line.segments.is_empty();
+    let has_data = !line.bases.is_empty() || line.last_segment.is_some();
     let lacks_successor = (next.id.0 - line.id.0) as usize > skipped + 1;
     let is_taken_over = later[..=skipped].iter().any(|(_, end)| end.takes_over);
     has_data && (is_taken_over || first < last || skips_epochs(last, first) || lacks_successor)
 }
 
-pub(super) fn zxid_of(value: &serde_json::Value) -> Option<Zxid> {
+pub(super) fn zxid_of(value: &Value) -> Option<Zxid> {
     hexadecimal(value.as_str()?.strip_prefix("0x")?)
 }
 
-fn hexadecimal(digits: &str) -> Option<Zxid> {
+pub(super) fn hexadecimal(digits: &str) -> Option<Zxid> {
     i64::from_str_radix(digits, 16).ok().filter(|number| (0..i64::MAX).contains(number)).map(Zxid)
 }
 
 impl ArchiveLine {
-    fn add(&mut self, name: &str, file: &str, bytes: u64) -> Option<()> {
-        let snapshot = |zxid, taken: &str| Some(SnapshotId { zxid: hexadecimal(zxid)?, taken_ms: taken.parse().ok()? });
-        match file.split('.').collect::<Vec<_>>()[..] {
-            ["log", after, "gz"] => self.segments.push((hexadecimal(after).filter(|after| self.id.segment(*after) == name)?, bytes)),
-            ["snapshot", zxid, taken, index, "gz"] => self.parts.push((snapshot(zxid, taken)?, index.parse().ok()?, bytes)),
-            ["base", zxid, taken, from, "json"] => self.bases.push(Base { snapshot: snapshot(zxid, taken)?, from_ms: from.parse().ok()? }),
-            _ => {}
-        }
-        Some(())
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.segments.iter().map(|(_, bytes)| bytes).chain(self.parts.iter().map(|(.., bytes)| bytes)).sum()
-    }
-
-    /// The index of the segment that would contain the first txn after `zxid`.
-    pub(super) fn segment_after(&self, zxid: Zxid) -> usize {
-        self.segments.partition_point(|(after, _)| *after <= zxid).saturating_sub(1)
+    /// The content of a base's manifest, or `Null` if it is unreadable.
+    pub(super) fn manifest(&self, store: &ObjectStore, base: &Base) -> Result<Value> {
+        optional_json(store, &self.id.manifest(base))
     }
 
     /// Finds the timeline's end from its last segment and `progress.json`, which also covers idle periods and lost segments.
     pub(super) fn end(&self, store: &ObjectStore) -> Result<LineEnd> {
         let progress = store.get_json(&self.id.progress())?;
-        let last_segment = self.segments.last().map(|(after, _)| *after);
+        let last_segment = self.last_segment;
         let head = match last_segment.map(|after| last_txn(store, self.id, after)) {
             None | Some(Err(BackupError::Damaged(_))) => None,
             // The segment may be in an archival storage class. It is not needed if the progress was recorded after it.
@@ -230,6 +252,7 @@ impl ArchiveLine {
             takes_over: start["takes_over"] == true,
             last: last.unwrap_or_default(),
             complete_ms: complete_ms.unwrap_or_default(),
+            steady_ms: steady_clock::reading(&progress),
             began_ms,
         })
     }

@@ -4,10 +4,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use paddock_http::{HttpThread, Options, Reply, Request, Response};
 use paddock_tls::watcher;
+use parking_lot::Mutex;
 
 use crate::backup::{BackupError, Result, now_ms};
 
@@ -32,6 +33,8 @@ pub(super) struct ArchiveMetrics {
     pub(super) has_stored: AtomicBool,
     /// The archive can be restored up to this time.
     pub(super) complete_ms: AtomicI64,
+    /// When the archive last had all txns, or else when the process started. A wrong wall clock cannot affect it.
+    pub(super) current: Mutex<Option<Instant>>,
     /// When the current timeline began, if it is not the archive's first.
     pub(super) gap_ms: AtomicI64,
     pub(super) written_bytes: AtomicU64,
@@ -55,7 +58,8 @@ impl ArchiveMetrics {
     }
 
     fn lag_ms(&self) -> i64 {
-        now_ms().saturating_sub(self.complete_ms.load(Acquire))
+        let stalled_ms = self.current.lock().map_or(0, |current| current.elapsed().as_millis() as i64);
+        now_ms().saturating_sub(self.complete_ms.load(Acquire)).max(stalled_ms)
     }
 
     fn is_ready(&self) -> bool {
@@ -89,6 +93,13 @@ impl ArchiveMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timestamp_in_the_future_does_not_hide_a_stall() {
+        let current = Mutex::new(Instant::now().checked_sub(Duration::from_secs(5)));
+        let metrics = ArchiveMetrics { complete_ms: (now_ms() + 3_600_000).into(), current, ..ArchiveMetrics::default() };
+        assert!(metrics.lag_ms() >= 5000);
+    }
 
     #[test]
     fn an_archiver_is_ready_only_while_it_stores_txns() {

@@ -7,11 +7,13 @@
 //! The archiver is a separate process, and members retain no log for it. A slow target can therefore cause a gap in the archive, but never
 //! delays a client's write.
 
+mod ambiguity;
 mod archiver;
 mod args;
 mod base;
 mod catalog;
 mod feed;
+mod listing;
 mod log;
 mod metrics;
 mod owner;
@@ -19,6 +21,7 @@ mod reader;
 mod report;
 mod retention;
 mod segment;
+mod steady_clock;
 mod store;
 mod tail;
 #[cfg(test)]

@@ -70,9 +70,9 @@ impl Succession {
         let start = store.get_json(&line.start())?;
         let progress = store.get_json(&line.progress())?;
         let interval = Duration::from_millis(progress["interval_ms"].as_u64().unwrap_or(INTERVAL_DEFAULT_MS));
-        let listed = catalog::lines(store)?.into_iter().find(|other| other.id == line).unwrap_or_default();
+        let listed = catalog::line(store, line)?.unwrap_or_default();
         let end = listed.end(store)?;
-        let next_segment = listed.segments.iter().all(|(after, _)| *after < end.last).then(|| line.segment(end.last));
+        let next_segment = listed.last_segment.is_none_or(|after| after < end.last).then(|| line.segment(end.last));
         let age_ms = progress["complete_ms"]
             .as_i64()
             .map(|noted_ms| noted_ms.max(end.complete_ms))

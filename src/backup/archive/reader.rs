@@ -3,13 +3,15 @@
 use std::path::Path;
 use std::thread;
 
-use super::base;
 use super::catalog::{self, ArchiveLine, Base, LineEnd};
+use super::listing::{SegmentEntry, ZXID_MAX};
 use super::segment::{self, LoggedTxn};
 use super::store::ObjectStore;
+use super::{ambiguity, base};
 use crate::backup::replay::Workspace;
 use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result, print_notes};
+use crate::history::time_search::TxnStamp;
 use crate::history::{HistorySource, Moment, Subtree};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::{Restore, umask_for_copy};
@@ -52,7 +54,7 @@ impl Archive {
             (false, ObjectStore::Folder(_)) => return Ok(None),
             (false, ObjectStore::Bucket(..)) => return Err(Self::not_an_archive(&store)),
         }
-        let (lines, unreadable) = catalog::timelines(&store)?;
+        let (lines, unreadable) = catalog::timelines(&store, |_, _| false)?;
         Ok(Some(Self { store, lines, unreadable: unreadable.into_values().collect() }))
     }
 
@@ -97,6 +99,10 @@ impl Archive {
     fn rebuild_into(&self, moment: Moment, target: &mut impl Restore) -> Result<ArchivePoint> {
         let (line, end) = self.line_of(moment)?;
         self.check_single(line, *end)?;
+        let steps = match moment {
+            Moment::Time(asked_ms) => self.check_time(&self.lines_covering(moment), asked_ms)?,
+            _ => Vec::new(),
+        };
         let mut notes = Vec::new();
         for base in line.bases.iter().rev().filter(|base| !moment.excludes(base.snapshot.zxid, base.from_ms)) {
             match base::load(&self.store, line.id, base, target) {
@@ -104,6 +110,9 @@ impl Archive {
                 loaded => {
                     loaded?;
                     let (last, time_ms) = self.advance((line, *end), base, moment, target)?;
+                    if let Moment::Time(asked_ms) = moment {
+                        ambiguity::check_reached(&steps, TxnStamp { zxid: last, time_ms }, asked_ms)?;
+                    }
                     notes.extend(self.alternatives(line));
                     let timeline = format!("timeline {}", Self::describe(line, *end));
                     let has_later_txns = self.lines.iter().any(|(other, its_end)| other.id >= line.id && its_end.last > last);
@@ -190,21 +199,61 @@ impl Archive {
     }
 
     /// Passes each txn after `from` to `visit`, until `visit` returns false.
-    fn walk(&self, (line, end): (&ArchiveLine, LineEnd), from: Zxid, visit: &mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>) -> Result<()> {
+    pub(super) fn walk(
+        &self,
+        (line, end): (&ArchiveLine, LineEnd),
+        from: Zxid,
+        visit: &mut dyn FnMut(&LoggedTxn<'_>) -> Result<bool>,
+    ) -> Result<()> {
         let mut chain = SegmentChain { store: &self.store, line, reached: from, last_stored: from, visit };
-        for group in line.segments[line.segment_after(from)..].chunks(FETCHED_AT_ONCE) {
-            let objects = thread::scope(|scope| {
-                let fetch = |&(after, _): &(Zxid, u64)| scope.spawn(move || self.store.get(&line.id.segment(after)));
-                let threads: Vec<_> = group.iter().map(fetch).collect();
-                threads.into_iter().map(|thread| thread.join().expect("a panic ends the process")).collect::<Vec<_>>()
-            });
-            for (&(after, _), object) in group.iter().zip(objects) {
-                if !chain.reach(after)? || !object?.map_or(Ok(true), |object| chain.add(after, &object))? {
-                    return Ok(());
+        let mut listed = None;
+        while listed < line.last_segment {
+            let until = line.period_end(listed.unwrap_or(from));
+            let mut segments = line.log(&self.store, listed.unwrap_or(from), until)?;
+            segments.retain(|(after, _)| Some(*after) > listed);
+            if !chain.read(&segments)? {
+                return Ok(());
+            }
+            listed = Some(until);
+        }
+        chain.reach(end.last).map(drop)
+    }
+
+    /// The name of the segment that contains the first txn after `zxid`, or else of the next segment.
+    fn segment_from(&self, line: &ArchiveLine, zxid: Zxid) -> Result<Option<Zxid>> {
+        for until in [zxid, line.period_end(zxid), ZXID_MAX] {
+            if let Some((after, _)) = line.log(&self.store, zxid, until)?.first() {
+                return Ok(Some(*after));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Chooses where a replay starts: the index of a timeline, and a zxid in it. Also returns whether the archive may have earlier txns.
+    /// Only the times of base snapshots are known without reading the log.
+    fn replay_start(&self, since_ms: Option<i64>) -> Result<(usize, Zxid, bool)> {
+        if let Some(since_ms) = since_ms {
+            let bases = self.lines.iter().enumerate().flat_map(|(index, (line, _))| line.bases.iter().map(move |base| (index, base)));
+            // A later base may have an earlier time, if a clock was wrong.
+            let start = bases.take_while(|(_, base)| base.from_ms < since_ms).last();
+            return Ok(start.map_or((0, Zxid::ZERO, false), |(index, base)| (index, base.snapshot.zxid, true)));
+        }
+        let mut bytes = 0;
+        for (index, (line, _)) in self.lines.iter().enumerate().rev() {
+            let mut until = ZXID_MAX;
+            for from in line.bases.iter().rev().map(|base| base.snapshot.zxid).chain([Zxid::ZERO]) {
+                let log = line.log(&self.store, from, until)?;
+                bytes += log.iter().map(|(_, bytes)| bytes).sum::<u64>();
+                if bytes >= REPLAY_BYTES {
+                    return Ok((index, from, true));
+                }
+                until = log.first().map_or(until, |(after, _)| Zxid(after.0 - 1));
+                if until < Zxid::ZERO {
+                    break;
                 }
             }
         }
-        chain.reach(end.last).map(drop)
+        Ok((0, Zxid::ZERO, false))
     }
 
     /// Rejects a timeline that began while an earlier one was still being written. Older archivers allowed this.
@@ -222,18 +271,23 @@ impl Archive {
         )))
     }
 
-    /// Finds the timeline from which `moment` can be restored.
-    fn line_of(&self, moment: Moment) -> Result<&(ArchiveLine, LineEnd)> {
-        if moment == Moment::End {
-            self.check_newest()?;
-        }
+    /// The timelines that cover `moment`, oldest first.
+    fn lines_covering(&self, moment: Moment) -> Vec<&(ArchiveLine, LineEnd)> {
         let has_base = |line: &ArchiveLine| line.bases.iter().any(|base| !moment.excludes(base.snapshot.zxid, base.from_ms));
         let reaches = |line: &ArchiveLine, end: LineEnd| match moment {
             Moment::End => true,
             Moment::Time(time_ms) => time_ms <= end.complete_ms,
             Moment::Zxid(zxid) | Moment::Before(zxid) => zxid <= line.highest(end),
         };
-        let candidates: Vec<_> = self.lines.iter().filter(|(line, end)| has_base(line) && reaches(line, *end)).collect();
+        self.lines.iter().filter(|(line, end)| has_base(line) && reaches(line, *end)).collect()
+    }
+
+    /// Finds the timeline from which `moment` can be restored.
+    fn line_of(&self, moment: Moment) -> Result<&(ArchiveLine, LineEnd)> {
+        if moment == Moment::End {
+            self.check_newest()?;
+        }
+        let candidates = self.lines_covering(moment);
         let &newest = candidates.last().ok_or_else(|| self.out_of_reach(moment))?;
         match moment {
             Moment::End if candidates.iter().any(|(line, end)| line.highest(*end) > newest.0.highest(newest.1)) => {
@@ -254,13 +308,13 @@ impl Archive {
     fn line_with<'a>(&self, zxid: Zxid, lines: &[&'a (ArchiveLine, LineEnd)]) -> Result<Option<&'a (ArchiveLine, LineEnd)>> {
         let mut found = Vec::new();
         for &entry @ (line, _) in lines {
-            let Some(&(after, _)) = line.segments.get(line.segment_after(Zxid(zxid.0 - 1))) else { continue };
+            let Some(after) = line.find_segment(&self.store, zxid, Zxid(zxid.0 - 1).max(Zxid::ZERO))? else { continue };
             let heads = catalog::heads(&self.store, line.id, after)?.unwrap_or_default();
             found.extend(heads.into_iter().find(|head| head.zxid() == zxid).map(|head| (head, entry)));
         }
         if found.iter().any(|(head, _)| *head != found[0].0) {
             return Err(BackupError::new(format!(
-                "several timelines have a transaction {zxid}: choose with --to-time. {}",
+                "several timelines have a transaction {zxid}: choose with --to-time, or copy one timeline to another archive. {}",
                 self.contents()
             )));
         }
@@ -312,6 +366,24 @@ struct SegmentChain<'a> {
 }
 
 impl SegmentChain<'_> {
+    fn read(&mut self, segments: &[SegmentEntry]) -> Result<bool> {
+        let store = self.store;
+        let line = self.line.id;
+        for group in segments.chunks(FETCHED_AT_ONCE) {
+            let objects = thread::scope(|scope| {
+                let fetch = |&(after, _): &SegmentEntry| scope.spawn(move || store.get(&line.segment(after)));
+                let threads: Vec<_> = group.iter().map(fetch).collect();
+                threads.into_iter().map(|thread| thread.join().expect("a panic ends the process")).collect::<Vec<_>>()
+            });
+            for (&(after, _), object) in group.iter().zip(objects) {
+                if !self.reach(after)? || !object?.map_or(Ok(true), |object| self.add(after, &object))? {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
     fn add(&mut self, after: Zxid, object: &[u8]) -> Result<bool> {
         let damaged = |why| self.store.damaged(&self.line.id.segment(after), why);
         let log = segment::decompress(object).map_err(damaged)?;
@@ -350,6 +422,7 @@ impl SegmentChain<'_> {
 impl HistorySource for Archive {
     fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
         let mut point = self.rebuild_into(moment, target).map_err(|error| error.to_string())?;
+        target.time_ms = Some(point.time_ms);
         // `history` and `undo` rebuild the states before txns that they have already shown.
         if !matches!(moment, Moment::Before(_)) {
             point.notes.push(format!("reading the state of {}: {}", Times::local().own(point.time_ms), point.timeline));
@@ -360,41 +433,25 @@ impl HistorySource for Archive {
 
     fn follow(&mut self, first: Zxid, txn: &mut crate::history::TxnVisitor<'_>) -> std::result::Result<(), String> {
         let (line, end) = self.line_of(Moment::Before(first)).map_err(|error| error.to_string())?;
-        let before = line.segments.get(line.segment_after(Zxid(first.0 - 1))).map_or(first, |(after, _)| *after);
+        let before = self.segment_from(line, Zxid(first.0 - 1).max(Zxid::ZERO)).map_err(|error| error.to_string())?.unwrap_or(first);
         let mut visit =
             |logged: &LoggedTxn<'_>| if logged.head.zxid() < first { Ok(true) } else { txn(logged.payload).map_err(BackupError::Other) };
         self.walk((line, *end), before, &mut visit).map_err(|error| error.to_string())
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
-        let mut starts = Vec::new();
+        let (first, from, has_older) = self.replay_start(since_ms).map_err(|error| error.to_string())?;
         let mut notes = Vec::new();
-        let mut bytes = 0;
-        // Start the replay at a base snapshot, because only their times are known without reading the log.
-        'lines: for (line, end) in self.lines.iter().rev() {
-            let mut first = line.segments.len();
-            let places = line.bases.iter().rev().map(|base| (line.segment_after(base.snapshot.zxid), base.from_ms)).chain([(0, i64::MAX)]);
-            for (index, from_ms) in places {
-                bytes += line.segments[index..first].iter().map(|(_, bytes)| bytes).sum::<u64>();
-                first = index;
-                if since_ms.map_or(bytes >= REPLAY_BYTES, |since_ms| from_ms < since_ms) {
-                    notes.extend(
-                        since_ms
-                            .is_none()
-                            .then(|| "the archive may contain older transactions that were not read; use --since to read them".to_owned()),
-                    );
-                    starts.push((line, *end, first));
-                    break 'lines;
-                }
-            }
-            starts.push((line, *end, first));
+        if has_older && since_ms.is_none() {
+            notes.push("the archive may contain older transactions that were not read; use --since to read them".to_owned());
         }
-        for (position, (line, end, first)) in starts.into_iter().rev().enumerate() {
+        for (position, &(ref line, end)) in self.lines[first..].iter().enumerate() {
             self.check_single(line, end).map_err(|error| error.to_string())?;
             if position > 0 {
                 notes.push(format!("the archive has a gap: after it, {}", Self::describe(line, end)));
             }
-            let Some(&(after, _)) = line.segments.get(first) else { continue };
+            let from = if position > 0 { Zxid::ZERO } else { from };
+            let Some(after) = self.segment_from(line, from).map_err(|error| error.to_string())? else { continue };
             let mut visit = |logged: &LoggedTxn<'_>| {
                 txn(logged.payload);
                 Ok(true)

@@ -5,15 +5,22 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::catalog::{ArchiveLine, Base, LineEnd};
+use super::listing::ZXID_MAX;
 use super::reader::Archive;
 use super::{base, retention};
 use crate::backup::replay::Workspace;
 use crate::backup::{BackupError, BackupReport, Result};
 use crate::history::Moment;
+use crate::ids::Zxid;
 use crate::{console, times};
 
-fn open(location: &Path) -> Result<Archive> {
-    Archive::open(location)?.ok_or_else(|| Archive::not_an_archive(&location.display()))
+/// Opens an archive, and lists its whole log.
+pub(super) fn open(location: &Path) -> Result<Archive> {
+    let mut archive = Archive::open(location)?.ok_or_else(|| Archive::not_an_archive(&location.display()))?;
+    for (line, _) in &mut archive.lines {
+        line.all_segments = Some(line.log(&archive.store, Zxid::ZERO, ZXID_MAX)?);
+    }
+    Ok(archive)
 }
 
 pub(super) fn list(location: &Path) -> Result<BackupReport> {
@@ -21,30 +28,32 @@ pub(super) fn list(location: &Path) -> Result<BackupReport> {
 }
 
 fn contents(archive: &Archive) -> Result<BackupReport> {
-    let text = |(line, end): &(ArchiveLine, LineEnd)| {
+    let mut text = String::new();
+    let mut lines = Vec::new();
+    for (line, end) in &archive.lines {
         let bases = line.bases.len();
-        let segments = line.segments.len();
-        format!("{} (bases: {bases}, segments: {segments}, bytes: {})\n", Archive::describe(line, *end), line.bytes())
-    };
-    let json = |(line, end): &(ArchiveLine, LineEnd)| {
+        let segments = line.all_segments.as_deref().unwrap_or_default();
+        let parts = line.id.parts(&archive.store, Zxid::ZERO, ZXID_MAX)?;
+        let bytes: u64 = segments.iter().map(|(_, bytes)| bytes).chain(parts.iter().map(|(.., bytes)| bytes)).sum();
+        text += &format!("{} (bases: {bases}, segments: {}, bytes: {bytes})\n", Archive::describe(line, *end), segments.len());
         let period = Archive::period(line, *end);
-        json!({
+        lines.push(json!({
             "line": line.id.0,
             "from": period.map(|(from_ms, _)| times::utc(from_ms)),
             "to": period.map(|(_, to_ms)| times::utc(to_ms)),
             "first_zxid": line.bases.first().map(|base| base.snapshot.zxid.to_string()),
             "last_zxid": line.highest(*end).to_string(),
-            "bases": line.bases.len(),
-            "segments": line.segments.len(),
-            "bytes": line.bytes(),
-        })
-    };
+            "bases": bases,
+            "segments": segments.len(),
+            "bytes": bytes,
+        }));
+    }
     let empty = archive.lines.is_empty().then(|| "the archive is empty: see the log of `paddock archive`".to_owned());
     let overlap = archive.lines.iter().find_map(|(line, end)| archive.check_single(line, *end).err());
     let keep = retention::recorded(&archive.store)?.map(retention::words);
     Ok(BackupReport {
-        text: archive.lines.iter().map(text).chain(keep.iter().map(|keep| format!("retention: {keep}\n"))).collect(),
-        json: json!({"lines": archive.lines.iter().map(json).collect::<Vec<_>>(), "keep": keep}),
+        text: text + &keep.as_ref().map(|keep| format!("retention: {keep}\n")).unwrap_or_default(),
+        json: json!({"lines": lines, "keep": keep}),
         notes: empty
             .into_iter()
             .chain(overlap.map(|error| error.to_string()))

@@ -7,6 +7,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
 use super::store::OBJECT_BYTES_MAX;
+use crate::history::time_search::TxnStamp;
 use crate::ids::Zxid;
 use crate::storage::log_header;
 use crate::zab::follows;
@@ -33,6 +34,10 @@ impl TxnHead {
     pub(super) fn time_ms(&self) -> i64 {
         self.number(20)
     }
+
+    pub(super) fn stamp(&self) -> TxnStamp {
+        TxnStamp { zxid: self.zxid(), time_ms: self.time_ms() }
+    }
 }
 
 /// A txn of a log in memory.
@@ -53,6 +58,15 @@ pub(super) fn parse(log: &[u8]) -> Result<Vec<LoggedTxn<'_>>, String> {
         txns.push(txn);
     }
     Ok(txns)
+}
+
+/// The headers of the txns in `records`, which `parse` has accepted before.
+pub(super) fn heads_of(mut records: &[u8]) -> impl Iterator<Item = TxnHead> {
+    std::iter::from_fn(move || {
+        let txn = first_of(records)?;
+        records = &records[txn.record.len()..];
+        Some(txn.head)
+    })
 }
 
 fn first_of(records: &[u8]) -> Option<LoggedTxn<'_>> {

@@ -34,6 +34,13 @@ pub(super) enum ObjectStore {
     Bucket(String, Box<Objects>),
 }
 
+/// The names that start with `prefix`, and sort between `after` and `before`. The prefix includes a timeline's folder.
+pub(super) struct NameRange<'a> {
+    pub(super) prefix: &'a str,
+    pub(super) after: &'a str,
+    pub(super) before: &'a str,
+}
+
 impl From<paddock_objects::Error> for BackupError {
     fn from(error: paddock_objects::Error) -> Self {
         match error {
@@ -91,19 +98,45 @@ impl ObjectStore {
         }
     }
 
-    /// The names and sizes of all objects.
-    pub(super) fn list(&self) -> Result<Vec<(String, u64)>> {
+    /// Passes the name and size of each object in `range` to `visit`, in any order.
+    pub(super) fn list(&self, range: &NameRange<'_>, visit: &mut dyn FnMut(&str, u64)) -> Result<()> {
         let root = match self {
             Self::Folder(root) => root,
-            Self::Bucket(_, objects) => return Ok(objects.list()?),
-        };
-        let mut found = Vec::new();
-        for (name, data) in entries(root)? {
-            match data.is_dir() && name.starts_with(super::catalog::LINE_PREFIX) {
-                true => found.extend(entries(&root.join(&name))?.into_iter().map(|(inner, data)| (format!("{name}/{inner}"), data.len()))),
-                false if is_ignored(&name) => {}
-                false => found.push((name, data.len())),
+            Self::Bucket(_, objects) => {
+                let mut visit = |name: &str, bytes| (name < range.before).then(|| visit(name, bytes)).is_some();
+                return Ok(objects.visit(range.prefix, range.after, &mut visit)?);
             }
+        };
+        let (folder, prefix) = range.prefix.split_once('/').expect("a range lies within a timeline");
+        let is_wanted = |file: &str| {
+            let is_in_range = |name: String| range.after < name.as_str() && name.as_str() < range.before;
+            file.starts_with(prefix) && is_in_range(format!("{folder}/{file}"))
+        };
+        visit_entries(&root.join(folder), &is_wanted, &mut |file, data| visit(&format!("{folder}/{file}"), data.len()))
+    }
+
+    /// The names of the timelines' folders, which may be empty.
+    pub(super) fn line_folders(&self) -> Result<Vec<String>> {
+        let prefix = super::catalog::LINE_PREFIX;
+        match self {
+            Self::Folder(root) => Ok(entries(root)?
+                .into_iter()
+                .filter(|(name, data)| name.starts_with(prefix) && data.is_dir())
+                .map(|(name, _)| name)
+                .collect()),
+            Self::Bucket(_, objects) => Ok(objects.folders(prefix)?),
+        }
+    }
+
+    /// The name of some entry in `folder`, which ends with a slash, or is empty for the whole store.
+    pub(super) fn any_name(&self, folder: &str) -> Result<Option<String>> {
+        let mut found = None;
+        match self {
+            Self::Folder(root) => visit_entries(&root.join(folder), &|name| !is_ignored(name), &mut |name, _| found = Some(name))?,
+            Self::Bucket(_, objects) => objects.visit(folder, "", &mut |name, _| {
+                found = Some(name.to_owned());
+                false
+            })?,
         }
         Ok(found)
     }
@@ -188,22 +221,33 @@ pub(super) fn with_retries<T>(attempts: u32, pause: Duration, request: impl Fn()
     request()
 }
 
-/// Lists a directory, skipping entries that are removed concurrently. Skipping an unreadable entry could hide the newest timeline.
 fn entries(dir: &Path) -> Result<Vec<(String, fs::Metadata)>> {
-    let entry = |entry: fs::DirEntry| {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        match fs::metadata(entry.path()) {
-            Ok(data) => Some(Ok((name, data))),
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle) => None,
-            Err(_) if is_ignored(&name) => None,
-            Err(error) => Some(Err(BackupError::io("read", &entry.path(), &error))),
-        }
+    let mut found = Vec::new();
+    visit_entries(dir, &|_| true, &mut |name, data| found.push((name, data))).map(|()| found)
+}
+
+/// Lists a directory, skipping entries that are removed concurrently. Skipping an unreadable entry could hide the newest timeline.
+fn visit_entries(dir: &Path, is_wanted: &dyn Fn(&str) -> bool, visit: &mut dyn FnMut(String, fs::Metadata)) -> Result<()> {
+    let failed = |error| BackupError::io("list", dir, &error);
+    let listing = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        listing => listing.map_err(failed)?,
     };
-    match fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
-        Ok(entries) => entries.into_iter().filter_map(entry).collect(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(BackupError::io("list", dir, &error)),
+    for entry in listing {
+        let entry = match entry {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+            entry => entry.map_err(failed)?,
+        };
+        let name = entry.file_name().to_string_lossy().into_owned();
+        match is_wanted(&name).then(|| fs::metadata(entry.path())) {
+            None => {}
+            Some(Ok(data)) => visit(name, data),
+            Some(Err(error)) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle) => {}
+            Some(Err(_)) if is_ignored(&name) => {}
+            Some(Err(error)) => return Err(BackupError::io("read", &entry.path(), &error)),
+        }
     }
+    Ok(())
 }
 
 /// Whether a directory entry is a temporary file or belongs to the file system, and so is not an object.

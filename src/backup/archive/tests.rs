@@ -2,14 +2,17 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use super::base::{LocalSnapshot, Scratch};
 use super::catalog::{self, LineId};
 use super::feed::{self, FeedCursor, LogPage, MemberCopy};
+use super::listing::ZXID_MAX;
 use super::owner::Succession;
+use super::retention::RetentionLimits;
 use super::segment::{TxnHead, compress};
+use super::steady_clock::SteadyClock;
 use super::store::{ObjectStore, with_retries};
 use super::tail::LineTail;
 use super::{Archive, report, retention};
@@ -85,7 +88,7 @@ impl Written {
             self.time_ms += 1000;
             self.payloads.push(payload(Zxid(zxid), self.time_ms));
         }
-        self.tail.add(&page(&self.payloads[known..], Zxid(last)), self.time_ms + 1000);
+        self.tail.add(&page(&self.payloads[known..], Zxid(last)), Instant::now(), self.time_ms + 1000);
         self.tail.write(&self.store).expect("writable");
         self
     }
@@ -103,7 +106,7 @@ impl Written {
         snapshot.id.taken_ms = self.time_ms;
         self.tail.offer_base(snapshot.upload(&self.store, self.tail.line).expect("writable"));
         assert!(self.tail.finish_base(&self.store).expect("writable").is_none(), "the feed has not confirmed it");
-        self.tail.add(&page(&[], zxid), self.time_ms + 1000);
+        self.tail.add(&page(&[], zxid), Instant::now(), self.time_ms + 1000);
         self.tail.write(&self.store).expect("writable");
         assert!(self.tail.finish_base(&self.store).expect("writable").is_some());
         self
@@ -124,10 +127,17 @@ impl Written {
     }
 
     fn files(&self) -> Vec<PathBuf> {
-        let mut files: Vec<_> = self.store.list().expect("readable").iter().map(|(name, _)| self.dir.path().join(name)).collect();
+        let entries = |dir: &Path| fs::read_dir(dir).expect("readable").map(|entry| entry.expect("readable").path()).collect();
+        let top: Vec<_> = entries(self.dir.path());
+        let mut files: Vec<_> = top.into_iter().flat_map(|path| if path.is_dir() { entries(&path) } else { vec![path] }).collect();
         files.sort();
         files
     }
+}
+
+/// Prunes while both clocks agree that the retention period starts at `from_ms`.
+fn prune(store: &ObjectStore, from_ms: i64) -> Result<usize, BackupError> {
+    retention::prune(store, RetentionLimits { from_ms, steady_from_ms: from_ms, now_ms: from_ms })
 }
 
 const SECOND_EPOCH: i64 = 2 << 32;
@@ -202,11 +212,10 @@ fn a_gap_loses_restore_points_only_until_the_next_base_and_a_corrupt_base_loses_
 #[test]
 fn a_second_archiver_continues_after_the_first() {
     let written = Written::new().segment(1, 2);
-    let resume =
-        |written: &Written| LineTail::resume(&written.store, &catalog::lines(&written.store).expect("readable")[0]).expect("sound");
+    let resume = |written: &Written| LineTail::resume(&written.store, &written.open().lines[0].0).expect("sound");
     let mut second = resume(&written);
     let mut written = written.segment(3, 4).segment(5, 6);
-    second.add(&page(&written.payloads[2..5], Zxid(5)), 0);
+    second.add(&page(&written.payloads[2..5], Zxid(5)), Instant::now(), 0);
     assert_eq!((second.write(&written.store).ok(), second.cursor.zxid), (Some(0), Zxid(6)));
     written.tail = second;
     let written = written.segment(7, 7);
@@ -218,7 +227,7 @@ fn pruning_keeps_every_restore_point_in_the_retention_period() {
     for limit in 0..=13 {
         let written = archive_of_twelve_txns();
         let Moment::Time(from_ms) = time_of(limit) else { unreachable!() };
-        retention::prune(&written.store, from_ms, from_ms).expect("removable");
+        prune(&written.store, from_ms).expect("removable");
         let first = [9, 6, 0].into_iter().find(|base| *base <= limit).expect("the first base");
         for count in 0..=12 {
             assert_eq!(written.count(time_of(count)).ok(), (count >= first).then_some(count), "{count} with the limit {limit}");
@@ -232,11 +241,11 @@ fn timelines_stay_separate_and_the_last_state_before_a_loss_is_kept() {
     let restored = Written::new().segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     assert_eq!([Moment::End, Moment::Zxid(Zxid(4)), time_of(5)].map(|moment| restored.count(moment)), [Ok(3), Ok(4), Ok(5)]);
     assert!(restored.refusal(time_of(8)).contains("line-000002 covers"), "it lies in the gap");
-    retention::prune(&restored.store, i64::MAX, 0).expect("removable");
+    prune(&restored.store, i64::MAX).expect("removable");
     assert_eq!([Moment::End, Moment::Zxid(Zxid(5))].map(|moment| restored.count(moment)), [Ok(3), Ok(5)]);
 
     let wiped = Written::new().segment(1, 5).new_line(0, Zxid::ZERO).segment(1, 2);
-    retention::prune(&wiped.store, i64::MAX, 0).expect("removable");
+    prune(&wiped.store, i64::MAX).expect("removable");
     assert!(wiped.refusal(Moment::End).contains("lost its data") && wiped.refusal(Moment::Zxid(Zxid(2))).contains("several timelines"));
     assert_eq!(wiped.count(Moment::Zxid(Zxid(5))), Ok(5));
 }
@@ -253,7 +262,7 @@ fn an_overlapping_timeline_is_not_restored_and_does_not_cause_pruning_of_the_oth
     {
         assert!(said.contains("line-000002 began while line-000001 was still being written"), "{said}");
     }
-    retention::prune(&written.store, i64::MAX, 0).expect("removable");
+    prune(&written.store, i64::MAX).expect("removable");
     assert_eq!(written.count(Moment::Zxid(Zxid(9))), Ok(9));
 }
 
@@ -346,8 +355,8 @@ fn a_base_with_the_parts_of_another_snapshot_is_skipped() {
 #[test]
 fn segments_that_the_listing_missed_are_restored() {
     let written = Written::new().segment(1, 2).segment(3, 4).segment(5, 6).segment(7, 8);
-    let mut archive = written.open();
-    archive.lines[0].0.segments.retain(|(after, _)| after.0 % 4 == 0);
+    let mut archive = report::open(written.dir.path()).expect("readable");
+    archive.lines[0].0.all_segments.as_mut().expect("listed").retain(|(after, _)| after.0 % 4 == 0);
     for count in 0..=8 {
         assert_eq!(archive.state_at(time_of(count)).expect("complete").0.summary().znodes - PREDEFINED, count);
     }
@@ -364,8 +373,8 @@ fn a_replay_starts_at_the_last_base_before_its_time_and_reports_gaps() {
         let notes = written.open().replay(since_ms, &mut |txn| zxids.push(TxnHead(*txn.first_chunk().expect("a header")).zxid().0));
         assert_eq!((&zxids[..], notes.expect("intact").concat().contains("has a gap")), (&all[skipped..], has_gap), "{since_ms:?}");
     }
-    let mut large = written.open();
-    large.lines[1].0.segments[0].1 = 1 << 30;
+    let mut large = report::open(written.dir.path()).expect("readable");
+    large.lines[1].0.all_segments.as_mut().expect("listed")[0].1 = 1 << 30;
     assert!(large.replay(None, &mut |_| {}).expect("intact").concat().contains("use --since"));
 }
 
@@ -383,7 +392,7 @@ fn only_an_exact_snapshot_becomes_a_base() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let unwritable = ObjectStore::Folder(file.path().to_owned());
     assert_refused(fetch(snapshot(3, false)).expect("exact").upload(&unwritable, LineId(1)), "cannot write");
-    assert_refused(unwritable.list(), "cannot list");
+    assert_refused(unwritable.line_folders(), "cannot list");
 }
 
 #[test]
@@ -441,7 +450,7 @@ fn pruning_removes_a_continued_timeline_but_never_the_end_before_a_loss() {
         let written = Written::new().segment(1, 5).new_line(2, first).segment(first.0 + 1, first.0 + 9).new_line(11, Zxid(first.0 + 20));
         // The second pass no longer finds the timeline that followed the loss.
         for _ in 0..2 {
-            retention::prune(&written.store, i64::MAX, 0).expect("removable");
+            prune(&written.store, i64::MAX).expect("removable");
             assert_eq!(written.count(Moment::Zxid(Zxid(5))).ok(), is_kept.then_some(5), "{first}");
             assert!(!written.dir.path().join("line-000002").exists());
         }
@@ -455,7 +464,7 @@ fn a_timeline_that_was_taken_over_is_kept_although_the_zxids_continue() {
     let written = Written::new().segment(1, 5).new_line(2, Zxid(7));
     written.store.remove(&LineId(2).start()).expect("removable");
     LineTail::create(&written.store, LineId(2), FeedCursor { zxid: Zxid(7), head: None }, None, true).expect("writable");
-    retention::prune(&written.store, i64::MAX, 0).expect("removable");
+    prune(&written.store, i64::MAX).expect("removable");
     assert_eq!(written.count(Moment::Zxid(Zxid(5))), Ok(5));
 }
 
@@ -482,7 +491,7 @@ fn an_unreadable_old_timeline_blocks_neither_restoring_nor_pruning_the_newest() 
         block(&written, &name);
         assert_refused(written.count(Moment::Zxid(Zxid(5))), "cannot read");
         assert_refused(written.verify(), "cannot read");
-        assert_refused(retention::prune(&written.store, i64::MAX, 0), &name);
+        assert_refused(prune(&written.store, i64::MAX), &name);
         assert_eq!((written.count(Moment::End), written.open().lines[1].0.bases.len()), (Ok(7), 1));
     }
 }
@@ -514,4 +523,118 @@ impl Archive {
     fn state_at(&self, moment: Moment) -> crate::backup::Result<(LoadedState, super::reader::ArchivePoint)> {
         self.state_in(&crate::backup::replay::Workspace::bounded(None)?, moment)
     }
+}
+
+const HOUR_MS: i64 = 3_600_000;
+const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
+
+impl Written {
+    /// Moves the wall clock of both the leader and the archiver.
+    fn shift(self, by_ms: i64) -> Self {
+        Self { time_ms: self.time_ms + by_ms, ..self }
+    }
+
+    /// Sets the steady clock. Without this call, the archive has no readings, like that of an older archiver.
+    fn steady(mut self, hours: i64) -> Self {
+        self.tail.clock = Some(SteadyClock::at(hours * HOUR_MS));
+        self
+    }
+
+    /// Prunes with a retention period of 25 hours, and returns the zxids of the remaining bases.
+    fn prune_at(&self, steady_hours: i64) -> Vec<i64> {
+        let now_ms = self.time_ms;
+        let limits = RetentionLimits { from_ms: now_ms - 25 * HOUR_MS, steady_from_ms: (steady_hours - 25) * HOUR_MS, now_ms };
+        retention::prune(&self.store, limits).expect("removable");
+        self.open().lines.iter().flat_map(|(line, _)| &line.bases).map(|base| base.snapshot.zxid.0).collect()
+    }
+}
+
+#[test]
+fn a_wrong_clock_deletes_nothing_within_the_retention_period() {
+    for error_ms in [0, YEAR_MS, -YEAR_MS] {
+        let mut written = Written::new().shift(2 * YEAR_MS);
+        for zxid in 1..=5 {
+            let error_ms = if zxid == 4 { error_ms } else { 0 };
+            written = written.shift(10 * HOUR_MS + error_ms).steady(10 * zxid).segment(zxid, zxid).base(Zxid(zxid));
+            assert_eq!(written.prune_at(10 * zxid).first(), Some(&if zxid == 4 && error_ms < 0 { 0 } else { (zxid - 3).max(0) }));
+            written = written.shift(-error_ms);
+        }
+        assert_eq!((written.prune_at(50), written.verify()), (vec![2, 3, 4, 5], Ok(())), "{error_ms}");
+    }
+}
+
+#[test]
+fn a_wrong_clock_deletes_no_earlier_timeline_and_no_upload_in_progress() {
+    let written = Written::new().steady(10).segment(1, 5).new_line(5, Zxid(7)).steady(11).segment(8, 8).shift(YEAR_MS);
+    let part = |zxid| LineId(2).part(catalog::SnapshotId { zxid: Zxid(zxid), taken_ms: 0 }, 0);
+    (8..=10).for_each(|zxid| _ = written.store.create(&part(zxid), b"").expect("writable"));
+    assert_eq!((written.prune_at(12), written.prune_at(40)), (vec![0, 7], vec![7]));
+    let parts = LineId(2).parts(&written.store, Zxid::ZERO, ZXID_MAX).expect("readable");
+    assert_eq!(parts.iter().map(|part| part.0.zxid.0).collect::<Vec<_>>(), [7, 9, 10]);
+}
+
+#[test]
+fn the_steady_clock_ignores_the_wall_clock_after_a_restart() {
+    let resumed_hours = |written: &Written| {
+        let newest = catalog::line_before(&written.store, None).expect("readable").expect("a timeline");
+        SteadyClock::resume(&written.store, &newest, YEAR_MS).expect("readable").now_ms() / HOUR_MS
+    };
+    let written = Written::new().shift(3 * HOUR_MS).segment(1, 1);
+    assert_eq!(resumed_hours(&written), 3, "an older archiver has stopped at that time");
+    let written = written.steady(7).segment(2, 2);
+    Written::line(&written.store, 2, Zxid(9));
+    assert_eq!(resumed_hours(&written), 7);
+}
+
+#[test]
+fn a_wrong_clock_postpones_no_base() {
+    let written = Written::new().shift(YEAR_MS).steady(0).segment(1, 1).base(Zxid(1));
+    let is_old = |written: &Written, wall_ms| written.tail.is_base_old(Duration::from_secs(86_400), wall_ms);
+    assert_eq!([0, YEAR_MS, 2 * YEAR_MS].map(|wall_ms| is_old(&written, wall_ms)), [true, false, true]);
+    assert!(is_old(&written.steady(25), YEAR_MS));
+}
+
+#[test]
+fn a_time_that_a_wrong_clock_repeats_is_refused_with_its_candidates() {
+    for is_released in [false, true] {
+        let empty = if is_released { Written::new() } else { Written::new().steady(0) };
+        let written =
+            empty.segment(1, 1).base(Zxid(1)).segment(2, 2).shift(HOUR_MS).segment(3, 3).base(Zxid(3)).shift(-HOUR_MS).segment(4, 6);
+        let steps = LineId(1).clock_steps(&written.store).expect("readable");
+        assert_eq!(steps.len(), 1);
+        if is_released {
+            written.store.remove(&LineId(1).clock_step(steps[0])).expect("removable");
+        }
+        let said = written.refusal(Moment::Time(1_005_500));
+        assert!(said.contains("ambiguous") && said.contains("--to-zxid 0x2 ") && said.contains("--to-zxid 0x5 "), "{said}");
+        assert_eq!(written.count(Moment::Time(1_001_500)), Ok(1), "the clock has passed this time only once");
+        assert_refused(written.count(Moment::Time(1_010_000)), "has no state");
+    }
+}
+
+#[test]
+fn a_clock_that_was_behind_is_noticed_beyond_the_next_base() {
+    let written = Written::new().steady(0).segment(1, 1).base(Zxid(1)).shift(HOUR_MS).segment(2, 2).base(Zxid(2));
+    let written = written.shift(HOUR_MS).segment(3, 3).base(Zxid(3)).shift(-2 * HOUR_MS).segment(4, 4).shift(2 * HOUR_MS).segment(5, 6);
+    let step_ms = 1_003_000 + 2 * HOUR_MS;
+    for (time_ms, candidates) in [(1_005_000, ["0x1 ", "0x4 "]), (step_ms + 500, ["0x3 ", "0x4 "])] {
+        let said = written.refusal(Moment::Time(time_ms));
+        assert!(candidates.iter().all(|zxid| said.contains(&format!("--to-zxid {zxid}"))), "{said}");
+    }
+    assert_eq!(written.count(Moment::Time(step_ms + 2500)), Ok(5));
+}
+
+#[test]
+fn ordinary_skew_between_leaders_changes_no_restore() {
+    let written = Written::new().segment(1, 5).shift(-4000).segment(6, 12);
+    assert_eq!([3, 5].map(|second| written.count(time_of(second))), [Ok(3), Ok(9)]);
+}
+
+#[test]
+fn a_timeline_that_ended_in_the_future_blocks_no_later_one() {
+    let ahead_ms = crate::backup::now_ms() + YEAR_MS;
+    let written = Written::new().shift(ahead_ms).segment(1, 2).shift(-ahead_ms).new_line(2, Zxid(3)).new_line(2, Zxid(4));
+    assert_eq!(written.count(Moment::End), Ok(2));
+    let said = written.refusal(Moment::Time(written.time_ms));
+    assert!(said.contains("--to-zxid 0x0 ") && said.contains("--to-zxid 0x4 "), "{said}");
 }

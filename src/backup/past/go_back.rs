@@ -17,6 +17,7 @@ use crate::client::target::{self, Usage};
 use crate::console;
 use crate::history::removed::SYSTEM;
 use crate::history::{Moment, Subtree, SubtreeZnode};
+use crate::ids::Zxid;
 use crate::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::proto::path::is_within;
 use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
@@ -170,14 +171,25 @@ fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments)
     [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out)].into_iter().flatten().collect()
 }
 
-pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
-    let own = &arguments.subtree;
-    let target = own.into.as_deref().unwrap_or(path);
+fn check_paths(path: &str, target: &str) -> Result<()> {
     if is_within(path, SYSTEM) || is_within(target, SYSTEM) {
         return Err(BackupError::Arguments(format!(
             "{SYSTEM} is managed by the servers and cannot be restored; use `reconfig` and `setquota` of `paddock cli`"
         )));
     }
+    Ok(())
+}
+
+/// Names the state that was reached. Its time can be much earlier than a requested time.
+fn describe_state(asked: Moment, last: Zxid, time_ms: Option<i64>) -> String {
+    let moment = if let Moment::Time(_) = asked { Moment::Zxid(last) } else { asked };
+    time_ms.map_or_else(|| moment.to_string(), |time_ms| format!("{moment} (as of {})", times::Times::local().own(time_ms)))
+}
+
+pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
+    let own = &arguments.subtree;
+    let target = own.into.as_deref().unwrap_or(path);
+    check_paths(path, target)?;
     let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
     let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
     let urls = own.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
@@ -200,6 +212,8 @@ pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, momen
     }
     console::status("reading the history");
     let (subtree, last) = past.subtree(path, moment)?;
+    let time_ms = subtree.time_ms;
+    let moment = describe_state(moment, last, time_ms);
     let (znodes, ephemerals) = to_restore(subtree, path);
     if znodes.is_empty() {
         let state = if ephemerals > 0 { "was ephemeral" } else { "did not exist" };
@@ -236,6 +250,7 @@ pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, momen
     let counts =
         [("created", created), ("changed", changed), ("deleted", deleted), ("kept", kept), ("unchanged", unchanged), ("fillers", fillers)];
     counts.into_iter().for_each(|(key, count)| json[key] = count.into());
+    json["time"] = time_ms.map(times::utc).into();
     json["saved"] = saved.map(|file| file.display().to_string()).into();
     json["writes"] = plan.writes().filter(|_| arguments.json).map(|(path, op)| json!({"op": op, "path": path})).collect();
     Ok(BackupReport { text, json, notes: notes(plan.counts, ephemerals, arguments) })

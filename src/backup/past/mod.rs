@@ -159,6 +159,7 @@ impl Past {
                 };
                 let answer = ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
                 let last = subtree.read_json(&answer["znodes"]).and_then(|()| restore::parse_zxid(answer["zxid"].as_str()?));
+                subtree.time_ms = answer["time"].as_i64();
                 last.ok_or_else(|| format!("{}: the response is not a valid subtree", member.origin()))
             }
         };

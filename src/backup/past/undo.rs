@@ -20,6 +20,7 @@ use crate::history::records::quoted;
 use crate::history::removed::{DeletionId, Removed};
 use crate::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::shell::subtree::restore::{Deleted, DeniedWrites, LeftOut, Plan, PresentZnode};
+use crate::times::{self, Times};
 
 /// The exit status if ACLs denied some of the writes, but not all.
 const PARTIAL_UNDO: u8 = 3;
@@ -89,7 +90,7 @@ pub(super) struct UndoScope {
 }
 
 impl UndoScope {
-    pub(super) fn of(Removed { znodes, ancestors, deleted_ancestors, deleted_again }: Removed, again: bool) -> Self {
+    pub(super) fn of(Removed { znodes, ancestors, deleted_ancestors, deleted_again, .. }: Removed, again: bool) -> Self {
         let mut wanted = Self { deleted: Deleted::default(), ephemerals: 0, ancestors, deleted_ancestors, deleted_again };
         for (path, znode) in znodes.into_znodes() {
             match past_znode(znode) {
@@ -262,7 +263,9 @@ fn denial_note(denied: &DeniedWrites) -> Option<String> {
 pub(in crate::backup) fn undo(arguments: &UndoArguments) -> Result<(BackupReport, ExitCode)> {
     let (mut past, servers) = open(arguments)?;
     console::status("reading the history");
-    let wanted = UndoScope::of(past.removed(&arguments.path, &arguments.deletion)?, arguments.again);
+    let removed = past.removed(&arguments.path, &arguments.deletion)?;
+    let time_ms = removed.time_ms;
+    let wanted = UndoScope::of(removed, arguments.again);
     console::status("comparing");
     let read_present = || in_session(&servers, |session| wanted.deleted.read_present(session));
     let mut present = read_present()?;
@@ -297,6 +300,7 @@ pub(in crate::backup) fn undo(arguments: &UndoArguments) -> Result<(BackupReport
     let json = json!({
         "path": arguments.path,
         "deletion": arguments.deletion.to_string(),
+        "time": time_ms.map(times::utc),
         "dry_run": arguments.dry_run,
         "created": created,
         "fillers": plan.counts.fillers,
@@ -307,6 +311,7 @@ pub(in crate::backup) fn undo(arguments: &UndoArguments) -> Result<(BackupReport
         "unreadable": recreated.unreadable,
     });
     let mut notes = notes(&wanted, &left, &recreated, &created);
+    notes.extend(time_ms.map(|time_ms| format!("the deletion began at {}", Times::local().own(time_ms))));
     notes.extend(denial_note(&denied));
     let status = match is_complete {
         true => ExitCode::SUCCESS,

@@ -16,10 +16,11 @@ use crate::backup::state::{self, LOG_OPTIONS, StateSummary};
 use crate::backup::{BackupError, Result};
 use crate::console::guarded;
 use crate::history::Moment;
+use crate::history::time_search::{TimeCandidate, TimeSearch, TxnStamp};
 use crate::ids::Zxid;
 use crate::storage::{
     LogEntry, LogReader, LogStep, RealFileSystem, SnapshotName, StorageError, TxnLog, last_marked, list_logs, list_snapshots,
-    replacement_marker, txn_time_ms, used_bytes, walk_log,
+    replacement_marker, used_bytes, walk_log,
 };
 
 /// Bytes of records written at once.
@@ -160,18 +161,20 @@ pub(in crate::backup) fn last_txn(dir: &Path) -> Option<Zxid> {
     logged.max(last_marked(&RealFileSystem, dir).ok().flatten())
 }
 
-/// Returns the last txn in the log at or before `moment`, and the first txn after `moment`.
-pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>)> {
+/// Returns the last txn in the log at or before `moment`, the first txn after `moment`, and the candidates if `moment` is a time.
+pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>, Vec<TimeCandidate>)> {
     let files = list_logs(&RealFileSystem, dir)?.into_iter().map(|(_, name)| LogReader::open(&RealFileSystem, &dir.join(name)));
     let mut last = None;
     let mut next = None;
+    let mut search = if let Moment::Time(time_ms) = moment { Some(TimeSearch::new(time_ms)) } else { None };
     walk_log::<StorageError>(files, Zxid::ZERO, |_, _, step| {
-        match step {
-            LogStep::Txn(zxid, payload) if moment.excludes(zxid, txn_time_ms(payload)) => next = Some(zxid),
-            LogStep::Txn(zxid, _) => last = Some(zxid),
-            _ => {}
+        if let LogStep::Txn(zxid, payload) = step {
+            let stamp = TxnStamp::of(zxid, payload);
+            search.iter_mut().for_each(|search| search.add(stamp));
+            next = next.or(moment.excludes(zxid, stamp.time_ms).then_some(zxid));
+            last = if next.is_none() { Some(zxid) } else { last };
         }
-        Ok(next.is_none())
+        Ok(next.is_none() || search.is_some())
     })?;
-    Ok((last, next))
+    Ok((last, next, search.map(TimeSearch::finish).unwrap_or_default()))
 }

@@ -285,7 +285,8 @@ impl HistoryRoutes {
         let read = move |files: &mut Files| {
             let mut subtree = Subtree::below(&path, SUBTREE_BYTES_MAX);
             let last = files.rebuild(moment, &mut subtree)?;
-            Ok(format!("{{\"zxid\":\"{last}\",\"znodes\":{}}}\n", subtree.to_json()))
+            let time = serde_json::Value::from(subtree.time_ms);
+            Ok(format!("{{\"zxid\":\"{last}\",\"time\":{time},\"znodes\":{}}}\n", subtree.to_json()))
         };
         let body = self.with_files(read).await?.map_err(missing)?;
         Ok(Response::new(200, "application/json", body))
