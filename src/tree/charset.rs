@@ -176,9 +176,15 @@ impl DataTree {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::ids::Zxid;
+    use crate::tree::acl::AclId;
     use crate::tree::digest::node_digest;
+    use crate::tree::disk::{DiskOptions, Loader};
     use crate::tree::stat::StatFields;
+    use paddock_engine::Model;
 
     #[test]
     fn the_offset_gives_the_digest_of_the_encoded_path() {
@@ -193,5 +199,27 @@ mod tests {
         assert_eq!(explain(b"/b\xa8\xb9\xc8\xd5"), Some("GBK"));
         assert_eq!(explain(b"/b?\x93\xfa"), Some("Shift_JIS"));
         assert_eq!(explain(b"/c??"), None);
+    }
+
+    #[test]
+    fn a_disk_store_is_scanned_only_if_allowed_and_then_follows_changes() {
+        let open = |name: &str| {
+            let engine = Arc::new(Model::default());
+            let mut loader = Loader::new(engine.clone());
+            loader.predefined();
+            for path in [name.to_owned(), format!("{name}/child")] {
+                loader.znode(&path, Some(b"data"), AclId::OPEN, StatFields::created(1, 1, 0)).expect("a path");
+            }
+            loader.finish(Zxid(1), false).expect("a tree");
+            DataTree::open(engine, DiskOptions { digest_enabled: true, ..DiskOptions::default() }).expect("a store").0
+        };
+        let mut own = open("/\u{fc}");
+        let mut hashed = open("/?");
+        assert!(!own.agrees_with(hashed.digest()) && own.agrees_offline(hashed.digest()));
+        for (tree, path) in [(&mut own, "/\u{fc}/child"), (&mut hashed, "/?/child")] {
+            let id = tree.load(path).expect("stored");
+            tree.set_data(id, path, Some(b"other data"), 1, Zxid(2), 2);
+        }
+        assert!(own.agrees_with(hashed.digest()) && !own.agrees_offline(hashed.digest() + 1));
     }
 }
