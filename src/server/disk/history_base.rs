@@ -94,7 +94,7 @@ fn start_if_due(node: &Arc<Node>, snapshots: &Snapshots, purger: &Purger, age: D
     if writer.settings.compression != Compression::None && writer.compressed.failed.lock().is_some_and(|at| at.elapsed() < FAILURE_PAUSE) {
         return Err("The last snapshot failed: see the server's log".to_owned());
     }
-    if !purger.make_room_for_base(&history, room, bytes) {
+    if !purger.make_room_for_base(&history, room, bytes) || writer.check_fit(plain_bytes).is_err() {
         return Err(no_room());
     }
     writer.start(node);
