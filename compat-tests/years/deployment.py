@@ -115,6 +115,13 @@ class Deployment:
         for client in (*self.agents, *self.archivers):
             self.wait_for(lambda port=client.port: fetch(port, "/metrics"), f"the port of {client.name}", errors=(ConnectionRefusedError,))
 
+    def stop_agents(self):
+        """A killed master would leave its guard process behind, which retries its hook forever once the test's files are deleted."""
+        for agent in self.agents:
+            agent.process.terminate()
+        for agent in self.agents:
+            agent.process.wait(SECONDS)
+
     def agent_settings(self, name, holder, *lines):
         credentials = self.credentials
         return "\n".join(lines) + f"""

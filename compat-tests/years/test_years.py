@@ -80,10 +80,11 @@ def start_servers(deployment):
 
 @pytest.mark.long
 @pytest.mark.parametrize("store", ["memory", "disk"])
-def test_a_deployment_survives_the_years(tmp_path, store):
+def test_a_deployment_survives_the_years(request, tmp_path, store):
     with Bucket() as bucket:
         deployment = Deployment(tmp_path, store, bucket)
         start_servers(deployment)
+        request.addfinalizer(deployment.stop_agents)
         deployment.start_clients()
         usage = Usage(deployment)
         months = []
