@@ -13,11 +13,14 @@ use super::manifest::{self, Manifest};
 use super::{BackupError, Result};
 use crate::console::guarded;
 use crate::console::identity;
+use crate::ids::Zxid;
 use crate::storage::{File as Lock, FileSystem, RealFileSystem, RecoveryOptions};
 use crate::times;
 
 /// First part of the name of a backup.
 const PREFIX: &str = "backup-";
+/// A number that was raised above an existing backup's number is at most this much higher, because each backup adds only 1.
+const RELATED_SEQUENCES_MAX: i64 = 1_000_000;
 /// A backup that is being written.
 const PARTIAL: &str = ".partial";
 /// A backup that is being removed.
@@ -34,6 +37,8 @@ pub(super) struct Folder {
     is_of_server: bool,
 }
 
+/// A number that was raised above an existing backup's number is at most this much higher, because each backup adds only 1.
+const RELATED_SEQUENCES_MAX: i64 = 1_000_000;
 /// A backup that is being written. If it is dropped before `finish`, it is removed.
 pub(super) struct Partial {
     folder: PathBuf,
@@ -66,8 +71,8 @@ impl Folder {
     /// The sequence number of a new backup: its start time in milliseconds, raised above the numbers of all existing backups. A plain count
     /// would misorder backups that are collected from several directories, and could not be compared with backups that have no number.
     pub(super) fn next_sequence(&self, started_ms: i64) -> Result<i64> {
-        let readable = list(&self.path)?.into_iter().rev().find(|path| Manifest::read(path).is_ok());
-        Ok(readable.and_then(|path| sequence_of(&path)).map_or(started_ms, |highest| started_ms.max(highest.saturating_add(1))))
+        let readable = list(&self.path)?.into_iter().map(BackupPosition::of).filter(|backup| backup.last.is_some());
+        Ok(readable.map(|backup| backup.sequence.saturating_add(1)).fold(started_ms, i64::max))
     }
 
     pub(super) fn begin(&self) -> Result<Partial> {
@@ -134,10 +139,30 @@ pub(super) fn time_in_name(backup: &Path) -> Option<i64> {
     times::parse(&format!("{day}T{}Z", rest.split_once('Z')?.0.replace('-', ":")))
 }
 
-/// A backup's sequence number, or else its start time.
-fn sequence_of(backup: &Path) -> Option<i64> {
-    let manifest = Manifest::read(backup).ok();
-    manifest.as_ref().and_then(|manifest| manifest.sequence).or(time_in_name(backup)).or_else(|| manifest?.started_ms())
+/// What decides a backup's place in its directory.
+struct BackupPosition {
+    path: PathBuf,
+    /// The sequence number, or else the start time.
+    sequence: i64,
+    started_ms: Option<i64>,
+    /// `None` if the manifest is unreadable.
+    last: Option<Zxid>,
+}
+
+impl BackupPosition {
+    fn of(path: PathBuf) -> Self {
+        let manifest = Manifest::read(&path).ok();
+        let started_ms = time_in_name(&path).or_else(|| manifest.as_ref()?.started_ms());
+        let sequence = manifest.as_ref().and_then(|manifest| manifest.sequence).or(started_ms).unwrap_or(i64::MAX);
+        Self { path, sequence, started_ms, last: manifest.map(|manifest| manifest.last) }
+    }
+
+    /// Whether this backup is newer than `other`, although its number is much lower. A wrong clock leaves a directory's numbers in the
+    /// future, and they then say nothing about a backup that an older release has written, or that was copied from another directory.
+    fn overtakes(&self, other: &Self) -> bool {
+        let is_unrelated = other.sequence.saturating_sub(self.sequence) > RELATED_SEQUENCES_MAX;
+        is_unrelated && other.last.is_some() && self.started_ms > other.started_ms && self.last >= other.last
+    }
 }
 
 /// The parent directory of `backup`, if `paddock backup` manages it.
@@ -153,10 +178,14 @@ pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         (name.starts_with(PREFIX) && path.join(manifest::NAME).exists()) || (time_in_name(path).is_some() && !path.is_file())
     };
-    let mut found: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(is_backup).collect();
-    // The length orders the numbered backups of one second.
-    found.sort_by_cached_key(|path| (sequence_of(path).unwrap_or(i64::MAX), path.as_os_str().len(), path.clone()));
-    Ok(found)
+    let found: Vec<_> = entries.into_iter().map(|entry| entry.path()).filter(is_backup).map(BackupPosition::of).collect();
+    let mut sorted = Vec::from_iter(&found);
+    sorted.sort_by_cached_key(|&backup| {
+        let overtaken = found.iter().filter(|other| backup.overtakes(other)).map(|other| other.sequence).max();
+        // The length orders the numbered backups of one second.
+        (overtaken.unwrap_or(backup.sequence), overtaken.map(|_| backup.sequence), backup.path.as_os_str().len(), &backup.path)
+    });
+    Ok(sorted.into_iter().map(|backup| backup.path.clone()).collect())
 }
 
 pub(super) fn remove(path: &Path) -> Result<()> {

@@ -734,6 +734,23 @@ fn a_backup_with_a_wrong_date_keeps_its_place_in_the_order() {
 }
 
 #[test]
+fn numbers_that_a_wrong_clock_has_raised_do_not_hide_a_later_backup_from_elsewhere() {
+    let place = Place::new(2);
+    place.back_up(None).expect("an intact source");
+    let misdated = redate(&place, 2999, true);
+    place.back_up(None).expect("an intact source");
+    fs::remove_dir_all(misdated).expect("removable");
+    let raised = redate(&place, 2019, false);
+    place.append(3, 3);
+    place.back_up(None).expect("an intact source");
+    let foreign = redate(&place, 2020, true);
+    assert_eq!(place.newest(), foreign);
+    place.append(4, 4);
+    place.back_up(Some(2)).expect("an intact source");
+    assert!(!raised.exists() && foreign.exists() && place.newest() != foreign);
+}
+
+#[test]
 fn released_backups_whose_zxids_contradict_their_dates_are_both_kept() {
     let place = Place::new(2);
     place.back_up(None).expect("an intact source");
