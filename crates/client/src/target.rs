@@ -159,6 +159,10 @@ fn tls_transport(options: &Options, local: Option<&LocalServer>) -> Result<Trans
             console::message(format_args!("paddock: warning: {text}"));
         }
     });
+    // The archiver and `changes` locate their servers again after each failure, which must not depend on half-written files.
+    if let Some(stores) = watcher::find(options, trusted, &names) {
+        return Ok(Transport { tls: Some(stores), ..Transport::default() });
+    }
     ClientStores::load(options, trusted, &names).map(Transport::watching).map_err(|error| error.to_string())
 }
 
@@ -272,6 +276,17 @@ pub fn first_answer<S: Send + 'static, T: Send + 'static>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_is_located_again_while_the_tls_files_are_broken() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::copy("../tls/fixtures/rsa.der", file.path()).expect("writable");
+        let mut session = SessionArguments::default();
+        session.connect.tls.tls_ca = Some(file.path().to_owned());
+        let _in_use = admin_server("https://zk1", &session, None).expect("valid");
+        std::fs::write(file.path(), "half").expect("writable");
+        assert!(admin_server("https://zk1", &session, None).is_ok());
+    }
 
     #[test]
     fn a_password_is_offered_only_over_tls_or_loopback() {

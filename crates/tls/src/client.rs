@@ -11,6 +11,7 @@ use crate::asn1::now;
 use crate::certificate::{Certificate, Role};
 use crate::configs::Builder;
 use crate::files::Files;
+use crate::key::OwnKey;
 use crate::options::{Error, Options, Store};
 use crate::renewable::{Refresh, Renewable};
 use crate::stores::{Expiry, User};
@@ -22,6 +23,9 @@ const SYSTEM_TRUST_STORES: [&str; 4] =
 
 /// A client's key store, trust stores and revocation lists.
 pub struct ClientStores {
+    /// The arguments of `load`.
+    options: Options,
+    more_trusted: Vec<Store>,
     aliases: Vec<String>,
     state: Renewable<Vec<Files>, ClientState>,
 }
@@ -43,13 +47,19 @@ impl ClientState {
     fn successor(&self, files: &[Files], aliases: &[String]) -> Result<Self, Error> {
         let builders = self.builders.iter().zip(files).map(|(old, files)| build(&old.options, files, &old.stores.trust));
         let builders = builders.collect::<Result<Vec<_>, _>>()?;
-        // A public CA may renew a certificate without this usage, and open connections would hide the problem.
-        if let (Some(old), Some(new), Some(file)) = (issued_by_ca(&self.builders[0]), issued_by_ca(&builders[0]), &files[0].key_store)
-            && old.is_for_role(Role::Client)
-            && !new.is_for_role(Role::Client)
-        {
-            let text = format!("the certificate \"{}\" lacks the key usage clientAuth; get one that has it", new.subject.text);
-            return Err(file.error(&builders[0].options, &text));
+        // Open connections would hide that the servers reject the new certificate.
+        if let (Some(old), Some(new), Some(file)) = (issued_by_ca(&self.builders[0]), issued_by_ca(&builders[0]), &files[0].key_store) {
+            let error = |problem: &str| file.error(&builders[0].options, &format!("the certificate \"{}\" {problem}", new.subject.text));
+            if old.is_for_role(Role::Client) && !new.is_for_role(Role::Client) {
+                return Err(error("lacks the key usage clientAuth; get one that has it"));
+            }
+            // A CA rotation in the wrong order. The servers may trust other CAs than this client, so the rejection ends when the old
+            // certificate expires.
+            let trust = &builders[0].stores.trust;
+            if old.check_time(now()).is_ok() && names_issuer(trust, &self.builders[0]) && !names_issuer(trust, &builders[0]) {
+                let problem = "is from a CA that the trust store lacks; add that CA to the servers' trust stores, and then to this one";
+                return Err(error(problem).temporary());
+            }
         }
         Self::new(builders, aliases)
     }
@@ -59,14 +69,19 @@ impl ClientStores {
     /// Reads the files. A client needs no key store, and without a trust store it trusts the system's CAs. It also trusts the usable
     /// stores among `more_trusted`, and treats `aliases` as names of one server. If there are aliases, the added stores always verify the
     /// name, because they may also vouch for clients.
-    pub fn load(options: &Options, more_trusted: &[Store], aliases: &[String]) -> Result<Self, Error> {
-        let options = options.connecting();
+    pub fn load(given: &Options, more_trusted: &[Store], aliases: &[String]) -> Result<Self, Error> {
+        let options = given.connecting();
         let verify_server_name = options.verify_server_name || !aliases.is_empty();
         let trusting = |store: &Store| open(Options { trust_store: Some(store.clone()), verify_server_name, ..options.clone() }).ok();
         let mut others = more_trusted.iter().filter_map(trusting);
         let first = open(options.clone()).or_else(|error| others.next().ok_or(error))?;
         let (files, builders) = [first].into_iter().chain(others).unzip();
-        Ok(Self { aliases: aliases.to_vec(), state: Renewable::new(files, ClientState::new(builders, aliases)?) })
+        let state = Renewable::new(files, ClientState::new(builders, aliases)?);
+        Ok(Self { options: given.clone(), more_trusted: more_trusted.to_vec(), aliases: aliases.to_vec(), state })
+    }
+
+    pub(crate) fn was_loaded_with(&self, options: &Options, more_trusted: &[Store], aliases: &[String]) -> bool {
+        self.options == *options && self.more_trusted == more_trusted && self.aliases == aliases
     }
 
     /// The configuration for a connection that is opened now. Reads no file. With `crl=true`, a handshake blocks while it downloads a
@@ -140,4 +155,11 @@ fn build(options: &Options, files: &Files, previous: &Trust) -> Result<Builder, 
 fn issued_by_ca(Builder { stores, .. }: &Builder) -> Option<Certificate<'_>> {
     let own = stores.keys.best(Role::Client, &[])?.chain().into_iter().next()?;
     (!own.is_self_issued() && stores.trust.entry(own.encoded).is_none()).then_some(own)
+}
+
+/// Whether `trust` has a certificate with the name of an issuer in the client's chain.
+fn names_issuer(trust: &Trust, client: &Builder) -> bool {
+    let chain = client.stores.keys.best(Role::Client, &[]).map(OwnKey::chain).unwrap_or_default();
+    let mut trusted = trust.entries.iter().filter_map(|entry| Certificate::parse(&entry.der));
+    trusted.any(|ca| chain.iter().any(|certificate| certificate.issuer.parts == ca.subject.parts))
 }

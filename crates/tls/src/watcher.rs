@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::asn1::now;
 use crate::client::ClientStores;
+use crate::options::{Options, Store};
 use crate::renewable::Refresh;
 use crate::stores::Expiry;
 
@@ -53,6 +54,11 @@ pub fn watch(stores: ClientStores) -> Arc<ClientStores> {
         }
     }
     stores
+}
+
+/// Returns the watched stores that [`ClientStores::load`] has loaded with these arguments. They work even while their files do not.
+pub fn find(options: &Options, more_trusted: &[Store], aliases: &[String]) -> Option<Arc<ClientStores>> {
+    all().into_iter().find(|stores| stores.was_loaded_with(options, more_trusted, aliases))
 }
 
 /// The distinct problems of all watched stores.

@@ -35,12 +35,13 @@ fn unusable_renewals_are_reported_and_not_used() {
     let (folder, stores) = client();
     let server = server_of(&folder, "old");
     let good = folder.read("own");
-    let breakages: [(&dyn Fn(), &str); 5] = [
+    let breakages: [(&dyn Fn(), &str); 6] = [
         (&|| folder.write("own", &good[..good.len() - 40]), "damaged or truncated"),
         (&|| fs::remove_file(folder.path("own")).expect("is removed"), "cannot read"),
         (&|| folder.issue("own", leaf("early").valid(1, 9), Role::Client, "old"), "CN=early"),
         (&|| folder.issue("own", leaf("late").valid(-9, -1), Role::Client, "old"), "CN=late"),
         (&|| folder.issue("own", leaf("server"), Role::Server, "old"), "lacks the key usage clientAuth"),
+        (&|| folder.issue("own", leaf("premature"), Role::Client, "new"), "a CA that the trust store lacks"),
     ];
     for (breakage, expected) in breakages {
         breakage();
