@@ -155,8 +155,8 @@ def test_the_tools_work_through_a_temporary_store(tmp_path, monkeypatch):
     tools = Tools(tmp_path)
     recover(server, tools, 50)
     monkeypatch.setenv("TMPDIR", str(tmp_path / "typo"))
-    assert tools.start("typo", "archive", "verify", "archive").wait(stores.SECONDS) == 1
-    assert "Set TMPDIR" in (tmp_path / "typo.log").read_text(), "a tree of this size needs a temporary store"
+    assert tools.start("typo", "archive", "verify", "archive").wait(stores.SECONDS) == 0
+    assert "TMPDIR is not used" in (tmp_path / "typo.log").read_text(), "a tree of this size needs a temporary store"
 
 
 @pytest.mark.slow

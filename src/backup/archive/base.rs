@@ -35,7 +35,7 @@ impl Scratch {
     pub(super) fn new() -> Result<Self> {
         let create = |dir: &Path| Ok(Self { file: tempfile::tempfile_in(dir)?, dir: dir.to_owned() });
         let last_resort = std::env::temp_dir();
-        scratch::on_disk(None, create)?.map_or_else(|| create(&last_resort), Ok).map_err(|error| Self::failure(&last_resort, &error))
+        scratch::on_disk(None, create).map_or_else(|| create(&last_resort), Ok).map_err(|error| Self::failure(&last_resort, &error))
     }
 
     pub(super) fn path(&self) -> PathBuf {

@@ -141,16 +141,12 @@ impl ReplayTarget {
         if self.state.tree_mut().snapshot_bytes() <= self.workspace.memory_bytes {
             return Ok(());
         }
-        let store = match scratch::on_disk(self.workspace.near.as_deref(), ScratchDirectory::create) {
-            Ok(Some(dir)) => create_engine(&dir).map(|engine| (engine, dir)),
-            Ok(None) => {
-                print_notes(&["the tree is kept in memory, because no disk is available for a temporary store. Set TMPDIR".to_owned()]);
-                self.workspace = Workspace::MEMORY;
-                return Ok(());
-            }
-            Err(error) => Err(error.to_string()),
+        let Some(dir) = scratch::on_disk(self.workspace.near.as_deref(), ScratchDirectory::create) else {
+            print_notes(&["the tree is kept in memory, because no disk is available for a temporary store. Set TMPDIR".to_owned()]);
+            self.workspace = Workspace::MEMORY;
+            return Ok(());
         };
-        let (engine, dir) = store.inspect_err(|why| self.store_failure = Some(why.clone()))?;
+        let engine = create_engine(&dir).inspect_err(|why| self.store_failure = Some(why.clone()))?;
         console::status(format_args!("replaying into a temporary store in {}", dir.path().display()));
         let mut loader = Loader::new(Arc::clone(&engine));
         loader.copy(self.state.tree_mut());

@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::fs::{OFlags, statfs};
 use rustix::process::geteuid;
 
-use crate::backup::{BackupError, Result};
+use crate::backup::print_notes;
 use crate::console::guarded;
 use crate::console::identity::{as_caller, assumed_user};
 use crate::storage::kept_history::DiskSpace;
@@ -32,21 +32,18 @@ const REMOVAL: &str = "trap '' HUP INT TERM; read -r line; rm -rf ./store && rmd
 
 /// Calls `create` for the first suitable directory among `TMPDIR`, `near`, `/var/tmp` and `/tmp`. Returns `None` if each of them is in
 /// memory or unusable.
-pub(in crate::backup) fn on_disk<T>(near: Option<&Path>, create: impl Fn(&Path) -> io::Result<T>) -> Result<Option<T>> {
+pub(in crate::backup) fn on_disk<T>(near: Option<&Path>, create: impl Fn(&Path) -> io::Result<T>) -> Option<T> {
     let is_on_disk = |dir: &Path| !statfs(dir).is_ok_and(|found| MEMORY_FILE_SYSTEMS.contains(&(found.f_type as u32)));
     if let Some(dir) = std::env::var_os("TMPDIR").filter(|dir| !dir.is_empty()).map(PathBuf::from).filter(|dir| is_on_disk(dir)) {
         match create(&dir) {
-            Ok(created) => return Ok(Some(created)),
+            Ok(created) => return Some(created),
             // Root's own directory is closed to the user as whom root acts.
             Err(error) if error.kind() == ErrorKind::PermissionDenied && assumed_user().is_some() => {}
-            Err(error) => {
-                let dir = dir.display();
-                return Err(BackupError::new(format!("cannot create temporary files in {dir}: {error}. Set TMPDIR to another directory")));
-            }
+            Err(error) => print_notes(&[format!("TMPDIR is not used, because no files can be created in {}: {error}", dir.display())]),
         }
     }
     let others = near.into_iter().chain(["/var/tmp", "/tmp"].map(Path::new));
-    Ok(others.filter(|dir| is_on_disk(dir) && has_room(dir)).find_map(|dir| create(dir).ok()))
+    others.filter(|dir| is_on_disk(dir) && has_room(dir)).find_map(|dir| create(dir).ok())
 }
 
 fn has_room(dir: &Path) -> bool {
