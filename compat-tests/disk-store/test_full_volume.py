@@ -153,3 +153,13 @@ def test_a_snapshot_that_cannot_fit_is_not_started(tmp_path):
     taken = subprocess.run(command, capture_output=True, text=True, timeout=stores.SECONDS)
     assert taken.returncode and "MiB are free" in taken.stderr and "No space left" not in server.log_text(), taken
     assert server.serves() and shutil.disk_usage(volume).free > 0
+
+
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_the_default_preallocation_does_not_use_up_a_small_volume(tmp_path, store):
+    server = stores.standalone(tmp_path, {"paddock.store": store, "autopurge.purgeInterval": "1", "preAllocSize": None})
+    small_disk(server, tmp_path / "volume", 70)
+    server.settings["dataDir"] = str(tmp_path / "volume")
+    with server.start(), zk.Client(server.port) as client:
+        for _ in range(250):
+            assert not refusal(client, "/n-")

@@ -17,7 +17,8 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{
-    Advice, AtFlags, CWD, FallocateFlags, FlockOperation, SeekFrom, Statx, StatxFlags, fadvise, fallocate, flock, fstatfs, seek, statx,
+    Advice, AtFlags, CWD, FallocateFlags, FlockOperation, SeekFrom, Statx, StatxFlags, fadvise, fallocate, flock, fstatfs, fstatvfs, seek,
+    statx,
 };
 use rustix::io::{Errno, pwritev, retry_on_intr};
 
@@ -30,6 +31,8 @@ const V9FS_MAGIC: u64 = 0x0102_1997;
 /// `f_type` of ext4 and XFS, which overwrite blocks in place. On a copy-on-write, log-structured or network file system, an overwrite is
 /// no cheaper than a first write.
 const IN_PLACE_MAGICS: [u64; 2] = [0xef53, 0x5846_5342];
+/// Preallocation reserves disk blocks only if this many times as much space is free.
+const FREE_BYTES_PER_RESERVED_BYTE: u64 = 8;
 /// The usual size of both a file system block and a page.
 const BLOCK_BYTES: usize = 4096;
 
@@ -509,6 +512,11 @@ impl File for RealFile {
         let old_len = self.0.metadata()?.len();
         if len <= old_len {
             return Ok(());
+        }
+        // Reserved blocks count as used, so on a small volume they would cause rejected writes while the log is nearly empty.
+        if fstatvfs(&self.0).is_ok_and(|space| space.f_bavail.saturating_mul(space.f_frsize) / FREE_BYTES_PER_RESERVED_BYTE < len - old_len)
+        {
+            return self.0.set_len(len);
         }
         match retry_on_intr(|| fallocate(&self.0, FallocateFlags::empty(), old_len, len - old_len)) {
             Ok(()) => Ok(()),
