@@ -54,5 +54,5 @@ pub use tenants::{TenantLimits, TenantMatch, TenantSettings};
 pub use text::as_typed;
 pub use tls::{ClientAuth, DirectedStores, IdentitySource, SslSettings, StoreSettings, TlsSettings};
 pub use units::is_switched_on;
-pub use unknown_keys::{is_known_key, is_unknown_security_key};
+pub use unknown_keys::{is_known_key, is_security_key, is_unknown_security_key};
 pub use zoo_cfg::{Examined, Loaded, embedded, examine, examine_without_hanging, from_arguments, load, may_be_secret, remark};

@@ -17,10 +17,16 @@ pub fn is_known_key(key: &str) -> bool {
 /// Whether this key is unknown, and its name suggests a security setting.
 #[must_use]
 pub fn is_unknown_security_key(key: &str) -> bool {
+    is_security_key(key) && !keys::is_known(key)
+}
+
+/// Whether the name of this key suggests a security setting.
+#[must_use]
+pub fn is_security_key(key: &str) -> bool {
     // ZooKeeper's keys for the quorum oracle contain "acl".
     let name = key.to_ascii_lowercase().replace("oracle", "");
     let has_prefix = SECURITY_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
-    (has_prefix || SECURITY_WORDS.iter().any(|word| name.contains(word))) && !keys::is_known(key)
+    has_prefix || SECURITY_WORDS.iter().any(|word| name.contains(word))
 }
 
 impl Loaded {
@@ -66,5 +72,15 @@ mod tests {
         let running = load("ssl.future=false\ncacheSize=1");
         assert_eq!(running.unknown_security_keys(), ["ssl.future"]);
         assert!(running.reloaded(&load("")).expect("valid").0.unknown_security_keys().is_empty());
+    }
+
+    #[test]
+    fn logging_properties_are_not_security_keys() {
+        for key in ["security.logger", "audit.logger", "security.log.file", "audit.log.maxfilesize", "auditlog.threshold"] {
+            assert!(is_known_key(key), "{key}");
+        }
+        for key in ["audit.log.required", "security.loggerToken", "paddock.security.logger"] {
+            assert!(is_unknown_security_key(key), "{key}");
+        }
     }
 }

@@ -350,7 +350,10 @@ impl Builder {
                 let text = format!("{} {reason}; the default is used", Visible(&as_typed(&value.text)));
                 self.note(Level::Warn, &value.origin, key, text);
             }
-            Fault::Keep(reason) => self.note(Level::Warn, &value.origin, key, format!("{reason}; the default is used, as in ZooKeeper")),
+            Fault::Keep(reason) if key.starts_with("multiRead.") => {
+                self.note(Level::Warn, &value.origin, key, format!("{reason}; the default is used, which is no limit"));
+            }
+            Fault::Keep(reason) => self.note(Level::Warn, &value.origin, key, format!("{reason}; the default is used")),
             Fault::Taken(remark) => self.note(Level::Warn, &value.origin, key, remark),
         }
     }
@@ -450,6 +453,7 @@ impl Builder {
         self.check_presence(names_secure_port);
         self.check_paths();
         self.check_intervals();
+        self.check_directed_stores();
         if self.settings.storage.data_log_dir == PathBuf::new() {
             self.settings.storage.data_log_dir = self.settings.storage.data_dir.clone();
         }
@@ -520,6 +524,20 @@ impl Builder {
         for key in ["autopurge.purgeInterval", "paddock.storeSnapshotInterval"] {
             if let Some(value) = self.seen.get(key).filter(|value| duration::is_ambiguous(&value.text)).cloned() {
                 self.note(Level::Warn, &value.origin, key, "the unit M is read as minutes; write min for minutes, or mo for months");
+            }
+        }
+    }
+
+    /// Warns about the keys of a store without a location, because the store for both directions then silently stays in use.
+    fn check_directed_stores(&mut self) {
+        for store in ["ssl.client.keyStore.", "ssl.server.trustStore.", "ssl.quorum.client.keyStore.", "ssl.quorum.server.trustStore."] {
+            let is_set = |(key, value): &(&String, &Value)| key.starts_with(store) && keys::is_known(key) && !value.text.is_empty();
+            let set: BTreeMap<String, Origin> =
+                self.seen.0.iter().filter(is_set).map(|(key, value)| (key.clone(), value.origin.clone())).collect();
+            if !set.contains_key(&format!("{store}location")) {
+                for (key, origin) in set {
+                    self.note(Level::Warn, &origin, &key, format!("has no effect without {store}location"));
+                }
             }
         }
     }

@@ -493,3 +493,11 @@ fn random_bytes_never_panic() {
 fn reading_a_key_that_is_not_in_the_table_panics() {
     Seen::default().get("paddock.withoutRow");
 }
+
+#[test]
+fn a_store_without_a_location_and_a_limit_with_a_unit_get_a_warning() {
+    let notices = |lines| told(&with(lines).expect("valid")).join("\n");
+    assert!(notices("ssl.server.trustStore.password=x").ends_with("has no effect without ssl.server.trustStore.location"));
+    assert_eq!(notices("ssl.server.trustStore.password=x\nssl.server.trustStore.location=/t"), "");
+    assert!(notices("multiRead.maxResponseBytes=64MiB").ends_with("which is no limit"));
+}

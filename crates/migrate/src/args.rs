@@ -20,8 +20,8 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 pub const EXAMPLES: &str = "\
 EXAMPLES
   paddock migrate check zk1:2181,zk2:2181,zk3:2181 --config /etc/zookeeper/conf/zoo.cfg
-  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --stop-all                with a short stop of all members
-  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --to java --release 3.5.9  plan a rollback
+  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --config zoo.cfg --stop-all                 with a short stop of all members
+  paddock migrate check zk1:2181,zk2:2181,zk3:2181 --config zoo.cfg --to java --release 3.5.9  plan a rollback
   paddock migrate verify zk1:2181,zk2:2181,zk3:2181 --member 1
   paddock migrate verify zk1:2181,zk2:2181,zk3:2181 --member 1 --to java     after a rollback
 
@@ -110,7 +110,7 @@ pub struct Common {
     /// Prints the steps for a migration that briefly stops all members, even if a rolling migration is possible.
     #[arg(long)]
     pub stop_all: bool,
-    /// Continues although Paddock ignores this unknown key. Can be repeated.
+    /// Continues although this key is unknown, or would have another effect after the migration. Can be repeated.
     #[arg(long, value_name = "KEY")]
     pub accept_key: Vec<String>,
     /// How long to wait for members to serve clients and catch up with the leader. A number without a unit means seconds.

@@ -5,7 +5,7 @@ use super::member::Member;
 use super::running_jvm::RunningJvm;
 
 const ABOUT: &str = "character set";
-pub const REMEDY: &str = "Add -Dfile.encoding=UTF-8 to ZooKeeper's JVM flags, and restart its servers one at a time";
+pub const REMEDY: &str = "Add -Dfile.encoding=UTF-8 to ZooKeeper's JVM flags, and restart each server twice, one at a time";
 const PASSWORDS: &str = "digest passwords with non-ASCII characters";
 /// From this release on, Java's default character set is UTF-8 in every locale (JEP 400).
 const JAVA_WITH_UTF8: u32 = 18;

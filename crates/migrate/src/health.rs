@@ -186,8 +186,8 @@ fn judge_twin(member: &Member, leader: &Member, twin: &Twin<'_>, report: &mut Re
     } else {
         REFETCH.to_owned()
     };
-    let text = format!("has a digest mismatch with the leader: digest {own} at zxid {zxid}, the leader's is {other}. {advice}");
-    report.add(Level::Stop, &member.name(), text);
+    let text = format!("has a digest mismatch with the leader: digest {own} at zxid {zxid}, the leader's is {other}");
+    report_mismatch(member, &text, &advice, report);
 }
 
 /// Reports a member's digest mismatch count. ZooKeeper also counts mismatches while it replays txns over a fuzzy snapshot, so only the
@@ -201,11 +201,20 @@ fn judge_mismatches(member: &Member, count: i64, agrees_now: bool, report: &mut 
             format!("{seen}, and agrees now: ZooKeeper counts mismatches when it syncs from a snapshot"),
         );
     }
-    let text = format!(
-        "{seen}, and nothing shows that it agrees now. Allow the four-letter word hash on every member, and check again after \
-         128 more writes; or: {REFETCH}"
-    );
-    report.add(Level::Stop, &member.name(), text);
+    let text = format!("{seen}, and nothing shows that it agrees now");
+    let advice = format!("Allow the four-letter word hash on every member, and check again after 128 more writes; or: {REFETCH}");
+    report_mismatch(member, &text, &advice, report);
+}
+
+/// Reports a mismatch, with `advice` for corrupt data. A ZooKeeper server also has mismatches on intact data: if its JVM does not use
+/// UTF-8, and at the first start after a change of the character set, when it replays a log with the old digests.
+fn report_mismatch(member: &Member, text: &str, advice: &str, report: &mut Report) {
+    if member.release().is_none() {
+        return report.add(Level::Stop, &member.name(), format!("{text}. {advice}"));
+    }
+    let cause = "If a znode name is not ASCII, the data may be intact, and the JVM's character set is not UTF-8 or has just changed";
+    report.add(Level::Stop, &member.name(), format!("{text}. {cause}. {}", charset::REMEDY));
+    report.add(Level::Fact, &member.name(), format!("if the character set is not the cause: {advice}"));
 }
 
 /// A member may only be stopped if the rest is still a quorum.
@@ -374,5 +383,18 @@ mod tests {
         assert_stops(&survey, &[]);
         survey.members[0].has_given_session = Some(false);
         assert_stops(&survey, &["server 1 (zk1:2181): does not serve", "2 of 3 voters serve"]);
+    }
+
+    #[test]
+    fn a_zookeeper_servers_mismatches_name_the_character_set_first() {
+        let mut member = fixtures::member(0, "standalone");
+        member.take("mntr", paddock_client::words::Answer::Text("zk_digest_mismatches_count\t130\n".to_owned()));
+        let mut survey = Survey { members: vec![member], ..Survey::default() };
+        assert_stops(&survey, &["restart each server twice, one at a time"]);
+        let mut report = Report::default();
+        judge(&survey, &mut report);
+        assert!(report.to_string().contains(REFETCH), "{report}");
+        fixtures::replace(&mut survey.members[0]);
+        assert_stops(&survey, &["--refetch"]);
     }
 }

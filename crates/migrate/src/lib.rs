@@ -21,6 +21,7 @@ mod newer_defaults;
 mod protections;
 mod queries;
 mod release;
+mod rollback;
 mod running_jvm;
 mod settings;
 mod sources;
@@ -101,6 +102,10 @@ fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCh
     check::judge_admin_commands(&survey, plan, examined.as_ref().map(|examined| &examined.settings.http), &mut report);
     if let Some(file) = &common.config {
         settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);
+    } else {
+        let also = if plan.target == Target::Paddock { "the character set" } else { "syntax that the release lacks" };
+        let text = format!("not checked: security settings, JVM flags, and {also}. To check them, add --config on each member");
+        report.add(Level::Caution, "zoo.cfg", text);
     }
     match (plan.target, common.config.as_ref().zip(examined.as_ref())) {
         (Target::Paddock, Some((file, examined))) => {
@@ -109,12 +114,7 @@ fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCh
                 charset::judge_files(&read_files(&examined.settings), &mut report);
             }
         }
-        (Target::Java, _) => {
-            let running = survey.membership.as_ref().map(|membership| &membership.members);
-            let properties = paddock_config::jvm_properties(&paddock_config::environment());
-            let release = plan.release.or(way::Way::new(&survey, plan, plan.target).release);
-            newer_defaults::judge_rollback(examined.as_ref(), running, &properties, release, &mut report);
-        }
+        (Target::Java, member) => judge_rollback(&survey, plan, member.map(|(file, examined)| (file.as_path(), examined)), &mut report),
         (Target::Paddock, None) => {}
     }
     if plan.target == Target::Paddock && check::newest_release(&survey, plan).is_some_and(Release::is_310_or_newer) {
@@ -135,10 +135,37 @@ fn judge_member(survey: &Survey, plan: &Plan, file: &Path, examined: &Examined, 
         report.add(Level::Stop, "security", text);
     }
     if let Some(jvm) = RunningJvm::find(file) {
-        running_jvm::judge(&jvm, file, &environment, report);
+        running_jvm::judge(&jvm, file, &environment, plan, report);
         charset::judge_jvm(&jvm, &survey.members, report);
     }
     sources::judge(file, &environment, report);
+}
+
+/// Reports what would change if ZooKeeper replaced Paddock. `member` is the file of `--config` and its content.
+fn judge_rollback(survey: &Survey, plan: &Plan, member: Option<(&Path, &Examined)>, report: &mut Report) {
+    let members = survey.membership.as_ref().map(|membership| &membership.members);
+    let environment = paddock_config::environment();
+    let properties = paddock_config::jvm_properties(&environment);
+    let release = plan.release.or(way::Way::new(survey, plan, plan.target).release);
+    let Some((file, examined)) = member else { return newer_defaults::judge_rollback(None, members, &properties, release, report) };
+    let mut running = None;
+    if let Some(process) = RunningJvm::find_paddock(file) {
+        running_jvm::compare(&process, file, &environment, plan, report);
+        running = paddock_config::examine(file, &process.variables).ok();
+    } else if RunningJvm::find(file).is_none() {
+        report.add(Level::Caution, "JVM flags", "not checked: no server with this file is visible; run the check as the server's user");
+    }
+    // The settings of this command and those of the running server both count, and mostly yield the same findings.
+    let mut found = Report::default();
+    for examined in [examined].into_iter().chain(&running) {
+        newer_defaults::judge_rollback(Some(examined), members, &properties, release, &mut found);
+        rollback::judge(examined, &properties, release, &plan.accepted_keys, &mut found);
+    }
+    for finding in found.findings {
+        if !report.findings.contains(&finding) {
+            report.findings.push(finding);
+        }
+    }
 }
 
 /// Repeats the check until it succeeds or `--timeout` is over: a server that was just started needs a while, and so does an election.
@@ -201,6 +228,9 @@ fn find(members: &[Member], name: &str) -> Result<Option<usize>, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read;
+    use std::process::{Command, Stdio};
+
     use super::*;
 
     #[test]
@@ -211,5 +241,26 @@ mod tests {
         members[0].id = None;
         assert_eq!(find(&members, "1"), Ok(None));
         assert!(find(&members, "zk9:2181").is_err());
+    }
+
+    #[test]
+    fn a_rollback_considers_the_flags_of_the_running_server() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("zoo.cfg");
+        std::fs::write(&file, "dataDir=/nowhere\nsecureClientPort=2\nssl.keyStore.location=/k.pem").expect("writable");
+        std::fs::write(folder.path().join("server"), "echo; read line").expect("writable");
+        let mut command = Command::new("sh");
+        command.args(["server", "zoo.cfg"]).current_dir(&folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.env("SERVER_JVMFLAGS", "-Dzookeeper.ssl.crl=true -Dzookeeper.ssl.crl.location=/c");
+        let mut server = command.spawn().expect("a shell");
+        server.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("the shell has started");
+        let examined = paddock_config::examine(&file, &[]).expect("readable");
+        let mut report = Report::default();
+        judge_rollback(&fixtures::survey(), &fixtures::plan(Target::Java), Some((&file, &examined)), &mut report);
+        server.wait().expect("the shell exits when its input is closed");
+        for line in ["stop  JVM flags: Paddock runs with -Dzookeeper.ssl.crl, which", "stop  security: ZooKeeper ignores ssl.crl.location"]
+        {
+            assert!(report.to_string().contains(line), "{report}");
+        }
     }
 }

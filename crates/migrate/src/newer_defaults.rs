@@ -8,19 +8,12 @@ use std::collections::BTreeMap;
 use paddock_config::{Examined, Members};
 
 use super::finding::{Level, Report};
-use super::protections::{CHECK_REVOCATION, checks_revocation, unset_crl_keys};
+use super::protections::{CHECK_REVOCATION, IGNORED_BEFORE_310, checks_revocation, unset_crl_keys};
 use super::release::Release;
 
 const ABOUT: &str = "release";
 const CONTAINERS: &str = "znode.container.maxNeverUsedIntervalMs";
 const TOTAL_SUFFIX: &str = "paddock.metrics.totalSuffix";
-/// The keys that releases before 3.10 ignore, each with the consequence.
-const IGNORED_BEFORE_310: [(&str, &str); 4] = [
-    ("ssl.server.trustStore.location", "would admit the clients that ssl.trustStore trusts"),
-    ("ssl.quorum.server.trustStore.location", "would admit the servers that ssl.quorum.trustStore trusts"),
-    ("ssl.client.keyStore.location", "would present the certificate in ssl.keyStore"),
-    ("ssl.quorum.client.keyStore.location", "would present the certificate in ssl.quorum.keyStore"),
-];
 
 /// Reports what changes when Paddock replaces ZooKeeper 3.10 or newer. `admin_commands` covers the AdminServer.
 pub fn judge_from_310(examined: Option<&Examined>, report: &mut Report) {

@@ -12,10 +12,17 @@ use super::running_jvm::RunningJvm;
 
 /// From ZooKeeper 3.10 on, this property is the default of `ssl.crl` and `ssl.quorum.crl`.
 pub const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+/// The stores for one direction, which releases before 3.10 ignore, each with the consequence.
+pub const IGNORED_BEFORE_310: [(&str, &str); 4] = [
+    ("ssl.server.trustStore.location", "would admit the clients that ssl.trustStore trusts"),
+    ("ssl.quorum.server.trustStore.location", "would admit the servers that ssl.quorum.trustStore trusts"),
+    ("ssl.client.keyStore.location", "would present the certificate in ssl.keyStore"),
+    ("ssl.quorum.client.keyStore.location", "would present the certificate in ssl.quorum.keyStore"),
+];
 
 /// Describes each protection that may be lost when Paddock replaces ZooKeeper `release`, with the remedy. `examined` is the content of
-/// `file`. `properties` are ZooKeeper's JVM flags, to which those of a JVM that runs with `file` are added. `accepted` lists the unknown
-/// keys that the operator can do without.
+/// `file`. `properties` are ZooKeeper's JVM flags, to which those of a JVM that runs with `file` are added. `accepted` lists the keys
+/// whose different effect the operator accepts.
 #[must_use]
 pub fn lost_protections(
     file: &Path,
@@ -29,8 +36,16 @@ pub fn lost_protections(
     let mut keys: Vec<&str> = examined.values.keys().map(String::as_str).chain(of_flags).collect();
     keys.sort_unstable();
     keys.dedup();
-    let is_accepted = |key: &str| accepted.iter().any(|name| name.strip_prefix("zookeeper.").unwrap_or(name) == key);
-    let mut lost: Vec<String> = keys.iter().filter(|key| !is_accepted(key)).filter_map(|key| unknown_key(key, release)).collect();
+    let mut lost: Vec<String> = keys.iter().filter(|key| !is_accepted(key, accepted)).filter_map(|key| unknown_key(key, release)).collect();
+    if let Some(release) = release.filter(|release| !release.is_310_or_newer()) {
+        let stores = IGNORED_BEFORE_310.into_iter().filter(|(key, _)| tls_value(examined, key).is_some() && !is_accepted(key, accepted));
+        lost.extend(stores.map(|(key, _)| {
+            format!(
+                "ZooKeeper {release} ignores {key}, but Paddock would use that store, which changes who can connect. Remove the key, \
+                 or name it with --accept-key"
+            )
+        }));
+    }
     if release.is_some_and(Release::is_310_or_newer) && checks_revocation(&properties) {
         lost.extend(unset_crl_keys(examined).filter(|key| !keys.contains(key)).map(|key| {
             format!(
@@ -40,6 +55,19 @@ pub fn lost_protections(
         }));
     }
     lost
+}
+
+/// Whether `--accept-key` names this key, or its system property.
+pub fn is_accepted(key: &str, accepted: &[String]) -> bool {
+    accepted.iter().any(|name| name.strip_prefix("zookeeper.").unwrap_or(name) == key)
+}
+
+/// The value of a TLS key, unless it is empty or no port uses it. The AdminServer uses both prefixes: `ssl.` validates x509 logins.
+pub fn tls_value<'a>(examined: &'a Examined, key: &str) -> Option<&'a str> {
+    let config::Settings { tls, http, .. } = &examined.settings;
+    let has_port = if key.starts_with("ssl.quorum.") { tls.serves_peers() } else { tls.serves_clients() || tls.may_serve_clients_later };
+    let is_used = has_port || (http.enabled && (http.force_https || http.port_unification));
+    examined.values.get(key).map(String::as_str).filter(|value| is_used && !value.is_empty())
 }
 
 fn unknown_key(key: &str, release: Option<Release>) -> Option<String> {
@@ -102,5 +130,15 @@ mod tests {
         assert_eq!(count(tls, "true", new), 2);
         assert_eq!(count(&format!("{tls}ssl.crl=false"), "TRUE", new), 1);
         assert_eq!([count(tls, "false", new), count(tls, "true", Release(3, 9, 7)), count("", "true", new)], [0; 3]);
+    }
+
+    #[test]
+    fn a_store_that_only_paddock_would_use_is_reported() {
+        let tls = "secureClientPort=2\nssl.keyStore.location=/k\nsslQuorum=true\nssl.quorum.keyStore.location=/k\n";
+        for (key, _) in IGNORED_BEFORE_310 {
+            let count = |tls, release, accepted| lost(&format!("{tls}{key}=/s"), ("", ""), release, accepted).len();
+            let old = Release(3, 9, 7);
+            assert_eq!([count(tls, old, ""), count(tls, old, key), count(tls, Release(3, 10, 0), ""), count("", old, "")], [1, 0, 0, 0]);
+        }
     }
 }

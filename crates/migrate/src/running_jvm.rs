@@ -1,14 +1,16 @@
-//! Finds JVM flags of the local ZooKeeper process that Paddock would not inherit.
+//! Finds JVM flags of the local server process that its successor would not inherit.
 //!
 //! Such flags come from a systemd unit or an edited start script, which no other check reads.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use paddock_config as config;
 
+use super::args::{Plan, Target};
 use super::finding::{Level, Report};
+use super::protections::is_accepted;
 
 const ABOUT: &str = "JVM flags";
 const MEMORY: &str = "paddock.memory";
@@ -27,9 +29,17 @@ const PROTECTING_SWITCHES: [&str; 7] = [
 ];
 /// The same for any value of these keys.
 const PROTECTING_VALUES: [&str; 3] = ["ssl.server.trustStore.location", "ssl.enabledProtocols", "ssl.ciphersuites"];
+/// The values that disable a protection which is on by default.
+const WEAKENING: [(&str, &str); 5] = [
+    ("skipACL", "yes"),
+    ("ssl.clientAuth", "none"),
+    ("ssl.clientAuth", "want"),
+    ("ssl.hostnameVerification", "false"),
+    ("ssl.quorum.clientHostnameVerification", "false"),
+];
 
-/// Reports each setting of the JVM, if neither its configuration `file` nor `environment` has it.
-pub fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], report: &mut Report) {
+/// Reports each setting of the JVM that Paddock would not get from the configuration `file` or from `environment`.
+pub fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
     if !examined.values.contains_key(MEMORY) && !examined.notices.iter().any(|notice| notice.key == MEMORY) {
         judge_heap(file, &jvm.arguments, report);
@@ -39,20 +49,58 @@ pub fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], re
             report.add(Level::Caution, ABOUT, format!("ZooKeeper runs with {flag}; Paddock runs no Java agent, and has its own /metrics"));
         }
     }
-    for (name, value) in &jvm.properties {
-        let Some(key) = config::key_of_property(name) else { continue };
+    compare(jvm, file, environment, plan, report);
+}
+
+/// Reports the flags of the running `process` that its successor would not get from `file` and `environment`, and the reverse if that
+/// disables a protection. No value is printed, because any may be a password.
+pub fn compare(process: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
+    let Ok(examined) = config::examine(file, environment) else { return };
+    let Ok(lines) = config::examine(file, &[]) else { return };
+    let (old, new) = if plan.target == Target::Paddock { ("ZooKeeper", "Paddock") } else { ("Paddock", "ZooKeeper") };
+    let given = config::jvm_properties(environment);
+    // In both products, a line of the file overrides a property with the prefix `zookeeper.`.
+    let key_of =
+        |name: &'_ str| config::key_of_property(name).filter(|key| *key == name || !lines.values.contains_key(*key)).map(str::to_owned);
+    let mut add = |key: &str, protects: bool, text: String| {
+        if protects && !is_accepted(key, &plan.accepted_keys) {
+            report.add(Level::Stop, ABOUT, format!("{text}, or pass --accept-key {key}"));
+        } else {
+            report.add(Level::Caution, ABOUT, text);
+        }
+    };
+    let mut has_autocreate_variable = false;
+    for (name, value) in &process.properties {
         // Skip keys that `config::remark` warns about, such as log.dir, because they would have no effect anyway. `protections` reports
         // those that are unknown.
-        if examined.values.contains_key(key) || config::remark(key, value).is_some() {
-            continue;
-        }
-        if key == "datadir.autocreate" && jvm.variable(NO_AUTOCREATE).is_some() {
-            report.add(Level::Fact, ABOUT, format!("-D{name} comes from {NO_AUTOCREATE}, which Paddock's zkServer.sh also reads"));
-        } else {
-            let level = if is_protection(key, value) { Level::Stop } else { Level::Caution };
-            report.add(level, ABOUT, format!("ZooKeeper runs with -D{name}, which Paddock would not get: add it to JVMFLAGS in java.env"));
+        let Some(key) = key_of(name).filter(|key| config::remark(key, value).is_none()) else { continue };
+        match if plan.target == Target::Paddock { examined.values.get(&key) } else { given.get(name) } {
+            _ if plan.target == Target::Java && key.starts_with("paddock.") => {}
+            Some(next) if process.means_the_same(value, next) => {}
+            Some(_) => {
+                let text = format!("{old} runs with -D{name}, but {new} would get another value: make the two agree");
+                add(&key, config::is_security_key(&key) || key.starts_with("superUser"), text);
+            }
+            None if key == "datadir.autocreate" && process.variable(NO_AUTOCREATE).is_some() => has_autocreate_variable = true,
+            None => {
+                let text = format!("{old} runs with -D{name}, which {new} would not get: add it to JVMFLAGS in java.env");
+                add(&key, is_protection(&key, value), text);
+            }
         }
     }
+    for (name, value) in given.iter().filter(|(name, _)| !process.properties.contains_key(*name)) {
+        if let Some(key) = key_of(name).filter(|key| is_weakening(key, value)) {
+            add(&key, true, format!("{new} would get -D{name}, which disables a protection that {old} runs with: remove the flag"));
+        }
+    }
+    if has_autocreate_variable {
+        let text = format!("-Dzookeeper.datadir.autocreate comes from {NO_AUTOCREATE}, which {new}'s zkServer.sh also reads");
+        report.add(Level::Fact, ABOUT, text);
+    }
+}
+
+fn is_weakening(key: &str, value: &str) -> bool {
+    WEAKENING.iter().any(|(name, weak)| [key, &key.replace("ssl.quorum.", "ssl.")].contains(name) && value.eq_ignore_ascii_case(weak))
 }
 
 fn is_protection(key: &str, value: &str) -> bool {
@@ -70,12 +118,14 @@ fn judge_heap(file: &Path, arguments: &[String], report: &mut Report) {
     }
 }
 
-/// The local ZooKeeper process.
+/// The local ZooKeeper process, or the Paddock process in its place, which reads JVM flags from its environment.
 pub struct RunningJvm {
     /// The arguments before the main class.
     arguments: Vec<String>,
     /// The process's environment, which is empty if another user owns the process.
-    variables: Vec<(String, String)>,
+    pub variables: Vec<(String, String)>,
+    /// The working directory.
+    folder: PathBuf,
     /// The system properties from the arguments, from `@` files, and from the variables that a JVM reads itself.
     pub properties: BTreeMap<String, String>,
 }
@@ -94,6 +144,30 @@ impl RunningJvm {
         })
     }
 
+    /// The Paddock server that runs with `file`, if such a process and its environment can be seen.
+    pub fn find_paddock(file: &Path) -> Option<Self> {
+        let file = file.canonicalize().ok()?;
+        fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
+            let arguments = words(&process.path().join("cmdline"));
+            let folder = process.path().join("cwd");
+            let is_file = |word: &String| folder.join(word).canonicalize().is_ok_and(|named| named == file);
+            let environ = process.path().join("environ");
+            let is_server = arguments.get(1)? == "server" && arguments[2..].iter().any(is_file) && fs::File::open(&environ).is_ok();
+            is_server.then(|| {
+                let found = Self::new(Vec::new(), &words(&environ), &folder);
+                Self { properties: config::jvm_properties(&found.variables), ..found }
+            })
+        })
+    }
+
+    /// Whether this process's `value` and its successor's are the same text, the same boolean, or names of the same file.
+    fn means_the_same(&self, value: &str, next: &str) -> bool {
+        let file = |name: &str| self.folder.join(name).canonicalize().ok();
+        value == next
+            || ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word) && next.eq_ignore_ascii_case(word))
+            || file(value).is_some_and(|own| Some(own) == file(next))
+    }
+
     fn new(arguments: Vec<String>, environ: &[String], folder: &Path) -> Self {
         let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         let variables: Vec<_> = environ.iter().filter_map(|entry| entry.split_once('=')).map(pair).collect();
@@ -108,7 +182,7 @@ impl RunningJvm {
             }
         }
         properties.extend(of_variable("_JAVA_OPTIONS"));
-        Self { arguments, variables, properties }
+        Self { arguments, variables, folder: folder.to_owned(), properties }
     }
 
     /// The value of an environment variable, unless it is empty.
@@ -128,6 +202,7 @@ fn words(file: &Path) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::fixtures;
     use super::*;
 
     #[test]
@@ -148,8 +223,43 @@ mod tests {
             [("ssl.quorum.crl=true", false), ("ssl.crl=false", true), ("ssl.enabledProtocols=TLSv1.3", false), ("snapCount=9", true)]
         {
             let mut report = Report::default();
-            judge(&RunningJvm::new(vec![format!("-Dzookeeper.{flag}")], &[], Path::new("/")), file.path(), &[], &mut report);
+            judge(
+                &RunningJvm::new(vec![format!("-Dzookeeper.{flag}")], &[], Path::new("/")),
+                file.path(),
+                &[],
+                &fixtures::plan(Target::Paddock),
+                &mut report,
+            );
             assert!(report.is_go() == is_go && report.to_string().contains("would not get"), "{report}");
+        }
+    }
+
+    #[test]
+    fn the_values_of_flags_are_compared_and_never_printed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("zoo.cfg");
+        fs::write(&file, "ssl.crl=true").expect("writable");
+        let absolute = format!("ssl.trustStore.location={}", file.display());
+        for (own, next, expected) in [
+            ("enforce.auth.enabled=true", "enforce.auth.enabled=false", Some(Level::Stop)),
+            ("ssl.trustStore.location=other", &absolute, Some(Level::Stop)),
+            ("ssl.keyStore.password=hidden1", "ssl.keyStore.password=hidden2", Some(Level::Stop)),
+            ("log.dir=/a", "skipACL=yes", Some(Level::Stop)),
+            ("snapCount=5", "snapCount=6", Some(Level::Caution)),
+            ("ssl.protocol=TLSv1.3", "ssl.protocol=TLSv1.2", Some(Level::Caution)),
+            ("ssl.trustStore.location=zoo.cfg", &absolute, None),
+            ("enforce.auth.enabled=TRUE", "enforce.auth.enabled=true", None),
+            ("ssl.crl=true", "ssl.crl=false", None),
+            ("skipACL=yes", "skipACL=yes", None),
+        ] {
+            for target in [Target::Paddock, Target::Java] {
+                let process = RunningJvm::new(vec![format!("-Dzookeeper.{own}")], &[], folder.path());
+                let plan = Plan { accepted_keys: vec!["ssl.protocol".to_owned()], ..fixtures::plan(target) };
+                let mut report = Report::default();
+                compare(&process, &file, &[("SERVER_JVMFLAGS".to_owned(), format!("-Dzookeeper.{next}"))], &plan, &mut report);
+                assert_eq!(report.findings.iter().map(|finding| finding.level).max(), expected, "{own}: {report}");
+                assert!(!report.to_string().contains("hidden"), "{report}");
+            }
         }
     }
 }

@@ -42,7 +42,7 @@ pub struct Switch {
     /// The directory of zoo.cfg, if it is not the installation's own.
     #[arg(long, value_name = "FOLDER")]
     config_dir: Option<PathBuf>,
-    /// Continues although Paddock ignores this unknown key. Can be repeated.
+    /// Continues although this key is unknown, or would have another effect in Paddock. Can be repeated.
     #[arg(long, value_name = "KEY")]
     accept_key: Vec<String>,
     /// Lists the changes, and makes none.

@@ -24,6 +24,7 @@ const OF_CLIENTS: Group = tuning("has no effect on a server: it is a client sett
 const RENEWAL: Group = service("has no effect, as in ZooKeeper, which does not read it: tickets are renewed according to their lifetimes");
 const AUTH_PROVIDERS: Group = service("has no effect: Java classes cannot be loaded; the SASL, X509 and ensemble providers are built in");
 const AUDIT: Group = tuning("has no effect: no Java class is loaded; paddock.audit.file and paddock.audit.format set up the audit log");
+const JAVA_LOGGING: Group = tuning("has no effect: it configures Java's logging; set paddock.logLevel or paddock.audit.file instead");
 
 const fn tuning(reason: &'static str) -> Group {
     Group { level: Level::Info, reason, is_service: false }
@@ -158,7 +159,15 @@ const PREFIXES: &[(&str, Group)] = &[("authProvider", AUTH_PROVIDERS), ("sasl.cl
 /// The group of a key without an effect; `None` for any other key.
 pub(crate) fn find(key: &str) -> Option<&'static Group> {
     let named = TABLE.iter().find(|(_, keys)| keys.contains(&key)).map(|(group, _)| group);
-    named.or_else(|| PREFIXES.iter().find(|(prefix, _)| key.starts_with(prefix)).map(|(_, group)| group))
+    let prefixed = || PREFIXES.iter().find(|(prefix, _)| key.starts_with(prefix)).map(|(_, group)| group);
+    named.or_else(prefixed).or_else(|| is_logging_variable(key).then_some(&JAVA_LOGGING))
+}
+
+/// Whether this is one of the properties that Hadoop distributions pass to their Log4j files, such as `security.logger`.
+fn is_logging_variable(key: &str) -> bool {
+    let setting = ["security.log.", "audit.log.", "auditlog."].iter().find_map(|log| key.strip_prefix(log));
+    (key.ends_with(".logger") && !key.starts_with("paddock."))
+        || matches!(setting, Some("dir" | "file" | "level" | "threshold" | "maxfilesize" | "maxbackupindex"))
 }
 
 /// All keys that the table lists by their full name.

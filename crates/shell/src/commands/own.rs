@@ -38,7 +38,7 @@ pub const COMMANDS: &[Command] = &[
         arguments: &[],
         run: quit,
     },
-    Command { name: "exit", usage: "", help: "The same as quit", flags: &[], arguments: &[], run: quit },
+    Command { name: "exit", usage: "", help: "The same as quit", flags: &[], arguments: &[], run: exit },
 ];
 
 fn help(_: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
@@ -80,4 +80,29 @@ fn redo(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failu
 /// Does nothing, because the input loop itself exits after `quit`.
 fn quit(_: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
     Ok(())
+}
+
+fn exit(_: &Context, call: &Call, _: &mut Output) -> Result<(), Failure> {
+    reject_arguments(call)
+}
+
+/// In other shells, `exit 3` sets the exit status, so ignoring the argument would report a failure as a success.
+fn reject_arguments(call: &Call) -> Result<(), Failure> {
+    if call.arguments().is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Message("exit takes no argument: the last command determines the exit status".to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_takes_no_status() {
+        let call = |words: &[String]| Call::parse(command::find("exit").expect("a command"), words).expect("parsed");
+        assert!(reject_arguments(&call(&[])).is_ok());
+        assert!(reject_arguments(&call(&["3".to_owned()])).is_err_and(|failure| failure.exit_code() == 1));
+    }
 }
