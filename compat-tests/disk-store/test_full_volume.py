@@ -160,6 +160,6 @@ def test_the_default_preallocation_does_not_use_up_a_small_volume(tmp_path, stor
     server = stores.standalone(tmp_path, {"paddock.store": store, "autopurge.purgeInterval": "1", "preAllocSize": None})
     small_disk(server, tmp_path / "volume", 70)
     server.settings["dataDir"] = str(tmp_path / "volume")
-    with server.start(), zk.Client(server.port) as client:
+    with zk.Client(server.start().host, server.port) as client:
         for _ in range(250):
             assert not refusal(client, "/n-")

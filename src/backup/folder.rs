@@ -37,8 +37,6 @@ pub(super) struct Folder {
     is_of_server: bool,
 }
 
-/// A number that was raised above an existing backup's number is at most this much higher, because each backup adds only 1.
-const RELATED_SEQUENCES_MAX: i64 = 1_000_000;
 /// A backup that is being written. If it is dropped before `finish`, it is removed.
 pub(super) struct Partial {
     folder: PathBuf,
