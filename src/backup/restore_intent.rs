@@ -36,10 +36,7 @@ impl RestoreIntent {
     pub(super) fn sessions_note(self) -> &'static str {
         match self {
             Self::Move => "the sessions continue. If any server has run since the backup, restore again without --keep-sessions",
-            _ => {
-                "Paddock 0.6.0 or later ends all sessions when it starts on this data. Older versions and ZooKeeper do not, so stop all \
-                 clients before you start one of those"
-            }
+            _ => "unlike Paddock, ZooKeeper keeps the sessions in this data, so stop all clients before you start ZooKeeper on it",
         }
     }
 
