@@ -167,7 +167,7 @@ failover: build ## write downtime when the leader stops responding; updates docs
 failover-calm: build ## an hour of pauses, slow disks and busy cores, which must cause no election; as root
 	benches/failover calm $(FAILOVER)
 
-gray: build ## gray failures and distant sites vs ZooKeeper, into docs/operating/sites.md; as root, 5 hours, resumable; GRAY=--help
+gray: build ## gray failures vs ZooKeeper, into docs/internals/health-checks.md; as root, 5 hours, resumable; GRAY=--help
 	benches/gray $(GRAY)
 
 side-by-side-disk-store: build-disk-store ## 100 million znodes in 8 GiB; as root, 2 hours, 35 GB of disk; SIDE_BY_SIDE=--help
