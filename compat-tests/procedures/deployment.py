@@ -9,7 +9,7 @@ import json
 import re
 import time
 
-from testkit import cluster, wait_for, zk
+from testkit import cluster, disconnects, wait_for, zk
 
 from . import copies, directories, machines, sequences, waits, writes
 
@@ -155,11 +155,12 @@ class Deployment:
 
         def attempt():
             machine = next(turn)
-            client = zk.Client(machine.host, machine.port, timeout_ms=SESSION_MS, seconds=10, **options)
-            try:
-                return [question(client)]
-            finally:
-                client.abandon()
+            with disconnects.explained(machine):
+                client = zk.Client(machine.host, machine.port, timeout_ms=SESSION_MS, seconds=10, **options)
+                try:
+                    return [question(client)]
+                finally:
+                    client.abandon()
         return wait_for(attempt, "an answer", SECONDS, errors=writes.LOST_CONNECTION)[0]
 
     def open_session(self):

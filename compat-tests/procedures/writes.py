@@ -1,5 +1,6 @@
 """The client of the rig: it writes numbered batches of znodes, and reads which of them a member has."""
 import collections
+import concurrent.futures
 import contextlib
 import hashlib
 import itertools
@@ -7,7 +8,7 @@ import re
 import threading
 import time
 
-from testkit import retry, sync, wait_for, zk
+from testkit import disconnects, retry, sync, wait_for, zk
 
 SECONDS = 20
 VALUE_BYTES = 100
@@ -33,8 +34,11 @@ def by_batch(paths):
     return dict(collections.Counter(str(batch_of(name)) for name in sorted(paths)))
 
 
+@contextlib.contextmanager
 def connect(machine):
-    return zk.Client(machine.host, machine.port, seconds=SECONDS / 4)
+    """Raises one of LOST_CONNECTION only after a timeout, an election or a restart. Any other closed connection is an AssertionError."""
+    with disconnects.explained(machine), zk.Client(machine.host, machine.port, seconds=SECONDS / 4) as client:
+        yield client
 
 
 def write(machines, batch, count, acknowledged):
@@ -77,15 +81,15 @@ def meanwhile(machine, batch, acknowledged):
                 if ended.is_set():
                     break
                 time.sleep(PAUSE_SECONDS)
-        begun.set()
-    thread = threading.Thread(target=keep_writing, daemon=True)
-    thread.start()
-    begun.wait()
-    try:
-        yield
-    finally:
-        ended.set()
-        thread.join()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(keep_writing)
+        writing.add_done_callback(lambda _: begun.set())
+        begun.wait()
+        try:
+            yield
+        finally:
+            ended.set()
+        writing.result()
 
 
 def read(machine, is_whole):

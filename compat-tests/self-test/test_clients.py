@@ -72,3 +72,14 @@ def test_an_action_is_repeated_only_in_its_session(server, monkeypatch, loses_se
     else:
         cluster.insist(server, crash_once)
         assert sessions == [sessions[0]] * 2
+
+
+def test_an_action_is_not_repeated_after_a_server_closed_its_session(server, monkeypatch):
+    monkeypatch.setattr("testkit.disconnects.LOG_DELAY_SECONDS", 0.2)
+
+    def close_from_elsewhere(client):
+        zk.Client(server.host, server.port, session=client.session).close()
+        client.set_data("/", b"")
+
+    with pytest.raises(AssertionError, match="closed a connection without an election or a restart"):
+        cluster.insist(server, close_from_elsewhere)

@@ -6,7 +6,7 @@ import os
 import pathlib
 
 import pytest
-from testkit import Ensemble, released_debug, retry, sync, zk
+from testkit import Ensemble, disconnects, released_debug, retry, sync, zk
 
 SECONDS = 120
 
@@ -15,7 +15,8 @@ def connect(ensemble: Ensemble, sid: int) -> zk.Client:
     """A member refuses sessions until its election is over."""
     def attempt() -> zk.Client | None:
         try:
-            return ensemble.client(sid, timeout_ms=40_000, seconds=SECONDS)
+            with disconnects.explained(ensemble.servers[sid]):
+                return ensemble.client(sid, timeout_ms=40_000, seconds=SECONDS)
         except (OSError, zk.Closed):
             return None
     return retry(attempt, f"a session on member {sid}", SECONDS)

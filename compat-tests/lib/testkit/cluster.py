@@ -6,7 +6,7 @@ import shlex
 import subprocess
 import time
 
-from . import Ensemble, disks, retry, servers, stage, sync, wait_for, zk
+from . import Ensemble, disconnects, disks, retry, servers, stage, sync, wait_for, zk
 
 SECONDS = 60
 # Several elections long: a member that has a vote it should not have shows it in this time.
@@ -91,15 +91,15 @@ def kill(*members):
 
 
 def insist(server, action):
-    """Calls `action` with a client that has seen all writes, again after a lost connection: a busy machine may cause an election.
+    """Calls `action` with a client that has seen all writes, again after a timeout, an election or a restart.
 
-    A later attempt resumes the session, so an expiry fails the test."""
+    Any other closed connection fails the test. A later attempt resumes the session, so an expiry fails the test too."""
     resumed = {}
 
     def attempt():
         assert server.running(), f"the server has ended with {server.process.returncode}\n{server.log_tail()}"
         try:
-            with zk.Client(server.host, server.port, seconds=10, **resumed) as client:
+            with disconnects.explained(server), zk.Client(server.host, server.port, seconds=10, **resumed) as client:
                 resumed["session"] = client.session
                 sync(client)
                 result = action(client)
