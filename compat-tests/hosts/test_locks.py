@@ -5,7 +5,8 @@ import socket
 import subprocess
 
 import pytest
-from kazoo.security import make_digest_acl
+from kazoo.exceptions import NoAuthError
+from kazoo.security import OPEN_ACL_UNSAFE, make_acl, make_digest_acl, make_digest_acl_credential
 from testkit import deps, servers, stage
 from testkit.command_testbed import PATIENT
 from testkit.script_helpers import curator_jars
@@ -15,6 +16,8 @@ from .scene import PADDOCK, SECONDS, STUBBORN, blocks, end, is_alive, lines, rea
 
 # Java compiles the program and loads its TLS and Kerberos classes, which takes many seconds of CPU time.
 JAVA_START_SECONDS = 240
+ANN = make_digest_acl_credential("ann", "word")
+ONLY_ANN = ("--auth=digest:ann:word", f"--writer=digest:{ANN}")
 
 
 def hold(scene, path, *options):
@@ -217,6 +220,60 @@ def test_streams_and_exit_statuses_pass_through_as_the_manual_says(scene):
     scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/missing", *PATIENT, "--", "true", code=125, says="/missing")
     said = scene.run("sh", "-ec", blocks("docs/agent/locks.md", "sh")[0])
     assert all(word in said for word in ("backup with token", "deploying", "elected", "leading", "resigned")), said
+
+
+@pytest.mark.parametrize(("options", "parent"), [((), "/a"), (("--semaphore=kazoo",), "/a"), (("--semaphore=curator",), "/a/leases")])
+def test_a_protected_lock_needs_a_protected_parent(scene, options, parent):
+    lock = (PADDOCK, "lock", "/a", *PATIENT, *options, *ONLY_ANN, "--", "true")
+    if parent != "/a":
+        scene.run(PADDOCK, "lock", "/a", *PATIENT, *ONLY_ANN, "--", "true")
+    as_ann = (PADDOCK, "cli", "--auth=digest:ann:word")
+    for right in "cda":
+        scene.run(*as_ann, "create", parent, "", f"world:anyone:r{right}")
+        scene.run(*lock, code=125, says="set the ACL to 'digest:ann:HASH:cdrwa,world:anyone:r'")
+        assert sorted(scene.zk.get_children("/")) == ["a", "zookeeper"] and not scene.zk.exists("/a/locks")
+        scene.run(*as_ann, "delete", parent)
+    scene.wait_text(hold(scene, "/a", *options, *ONLY_ANN).out, "held")
+    with pytest.raises(NoAuthError):
+        scene.zk.delete(f"{parent}/{scene.zk.get_children(parent)[0]}")
+
+
+def test_a_queued_contender_checks_the_parent_again(scene):
+    scene.run(PADDOCK, "lock", "/a", *PATIENT, *ONLY_ANN, "--", "true")
+    scene.zk.add_auth("digest", "ann:word")
+    with scene.zk.Lock("/a", "kazoo"):
+        waiter = hold(scene, "/a", *ONLY_ANN)
+        scene.wait_text(waiter.log, 'held by "kazoo"')
+        scene.zk.set_acls("/a", OPEN_ACL_UNSAFE)
+    assert (waiter.wait(SECONDS), read(waiter.out)) == (125, "")
+    assert "/a is not protected" in read(waiter.log)
+
+
+def test_a_digest_writer_is_compared_with_its_hash(scene):
+    impostor = make_digest_acl("ann", "other", all=True)
+    scene.zk.create("/shown", acl=[impostor, make_digest_acl("ann", "word", all=True)])
+    scene.zk.create("/masked", acl=[impostor, make_digest_acl("ann", "word", read=True, create=True)])
+    for path, says in (("/shown", "the entry digest:ann:HASH:cdrwa"), ("/masked", "admin permission")):
+        scene.run(PADDOCK, "lock", path, *PATIENT, *ONLY_ANN, "--", "true", code=125, says=says)
+
+
+def test_a_protected_lock_works_below_an_unreadable_znode_or_a_chroot(scene):
+    scene.zk.create("/hidden", acl=[make_acl("world", "anyone", create=True)])
+    scene.run(PADDOCK, "lock", "/hidden/a/b", *PATIENT, "--writer=ip:127.0.0.0/8", "--", "true")
+    scene.run(PADDOCK, "lock", "/c/d", "--server", f"{scene.address}/hidden", *PATIENT, *ONLY_ANN, "--", "true")
+    assert scene.zk.exists("/hidden/c/d")
+    scene.run(PADDOCK, "lock", "/c", "--server", f"{scene.address}/missing", *PATIENT, *ONLY_ANN, "--", "true", code=125, says="/missing")
+
+
+def test_a_mistyped_writer_creates_nothing(scene):
+    for writer, code, says in (
+        ("ann", 2, "SCHEME:ID, such as"), ("sasl:", 2, "SCHEME:ID, such as"), ("world:anyone", 2, "specific identity"),
+        ("auth::", 2, "specific identity"), ("sasl:ann,sasl:bob", 2, "repeat --writer"), ("x509:CN=a, x509:CN=b", 2, "repeat --writer"),
+        ("sasl:ann:rw", 2, "omit the permissions"), ("x509:CN=ann:cdrwa", 2, "omit the permissions"), ("digest:ann:word", 2, "openssl"),
+        ("sals:ann", 125, "spelling"), ("ip:127.0.0", 125, "spelling"), ("ip:192.0.2.1", 125, "whoami"),
+    ):
+        scene.run(PADDOCK, "lock", "/a", *PATIENT, "--writer", writer, "--", "true", code=code, says=says)
+    assert not scene.zk.exists("/a")
 
 
 def orphan(scene, *options):

@@ -1,10 +1,13 @@
 """The agent and `paddock lock` over TLS and with a SASL login."""
+import subprocess
+
 import pytest
+from kazoo.exceptions import NoAuthError
 from kazoo.security import make_acl
 from testkit import certificates, servers
 from testkit.command_testbed import PATIENT
 
-from .scene import PADDOCK, SECONDS, Link, end, wait_for
+from .scene import PADDOCK, SECONDS, Link, blocks, end, wait_for
 
 pytestmark = pytest.mark.skipif("config.getoption('kind') == 'java'", reason="ZooKeeper needs these settings as JVM flags")
 
@@ -15,6 +18,14 @@ def secure(scene):
     scene.settings = {"secureClientPort": str(port), "secureClientPortAddress": servers.HOST,
                       **certificates.settings(ca.issue("server"), ca)}
     return Link(port), ca, ca.issue("ann", "/CN=ann")
+
+
+def enable_sasl(scene, *users):
+    jaas = scene.folder / "jaas.conf"
+    passwords = " ".join(f'user_{user}="word"' for user in users)
+    jaas.write_text(f"Server {{ org.apache.zookeeper.server.auth.DigestLoginModule required {passwords}; }};")
+    scene.settings |= {"java.security.auth.login.config": str(jaas),
+                       "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"}
 
 
 def reserve(scene, path, scheme, name):
@@ -48,10 +59,7 @@ def test_a_lock_is_held_over_tls(scene):
 
 
 def test_locks_and_agents_authenticate_with_sasl(scene):
-    jaas = scene.folder / "jaas.conf"
-    jaas.write_text('Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_ann="word"; };')
-    scene.settings = {"java.security.auth.login.config": str(jaas),
-                      "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"}
+    enable_sasl(scene, "ann")
     reserve(scene, "/lock", "sasl", "ann")
     holds_over_a_new_connection(scene, Link(scene.server.port), "--sasl-user=ann", "--sasl-password=word")
     scene.run(PADDOCK, "lock", "/lock", *PATIENT, "--sasl-user=ann", "--sasl-password=wrong", "--", "true", code=125, says="refused")
@@ -65,6 +73,59 @@ def test_locks_and_agents_authenticate_with_sasl(scene):
             assert {acl.id.id: acl.perms for acl in scene.zk.get_acls(path)[0]} == rights
         assert ("every client can change" in scene.run(PADDOCK, "agent", "check", f"{name}.toml")) == (name == "open")
     wait_for(lambda: "every client can change" in scene.run(PADDOCK, "agent", "status", "-c", "open.toml"), "the problem")
+
+
+def sasl_users(scene):
+    """Returns the identity and the connection options of ann, bob and eve."""
+    names = ("ann", "bob", "eve")
+    enable_sasl(scene, *names)
+    return [(f"sasl:{name}", (f"--sasl-user={name}", "--sasl-password=word")) for name in names]
+
+
+def tls_users(scene):
+    link, ca, _ = secure(scene)
+    leaves = {name: ca.issue(f"shop-{name}", f"/O=Shop:EU/CN={name}") for name in ("ann", "bob", "eve")}
+    options = ("--server", link.address, "--tls", "--tls-ca", ca.pem)
+    return [(f"x509:CN={name},O=Shop:EU", (*options, "--tls-cert", leaf.certificate, "--tls-key", leaf.key))
+            for name, leaf in leaves.items()]
+
+
+@pytest.mark.parametrize("users", [sasl_users, tls_users])
+@pytest.mark.parametrize("command", [("lock",), ("elect", "--value=web1")], ids=["lock", "elect"])
+def test_only_its_writers_share_or_delete_a_lock(scene, users, command):
+    (ann, as_ann), (bob, as_bob), (eve, as_eve) = users(scene)
+    unprotected = (PADDOCK, *command, "/locks/job", *PATIENT)
+    lock = (*unprotected, "--writer", ann, "--writer", bob)
+    for stranger in (as_eve, ()):
+        scene.run(*lock, *stranger, "--", "true", code=125, says="must authenticate as a --writer")
+        assert not scene.zk.exists("/locks")
+    holder = scene.start(*lock, *as_ann, "--", "sh", "-c", "echo held; cat", stdin=subprocess.PIPE)
+    scene.wait_text(holder.out, "held")
+    znodes = [f"/locks/job/{name}" for name in scene.zk.get_children("/locks/job")]
+    assert znodes
+    for znode in znodes:
+        assert scene.zk.get(znode)[0]
+        scene.run(PADDOCK, "cli", *as_eve, "delete", znode, code=1, says="Insufficient permission")
+        for change, *arguments in ((scene.zk.delete,), (scene.zk.set, b"eve"), (scene.zk.set_acls, scene.zk.get_acls("/")[0])):
+            with pytest.raises(NoAuthError):
+                change(znode, *arguments)
+    scene.run(*unprotected, *as_eve, "--", "true", code=125, says="NO_AUTH")
+    scene.run(*lock, "--writer", eve, *as_eve, "--", "true", code=125, says="ACL of the existing path")
+    scene.run(*unprotected, "--writer", ann, *as_ann, "--", "true", code=125, says=f"the entry {bob}:cdrwa")
+    scene.run(*lock, *as_bob, "--wait=0", "--", "true", code=75, says="held by")
+    waiter = scene.start(*lock, *as_bob, "--", "true")
+    wait_for(lambda: len(scene.zk.get_children("/locks/job")) == 2 * len(znodes), "bob's znodes")
+    holder.stdin.close()
+    assert (holder.wait(SECONDS), waiter.wait(SECONDS)) == (0, 0)
+    with pytest.raises(NoAuthError):
+        scene.zk.delete("/locks/job")
+
+
+def test_the_protected_lock_of_the_manual(scene):
+    secure(scene)
+    enable_sasl(scene, "web1")
+    script = "export PADDOCK_SASL_USER=web1 PADDOCK_SASL_PASSWORD=word\n" + blocks("docs/agent/locks.md", "sh")[1]
+    assert scene.run("sh", "-ec", script) == "protected\n"
 
 
 def test_an_agent_connects_over_tls(scene):

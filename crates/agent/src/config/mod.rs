@@ -25,7 +25,7 @@ use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::records::TIMEOUTS;
 use crate::records::names;
-use crate::session::ensemble::{Ensemble, acl_for};
+use crate::session::ensemble::{Ensemble, acl_for, split_writer};
 use crate::system::process::Program;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -231,7 +231,7 @@ fn acl(top: &Section<'_>, ensemble: &Ensemble) -> Result<Vec<Acl<'static>>, Stri
     let Some(writers) = top.strings("writers")? else {
         return Ok(ensemble.acl());
     };
-    let ids = writers.iter().map(|text| text.split_once(':').filter(|(scheme, id)| !scheme.is_empty() && !id.is_empty()));
+    let ids = writers.iter().map(|text| split_writer(text));
     let ids = ids.collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty());
     ids.map(|ids| acl_for(&ids)).ok_or_else(|| top.error("writers", "list one or more as SCHEME:ID, such as \"sasl:db1\""))
 }

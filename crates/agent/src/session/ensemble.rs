@@ -122,6 +122,11 @@ pub(crate) fn without_zxid(session: &Session) -> Ticket {
     Ticket { last_zxid: Zxid::ZERO, ..session.ticket() }
 }
 
+/// Splits `SCHEME:ID`. The id may contain colons and commas.
+pub(crate) fn split_writer(text: &str) -> Option<(&str, &str)> {
+    text.split_once(':').filter(|(scheme, id)| !scheme.is_empty() && !id.is_empty())
+}
+
 /// Builds an ACL that grants all permissions to `writers`, given as (scheme, id), and read access to everyone.
 pub(crate) fn acl_for(writers: &[(&str, &str)]) -> Vec<Acl<'static>> {
     let entry = |perms, (scheme, id): (&str, &str)| Acl { perms, id: Id { scheme: Some(scheme.into()), id: Some(id.into()) } }.into_owned();

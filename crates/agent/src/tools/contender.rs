@@ -11,8 +11,10 @@ use std::time::Duration;
 use paddock_client::session::{ANY_VERSION, Session, SessionError};
 use paddock_proto::create_mode::{EPHEMERAL, EPHEMERAL_SEQUENTIAL};
 use paddock_proto::error_code::ErrorCode;
+use paddock_proto::records::data::Acl;
 
 use super::semaphore::SemaphoreLayout;
+use super::writers::protect;
 use crate::role::rule::Lease;
 use crate::session::ensemble::{Ensemble, ensure_path, is_auth_failure, unless, without_zxid};
 use crate::system::clock::Moment;
@@ -75,6 +77,8 @@ fn is_admitted(places: &[QueueEntry<'_>]) -> bool {
 pub struct Contender {
     pub ensemble: Ensemble,
     pub path: String,
+    /// The ACL that `--writer` requires, if that option is given.
+    pub private_acl: Option<Vec<Acl<'static>>>,
     pub slots: u16,
     pub semaphore: Option<SemaphoreLayout>,
     pub value: String,
@@ -112,10 +116,7 @@ impl Contender {
                 session = None;
                 held = None;
             } else if is_expired || (code.is_some() && !is_transient) || is_denied {
-                let remedy =
-                    if code == Some(ErrorCode::NO_AUTH) { "; give credentials with --auth, or change the znode's ACL" } else { "" };
-                (self.notify)(LockEvent::Failed(format!("{error}{remedy}")));
-                while !wait_readable(&[&self.release], self.ensemble.timeout) {}
+                self.fail(format!("{error}{}", self.remedy(code)));
             } else {
                 (self.notify)(LockEvent::Unreachable(error.to_string()));
                 if held.is_none() && matches!(error, SessionError::NoSession { .. }) {
@@ -128,6 +129,28 @@ impl Contender {
             let _ = session.exists(&self.path, false);
             let _ = session.close();
         }
+    }
+
+    /// Reports a permanent error, and waits until the main thread releases the lock.
+    fn fail(&self, why: String) {
+        (self.notify)(LockEvent::Failed(why));
+        while !wait_readable(&[&self.release], self.ensemble.timeout) {}
+    }
+
+    fn remedy(&self, code: Option<ErrorCode>) -> &'static str {
+        match (code, self.private_acl.is_some()) {
+            (Some(ErrorCode::NO_AUTH), false) => "; give credentials with --auth, SASL or a TLS certificate, or change the znode's ACL",
+            (Some(ErrorCode::NO_AUTH), true) => {
+                "; this client must authenticate as a --writer, and the ACL of the existing path must allow that identity. \
+                 `paddock cli whoami` shows the client's identities"
+            }
+            (Some(ErrorCode::INVALID_ACL), true) => "; check the spelling of each --writer, and that the servers have its scheme enabled",
+            _ => "",
+        }
+    }
+
+    fn acl(&self) -> Vec<Acl<'static>> {
+        self.private_acl.clone().unwrap_or_else(|| self.ensemble.acl())
     }
 
     /// Reconnects without sending the last seen zxid, because a wiped ensemble rejects a client with a higher zxid. Returns `None` if the
@@ -144,6 +167,15 @@ impl Contender {
         // Sync first, because an earlier multi may have committed even though its response was lost.
         session.sync(&self.path)?;
         while session.next_event().is_some() {}
+        // The step that creates this contender's znodes never acquires the lock, so the ACLs are checked again after that step.
+        if let Some(acl) = &self.private_acl {
+            let mut paths = vec![self.path.clone()];
+            paths.extend(self.semaphore.iter().flat_map(|layout| [layout.lock(&self.path), layout.leases(&self.path)]));
+            if let Some(why) = protect(session, &paths, acl)? {
+                self.fail(why);
+                return Ok(None);
+            }
+        }
         match self.semaphore {
             Some(layout) => self.contend_for_lease(session, layout),
             None => self.contend_in_queue(session, &self.path, self.slots),
@@ -153,7 +185,7 @@ impl Contender {
     /// Takes the mutex that protects the semaphore. When a slot is free, occupies it by creating a lease znode, and releases the mutex.
     fn contend_for_lease(&self, session: &mut Session, layout: SemaphoreLayout) -> Result<Option<Held>, SessionError> {
         let parent = layout.leases(&self.path);
-        let acl = self.ensemble.acl();
+        let acl = self.acl();
         let lease = format!("{parent}/paddock-{:x}-lease", session.id().0);
         if let Some(stat) = session.exists(&lease, false)? {
             return Ok(Some(Held { parent, znodes: vec![lease], token: stat.czxid, renewed_at: None }));
@@ -176,7 +208,7 @@ impl Contender {
     fn contend_in_queue(&self, session: &mut Session, path: &str, slots: u16) -> Result<Option<Held>, SessionError> {
         let owner = format!("paddock-{:x}-{slots}-", session.id().0);
         let markers = &MARKERS[..if self.is_election { 3 } else { 2 }];
-        let acl = self.ensemble.acl();
+        let acl = self.acl();
         let Some(children) = unless(ErrorCode::NO_NODE, session.children(path, true))? else {
             return ensure_path(session, path, &acl).map(|()| None);
         };

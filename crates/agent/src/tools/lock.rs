@@ -18,6 +18,7 @@ use super::contender::{Contender, LockEvent};
 use super::semaphore::SemaphoreLayout;
 use super::signals;
 use super::supervisor::{BROKEN, LOST, Supervisor, TICK, kill_at};
+use super::writers::{Writer, private_acl};
 use crate::records::names;
 use crate::role::rule::Lease;
 use crate::session::ensemble::Ensemble;
@@ -33,7 +34,7 @@ const ELECTION_CHILD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The program and its descendants are killed before another client can acquire the lock. It gets the fencing token as PADDOCK_TOKEN.
 /// The lock excludes Curator's InterProcessMutex and kazoo's Lock on the same path.
 ///
-/// Exit codes: the program's; 75 not acquired in time, 76 lost, 125 refused by the servers, 126 or 127 the program cannot be run.
+/// Exit codes: the program's; 75 not acquired in time, 76 lost, 125 refused or not protected, 126 or 127 the program cannot be run.
 #[derive(Args)]
 pub struct Lock {
     /// How many clients may hold the lock at the same time.
@@ -78,6 +79,12 @@ struct Queue {
     /// Kills child processes that outlive the program by this time. The default is 10s for lock, and 1s for elect.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     child_timeout: Option<Duration>,
+    /// Lets only this identity use the lock, such as sasl:web1 or x509:CN=web1. Repeat it for every contender, including this one.
+    ///
+    /// Other clients can only read the lock. Missing znodes of the path get the same ACL. The command fails if the path exists and other
+    /// clients can change it.
+    #[arg(long = "writer", value_name = "SCHEME:ID", value_parser = Writer::parse)]
+    writers: Vec<Writer>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -150,8 +157,17 @@ impl Queue {
             }
             let _ = news.send(LockInput::LockEvent(told));
         });
-        let contender =
-            Contender { ensemble, path: self.path.clone(), slots, semaphore, value: value.to_owned(), is_election, notify, release };
+        let contender = Contender {
+            ensemble,
+            path: self.path.clone(),
+            private_acl: private_acl(&self.writers),
+            slots,
+            semaphore,
+            value: value.to_owned(),
+            is_election,
+            notify,
+            release,
+        };
         thread::Builder::new().name("session".to_owned()).spawn(move || contender.run()).map_err(broken)?;
         let mut last = Value::Null;
         let mut announce = |line: Value| {

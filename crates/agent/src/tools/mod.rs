@@ -8,6 +8,7 @@ mod semaphore;
 mod signals;
 mod supervisor;
 mod watch;
+mod writers;
 
 use std::process::ExitCode;
 
