@@ -113,19 +113,20 @@ pub(crate) fn is_log_kept_after(fs: &dyn FileSystem, options: &RecoveryOptions, 
 ///
 /// The oldest log file that the store depends on (its [`Anchor`]) is always kept. A server started without the store then finds txns but no
 /// snapshot, and refuses to start instead of serving an empty tree. To synchronize learners, `retain` earlier files are also kept, or more
-/// if they total less than a snapshot. The snapshot `base` and everything after it are kept too.
+/// if they total less than a snapshot and leave `wanted_bytes` free. The snapshot `base` and everything after it are kept too.
 pub(super) fn purge(
     fs: &dyn FileSystem,
     snap_dir: &Path,
     log_dir: &Path,
     retain: usize,
     base: Option<Zxid>,
+    wanted_bytes: u64,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
     if StoreLink::in_use(fs, snap_dir)?.is_none() {
         return Ok(Vec::new());
     }
-    remove_paced(fs, files, &mut || removable_files(fs, snap_dir, log_dir, retain, base))
+    remove_paced(fs, files, &mut || removable_files(fs, snap_dir, log_dir, retain, base, wanted_bytes))
 }
 
 /// Returns the files that [`purge`] may remove, in removal order. The caller must hold the [`FilesLock`].
@@ -135,6 +136,7 @@ fn removable_files(
     log_dir: &Path,
     retain: usize,
     base: Option<Zxid>,
+    wanted_bytes: u64,
 ) -> Result<Vec<PathBuf>, StorageError> {
     let link = StoreLink::read(fs, snap_dir)?.unwrap_or_default();
     let Some(Anchor::Log(anchor, _)) = link.anchor.filter(|_| !link.has_schedule) else { return Ok(Vec::new()) };
@@ -149,7 +151,8 @@ fn removable_files(
     let first_needed = logs.iter().rposition(|(name, _)| *name <= needed).unwrap_or(0);
     let mut first_kept = first_needed;
     let mut bytes = 0;
-    let bytes_max = link.snapshot_bytes.min(KEPT_BYTES_MAX).min(DiskSpace::of(&[log_dir]).free_bytes / KEPT_FREE_DIVISOR);
+    let spare_bytes = DiskSpace::of(&[log_dir]).free_bytes.saturating_sub(wanted_bytes);
+    let bytes_max = link.snapshot_bytes.min(KEPT_BYTES_MAX).min(spare_bytes / KEPT_FREE_DIVISOR);
     while first_kept > 0 {
         let path = log_dir.join(&logs[first_kept - 1].1);
         bytes += fs.len(&path).context("stat", &path)?;

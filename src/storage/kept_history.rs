@@ -50,9 +50,9 @@ impl DiskSpace {
         })
     }
 
-    /// The free space that history may take. The rest is a reserve, which is at least `needed_bytes`.
-    pub(crate) fn spare_bytes(self, needed_bytes: u64) -> u64 {
-        self.free_bytes.saturating_sub(RESERVE_BYTES.min(self.bytes / 4).max(needed_bytes))
+    /// The free space that history must leave, which is at least `needed_bytes`.
+    pub(crate) fn reserve_bytes(self, needed_bytes: u64) -> u64 {
+        RESERVE_BYTES.min(self.bytes / 4).max(needed_bytes)
     }
 }
 
@@ -101,8 +101,7 @@ impl KeptHistory {
     /// `base_bytes` is the size of a snapshot that a disk store writes only for the history, and otherwise 0. Two such snapshots count
     /// neither against the quarter nor against the half, because a single one can take a third of the disk.
     pub(crate) fn room(&self, limit: Option<u64>, disk: DiskSpace, base_bytes: u64, needed_bytes: u64) -> u64 {
-        let shared =
-            DiskSpace { free_bytes: disk.free_bytes.saturating_add(self.bytes_from(Zxid::ZERO)), ..disk }.spare_bytes(needed_bytes);
+        let shared = disk.free_bytes.saturating_add(self.bytes_from(Zxid::ZERO)).saturating_sub(disk.reserve_bytes(needed_bytes));
         limit.unwrap_or(disk.bytes / 4 + 2 * base_bytes).min(shared / 2 + base_bytes).min(shared)
     }
 

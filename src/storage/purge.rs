@@ -37,22 +37,24 @@ pub(crate) fn purge_before(
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
     let mut removed = purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?;
-    removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, base, files)?);
+    removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, base, 0, files)?);
     Ok(removed)
 }
 
 /// Removes old snapshots and log files when disk space is low, keeping `retain` intact snapshots and all files from the snapshot `base` on.
-/// With a disk store, no minimum number of log files is kept for learners. Snapshots are verified only if there is something to remove.
+/// With a disk store, log files are kept for learners only if they leave `wanted_bytes` free. Snapshots are verified only if there is
+/// something to remove.
 pub(crate) fn purge_for_room(
     fs: &dyn FileSystem,
     directories: &Directories,
     retain: usize,
     base: Option<Zxid>,
+    wanted_bytes: u64,
 ) -> Result<Vec<PathBuf>, StorageError> {
     let snap_dir = directories.snap_dir();
     let log_dir = directories.log_dir();
     let files = directories.files();
-    let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, base, files)?;
+    let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, base, wanted_bytes, files)?;
     let snapshots = list_snapshots(fs, snap_dir)?;
     if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain], base)?.is_empty() {
         removed.extend(purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?);

@@ -90,11 +90,11 @@ impl Purger {
 
     /// Purges now what would be purged after a snapshot of `bytes`, if the disk cannot hold both. Returns whether the snapshot fits.
     pub(super) fn make_room_for_base(&self, history: &KeptHistory, room: u64, bytes: u64) -> bool {
-        let fits = || self.space().spare_bytes(self.needed_bytes.load(Relaxed)) >= bytes;
-        if !fits() {
-            self.purge_short(Ok(history.base(SystemTime::now(), self.history_age, room.saturating_sub(bytes))));
+        let wanted_bytes = bytes + self.space().reserve_bytes(self.needed_bytes.load(Relaxed));
+        if self.free_bytes() < wanted_bytes {
+            self.purge_short(Ok(history.base(SystemTime::now(), self.history_age, room.saturating_sub(bytes))), wanted_bytes);
         }
-        fits()
+        self.free_bytes() >= wanted_bytes
     }
 
     /// Lets a requested snapshot, such as an archiver's, replace the history's base on a volume that cannot hold both.
@@ -115,12 +115,12 @@ impl Purger {
 
     /// Purges all that neither recovery nor the configured number of snapshots needs.
     pub(super) fn purge_history(&self) {
-        self.purge_short(Ok(None));
+        self.purge_short(Ok(None), 0);
     }
 
     /// Like [`Self::purge_history`], but keeps the files for `paddock history` that fit into their budget.
     pub(super) fn purge_with_history_kept(&self) {
-        self.purge_short(self.base());
+        self.purge_short(self.base(), 0);
     }
 
     pub(in crate::server) fn purge_if_low_on_space(&self) {
@@ -129,8 +129,8 @@ impl Purger {
         }
     }
 
-    fn purge_short(&self, base: Result<Option<Zxid>, StorageError>) {
-        match base.and_then(|base| purge_for_room(self.fs.as_ref(), &self.directories, self.retain, base)) {
+    fn purge_short(&self, base: Result<Option<Zxid>, StorageError>, wanted_bytes: u64) {
+        match base.and_then(|base| purge_for_room(self.fs.as_ref(), &self.directories, self.retain, base, wanted_bytes)) {
             Ok(paths) => paths.iter().for_each(|path| tracing::info!(path = %path.display(), "purged because disk space is low")),
             Err(error) => tracing::error!(%error, "purge failed"),
         }
