@@ -84,7 +84,8 @@ fn write_standard(standard: &CertificateError, f: &mut fmt::Formatter<'_>) -> fm
         CertificateError::Revoked => "is revoked; its holder needs a new one",
         CertificateError::BadSignature => "has a bad signature; look for another CA of the same name",
         CertificateError::InvalidPurpose => {
-            "has the wrong key usage; it needs digitalSignature, and serverAuth or clientAuth (an ensemble member needs both)"
+            "has the wrong key usage; it needs digitalSignature, and serverAuth or clientAuth (an ensemble member needs both, or a second \
+             certificate in ssl.quorum.client.keyStore.location)"
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let host = expected.to_str();

@@ -73,7 +73,7 @@ pub(super) fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths
         (Some(paths), _) => {
             let (host, transport) = paths
                 .access(connect, Usage::Znodes)
-                .map_err(|why| format!("the server of --config cannot be used: {why}; give --server"))?;
+                .map_err(|why| format!("the server of --config cannot be used: {why}. To use another server, give --server"))?;
             (vec![host], transport)
         }
         (None, Some(text)) => match servers::parse(text).map_err(|error| error.to_string())? {
@@ -243,7 +243,7 @@ pub(in crate::backup) fn restore(arguments: &RestoreArguments, path: &str, momen
     let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, own, &servers)? };
     let text = match own.dry_run {
         _ if plan.is_empty() => format!("{target} already has everything that {path} had {moment}: nothing to do\n"),
-        true => "the changes can be applied; nothing was written because of --dry-run\n".to_owned(),
+        true => "the changes can be applied if quotas and space allow; nothing was written because of --dry-run\n".to_owned(),
         false => format!("{target}: restored as {path} was {moment}\n"),
     };
     let mut json = json!({"path": path, "into": target, "last_zxid": last.to_string(), "dry_run": own.dry_run, "atomic": plan.is_atomic()});

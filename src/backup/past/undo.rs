@@ -251,9 +251,9 @@ fn describe_denied(denied: &DeniedWrites) -> String {
 fn denial_note(denied: &DeniedWrites) -> Option<String> {
     (!denied.guards.is_empty()).then(|| {
         format!(
-            "the undo is incomplete: ACLs deny restoring {} znodes and {} sequence counters. Repeat the command with --auth for a \
-             permitted user or the super user. For an ip ACL, repeat it on a permitted host, with --server and either --from or \
-             --admin-server",
+            "the undo is incomplete: ACLs deny restoring {} znodes and {} sequence counters. Repeat the command as a permitted user or the \
+             super user, with --auth or the SASL or TLS options. For an ip ACL, repeat it on a permitted host, with --server and either \
+             --from or --admin-server",
             denied.znodes.len(),
             denied.counters.len()
         )
@@ -292,7 +292,9 @@ pub(in crate::backup) fn undo(arguments: &UndoArguments) -> Result<(BackupReport
     text += &match arguments.dry_run {
         _ if plan.is_empty() && is_complete && recreated.lost_acls.is_empty() => "nothing to do\n".to_owned(),
         _ if plan.is_empty() => "nothing was written\n".to_owned(),
-        true if is_complete => "the changes can be applied; nothing was written because of --dry-run\n".to_owned(),
+        true if is_complete => {
+            "the changes can be applied if quotas and space allow; nothing was written because of --dry-run\n".to_owned()
+        }
         true => "only the permitted changes can be applied; nothing was written because of --dry-run\n".to_owned(),
         false => format!("{} znodes are back\n", created.len()),
     };

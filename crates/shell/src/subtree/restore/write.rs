@@ -181,6 +181,10 @@ impl Plan {
                     "another client has changed {path} or its parent since the comparison ({code}). {state}; stop that client, and run the \
                      same command again"
                 ),
+                ErrorCode::QUOTA_EXCEEDED => format!(
+                    "cannot write {path}: {code}, because a quota, the memory limit or the disk space is exhausted; `paddock status` \
+                     shows the last two. {state}; remove the cause, and run the same command again to resume"
+                ),
                 _ => format!("cannot write {path}: {code}. {state}; remove the cause, and run the same command again to resume"),
             });
         }
