@@ -230,7 +230,7 @@ def test_a_protected_lock_needs_a_protected_parent(scene, options, parent):
     as_ann = (PADDOCK, "cli", "--auth=digest:ann:word")
     for right in "cda":
         scene.run(*as_ann, "create", parent, "", f"world:anyone:r{right}")
-        scene.run(*lock, code=125, says="set the ACL to 'digest:ann:HASH:cdrwa,world:anyone:r'")
+        scene.run(*lock, code=125, says="with the ACL 'digest:ann:HASH:cdrwa,world:anyone:r'")
         assert sorted(scene.zk.get_children("/")) == ["a", "zookeeper"] and not scene.zk.exists("/a/locks")
         scene.run(*as_ann, "delete", parent)
     scene.wait_text(hold(scene, "/a", *options, *ONLY_ANN).out, "held")

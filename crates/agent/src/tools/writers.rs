@@ -108,8 +108,8 @@ fn exposure(path: &str, found: &[Acl<'_>], wanted: &[Acl<'_>]) -> Option<String>
     }
     let wanted: Vec<String> = wanted.iter().map(entry_text).collect();
     Some(format!(
-        "{path} is not protected: its ACL has the entry {}, which is not a --writer. Use `paddock cli setAcl` to set the ACL to '{}', or \
-         correct --writer",
+        "{path} is not protected: its ACL has the entry {}, which is not a --writer. Correct --writer, or delete the path while the lock \
+         is free, so that this command creates it with the ACL '{}'. setAcl does not last on a path that Curator has created",
         entry_text(extra),
         wanted.join(",")
     ))
