@@ -12,6 +12,8 @@ use super::values::{Fault, Outcome, Remarked, any, decode_u32_or_off};
 
 const CLIENT_PREFIX: &str = "ssl.";
 const QUORUM_PREFIX: &str = "ssl.quorum.";
+const QUORUM_LACKS_CRL: &str = "does not apply to the quorum ports, which trust the same CAs, so a revoked certificate may still copy all \
+                                data. Set the same key under ssl.quorum, or use a separate CA for the servers";
 const HANDSHAKES_MAX_DEFAULT: u32 = 1024;
 
 /// TLS on the ports for clients and for other servers.
@@ -179,6 +181,7 @@ impl TlsSettings {
             faults.extend(self.ssl_quorum.then(|| ("sslQuorum", Reason::Without { key: "ssl.quorum.keyStore.location" }.into())));
             faults.extend(std::mem::take(&mut self.quorum_port_unification).then(|| ("portUnification", unused(QUORUM_PREFIX))));
         }
+        faults.extend(self.revocation_gap().map(|key| (key, Fault::Taken(QUORUM_LACKS_CRL.to_owned()))));
         let demands = [
             ("ssl.ocsp", self.serves_clients() && self.client.ocsp, "OCSP; name a revocation list in ssl.crl.location instead"),
             ("ssl.quorum.ocsp", self.serves_peers() && self.quorum.ocsp, "OCSP; name a revocation list in ssl.quorum.crl.location instead"),
@@ -192,6 +195,16 @@ impl TlsSettings {
         let demanded = demands.into_iter().filter(|(_, is_demanded, _)| *is_demanded);
         faults.extend(demanded.map(|(key, _, what)| (key, Reason::ProtectionMissing { what }.into())));
         faults
+    }
+
+    /// The key that revokes clients' certificates, if the quorum ports trust the same file without checking revocation.
+    fn revocation_gap(&self) -> Option<&'static str> {
+        let Self { client, quorum, .. } = self;
+        let shares_trust = client.trust_store.location.is_some() && client.trust_store.location == quorum.trust_store.location;
+        let is_open = shares_trust && self.serves_clients() && self.serves_peers() && !quorum.crl && quorum.crl_location.is_none();
+        [("ssl.crl.location", client.crl_location.is_some()), ("ssl.crl", client.crl)]
+            .into_iter()
+            .find_map(|(key, is_set)| (is_set && is_open).then_some(key))
     }
 
     /// The settings that a key beginning with `ssl.` belongs to.
@@ -288,6 +301,21 @@ mod tests {
         for key in ["ssl.allowReverseDnsLookup", "ssl.quorum.allowReverseDnsLookup", "ssl.context.supplier.class"] {
             assert!(crate::remark(key, "true").is_some_and(|remark| remark.starts_with("has no effect")), "{key}");
         }
+    }
+
+    #[test]
+    fn a_revocation_list_that_misses_the_quorum_ports_causes_a_warning() {
+        let quorum = "sslQuorum=true\nssl.quorum.keyStore.location=/k.pem\nssl.quorum.trustStore.location=/ca.pem\n";
+        let warns = |lines: &str| {
+            let found = examined(&format!("{SECURE}{quorum}{lines}"), "");
+            assert!(found.problems.is_empty(), "{found:?}");
+            found.notices.iter().any(|notice| notice.to_string().contains("does not apply to the quorum ports"))
+        };
+        assert!(warns("ssl.trustStore.location=/ca.pem\nssl.crl.location=/c"));
+        assert!(warns("ssl.trustStore.location=/ca.pem\nssl.crl=true"));
+        assert!(!warns("ssl.trustStore.location=/ca.pem"));
+        assert!(!warns("ssl.trustStore.location=/ca.pem\nssl.crl.location=/c\nssl.quorum.crl.location=/c"));
+        assert!(!warns("ssl.trustStore.location=/clients.pem\nssl.crl.location=/c"));
     }
 
     #[test]
