@@ -146,4 +146,8 @@ def test_an_agent_connects_over_tls(scene):
     link.tell("heal")
     scene.wait_text(stranger.log, "certificate")
     scene.run(PADDOCK, "agent", "may-serve", "db", "--config", "db2.toml", code=1)
+    scene.run(PADDOCK, "agent", "check", "db2.toml", code=2, says="certificate")
+    scene.run(PADDOCK, "agent", "check", scene.configure("db4", f'[tls]\nca = "{ca.pem}"', link.address), code=2, says="tls.cert")
+    link.tell("cut")
+    assert "was not checked" in scene.run(PADDOCK, "agent", "check", "db1.toml")
     scene.run(PADDOCK, "agent", "check", scene.configure("db3", '[tls]\nca = "none.pem"'), code=2, says="none.pem")

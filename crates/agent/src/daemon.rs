@@ -288,10 +288,10 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
 /// Fails if the new configuration loses access to the ensemble. A fault that the current one shares does not block a reload.
 fn try_servers(agent: &Agent, new: &Config) -> Result<(), String> {
     match check::ask_servers(new)? {
-        Err(why) if agent.view().is_fresh(Moment::now()) => Err(new.error("servers", &why)),
+        Err(why) if agent.view().is_fresh(Moment::now()) => Err(new.error("servers", &why.to_string())),
         Ok(denials) if denials.role.is_some() || denials.host.is_some() => {
             let _ = systemd::notify("WATCHDOG=1");
-            let old = check::ask_servers(&agent.config).flatten().unwrap_or_default();
+            let old = check::ask_servers(&agent.config).ok().and_then(Result::ok).unwrap_or_default();
             let lost = denials.role.filter(|_| old.role.is_none()).or(denials.host.filter(|_| old.host.is_none()));
             lost.map_or(Ok(()), |why| Err(new.error("auth_file", &why)))
         }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use paddock_client::session::SessionError;
 use paddock_console::identity::User;
 
 use crate::config::role::Role;
@@ -9,6 +10,7 @@ use crate::config::{Config, addresses};
 use crate::service;
 use crate::service::database::Database;
 use crate::session::access::{self, Denials};
+use crate::session::ensemble::is_auth_failure;
 use crate::system::{environment, trust};
 
 const SHELL_ONLY: &str =
@@ -23,17 +25,22 @@ pub(crate) fn load(file: &Path) -> Result<Config, String> {
     Ok(config)
 }
 
-/// Tries the agent's writes. Fails if the servers do not grant the session timeout, and returns `Ok(Err(reason))` if they do not answer.
-pub(crate) fn ask_servers(config: &Config) -> Result<Result<Denials, String>, String> {
+/// Tries the agent's writes. Fails if the servers do not grant the session timeout, and returns `Ok(Err(reason))` without a session.
+pub(crate) fn ask_servers(config: &Config) -> Result<Result<Denials, SessionError>, String> {
     match config.ensemble.open(None, config.ensemble.patient_options()) {
         Ok(mut session) => {
-            let denials = access::denials(&mut session, config).map_err(|error| error.to_string());
+            let denials = access::denials(&mut session, config);
             let granted = session.timeout();
             let _ = session.close();
             config.check_timeout(granted).map(|()| denials)
         }
-        Err(error) => Ok(Err(error.to_string())),
+        Err(error) => Ok(Err(error)),
     }
+}
+
+/// Whether a running server has rejected the agent's certificate or login, or the agent has rejected the server's certificate.
+fn is_refusal(error: &SessionError) -> bool {
+    if matches!(error, SessionError::Sasl { .. }) { is_auth_failure(error) } else { error.is_access_denied() }
 }
 
 /// The problems of the files in `[tls]`. The CAs count once a server has been contacted.
@@ -83,6 +90,11 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     text += &match ask_servers(&config)? {
         Ok(Denials { role: Some(why), .. }) => return Err(config.error("auth_file", &why)),
         Ok(Denials { host, .. }) => host.map(|why| format!("\nwarning: {why}")).unwrap_or_default(),
+        Err(why) if is_refusal(&why) => {
+            return Err(
+                config.error("servers", &why.to_string().replace("Commands take their certificate from --tls-cert", "Check tls.cert"))
+            );
+        }
         Err(why) => format!("; session_timeout was not checked against the servers, nor were the credentials: {why}"),
     };
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config), config.missing_writers()];
