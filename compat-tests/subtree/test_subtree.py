@@ -79,6 +79,16 @@ def target(source, tmp_path_factory):
         yield server
 
 
+@pytest.mark.parametrize(("pattern", "marked", "warning"), [
+    ("/shared*", 1, "2 deeper znodes have data"), ("/shared/*", 2, ""), ("/shared/**", 2, ""), ("/app/shared", 0, "matched no znode"),
+])
+def test_a_wildcard_makes_no_deeper_znode_with_data_a_container(source, pattern, marked, warning):
+    command = [stage.paddock_binary(), "cli", "-server", source.address, *ADMIN, "export", "--container", pattern, "/app"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS, check=True)
+    assert sum(znode.get("container", False) for znode in json.loads(done.stdout)["znodes"]) == marked
+    assert warning in done.stderr and ("warning" in done.stderr) == bool(warning)
+
+
 def test_export_and_import_keep_data_and_acls(source, target, tmp_path):
     wanted = content(source.client, "/app")
     file = tmp_path / f"{source.kind}.json"

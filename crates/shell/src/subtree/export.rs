@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use glob::Pattern;
+use glob::{MatchOptions, Pattern};
 use paddock_console::guarded;
 use paddock_console::new_file::NewFile;
 use serde_json::json;
@@ -12,7 +12,7 @@ use serde_json::json;
 use super::copy::Subtree;
 use super::json_writer::JsonWriter;
 use super::place::RemoteSubtree;
-use super::record::ZnodeKind;
+use super::record::{ZnodeKind, ZnodeRecord};
 use super::report::Reporter;
 use super::transfer::ZnodeSource;
 use crate::command::{Command, Kind, flag, flag_with, optional, required};
@@ -44,7 +44,7 @@ pub(super) const EXPORT: Command = Command {
 };
 
 fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failure> {
-    let containers = call.value("container").map(Pattern::new).transpose();
+    let containers = call.value("container").map(ContainerMarker::new).transpose();
     let containers = containers.map_err(|error| Failure::Message(format!("--container: {error}")))?;
     let file = call.argument(1).filter(|name| *name != "-");
     let is_forced = call.has("force");
@@ -59,6 +59,9 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
         Some(name) => export.write_file(name, is_forced),
     }?;
     let ephemerals = export.subtree.ephemerals;
+    if let Some(warning) = export.containers.and_then(|containers| containers.warning()) {
+        output.note(warning);
+    }
     let left_out = match ephemerals {
         0 => String::new(),
         count => format!(", {count} ephemeral znodes left out"),
@@ -74,10 +77,48 @@ fn exists(name: &str) -> Failure {
     Failure::Message(format!("{name} exists; --force replaces it"))
 }
 
+/// Marks the znodes that `--container` selects.
+struct ContainerMarker {
+    pattern: Pattern,
+    marked: u64,
+    /// The number of znodes that stay persistent because they have data.
+    spared: u64,
+}
+
+impl ContainerMarker {
+    fn new(pattern: &str) -> Result<Self, glob::PatternError> {
+        Ok(Self { pattern: Pattern::new(pattern)?, marked: 0, spared: 0 })
+    }
+
+    /// Servers delete containers by themselves. A znode with data must therefore not become one only because `*` also matches a slash.
+    fn mark(&mut self, record: &mut ZnodeRecord) {
+        if !self.pattern.matches(&record.path) {
+            return;
+        }
+        let by_name = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+        if record.data.as_ref().is_none_or(Vec::is_empty) || self.pattern.matches_with(&record.path, by_name) {
+            record.kind = ZnodeKind::Container;
+            self.marked += 1;
+        } else {
+            self.spared += 1;
+        }
+    }
+
+    fn warning(&self) -> Option<String> {
+        match (self.marked, self.spared) {
+            (0, 0) => Some("warning: --container matched no znode. The pattern is relative to the exported path".to_owned()),
+            (_, 0) => None,
+            (_, spared) => Some(format!(
+                "warning: {spared} deeper znodes have data, so --container left them persistent. A pattern that ends in /** marks them too"
+            )),
+        }
+    }
+}
+
 /// The state of a running export.
 struct Export {
     subtree: Subtree,
-    containers: Option<Pattern>,
+    containers: Option<ContainerMarker>,
     reporter: Reporter,
 }
 
@@ -85,13 +126,13 @@ impl Export {
     /// Writes the znodes as they are read, and returns their count.
     fn write(&mut self, output: impl Write) -> Result<u64, Failure> {
         let mut json = JsonWriter::new(BufWriter::with_capacity(BUFFER_BYTES, output), self.subtree.name()).map_err(unwritten)?;
-        let containers = &self.containers;
+        let containers = &mut self.containers;
         let reporter = &mut self.reporter;
         let mut znodes = 0_u64;
         let mut failure = None;
         let read = self.subtree.read(&mut |mut record| {
-            if containers.as_ref().is_some_and(|pattern| pattern.matches(&record.path)) {
-                record.kind = ZnodeKind::Container;
+            if let Some(containers) = containers {
+                containers.mark(&mut record);
             }
             znodes += 1;
             if znodes.is_multiple_of(PROGRESS_EVERY) {
