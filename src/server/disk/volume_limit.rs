@@ -177,8 +177,8 @@ impl VolumeKeeper {
 
 fn warning(volume: &Headroom) -> String {
     format!(
-        "the volume of {} has {} MiB free, and this server needs {} MiB to keep running. Writes that add data are rejected once no quorum \
-         has that space. Delete znodes, free space, or enlarge the volume",
+        "the volume of {} is nearly full: it has {} MiB free, and this server needs {} MiB to keep running. Writes that add data are \
+         rejected once no quorum has that space. Delete znodes, free space, or enlarge the volume",
         volume.dir.display(),
         volume.free_bytes() >> 20,
         volume.needed_bytes().div_ceil(1 << 20)
