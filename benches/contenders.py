@@ -108,9 +108,9 @@ class Keeper(Store):
     def __init__(self, kind: str, folder: pathlib.Path, count: int, data_dirs: Sequence[pathlib.Path] = (),
                  settings: dict[str, str] | None = None) -> None:
         if count == 1:
-            self.members = [servers.Server(kind, folder, jvm=measure.JAVA_FLAGS)]
+            self.members = [servers.Server(kind, folder, **measure.JAVA_OPTIONS)]
         else:
-            self.members = list(Ensemble(kind, folder, count, LIMITS, jvm=measure.JAVA_FLAGS).servers.values())
+            self.members = list(Ensemble(kind, folder, count, LIMITS, **measure.JAVA_OPTIONS).servers.values())
         for member, data_dir in zip(self.members, data_dirs, strict=False):
             shutil.copytree(member.data_dir, data_dir, dirs_exist_ok=True)
             member.settings["dataDir"] = str(data_dir)

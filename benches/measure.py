@@ -17,11 +17,11 @@ HERE = pathlib.Path(__file__).resolve().parent
 PAGE = HERE.parent / "docs" / "performance.md"
 sys.path.insert(0, str(HERE.parent / "compat-tests" / "lib"))
 
-import deps  # noqa: E402  (the path is set up one line above)
-import stage  # noqa: E402
+import stage  # noqa: E402  (the path is set up one line above)
 
-JAVA_FLAGS = ("-Xmx4g",)
-JAVA_VERSION = deps.DEFAULT_VERSION
+JAVA_VERSION = "3.10.0"
+# The arguments of `Server` and `Ensemble` that select the ZooKeeper to compare with.
+JAVA_OPTIONS = {"jvm": ("-Xmx4g",), "version": JAVA_VERSION}
 # What the program is built from. A change of anything else does not outdate the figures.
 SOURCES = [f":/{name}" for name in ("src", "crates", "jute", "Cargo.toml", "Cargo.lock")]
 WARM_LOADS = ("get", "set", "create", "mixed:50")
