@@ -74,7 +74,7 @@ pub fn protect(session: &mut Session, paths: &[String], acl: &[Acl<'_>]) -> Resu
                 return Ok(Some(why));
             }
         }
-        let (Some(first), Some(last)) = (missing.first(), missing.last()) else { return Ok(None) };
+        let Some((first, last)) = missing.first().zip(missing.last()) else { return Ok(None) };
         let created = session.multi(&format!("create {} for the listed writers", session.full_path(first)), |multi| {
             missing.iter().for_each(|path| multi.create(path, b"", acl, PERSISTENT));
             // This write fails unless the client is itself a writer, so a mistyped identity leaves no znode that nobody can use.
