@@ -7,7 +7,7 @@ use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
 use super::kept_history::DiskSpace;
-use super::log::reader::{LogReader, last_txn};
+use super::log::reader::{LogEntry, LogReader, last_txn};
 use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name};
 use super::paced_removal::remove_paced;
 use super::recovery::replay::{CleanUp, replay, replay_to};
@@ -24,6 +24,8 @@ use crate::ids::Zxid;
 const KEPT_BYTES_MAX: u64 = 1 << 30;
 /// That old log is also limited to the free disk space divided by this number, so that a purge on a full disk keeps none.
 const KEPT_FREE_DIVISOR: u64 = 4;
+/// A smaller snapshot stays as long as its log does, because the store can be rebuilt from them.
+const DISPLACED_BYTES_MIN: u64 = 1 << 20;
 
 /// The part of the log after `base`, the last txn that the disk store contains.
 pub(crate) struct LogTail<'a> {
@@ -113,7 +115,8 @@ pub(crate) fn is_log_kept_after(fs: &dyn FileSystem, options: &RecoveryOptions, 
 ///
 /// The oldest log file that the store depends on (its [`Anchor`]) is always kept. A server started without the store then finds txns but no
 /// snapshot, and refuses to start instead of serving an empty tree. To synchronize learners, `retain` earlier files are also kept, or more
-/// if they total less than a snapshot and leave `wanted_bytes` free. The snapshot `base` and everything after it are kept too.
+/// if they total less than a snapshot and leave `wanted_bytes` free. The snapshot `base` and everything after it are kept too. Earlier
+/// snapshots normally go with their log, but go at once if less than `wanted_bytes` is free.
 pub(super) fn purge(
     fs: &dyn FileSystem,
     snap_dir: &Path,
@@ -162,7 +165,33 @@ fn removable_files(
         first_kept -= 1;
     }
     let first_of_history = base.map_or(first_kept, |base| logs.iter().rposition(|(name, _)| *name <= base).unwrap_or(0));
-    order_of_removal(fs, snap_dir, log_dir, snapshots, &logs[..=first_kept.min(first_of_history)])
+    let first_kept = first_kept.min(first_of_history);
+    let mut order = order_of_removal(fs, snap_dir, log_dir, snapshots.clone(), &logs[..=first_kept])?;
+    if wanted_bytes > 0 && spare_bytes == 0 {
+        let before_base = snapshots.iter().rev().filter(|snapshot| base.is_none_or(|base| snapshot.zxid < base));
+        for snapshot in before_base {
+            let path = snap_dir.join(&snapshot.name);
+            let is_large = !order.contains(&path) && fs.len(&path).context("stat", &path)? >= DISPLACED_BYTES_MIN;
+            if is_large && !marks_gap(fs, log_dir, &logs[first_kept..], snapshot.zxid)? {
+                order.push(path);
+            }
+        }
+    }
+    Ok(order)
+}
+
+/// Whether a snapshot at `zxid` may be the only evidence of a gap in `logs`, which then have earlier txns, but not this one.
+fn marks_gap(fs: &dyn FileSystem, log_dir: &Path, logs: &[(Zxid, String)], zxid: Zxid) -> Result<bool, StorageError> {
+    let Some((_, name)) = logs.iter().rfind(|(first, _)| *first <= zxid) else { return Ok(false) };
+    let mut log = LogReader::open(fs, &log_dir.join(name))?;
+    if log.has_magic()? {
+        while let LogEntry::Record { zxid: logged, .. } = log.read_next()? {
+            if logged >= zxid {
+                return Ok(logged > zxid);
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// Returns all of `logs` except the last, and the snapshots that depend on those files, in a crash-safe removal order. Each snapshot is
@@ -200,6 +229,17 @@ mod tests {
     use super::super::tests::{write_log, write_snapshot};
     use super::*;
     use crate::storage::{Compression, RealFileSystem};
+
+    #[test]
+    fn only_a_snapshot_between_logged_txns_marks_a_gap() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let dir = temporary.path();
+        write_log(dir, 3, 5);
+        write_log(dir, 10, 12);
+        let logs = list_logs(&RealFileSystem, dir).expect("there");
+        let gaps = [2, 3, 5, 9, 12, 13].map(|zxid| marks_gap(&RealFileSystem, dir, &logs, Zxid(zxid)).expect("readable"));
+        assert_eq!(gaps, [false, false, false, true, false, true]);
+    }
 
     #[test]
     fn a_snapshot_in_a_log_gap_is_removed_after_the_preceding_log() {

@@ -115,7 +115,7 @@ impl Purger {
 
     /// Purges all that neither recovery nor the configured number of snapshots needs.
     pub(super) fn purge_history(&self) {
-        self.purge_short(Ok(None), 0);
+        self.purge_short(Ok(None), u64::MAX);
     }
 
     /// Like [`Self::purge_history`], but keeps the files for `paddock history` that fit into their budget.
