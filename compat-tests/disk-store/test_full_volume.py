@@ -155,6 +155,21 @@ def test_a_snapshot_that_cannot_fit_is_not_started(tmp_path):
     assert server.serves() and shutil.disk_usage(volume).free > 0
 
 
+def test_a_full_volume_displaces_a_snapshot_whose_log_file_is_in_use(tmp_path):
+    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "autopurge.purgeInterval": "1"})
+    volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
+    with zk.Client(server.start().host, server.port) as client:
+        assert not any(refusal(client, "/n-") for _ in range(300))
+        take = [*server.prefix, stage.paddock_binary(), "snapshot", "take", "--config", server.config_path]
+        subprocess.run(take, check=True, timeout=stores.SECONDS)
+    snapshot = max(volume.glob("version-2/snapshot.*"), key=lambda path: path.stat().st_size)
+    fill(volume, left=4 << 20)
+    wait_for(lambda: not snapshot.exists(), "the removal of the snapshot", 30)
+    (volume / "ballast").unlink()
+    with zk.Client(server.restart().host, server.port) as client:
+        assert sum(name.startswith("n-") for name in client.children("/")) == 300
+
+
 @pytest.mark.parametrize("store", ["memory", "disk"])
 def test_the_default_preallocation_does_not_use_up_a_small_volume(tmp_path, store):
     server = stores.standalone(tmp_path, {"paddock.store": store, "autopurge.purgeInterval": "1", "preAllocSize": None})
