@@ -10,6 +10,7 @@ mod s3;
 mod transport;
 mod variables;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -111,12 +112,15 @@ impl Objects {
     /// # Errors
     /// As for `list`.
     pub fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
-        let mut found = Vec::new();
+        let mut found = BTreeSet::new();
         self.pages(prefix, PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() }, &mut |page| {
             found.extend(page.common_prefixes.iter().filter_map(|path| path.as_ref().strip_prefix(&self.prefix)).map(str::to_owned));
+            // A store that ignores the delimiter lists the objects instead. Its archive must not look empty.
+            let names = page.objects.iter().filter_map(|object| object.location.as_ref().strip_prefix(&self.prefix));
+            found.extend(names.filter_map(|name| name.split_once('/')).map(|(folder, _)| folder.to_owned()));
             true
         })?;
-        Ok(found)
+        Ok(found.into_iter().collect())
     }
 
     /// Passes the pages of a listing to `visit`, until it returns false.

@@ -111,6 +111,14 @@ fn a_partial_listing_filters_for_a_store_that_ignores_the_offset_and_stops_early
 }
 
 #[test]
+fn folders_are_found_in_a_store_that_ignores_the_delimiter() {
+    let entry = |key| format!("<Contents><Key>a b+/{key}</Key><Size>7</Size><LastModified>2026-12-21T09:30:00Z</LastModified></Contents>");
+    let entries = ["x1/a", "x1/b/c", "x2/a", "x3"].map(entry).concat();
+    let server = Mock::new(vec![answer(200, &format!("<ListBucketResult>{entries}</ListBucketResult>"))]);
+    assert_eq!(server.s3(&[]).folders("x").expect("listed"), ["x1", "x2"]);
+}
+
+#[test]
 fn only_create_is_conditional_and_each_write_has_its_checksum_and_encryption() {
     let server = Mock::new(vec![answer(200, ""), answer(412, ""), answer(200, "")]);
     let objects = server.s3(&[("AWS_SSE_KMS_KEY_ID", "mine")]);
