@@ -20,4 +20,18 @@
     <dependency><groupId>org.jline</groupId><artifactId>jline</artifactId><version>3.25.1</version></dependency>
     <dependency><groupId>jline</groupId><artifactId>jline</artifactId><version>2.14.6</version></dependency>
   </dependencies>
+  <profiles>
+    <!-- Netty is an optional dependency of this release, but its secure client port needs it. -->
+    <profile>
+      <id>netty</id>
+      <activation><property><name>line</name><value>3.10.0</value></property></activation>
+      <dependencies>
+        <dependency><groupId>io.netty</groupId><artifactId>netty-handler</artifactId><version>4.1.138.Final</version></dependency>
+        <dependency>
+          <groupId>io.netty</groupId><artifactId>netty-transport-native-epoll</artifactId><version>4.1.138.Final</version>
+          <classifier>linux-x86_64</classifier>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
 </project>
