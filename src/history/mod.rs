@@ -22,5 +22,5 @@ pub(crate) mod time_search;
 pub mod writers;
 
 pub use moment::{Moment, parse_time, parse_zxid};
-pub use source::{Files, HistorySource, TxnVisitor};
+pub use source::{Files, HistorySource, ReplayVisitor, TxnVisitor};
 pub use subtree::{Subtree, SubtreeZnode};

@@ -1,6 +1,7 @@
 //! Reports a path's history: its latest changes with their previous values, and its deletions.
 //!
-//! One pass over the log finds the txns. The previous values come from rebuilding only the affected znodes as of the first of these txns.
+//! One pass over the log finds the txns. The previous values come from rebuilding only the affected znodes as of the first of these txns,
+//! and again after each gap in the history.
 
 use std::collections::VecDeque;
 
@@ -41,12 +42,21 @@ impl ReportQuery {
     }
 }
 
+/// A txn with changes that the query lists.
+struct MatchingTxn {
+    payload: Vec<u8>,
+    changes: usize,
+    /// The number of gaps before this txn.
+    gaps: usize,
+}
+
 /// What the pass over the log collects.
 struct Findings<'a> {
     query: &'a ReportQuery,
     first_ms: Option<i64>,
-    /// The latest txns, each with its number of listed changes.
-    txns: VecDeque<(Vec<u8>, usize)>,
+    /// The latest matching txns.
+    txns: VecDeque<MatchingTxn>,
+    gaps: usize,
     kept_changes: usize,
     kept_bytes: usize,
     total: usize,
@@ -67,15 +77,15 @@ impl Findings<'_> {
         self.first_ms.get_or_insert(txn.header.time);
         let listed = changes.iter().filter(|change| self.query.lists(change)).count();
         if listed > 0 {
-            self.txns.push_back((payload.to_vec(), listed));
+            self.txns.push_back(MatchingTxn { payload: payload.to_vec(), changes: listed, gaps: self.gaps });
             self.total += listed;
             self.kept_changes += listed;
             self.kept_bytes += payload.len();
         }
-        while self.txns.len() > 1 && (self.kept_changes - self.txns[0].1 >= self.query.limit || self.kept_bytes > TXN_BYTES_MAX) {
-            let (payload, listed) = self.txns.pop_front().unwrap_or_default();
-            self.kept_changes -= listed;
-            self.kept_bytes -= payload.len();
+        while self.txns.len() > 1 && (self.kept_changes - self.txns[0].changes >= self.query.limit || self.kept_bytes > TXN_BYTES_MAX) {
+            self.kept_changes -= self.txns[0].changes;
+            self.kept_bytes -= self.txns[0].payload.len();
+            self.txns.pop_front();
         }
         Ok(())
     }
@@ -108,15 +118,24 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
 pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
     let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
     let search = query.since_ms.map(|since_ms| TimeSearch::new(since_ms.saturating_sub(1)));
-    let mut found = Findings { query, first_ms: None, txns: VecDeque::new(), kept_changes: 0, kept_bytes: 0, total: 0, deletions, search };
+    let mut found =
+        Findings { query, first_ms: None, txns: VecDeque::new(), gaps: 0, kept_changes: 0, kept_bytes: 0, total: 0, deletions, search };
     let from_ms = query.since_ms.map(|since_ms| since_ms.saturating_sub(LOOKBACK_MS));
     let mut failure = None;
-    let mut notes = source.replay(from_ms, &mut |payload| failure = found.take(payload).err().or(failure.take()))?;
+    let mut notes = source.replay_with_gaps(from_ms, &mut |item| match item {
+        Some(payload) => failure = found.take(payload).err().or(failure.take()),
+        None => found.gaps += 1,
+    })?;
     notes.extend(failure);
     notes.extend(found.search.and_then(|search| ambiguity_note(&search.finish())));
     let FoundDeletions { listed: deletions, omitted, routines, omitted_routines } = found.deletions.finish(query.limit);
-    let txns = found.txns.iter().map(|(payload, _)| decode(payload)).collect::<Result<Vec<_>, _>>()?;
-    let listed = list(source, query, &txns, found.kept_changes.saturating_sub(query.limit));
+    let mut skipped = found.kept_changes.saturating_sub(query.limit);
+    let mut listed = Vec::new();
+    for run in found.txns.make_contiguous().chunk_by(|earlier, later| earlier.gaps == later.gaps) {
+        let txns = run.iter().map(|txn| decode(&txn.payload)).collect::<Result<Vec<_>, _>>()?;
+        // Only the first txn can have changes beyond the limit.
+        listed.extend(list(source, query, &txns, std::mem::take(&mut skipped)));
+    }
     Ok(ReportRecord {
         path: query.path.clone(),
         since: found.first_ms,
@@ -130,7 +149,7 @@ pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists
     })
 }
 
-/// Lists the matching changes of `txns` with their previous values, omitting the first `skipped` changes.
+/// Lists the matching changes of `txns` with their previous values, omitting the first `skipped` changes. No gap may lie between them.
 fn list(source: &mut dyn HistorySource, query: &ReportQuery, txns: &[Txn<'_>], skipped: usize) -> Vec<TxnEntry<ChangeRecord>> {
     let all: Vec<_> = txns
         .iter()

@@ -14,6 +14,9 @@ use crate::times::Times;
 /// A callback that receives an encoded txn, and returns whether to continue.
 pub type TxnVisitor<'a> = dyn FnMut(&[u8]) -> Result<bool, String> + 'a;
 
+/// Receives each txn of a replay, and `None` at each gap. The state after a gap does not follow from the txns before it.
+pub type ReplayVisitor<'a> = dyn FnMut(Option<&[u8]>) + 'a;
+
 /// A source of snapshots and the txns that follow them. Errors are complete user messages that say what is available and what to do.
 pub trait HistorySource {
     /// Rebuilds the state at `moment` in `target`, and returns the zxid of the last txn that it includes.
@@ -36,6 +39,14 @@ pub trait HistorySource {
     /// # Errors
     /// Fails if the history cannot be read.
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> Result<Vec<String>, String>;
+
+    /// Like [`Self::replay`], but also reports the gaps. A source that can have gaps must override this method.
+    ///
+    /// # Errors
+    /// Fails if the history cannot be read.
+    fn replay_with_gaps(&mut self, since_ms: Option<i64>, txn: &mut ReplayVisitor<'_>) -> Result<Vec<String>, String> {
+        self.replay(since_ms, &mut |payload| txn(Some(payload)))
+    }
 }
 
 /// The files of a server, running or not, or of a backup.
@@ -244,6 +255,10 @@ impl HistorySource for Files {
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> Result<Vec<String>, String> {
+        self.replay_with_gaps(since_ms, &mut |item| item.into_iter().for_each(&mut *txn))
+    }
+
+    fn replay_with_gaps(&mut self, since_ms: Option<i64>, txn: &mut ReplayVisitor<'_>) -> Result<Vec<String>, String> {
         let (mut next, has_older) = self.replay_start(since_ms).map_err(text)?;
         let mut notes = Vec::new();
         if next.is_none() {
@@ -255,7 +270,7 @@ impl HistorySource for Files {
             let counted = self.last;
             let mut visit = |zxid, payload: &[u8]| {
                 if after < zxid && zxid <= counted {
-                    txn(payload);
+                    txn(Some(payload));
                 }
                 zxid <= counted
             };
@@ -263,6 +278,7 @@ impl HistorySource for Files {
             if end != ScanEnd::Gap || last >= counted {
                 break;
             }
+            txn(None);
             next = self.log.behind_gap(last).map_err(text)?;
             let until = next.map_or_else(String::new, |start| format!(" and before {}", start.after.next()));
             notes.push(format!("this log lacks transactions after {last}{until}; another member may have them"));

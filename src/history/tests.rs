@@ -136,6 +136,18 @@ fn a_report_has_earlier_values_and_the_beginning_of_a_deletion() {
 }
 
 #[test]
+fn a_report_takes_no_earlier_value_from_before_a_gap() {
+    let log = Log::new(vec![(1, create("/app", "one")), (1, set("/app", b"two"))]);
+    let mut bytes = log_header().to_vec();
+    for (zxid, (op, body)) in (20..).zip([set("/app", b"ten"), set("/app", b"eleven")]) {
+        put_record(&mut bytes, &txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid, time: zxid * 1000, type_: op.0 }, &body, None));
+    }
+    std::fs::write(log.0.path().join(log_name(Zxid(20))), bytes).expect("writable");
+    let before = column(&log.report(false, 9)["changes"], "before");
+    assert_eq!([&before[1]["data"], &before[2], &before[3]["data"]], [&json!("one"), &Value::Null, &json!("ten")]);
+}
+
+#[test]
 fn lock_releases_are_not_reported_as_a_deletion_but_a_failed_deleteall_is() {
     let lock = (0..3).flat_map(|_| [(1, create("/app/lock", "")), (1, delete("/app/lock"))]);
     let report = Log::new(lock.chain([(2, delete("/app/x/1")), (2, delete("/app/y/1"))]).collect()).report(false, 9);

@@ -12,7 +12,7 @@ use crate::backup::replay::Workspace;
 use crate::backup::state::LoadedState;
 use crate::backup::{BackupError, Result, print_notes};
 use crate::history::time_search::TxnStamp;
-use crate::history::{HistorySource, Moment, Subtree};
+use crate::history::{HistorySource, Moment, ReplayVisitor, Subtree};
 use crate::ids::{Epoch, Zxid};
 use crate::storage::{Restore, umask_for_copy};
 use crate::times::Times;
@@ -440,6 +440,10 @@ impl HistorySource for Archive {
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
+        self.replay_with_gaps(since_ms, &mut |item| item.into_iter().for_each(&mut *txn))
+    }
+
+    fn replay_with_gaps(&mut self, since_ms: Option<i64>, txn: &mut ReplayVisitor<'_>) -> std::result::Result<Vec<String>, String> {
         let (first, from, has_older) = self.replay_start(since_ms).map_err(|error| error.to_string())?;
         let mut notes = Vec::new();
         if has_older && since_ms.is_none() {
@@ -448,12 +452,15 @@ impl HistorySource for Archive {
         for (position, &(ref line, end)) in self.lines[first..].iter().enumerate() {
             self.check_single(line, end).map_err(|error| error.to_string())?;
             if position > 0 {
-                notes.push(format!("the archive has a gap: after it, {}", Self::describe(line, end)));
+                txn(None);
+                let is_loss = catalog::may_have_lost_writes(&self.lines, first + position - 1);
+                let discarded = if is_loss { ". A restore or recovery may have discarded changes before the gap" } else { "" };
+                notes.push(format!("the archive has a gap: after it, {}{discarded}", Self::describe(line, end)));
             }
             let from = if position > 0 { Zxid::ZERO } else { from };
             let Some(after) = self.segment_from(line, from).map_err(|error| error.to_string())? else { continue };
             let mut visit = |logged: &LoggedTxn<'_>| {
-                txn(logged.payload);
+                txn(Some(logged.payload));
                 Ok(true)
             };
             match self.walk((line, end), after, &mut visit) {

@@ -20,11 +20,12 @@ use crate::backup::BackupError;
 use crate::backup::members::{FeedFault, FeedMembers};
 use crate::backup::state::{LoadedState, SnapshotSections};
 use crate::backup::tests::{admin_server, assert_refused, snapshot};
-use crate::history::{HistorySource, Moment};
+use crate::history::report::ReportQuery;
+use crate::history::{self, HistorySource, Moment};
 use crate::ids::{Epoch, Zxid};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::data::{Acl, Id};
-use crate::proto::records::txn::CreateTxn;
+use crate::proto::records::txn::{CreateTxn, SetDataTxn};
 use crate::proto::txn::{self, Body, TxnHeader};
 use crate::storage::{Compression, log_header, put_record, snapshot_name};
 
@@ -89,6 +90,17 @@ impl Written {
             self.payloads.push(payload(Zxid(zxid), self.time_ms));
         }
         self.tail.add(&page(&self.payloads[known..], Zxid(last)), Instant::now(), self.time_ms + 1000);
+        self.tail.write(&self.store).expect("writable");
+        self
+    }
+
+    /// Adds a segment with one txn, which sets the znode that txn 1 has created.
+    fn set(mut self, zxid: i64, data: &'static [u8]) -> Self {
+        self.time_ms += 1000;
+        let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: self.time_ms, type_: OpCode::SET_DATA.0 };
+        let set = SetDataTxn { path: Some("/0x1".into()), data: Some(data.into()), version: 1 };
+        self.payloads.push(txn::encode(&header, &Body::SetData(set), None));
+        self.tail.add(&page(&self.payloads[self.payloads.len() - 1..], Zxid(zxid)), Instant::now(), self.time_ms + 1000);
         self.tail.write(&self.store).expect("writable");
         self
     }
@@ -376,6 +388,17 @@ fn a_replay_starts_at_the_last_base_before_its_time_and_reports_gaps() {
     let mut large = report::open(written.dir.path()).expect("readable");
     large.lines[1].0.all_segments.as_mut().expect("listed")[0].1 = 1 << 30;
     assert!(large.replay(None, &mut |_| {}).expect("intact").concat().contains("use --since"));
+}
+
+#[test]
+fn a_report_takes_no_earlier_value_from_an_abandoned_timeline() {
+    let abandoned = Written::new().segment(1, 1).set(2, b"restored").set(3, b"abandoned");
+    let written = abandoned.new_line(2, Zxid(2)).set(SECOND_EPOCH + 1, b"new");
+    let query = ReportQuery { path: "/0x1".to_owned(), is_recursive: false, since_ms: None, limit: 9 };
+    let report = history::report::make(&mut written.open(), &query).expect("readable");
+    let last = &report["changes"][3];
+    assert_eq!([&last["before"]["data"], &last["data"]], ["restored", "new"], "{report}");
+    assert!(report["notes"].to_string().contains("may have discarded changes before the gap"), "{report}");
 }
 
 #[test]

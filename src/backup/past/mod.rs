@@ -26,7 +26,7 @@ use crate::client::connect_args::SessionArguments;
 use crate::history::records::{ReportRecord, Writers};
 use crate::history::removed::{DeletionId, Removed};
 use crate::history::report::{self, ReportQuery};
-use crate::history::{Files, HistorySource, Moment, Subtree, TxnVisitor, writers};
+use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, writers};
 use crate::ids::Zxid;
 use crate::locate::{AdminFailure, explain, first_reachable, named_address};
 use crate::storage::RealFileSystem;
@@ -73,8 +73,12 @@ impl HistorySource for Backups {
     }
 
     fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
+        self.replay_with_gaps(since_ms, &mut |item| item.into_iter().for_each(&mut *txn))
+    }
+
+    fn replay_with_gaps(&mut self, since_ms: Option<i64>, txn: &mut ReplayVisitor<'_>) -> std::result::Result<Vec<String>, String> {
         let BackupChoice { backup, mut notes, .. } = choose(&self.0, Moment::End).map_err(|error| error.to_string())?;
-        notes.extend(files_of(&backup.path).replay(since_ms, txn)?);
+        notes.extend(files_of(&backup.path).replay_with_gaps(since_ms, txn)?);
         notes.extend((backup.path != self.0).then(|| format!("this is the log of the newest backup, {}", backup.path.display())));
         Ok(notes)
     }
