@@ -88,6 +88,17 @@ def test_the_checks_refuse_a_member_without_a_client_certificate(site):
 
 
 @pytest.mark.slow
+def test_the_checks_warn_about_a_client_certificate_for_another_host(site):
+    server = site.ensemble("PPP", Stores(site).settings).servers[1]
+    other = site.ca.issue("elsewhere", usage="clientAuth", names="DNS:elsewhere.invalid")
+    wrong = {"client.keyStore.location": other.pkcs12(), "server.trustStore.location": site.ca.pem}
+    for keys, warns in (({}, False), (wrong, True), ({"clientHostnameVerification": "false"}, False)):
+        server.settings |= {f"ssl.quorum.{key}": str(value) for key, value in keys.items()}
+        server.config_path.write_text(server.config_text())
+        assert ("is not for" in run_paddock("config", server.config_path).stderr) == warns, keys
+
+
+@pytest.mark.slow
 def test_commands_and_the_admin_server_use_the_stores_of_their_direction(site):
     stores = Stores(site)
     port = free_port()

@@ -67,6 +67,8 @@ pub struct Options {
     pub client_auth: ClientAuth,
     /// `hostnameVerification`: whether a certificate must match the peer's host.
     pub verify_server_name: bool,
+    /// Whether the caller checks the host of an incoming connection against its certificate. No property sets this option.
+    pub verify_client_name: bool,
 }
 
 impl Options {
@@ -107,6 +109,7 @@ impl Options {
                 _ => ClientAuth::Need,
             },
             verify_server_name: !is("hostnameVerification", "false"),
+            verify_client_name: false,
         }
     }
 

@@ -103,9 +103,12 @@ impl Trial<'_> {
     }
 
     fn as_member(&mut self, role: Role, hosts: &[String]) {
-        let checked_hosts = hosts.iter().filter(|_| role == Role::Server && self.builder.options.verify_server_name);
         // A member may use the wildcard address as its own host, which the certificate need not match.
-        let mut names = checked_hosts.filter(|host| !parse_address(host).is_some_and(|address| address.is_unspecified()));
+        let hosts: Vec<_> = hosts.iter().filter(|host| !parse_address(host).is_some_and(|address| address.is_unspecified())).collect();
+        if role == Role::Client {
+            self.check_source(&hosts);
+        }
+        let mut names = hosts.iter().filter(|_| role == Role::Server && self.builder.options.verify_server_name);
         let for_hosts = names.try_for_each(|host| server_name(host).map_or(Ok(()), |name| check_host(&self.own, &name)));
         for refusal in [self.verify(role).err(), for_hosts.err()].into_iter().flatten() {
             let subject = &self.own.subject.text;
@@ -121,6 +124,20 @@ impl Trial<'_> {
                     self.verdict.faults.push(self.finding(&text));
                 }
             }
+        }
+    }
+
+    /// Peers compare a client certificate with the source address, which may differ from `hosts`. A mismatch is therefore only a doubt.
+    fn check_source(&mut self, hosts: &[&String]) {
+        let options = &self.builder.options;
+        let is_checked = options.verify_client_name && options.client_key_store.is_some();
+        if let Some(host) = hosts.first().filter(|_| is_checked && !hosts.iter().any(|host| self.own.is_for_host(host))) {
+            let text = format!(
+                "the certificate \"{}\" is not for {host}, so the other members refuse it unless it names the address from which this \
+                 server connects. Add {host} to its subject alternative names",
+                self.own.subject.text
+            );
+            self.verdict.doubts.push(self.finding(&text));
         }
     }
 

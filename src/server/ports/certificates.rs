@@ -219,6 +219,7 @@ pub(crate) fn tls_options(ssl: &SslSettings, directed: &DirectedStores) -> Optio
     options.protocols = ssl.enabled_protocols.clone();
     options.cipher_suites = ssl.cipher_suites.clone();
     options.verify_server_name = ssl.hostname_verification;
+    options.verify_client_name = ssl.verifies_connecting_host();
     options.client_auth = match ssl.client_auth {
         ClientAuth::Need => paddock_tls::ClientAuth::Need,
         ClientAuth::Want => paddock_tls::ClientAuth::Want,

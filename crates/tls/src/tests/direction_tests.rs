@@ -75,3 +75,20 @@ fn both_directions_are_renewed_unless_members_would_refuse_the_result() {
     assert_outcome("the new certificate", handshake_of(load(&folder.options("in", "next")).server(), tls.client()), "accepted");
     assert!(tls.trusts_client(&[folder.certificate("out")]));
 }
+
+#[test]
+fn a_renewed_client_certificate_for_another_host_is_refused_if_members_check_the_name() {
+    let folder = Folder::new();
+    for verify_client_name in [true, false] {
+        folder.join("live", &["good.pem"]);
+        let client_key_store = Some(Store { path: folder.path("live"), ..Store::default() });
+        let options = Options { client_key_store, verify_client_name, ..folder.options("good.pem", "ca.crt") };
+        let tls = load_member(&options).expect("loads");
+        assert_eq!(tls.verdict(), Verdict::default());
+        folder.join("live", &["common.pem"]);
+        let is_refused = matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("is not for localhost"));
+        assert_eq!(is_refused, verify_client_name);
+        let restarted = load_member(&options).expect("loads").verdict();
+        assert_eq!((restarted.faults.len(), restarted.doubts.len()), (0, usize::from(verify_client_name)));
+    }
+}
