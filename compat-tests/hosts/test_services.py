@@ -160,10 +160,10 @@ def test_released_agents_take_over_and_publish_health(scene):
     wait_status(scene, "dba", "because an operator switched it")
 
 
-def start_renderer(scene, address=None):
+def start_renderer(scene, address=None, config=RENDERS):
     scene.put("/a", "shop")
     scene.put("/sorry", "closed")
-    agent = scene.agent("web", RENDERS, address)
+    agent = scene.agent("web", config, address)
     wait_for(lambda: files(scene) == ("serve shop", "on") and read(scene.folder / "reloads").endswith("serve shop\n"), "the files")
     return agent
 
@@ -179,6 +179,29 @@ def wait_stale(scene):
 def test_a_stop_applies_stale(scene):
     end(start_renderer(scene))
     wait_stale(scene)
+
+
+def with_check(command):
+    return RENDERS.replace('to = "site.conf"', f'to = "site.conf"\ncheck = "{command}"')
+
+
+@pytest.mark.parametrize("fault", [signal.SIGTERM, pytest.param(signal.SIGKILL, marks=pytest.mark.long)])
+def test_the_guard_repeats_a_failed_replacement(scene, fault):
+    agent = start_renderer(scene, config=with_check("test ! -e broken"))
+    (scene.folder / "broken").touch()
+    agent.send_signal(fault)
+    assert agent.wait(SECONDS) == (1 if fault == signal.SIGTERM else -fault)
+    wait_for(lambda: read(agent.log).count("cannot apply the key stale") >= 2, "a second attempt")
+    assert files(scene) == ("serve shop", "")
+    (scene.folder / "broken").unlink()
+    wait_stale(scene)
+
+
+def test_a_stop_succeeds_if_only_the_reload_fails(scene):
+    agent = start_renderer(scene, config=RENDERS.replace('reload = "', 'reload = "test ! -e stopped || exit 1; '))
+    (scene.folder / "stopped").touch()
+    agent.terminate()
+    assert agent.wait(SECONDS) == 0 and files(scene) == ("closed", "")
 
 
 @pytest.mark.long
@@ -228,7 +251,9 @@ def test_a_boot_without_a_quorum_applies_the_saved_fallback(scene, first):
     for name, text in (("site.conf", "serve shop"), ("flag", "on"), ("reloads", "")):
         (scene.folder / name).write_text(text)
     # The ensemble is unreachable, and the wait for it would take minutes.
-    config = scene.configure("web", 'session_timeout = "10m"\n' + RENDERS, f"127.0.0.1:{servers.free_port()}")
+    # A check may need the network, which starts after reset-files.
+    renders = with_check("false") if first == "reset-files" else RENDERS
+    config = scene.configure("web", 'session_timeout = "10m"\n' + renders, f"127.0.0.1:{servers.free_port()}")
     if first == "reset-files":
         command(scene, "web", "reset-files")
         assert files(scene) == ("closed", "") and not read(scene.folder / "reloads")

@@ -173,6 +173,12 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
                 .to_owned()
                 .into())
         }
+        Message::Stop if agent.file_lease.has_leftover() => {
+            Err("a rendered file could not be replaced or removed, and may still say that this host serves; its guard (watchdog process) \
+                 keeps trying"
+                .to_owned()
+                .into())
+        }
         _ => Ok(()),
     }
 }

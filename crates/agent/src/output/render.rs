@@ -236,7 +236,7 @@ pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
         let stale = || format!("stale: {}", mirror.state().error.as_deref().unwrap_or("no answer from a quorum"));
         agent.set_problem(&part, result.err().or_else(|| is_stale.then(stale)));
     });
-    if let Some(file) = renderer.stale_file.filter(|_| agent.is_leaving()) {
-        file.apply(&|| false);
+    if renderer.stale_file.is_some_and(|file| agent.is_leaving() && !file.apply(&|| false)) {
+        agent.file_lease.note_leftover();
     }
 }

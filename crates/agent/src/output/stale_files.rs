@@ -9,6 +9,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use paddock_console::{guarded, new_file};
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::warn;
 use crate::config::output::{Render, WhenStale};
 use crate::config::{self, Config};
-use crate::output::target::Target;
+use crate::output::target::{RenderError, Target};
 use crate::output::template::HostFacts;
 use crate::session::link;
 use crate::system::clock::Moment;
@@ -31,6 +32,8 @@ const FILE: &str = "file-lease";
 const SAVED_JOB: &str = "stale-files";
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// The pause before the guard of an agent that has exited tries again to replace a file.
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct SavedFileLease {
@@ -46,6 +49,8 @@ pub(crate) struct FileLease {
     guard: u32,
     /// `None` after [`Self::end`].
     until: Mutex<Option<Moment>>,
+    /// Whether a stopping agent has failed to replace or remove a file.
+    has_leftover: AtomicBool,
 }
 
 /// Returns the end of the previous agent's lease, if that agent's session can be resumed.
@@ -64,7 +69,7 @@ impl FileLease {
         let file = SharedFile::open(&config.run_dir.join(FILE), 0o600)?;
         let guard = fastrand::u32(..);
         file.write(&SavedFileLease { guard, until })?;
-        Ok(Self { file, guard, until: Mutex::new(until) })
+        Ok(Self { file, guard, until: Mutex::new(until), has_leftover: AtomicBool::new(false) })
     }
 
     pub fn until(&self) -> Moment {
@@ -77,8 +82,17 @@ impl FileLease {
         until.map_or(Ok(()), |_| self.file.write(&SavedFileLease { guard: self.guard, until: *until }))
     }
 
-    /// Ends the lease of an agent that stops. The guard takes over unless `stale` has been applied.
-    pub fn end(&self, is_applied: bool) -> Result<(), String> {
+    pub fn note_leftover(&self) {
+        self.has_leftover.store(true, SeqCst);
+    }
+
+    pub fn has_leftover(&self) -> bool {
+        self.has_leftover.load(SeqCst)
+    }
+
+    /// Ends the lease of an agent that stops. The guard takes over unless the render threads have applied `stale`.
+    pub fn end(&self, have_threads_ended: bool) -> Result<(), String> {
+        let is_applied = have_threads_ended && !self.has_leftover();
         let mut until = self.until.lock();
         *until = None;
         self.file.write(&SavedFileLease { guard: self.guard, until: (!is_applied).then_some(Moment(0)) })
@@ -131,13 +145,29 @@ impl StaleFile {
         self.fallback.as_ref().map(read).transpose()
     }
 
-    /// Installs the saved fallback or removes the file, and runs `reload`.
-    pub fn apply(&self, cancelled: &dyn Fn() -> bool) {
-        let install = |content: Option<Vec<u8>>| self.target().install(content.as_deref(), cancelled).map_err(|error| error.to_string());
-        match self.content().and_then(install) {
+    /// A file that has never been rendered cannot be outdated.
+    fn may_exist(&self) -> bool {
+        self.path.try_exists().unwrap_or(true)
+    }
+
+    /// Installs the saved fallback or removes the file, and runs `reload`. Returns whether the old content is gone, even if `reload` has
+    /// failed, because the application may have been stopped first.
+    pub fn apply(&self, cancelled: &dyn Fn() -> bool) -> bool {
+        let result = self.content().map_err(RenderError::Data).and_then(|content| self.target().install(content.as_deref(), cancelled));
+        match &result {
             Ok(false) => {}
             Ok(true) => warn(format_args!("render {}: applied the key stale, because the lease has ended", self.path.display())),
             Err(why) => warn(format_args!("render {}: cannot apply the key stale after the end of the lease: {why}", self.path.display())),
+        }
+        matches!(result, Ok(_) | Err(RenderError::Reload(_))) || !self.may_exist()
+    }
+
+    /// Replaces or removes the file during a boot. `check` is skipped, because it may need the network, and a failure would keep the file.
+    fn reset(&self, content: Result<Option<Vec<u8>>, String>) -> Result<(), String> {
+        let target = Target { check: None, ..self.target() };
+        match content.and_then(|content| target.replace(content.as_deref(), &|| false).map_err(|error| error.to_string())) {
+            Err(why) if self.may_exist() => Err(format!("{}: {why}", self.path.display())),
+            _ => Ok(()),
         }
     }
 }
@@ -189,11 +219,13 @@ pub(crate) fn run_guard() -> Result<(), String> {
         let due = until.max(began) + job.grace;
         if now < due {
             std::thread::sleep(due.since(now).min(SLEEP_MAX));
-        } else if is_orphan || applied.replace(until) != Some(until) {
-            job.apply(is_orphan);
-            if is_orphan {
+        } else if is_orphan {
+            if job.apply(true) {
                 return Ok(());
             }
+            std::thread::sleep(RETRY_PAUSE);
+        } else if applied.replace(until) != Some(until) {
+            job.apply(false);
         } else {
             wait_readable(&[&io::stdin()], job.grace.min(SLEEP_MAX));
         }
@@ -205,15 +237,15 @@ impl GuardedFiles {
         SharedFile::read::<SavedFileLease>(&self.lease_file).is_some_and(|lease| lease.until > Some(Moment::now()))
     }
 
-    fn apply(&self, is_orphan: bool) {
+    /// Returns whether no file has kept its old content.
+    fn apply(&self, is_orphan: bool) -> bool {
         let is_renewed = || self.is_renewed();
         // If a running agent has replaced the file, it also runs `reload`.
         let is_due = |file: &&StaleFile| is_orphan || !file.content().is_ok_and(|content| content == guarded::read(&file.path).ok());
         std::thread::scope(|scope| {
-            for file in self.files.iter().filter(is_due) {
-                scope.spawn(|| file.apply(&is_renewed));
-            }
-        });
+            let threads: Vec<_> = self.files.iter().filter(is_due).map(|file| scope.spawn(|| file.apply(&is_renewed))).collect();
+            threads.into_iter().all(|thread| thread.join().unwrap_or(false))
+        })
     }
 }
 
@@ -227,11 +259,7 @@ pub(crate) fn reset(config: &Config) -> Result<String, String> {
     for render in &config.outputs.renders {
         let Some(file) = StaleFile::of(config, render) else { continue };
         let content = file.content().or_else(|why| without_data(config, render).map(Some).ok_or(why));
-        let replace = |content: Option<Vec<u8>>| render.target.replace(content.as_deref(), &|| false).map_err(|error| error.to_string());
-        // A file that has never been rendered cannot be outdated.
-        if let Some(why) = content.and_then(replace).err().filter(|_| file.path.exists()) {
-            errors.push(format!("{}: {why}", file.path.display()));
-        }
+        errors.extend(file.reset(content).err());
     }
     if errors.is_empty() { Ok(String::new()) } else { Err(errors.join("\n")) }
 }
@@ -241,10 +269,8 @@ pub(crate) fn reset_saved(file: &Path) {
     let Ok((bytes, None)) = trust::read(&config::dir_despite_errors(file).join(SAVED_JOB)) else { return };
     let Ok(job) = serde_json::from_slice::<GuardedFiles>(&bytes) else { return };
     for file in job.files.iter().filter(|_| !job.is_renewed()) {
-        let target = Target { check: None, ..file.target() };
-        let replace = |content: Option<Vec<u8>>| target.replace(content.as_deref(), &|| false).map_err(|error| error.to_string());
-        if let Err(why) = file.content().and_then(replace) {
-            paddock_console::message(format_args!("paddock agent: {}: {why}", file.path.display()));
+        if let Err(why) = file.reset(file.content()) {
+            paddock_console::message(format_args!("paddock agent: {why}"));
         }
     }
 }
