@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from . import Server, wait_for, zk
 
 # Paddock and ZooKeeper log the first text when an election begins. Paddock logs the second when it loses its quorum before that.
-REASONS = (b"LOOKING", b"no quorum renews the lease")
+# Only ZooKeeper logs the third: it sometimes closes the connection of an expired session without sending the response that says so.
+REASONS = (b"LOOKING", b"no quorum renews the lease", b"for client null, probably expired")
 # A server closes its connections before it logs the reason.
 LOG_DELAY_SECONDS = 5
 
