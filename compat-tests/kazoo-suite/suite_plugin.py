@@ -5,6 +5,7 @@ that a run that is cut short still tells what it saw. Tests named in KAZOO_SUITE
 """
 import os
 import sys
+import threading
 
 import one_server
 import pytest
@@ -86,6 +87,32 @@ def log_in_after_the_start(request, monkeypatch):
         log_in(connection, *arguments)
 
     monkeypatch.setattr(ConnectionHandler, "_authenticate_with_sasl", wait_and_log_in)
+
+
+@pytest.fixture(autouse=True)
+def wait_between_lock_holders(request, monkeypatch):
+    """Removes the race of `test_lock`, which waits for the moment between two holders, and hangs if its thread misses that moment.
+
+    Here each contender reports that it has the lock only after the test has seen that the previous holder is gone.
+    """
+    if short(request.node.nodeid) != "test_lock.py::KazooLockTests::test_lock":
+        return
+    from kazoo.recipe.lock import Lock
+
+    sightings = threading.Semaphore(0)
+
+    class WatchedCondition(threading.Condition):
+        def wait(self, timeout=None):
+            if not request.instance.active_thread:
+                sightings.release()
+            return super().wait(timeout)
+
+    def acquire_and_wait(lock):
+        lock.acquire()
+        sightings.acquire()
+
+    monkeypatch.setattr(request.cls, "make_condition", WatchedCondition)
+    monkeypatch.setattr(Lock, "__enter__", acquire_and_wait)
 
 
 def pytest_runtest_logreport(report):
