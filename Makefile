@@ -254,8 +254,9 @@ install-long: build ## cargo install, also from the URL of this repository
 disk-store-long: build build-disk-store ## the disk store under 300 kills, flipped bits, full disks and switches; DISK_STORE_PERCENT (100)
 	compat-tests/pytest compat-tests/disk-store --long --ignore compat-tests/disk-store/test_full_volume.py -k 'not four_times_the_memory'
 
+BUILD_RELEASED = PYTHONPATH=compat-tests/lib python3 -c 'import testkit; print(testkit.released.program())' | tail -n 1
 full-volumes: build build-disk-store ## three members on small volumes under a znode leak and a full disk
-	compat-tests/pytest compat-tests/disk-store/test_full_volume.py --long
+	RELEASED="$(or $(RELEASED),$$($(BUILD_RELEASED)))" compat-tests/pytest compat-tests/disk-store/test_full_volume.py --long
 
 .PHONY: large-recovery
 large-recovery: build build-disk-store ## undo, restores and backups of a tree of four times RECOVERY_MEMORY_MIB (192); as root
