@@ -114,4 +114,10 @@ def test_a_disk_store_writes_the_snapshots_that_an_undo_needs(tmp_path):
     paddock(tmp_path, *words)
     same(tree(connect(server), "/app"), before)
     make_older(files(server)[1], 25)
+    wait_for(lambda: len(files(server)) == 3, "the snapshot of the third day", SECONDS)
+    # The longest interval between snapshots does not count, so the second snapshot must be two days old to replace the first.
+    _, second, third = files(server)
+    for path, hours in ((first, 75), (second, 50), (third, 25)):
+        make_older(path, hours)
     wait_for(lambda: not first.exists(), "the purge of what is older than a day", SECONDS)
+    assert files(server)[:2] == [second, third]
