@@ -44,6 +44,8 @@ const READY_WAIT: Duration = Duration::from_secs(10);
 /// How long a restarted agent delays HTTP requests while it waits for its first lease renewal. This hides the restart from load balancers.
 const RESUME_WAIT: Duration = Duration::from_millis(400);
 const THREADS_WAIT: Duration = Duration::from_secs(2);
+const LEFTOVER_FILE: &str =
+    "a rendered file could not be replaced or removed, and may still say that this host serves; its guard (watchdog process) keeps trying";
 const TICK: Duration = Duration::from_secs(2);
 
 enum Message {
@@ -173,12 +175,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
                 .to_owned()
                 .into())
         }
-        Message::Stop if agent.file_lease.has_leftover() => {
-            Err("a rendered file could not be replaced or removed, and may still say that this host serves; its guard (watchdog process) \
-                 keeps trying"
-                .to_owned()
-                .into())
-        }
+        Message::Stop if agent.file_lease.has_leftover() => Err(LEFTOVER_FILE.to_owned().into()),
         _ => Ok(()),
     }
 }
