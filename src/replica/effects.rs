@@ -49,7 +49,7 @@ impl CloseCause {
 
 /// Executes a replica's effects. Calls come in the order that clients must observe: a watch event precedes any reply that reflects its txn.
 pub trait Effects {
-    /// Queues a disk operation, to be executed in order. `zab::StorageOp` lists the input that reports each completion.
+    /// Queues a disk operation, to be executed in order. `zab::DiskOp` lists the input that reports each completion.
     /// Only the default [`Self::disk`] calls this method.
     fn storage(&mut self, op: StorageOp);
 

@@ -21,7 +21,7 @@ use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{
-    Configuration, DurableState, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered,
+    Configuration, CoreOutput, DurableState, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Recovered,
     RestorePoint, Settings, StartFindings, Timing, Waiting, Zab,
 };
 
@@ -64,7 +64,7 @@ fn standalone(settings: &ReplicaSettings, last_zxid: Zxid, loss: Option<Zxid>, n
     };
     let mut outputs = Vec::new();
     let durable = DurableState { loss, ..DurableState::new(Recovered { last_zxid, ..Recovered::default() }) };
-    let zab = Zab::new(zab_settings, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
+    let zab = Zab::from_durable(zab_settings, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
     assert!(outputs.is_empty(), "a standalone server leads at once: {outputs:?}");
     zab
 }
@@ -80,7 +80,7 @@ pub struct Replica {
     /// Txns that Zab has delivered, and that have not been applied to the tree yet.
     pub(super) delivered: Vec<Bytes>,
     /// An empty vector that is swapped with `Common::outputs` to reuse its allocation.
-    pub(super) spare: Vec<Output>,
+    pub(super) spare: Vec<CoreOutput>,
 }
 
 impl Replica {
@@ -142,7 +142,7 @@ impl Replica {
         }
         durable.has_data = Some(has_client_data(&shared.tree.read()));
         let mut outputs = Vec::new();
-        let zab = Zab::new(ensemble, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
+        let zab = Zab::from_durable(ensemble, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
         let mut common = Common::new(settings, zab, outputs, sessions, now);
         common.sessions.stop_serving();
         common.note_loaded(&shared.tree.read());
@@ -295,7 +295,7 @@ impl Replica {
         match accepted {
             Some(accepted) => {
                 self.role = Role::Idle { looking_since_ms: None };
-                self.common.zab.restored(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
+                self.common.zab.resign_after_restore(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
             }
             None => {
                 let ceiling = self.common.zab.own_ceiling();
@@ -338,9 +338,8 @@ impl Replica {
 
     /// Tells Zab the condition in which startup found the data files. Call it on an ensemble member before the first input.
     #[deprecated(note = "pass `DurableState::findings` to `Replica::from_durable`")]
-    #[allow(deprecated)]
     pub fn note_findings(&mut self, findings: &StartFindings, now: Now) {
-        self.common.zab.note_findings(findings, now.monotonic_ms, &mut self.common.outputs);
+        self.common.zab.note_replica_findings(findings, now.monotonic_ms, &mut self.common.outputs);
     }
 
     /// Passes the stored record of possible data loss to Zab. Call it on an ensemble member before the first input.

@@ -14,7 +14,7 @@ use super::role::Role;
 use super::shared::Shared;
 use super::step::Step;
 use crate::ids::{ConnectionId, SessionId};
-use crate::zab::{ConfigurationChange, Output};
+use crate::zab::{ConfigurationChange, CoreOutput as Output};
 
 /// The capacity, in entries, that a reused table keeps after a burst.
 const CAPACITY_KEPT: usize = 4096;
@@ -171,7 +171,7 @@ impl Replica {
         let mut outputs = std::mem::replace(&mut self.common.outputs, std::mem::take(&mut self.spare));
         for output in outputs.drain(..) {
             match output {
-                Output::Storage(op) => self.common.zab.disk_ops(op).for_each(|op| effects.disk(op)),
+                Output::Storage(op) => effects.disk(op),
                 Output::Network(op) => effects.network(op),
                 Output::Learner(op) => effects.learner(op),
                 Output::Failover(op) => effects.failover(op),

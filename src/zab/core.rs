@@ -8,15 +8,16 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::ceilings::Ceilings;
+use super::disk_op::DiskOp;
 use super::election::ElectionContext;
-use super::eligibility::{DigestVote, DoubtCause, UNINITIALIZED, VoteEligibility};
+use super::eligibility::{DigestVote, UNINITIALIZED, VoteEligibility};
 use super::health::Health;
 use super::history::History;
 use super::input::{Input, LinkId};
 use super::learner::master_rotation::MasterRotation;
 use super::membership::{ConfigurationReader, Membership};
 use super::move_records::MoveRecords;
-use super::output::{NetworkOp, Output, StorageOp};
+use super::output::{NetworkOp, Output};
 use super::timing::Timing;
 use super::volume_limits::VolumeLimits;
 use super::vote_delay::{DelayReason, VoteDelay};
@@ -140,8 +141,7 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Builds the state at startup, and raises the epoch files if a crash left them older than the last logged txn. That is safe because a
-    /// server logs an epoch's txns only after all txns that the epoch inherited (docs/protocol/quorum.md §11.3; ZOOKEEPER-2354).
+    /// Builds the state at startup.
     pub(super) fn new(settings: Settings, recovered: Recovered, outputs: &mut Vec<Output>) -> Self {
         let eligibility = VoteEligibility::new(&recovered);
         let Recovered { accepted_epoch, current_epoch, last_zxid, recent, .. } = recovered;
@@ -193,18 +193,21 @@ impl Core {
             next_link: 0,
         };
         core.recall_proposed(outputs);
-        // Corrupt epoch files are not rewritten, because the next startup would then miss the corruption.
-        if !core.is_standalone && core.eligibility.doubt() != Some(DoubtCause::Damaged) {
-            let current = core.current_epoch.max(last_zxid.epoch());
-            let accepted = core.accepted_epoch.max(current);
-            if accepted_epoch != Some(accepted) {
-                core.store_accepted_epoch(accepted, outputs);
-            }
-            if current_epoch != Some(current) {
-                core.store_current_epoch(current, last_zxid, outputs);
-            }
-        }
         core
+    }
+
+    /// Raises the epoch files, which held these values at startup, if a crash left them older than the last logged txn. That is safe
+    /// because a server logs an epoch's txns only after all txns that the epoch inherited (docs/protocol/quorum.md §11.3; ZOOKEEPER-2354).
+    pub(super) fn raise_epoch_files(&mut self, accepted_epoch: Option<Epoch>, current_epoch: Option<Epoch>, outputs: &mut Vec<Output>) {
+        let last_zxid = self.history.last();
+        let current = self.current_epoch.max(last_zxid.epoch());
+        let accepted = self.accepted_epoch.max(current);
+        if accepted_epoch != Some(accepted) {
+            self.store_accepted_epoch(accepted, outputs);
+        }
+        if current_epoch != Some(current) {
+            self.store_current_epoch(current, last_zxid, false, outputs);
+        }
     }
 
     pub(super) fn check(&self) {
@@ -261,7 +264,7 @@ impl Core {
             self.eligibility.begins_history();
         }
         self.history.append(zxid, payload.clone());
-        outputs.push(Output::Storage(StorageOp::Append { zxid, payload }));
+        outputs.push(Output::Storage(DiskOp::Append { zxid, payload }));
     }
 
     pub(super) fn deliver_up_to(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
@@ -275,16 +278,17 @@ impl Core {
         assert!(epoch >= self.accepted_epoch, "a promise is never taken back: {epoch} after {}", self.accepted_epoch);
         assert_eq!(self.writing_accepted, None, "one accepted epoch is written at a time");
         self.writing_accepted = Some(epoch);
-        outputs.push(Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)));
+        outputs.push(Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)));
     }
 
     /// Requests a write of `currentEpoch`. The epoch's initial history, which ends at `until`, must already be durable.
-    pub(super) fn store_current_epoch(&mut self, epoch: Epoch, until: Zxid, outputs: &mut Vec<Output>) {
+    /// `heeds_loss` is true if the epoch's leader acts on this server's loss record.
+    pub(super) fn store_current_epoch(&mut self, epoch: Epoch, until: Zxid, heeds_loss: bool, outputs: &mut Vec<Output>) {
         assert!(epoch >= self.current_epoch, "epochs go up: {epoch} after {}", self.current_epoch);
         assert_eq!(self.writing_current, None, "one current epoch is written at a time");
         assert!(self.persisted >= until, "the history is durable before its epoch (ZOOKEEPER-4643): {} before {until}", self.persisted);
         self.writing_current = Some(epoch);
-        outputs.push(Output::Storage(StorageOp::StoreCurrentEpoch(epoch)));
+        outputs.push(Output::Storage(DiskOp::StoreCurrentEpoch(self.adopted_epoch(epoch, heeds_loss))));
     }
 
     /// Raises `currentEpoch` to the epoch of the last logged txn, and returns true if that needs a write. The leader may have counted this
@@ -294,7 +298,7 @@ impl Core {
         let last = self.history.last();
         let is_behind = last.epoch() > self.current_epoch;
         if is_behind {
-            self.store_current_epoch(last.epoch(), last, outputs);
+            self.store_current_epoch(last.epoch(), last, false, outputs);
         }
         is_behind
     }
@@ -303,13 +307,13 @@ impl Core {
         assert!(self.is_quiet(), "a truncation waits for nothing and nothing waits for it");
         assert!(to >= self.committed, "a committed txn is never taken back: {to} below {}", self.committed);
         self.truncating = Some(to);
-        outputs.push(Output::Storage(StorageOp::Truncate(to)));
+        outputs.push(Output::Storage(DiskOp::Truncate(to)));
     }
 
     pub(super) fn install_snapshot(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
         assert!(self.is_quiet(), "an installation waits for nothing and nothing waits for it");
         self.installing = Some(zxid);
-        outputs.push(Output::Storage(StorageOp::InstallSnapshot(zxid)));
+        outputs.push(Output::Storage(DiskOp::InstallSnapshot(zxid)));
     }
 
     /// Records completed disk writes and the reachability of peers, whether this server is looking, leading, following or observing.
@@ -479,7 +483,7 @@ impl Core {
 mod tests {
     use super::super::output::{Reason, RoleChange};
     use super::super::wire::packet::Packet;
-    use super::super::{Zab, fixture};
+    use super::super::{Output, StorageOp, Zab, fixture};
     use super::*;
 
     fn settings() -> Settings {

@@ -1,47 +1,51 @@
 //! Disk operations that carry every value to store, so that the code that executes them needs no access to the state machine.
 //!
-//! The released [`StorageOp`] cannot gain a field or a variant, so [`Zab::disk_ops`] adds the values while the driver handles the outputs.
-//! The driver must execute the operations in that order. Each value is then at least as new as the one before it, and the last write wins.
+//! The driver must execute the operations in order. Each value is then at least as new as the one before it, and the last write wins.
 
 use bytes::Bytes;
 
-use super::{Doubt, RestoreRecord, StorageOp, Zab};
+use super::RestoreRecord;
 use crate::ids::{Epoch, ServerId, Zxid};
 
-/// A disk operation. The [`StorageOp`] of the same name describes its duties, and the input that answers it.
+/// Disk operations, which must be executed in order. A disk error terminates the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiskOp {
-    /// Append a txn to the log.
+    /// Append a txn to the log. Several appends may share one fsync. Only after that fsync, answer with `Input::Persisted` and the last
+    /// durable zxid.
     Append {
-        /// The txn's zxid.
+        /// The txn's zxid, which follows that of the append before.
         zxid: Zxid,
         /// The opaque txn.
         payload: Bytes,
     },
-    /// Replace the file `acceptedEpoch`.
+    /// Replace the file `acceptedEpoch`; answer with `Input::AcceptedEpochStored`.
     StoreAcceptedEpoch(Epoch),
-    /// Replace the file `currentEpoch`. Store the records that come with the epoch before answering.
+    /// Replace the file `currentEpoch`. Store the records that come with the epoch, and then answer with `Input::CurrentEpochStored`.
     StoreCurrentEpoch(AdoptedEpoch),
-    /// Remove every txn after this zxid.
+    /// Durably remove every snapshot that ends above this zxid, and then every later log record. If the tree contains removed txns, reload
+    /// the tree from the remaining files. Answer with `Input::Truncated`. If no log record or snapshot has exactly this zxid, change
+    /// nothing and answer `Input::TruncationRefused`.
     Truncate(Zxid),
-    /// Replace all durable state with the received snapshot.
+    /// Atomically replace all durable state with the received snapshot. The whole log must go, because any part of it may come from another
+    /// leader's history. Load the snapshot first: if that fails, change nothing and answer `Input::InstallationRefused`. Otherwise answer
+    /// `Input::SnapshotInstalled`.
     InstallSnapshot(Zxid),
-    /// Move aside, instead of deleting, the data files that the next `InstallSnapshot` replaces.
+    /// Move aside, instead of deleting, the data files that the next `InstallSnapshot` replaces. No input answers this.
     KeepFiles {
         /// Why the files are kept.
         reason: KeepReason,
         /// What the operator must be told about the replaced data.
         discarded: Option<Discarded>,
     },
-    /// Record whether this server's history has diverged from the ensemble's.
+    /// Record durably, for the next startup, whether this server's history has diverged from the ensemble's. No input answers this.
     StoreDiverged {
         /// This server.
         own: ServerId,
         /// Whether the history has diverged.
         has_diverged: bool,
     },
-    /// Replace or remove the record of possible data loss, `DurableState::loss`.
+    /// Durably replace or remove the record of possible data loss, `DurableState::loss`. No input answers this.
     StoreLoss(Option<Zxid>),
     /// Replace the record of a restore, `DurableState::restore`. No input answers this. The box keeps the queued appends small.
     StoreRestore(Box<RestoreRecord>),
@@ -94,84 +98,16 @@ pub enum Discarded {
     Writes(Zxid),
 }
 
-impl KeepReason {
-    /// Decodes the value of [`StorageOp::KeepFiles`].
-    fn of_doubt(doubt: Option<Doubt>) -> Self {
-        match doubt {
-            None => Self::Unconfirmed,
-            Some(Doubt::Damaged) => Self::Superseded,
-            Some(Doubt::Empty | Doubt::Lost) => Self::Damaged,
-            Some(Doubt::Differs) => Self::Differs,
-            Some(Doubt::OtherHistory) => Self::OtherHistory,
-        }
-    }
-
-    fn doubt(self) -> Option<Doubt> {
-        match self {
-            Self::Unconfirmed => None,
-            Self::Superseded => Some(Doubt::Damaged),
-            Self::Damaged => Some(Doubt::Lost),
-            Self::Differs => Some(Doubt::Differs),
-            Self::OtherHistory => Some(Doubt::OtherHistory),
-        }
-    }
-}
-
-impl DiskOp {
-    /// The operation for a driver that knows only [`StorageOp`]. Such a driver stores a restore record as a part of `StoreLoss`.
-    pub(crate) fn released(self) -> Option<StorageOp> {
-        Some(match self {
-            Self::Append { zxid, payload } => StorageOp::Append { zxid, payload },
-            Self::StoreAcceptedEpoch(epoch) => StorageOp::StoreAcceptedEpoch(epoch),
-            Self::StoreCurrentEpoch(adopted) => StorageOp::StoreCurrentEpoch(adopted.epoch),
-            Self::Truncate(to) => StorageOp::Truncate(to),
-            Self::InstallSnapshot(zxid) => StorageOp::InstallSnapshot(zxid),
-            Self::KeepFiles { reason, .. } => StorageOp::KeepFiles(reason.doubt()),
-            Self::StoreDiverged { has_diverged, .. } => StorageOp::StoreDiverged(has_diverged),
-            Self::StoreLoss(record) => StorageOp::StoreLoss(record),
-            Self::StoreRestore(_) => return None,
-        })
-    }
-}
-
-impl Zab {
-    /// Returns the operations that execute `op`, with their values. Call it for each `Output::Storage` in order, when the output is queued
-    /// for the disk.
-    pub fn disk_ops(&self, op: StorageOp) -> impl Iterator<Item = DiskOp> + use<> {
-        let mut restore = None;
-        let first = match op {
-            StorageOp::Append { zxid, payload } => DiskOp::Append { zxid, payload },
-            StorageOp::StoreAcceptedEpoch(epoch) => DiskOp::StoreAcceptedEpoch(epoch),
-            StorageOp::StoreCurrentEpoch(epoch) => DiskOp::StoreCurrentEpoch(self.adopted_epoch(epoch)),
-            StorageOp::Truncate(to) => DiskOp::Truncate(to),
-            StorageOp::InstallSnapshot(zxid) => DiskOp::InstallSnapshot(zxid),
-            StorageOp::KeepFiles(doubt) => {
-                let reason = KeepReason::of_doubt(doubt);
-                DiskOp::KeepFiles { reason, discarded: self.discarded(reason) }
-            }
-            StorageOp::StoreDiverged(has_diverged) => DiskOp::StoreDiverged { own: self.own_id(), has_diverged },
-            StorageOp::StoreLoss(record) => {
-                // Every change of the restore record emits `StoreLoss`, so the last of these operations has the final record.
-                restore = self.restore_record().map(Box::new);
-                DiskOp::StoreLoss(record)
-            }
-        };
-        std::iter::once(first).chain(restore.map(DiskOp::StoreRestore))
-    }
-
-    #[cold]
-    fn adopted_epoch(&self, epoch: Epoch) -> AdoptedEpoch {
-        let is_waiting = self.doubt_cause().is_some();
-        AdoptedEpoch { epoch, is_only_voter: self.is_only_voter(), recovers_from: self.recovers_from(), is_waiting }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::zab::{DurableState, Input, Membership, Output, Recovered, Settings, TreeDigest, fixture};
+    use crate::zab::wire::message::Message;
+    use crate::zab::{
+        CoreOutput, DurableState, Input, LinkId, Membership, Notification, Packet, Recovered, ServerState, Settings, TreeDigest, Vote, Zab,
+        fixture,
+    };
 
     fn restored(last: Zxid) -> DurableState {
         let recovered =
@@ -185,19 +121,19 @@ mod tests {
         let last = Zxid::new(Epoch(1), 4);
         let settings = Settings { membership: Membership::new(fixture::voters(1)), ..fixture::settings(1) };
         let mut outputs = Vec::new();
-        let mut zab = Zab::new(settings, restored(last), 5000, 0, &mut outputs);
+        let mut zab = Zab::from_durable(settings, restored(last), 5000, 0, &mut outputs);
         let mut queue = VecDeque::new();
         let mut written = Vec::new();
         while !zab.is_serving() {
             for output in outputs.drain(..) {
-                if let Output::Storage(op) = output {
-                    queue.extend(zab.disk_ops(op));
+                if let CoreOutput::Storage(op) = output {
+                    queue.push_back(op);
                 }
             }
             let op = queue.pop_front().expect("a sole voter waits only for its disk");
             match &op {
-                DiskOp::StoreAcceptedEpoch(epoch) => zab.handle(Input::AcceptedEpochStored(*epoch), 0, &mut outputs),
-                DiskOp::StoreCurrentEpoch(adopted) => zab.handle(Input::CurrentEpochStored(adopted.epoch), 0, &mut outputs),
+                DiskOp::StoreAcceptedEpoch(epoch) => zab.step(Input::AcceptedEpochStored(*epoch), 0, &mut outputs),
+                DiskOp::StoreCurrentEpoch(adopted) => zab.step(Input::CurrentEpochStored(adopted.epoch), 0, &mut outputs),
                 _ => {}
             }
             written.push(op);
@@ -214,22 +150,34 @@ mod tests {
         assert_eq!(written, expected);
     }
 
+    /// The leader's first proposal makes the loss record obsolete, and may already be waiting behind NEWLEADER.
     #[test]
-    fn a_driver_that_knows_only_the_released_operations_gets_each_one_unchanged() {
-        let zxid = Zxid::new(Epoch(1), 4);
-        let zab = Zab::new(fixture::settings(1), restored(zxid), 0, 0, &mut Vec::new());
-        let doubts = [None, Some(Doubt::Lost), Some(Doubt::Damaged), Some(Doubt::Differs), Some(Doubt::OtherHistory)];
-        let others = [
-            StorageOp::Append { zxid, payload: Bytes::from_static(b"txn") },
-            StorageOp::StoreAcceptedEpoch(Epoch(2)),
-            StorageOp::StoreCurrentEpoch(Epoch(2)),
-            StorageOp::Truncate(zxid),
-            StorageOp::InstallSnapshot(zxid),
-            StorageOp::StoreDiverged(true),
-            StorageOp::StoreLoss(Some(zxid)),
+    fn a_learner_records_a_recovery_even_if_a_proposal_follows_at_once() {
+        let last = Zxid::new(Epoch(1), 9);
+        let epoch = Epoch(200);
+        let recovered = Recovered { accepted_epoch: Some(Epoch(1)), current_epoch: Some(Epoch(1)), ..Recovered::default() };
+        let mut outputs = Vec::new();
+        let mut zab = Zab::from_durable(fixture::settings(1), DurableState::new(recovered), 0, 0, &mut outputs);
+        let vote = Vote { leader: ServerId(3), zxid: last, peer_epoch: Epoch(1) };
+        let votes = [(2, ServerState::Following), (3, ServerState::Leading)].map(|(from, state)| {
+            let notification = Notification { state, vote, election_epoch: 1, version: 2, config: None };
+            Input::Notification { from: ServerId(from), notification }
+        });
+        let link = LinkId(1);
+        let synchronization = [
+            Input::LeaderConnected(link),
+            Input::LeaderPacket(link, Packet::LeaderInfo { epoch, version: 0x10000, is_paddock: true }),
+            Input::AcceptedEpochStored(epoch),
+            Input::LeaderPacket(link, Message::Loss(epoch.zxid()).packet(epoch)),
+            Input::LeaderPacket(link, Packet::Snap { zxid: last }),
+            Input::SnapshotReceived(link),
+            Input::LeaderPacket(link, Packet::NewLeader { epoch, config: None }),
+            Input::LeaderPacket(link, Packet::Proposal { zxid: Zxid::new(epoch, 1), payload: Bytes::from_static(b"txn") }),
+            Input::SnapshotInstalled(last),
         ];
-        for op in doubts.map(StorageOp::KeepFiles).into_iter().chain(others) {
-            assert_eq!(zab.disk_ops(op.clone()).filter_map(DiskOp::released).collect::<Vec<_>>(), [op]);
-        }
+        votes.into_iter().chain(synchronization).for_each(|input| zab.step(input, 0, &mut outputs));
+        assert_eq!(zab.last_logged(), Zxid::new(epoch, 1));
+        let adopted = AdoptedEpoch { epoch, is_only_voter: false, recovers_from: Some(last), is_waiting: false };
+        assert!(outputs.contains(&CoreOutput::Storage(DiskOp::StoreCurrentEpoch(adopted))), "{outputs:?}");
     }
 }

@@ -85,7 +85,7 @@ pub enum Input {
     /// The caller repeats this input ten times per `Timing::pulse_ms` (one second) while the condition lasts.
     LinkBusy(LinkId),
 
-    /// The log is durable up to this zxid. Storage results arrive in the order of their `StorageOp` requests.
+    /// The log is durable up to this zxid. Storage results arrive in the order of their `DiskOp` requests.
     Persisted(Zxid),
     /// The `acceptedEpoch` file is durable.
     AcceptedEpochStored(Epoch),

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::eligibility::Doubt;
+use super::disk_op::DiskOp;
 use super::eligibility::TreeDigest;
 use super::health::MoveCause;
 use super::input::{LinkId, SyncId};
@@ -181,41 +181,6 @@ impl CloseReason {
     }
 }
 
-/// Disk operations, which must be executed in order. A disk error terminates the process.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StorageOp {
-    /// Append a txn to the log. Several appends may share one fsync. Only after that fsync, answer with `Input::Persisted` and the last
-    /// durable zxid.
-    Append {
-        /// The txn's zxid, which follows that of the append before.
-        zxid: Zxid,
-        /// The opaque txn.
-        payload: Bytes,
-    },
-    /// Replace the file `acceptedEpoch`; answer with `Input::AcceptedEpochStored`.
-    StoreAcceptedEpoch(Epoch),
-    /// Replace the file `currentEpoch`; answer with `Input::CurrentEpochStored`.
-    StoreCurrentEpoch(Epoch),
-    /// Durably remove every snapshot that ends above this zxid, and then every later log record. If the tree contains removed txns, reload
-    /// the tree from the remaining files. Answer with `Input::Truncated`. If no log record or snapshot has exactly this zxid, change
-    /// nothing and answer `Input::TruncationRefused`.
-    Truncate(Zxid),
-    /// Atomically replace all durable state with the received snapshot. The whole log must go, because any part of it may come from another
-    /// leader's history. Load the snapshot first: if that fails, change nothing and answer `Input::InstallationRefused`. Otherwise answer
-    /// `Input::SnapshotInstalled`.
-    InstallSnapshot(Zxid),
-    /// Move aside, instead of deleting, the data files that the next `InstallSnapshot` replaces. No input answers this. `None` means that
-    /// the leader has not confirmed the files' last txn, and the next `KeepFiles(None)` may replace the files. `Doubt::Damaged` means that
-    /// the leader has all their readable txns, so the next repair may remove the files. With any other value, the files may be the only
-    /// copy of acknowledged writes.
-    KeepFiles(Option<Doubt>),
-    /// Record durably, for the next startup, whether this server's history has diverged from the ensemble's. No input answers this.
-    StoreDiverged(bool),
-    /// Durably replace or remove the record of possible data loss, which startup passes to `Zab::new`. Also store
-    /// `Zab::restore_record`, if there is one. No input answers this.
-    StoreLoss(Option<Zxid>),
-}
-
 /// Operations on the connections to other servers and on the listening ports. The caller does not report their completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NetworkOp {
@@ -348,10 +313,11 @@ pub enum FailoverEvent {
 }
 
 /// An effect that the caller must execute. The first four variants request IO. The others go to the replica layer, which owns the tree.
+#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Output {
+pub enum CoreOutput {
     /// A disk operation.
-    Storage(StorageOp),
+    Storage(DiskOp),
     /// An operation on the connections to other servers.
     Network(NetworkOp),
     /// A request for the log entries or the snapshot that a learner needs to synchronize.
@@ -380,6 +346,9 @@ pub enum Output {
     /// The role has changed. The replica layer handles this output first, and then passes it on to the server layer.
     Role(RoleChange),
 }
+
+/// The name inside this module. Outside, `zab::Output` is the released type of `released.rs`.
+pub(super) type Output = CoreOutput;
 
 #[cfg(test)]
 mod tests {

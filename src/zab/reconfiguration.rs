@@ -229,7 +229,7 @@ pub(super) fn inform_and_activate(zxid: Zxid, designated_leader: ServerId, first
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{self, READER};
-    use super::super::{Input, LinkId, Membership, Notification, Recovered, ServerState, Settings, Vote, Zab};
+    use super::super::{Input, LinkId, Membership, Notification, Output, Recovered, ServerState, Settings, Vote, Zab};
     use super::*;
 
     fn configuration(text: &str) -> Configuration {

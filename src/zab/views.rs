@@ -185,7 +185,7 @@ impl Zab {
     /// Whether no other server is a voter, in the committed configuration or in a proposed one.
     #[must_use]
     pub fn is_only_voter(&self) -> bool {
-        !self.core.membership.is_changing() && self.core.membership.participants() == [self.core.own].into()
+        self.core.is_only_voter()
     }
 
     pub(crate) fn own_id(&self) -> ServerId {

@@ -12,7 +12,7 @@ mod health;
 #[path = "eligibility/records.rs"]
 mod records;
 #[path = "released.rs"]
-mod released;
+pub(super) mod released;
 #[path = "views.rs"]
 mod views;
 
@@ -23,9 +23,10 @@ use bytes::Bytes;
 pub use self::records::DurableState;
 use super::ceilings::Ceiling;
 use super::core::Core;
+use super::disk_op::DiskOp;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
-use super::eligibility::{DataReport, Difference, DoubtCause, EMPTY, Mismatch, Stake, TreeDigest, Waiting};
+use super::eligibility::{DataReport, Difference, DoubtCause, EMPTY, Mismatch, Stake, TreeDigest};
 use super::health::MoveCause;
 use super::input::{Input, LinkId, SyncId};
 use super::leader::lease::UNLIMITED;
@@ -36,7 +37,7 @@ use super::learner::Learner;
 use super::master::LearnerMaster;
 use super::master::handler::LearnerHandler;
 use super::master::traffic::{ObserverTraffic, PacketCounts};
-use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange, StorageOp};
+use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange};
 use super::timing::Timing;
 use super::vote_delay::DelayReason;
 use super::wire::message::{Message, Route};
@@ -77,7 +78,8 @@ impl Zab {
     ///
     /// # Panics
     /// If an invariant is broken, or `input` reports a disk operation that was never requested. Continuing would be unsafe.
-    pub fn handle(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) {
+    #[doc(hidden)]
+    pub fn step(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) {
         if matches!(self.role, ZabRole::Stopped) {
             return;
         }
@@ -111,7 +113,7 @@ impl Zab {
         }
         self.advance(now_ms, outputs);
         if let Some(has_diverged) = self.core.eligibility.take_divergence_change() {
-            outputs.push(Output::Storage(StorageOp::StoreDiverged(has_diverged)));
+            outputs.push(Output::Storage(DiskOp::StoreDiverged { own: self.core.own, has_diverged }));
         }
         if is_loss || !(self.is_serving() || matches!(self.role, ZabRole::Learning(_))) {
             self.announce_status(now_ms, outputs);
@@ -330,7 +332,7 @@ impl Zab {
 
     /// Ends this leadership after a snapshot restore. The caller must have replaced the durable history with the snapshot at `zxid`, and
     /// stored `accepted` as `acceptedEpoch`. No write may be pending. The election begins with the next input.
-    pub fn restored(&mut self, zxid: Zxid, accepted: Epoch, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(crate) fn resign_after_restore(&mut self, zxid: Zxid, accepted: Epoch, now_ms: i64, outputs: &mut Vec<Output>) {
         assert!(zxid > self.core.history.last() && zxid.epoch() == self.core.current_epoch, "{zxid} is the last proposal of this leader");
         self.end_role(Reason::Restored, now_ms, outputs);
         self.core.history.replace(zxid);
@@ -375,20 +377,21 @@ impl Zab {
     }
 
     /// Why this server cannot rely on its data. `None` if the data is intact.
-    pub(crate) fn doubt_cause(&self) -> Option<DoubtCause> {
-        self.core.eligibility.doubt().or(self.core.digest_vote.is_open().then_some(DoubtCause::Differs))
+    #[doc(hidden)]
+    #[must_use]
+    pub fn doubt_cause(&self) -> Option<DoubtCause> {
+        self.core.doubt_cause()
     }
 
-    /// Why this server cannot rely on its data, and which voters it waits for. `None` if the data is intact.
+    /// The voters that this server waits for because they are unreachable or have not reported their data. `None` if its data is intact.
+    #[doc(hidden)]
     #[must_use]
-    pub fn waiting(&self) -> Option<Waiting> {
+    pub fn voters_awaited(&self) -> Option<Vec<ServerId>> {
         let Core { own, membership, unreachable, .. } = &self.core;
-        let doubt = self.doubt_cause()?.released();
-        let awaited = match &self.role {
+        self.doubt_cause().map(|_| match &self.role {
             ZabRole::Looking(election) if membership.is_participant(*own) => election.missing_voters(*own, membership, unreachable),
             _ => Vec::new(),
-        };
-        Some(Waiting { doubt, awaited })
+        })
     }
 
     /// Which server would lead, and which txns would be lost, if an operator ended the wait for absent voters now (`repair --give-up`).
@@ -737,16 +740,17 @@ impl Zab {
         let known = accepted.max(election.highest_reported_epoch());
         let may_lose_txns = election.may_lose_txns;
         if election.is_best {
-            if may_lose_txns {
-                // Store the raised epoch now, because this server may restart and then form a quorum with voters unaware of the loss.
-                let epoch = self.core.eligibility.skip_epochs(self.stake().own, known);
+            let raised = may_lose_txns.then(|| self.core.eligibility.skip_epochs(self.stake().own, known));
+            if let Some(epoch) = raised {
                 self.core.store_loss(epoch.zxid(), outputs);
-                if epoch > accepted {
-                    self.core.store_accepted_epoch(epoch, outputs);
-                }
             }
             if is_pending {
                 self.core.settle_restore(true, now_ms, outputs);
+            }
+            // Store the raised epoch now, because this server may restart and then form a quorum with voters unaware of the loss. It comes
+            // last, because the next election waits only for this write.
+            if let Some(epoch) = raised.filter(|epoch| *epoch > accepted) {
+                self.core.store_accepted_epoch(epoch, outputs);
             }
             self.core.eligibility.accept_copy();
             self.role = ZabRole::Pausing { since_ms: now_ms, designated: None };
@@ -852,7 +856,8 @@ impl Zab {
     ///
     /// # Panics
     /// If this server is not a leader that may propose now ([`Self::can_propose`]).
-    pub fn propose(&mut self, payload: Bytes, outputs: &mut Vec<Output>) -> Zxid {
+    #[doc(hidden)]
+    pub fn propose_txn(&mut self, payload: Bytes, outputs: &mut Vec<Output>) -> Zxid {
         match &mut self.role {
             ZabRole::Leading(leader) => leader.propose(payload, &mut self.core, outputs),
             _ => panic!("only a leader proposes"),

@@ -5,7 +5,7 @@
 
 use paddock::ids::ServerId;
 use paddock::replica::{CloseCause, Input, Replica};
-use paddock::zab::{self, Doubt, Membership, ServerState};
+use paddock::zab::{self, DoubtCause, Membership, ServerState};
 
 use crate::clients::{Clients, Reconfigs};
 use crate::disk::Disk;
@@ -171,7 +171,7 @@ impl Run {
                 return;
             }
             for &node in nodes {
-                if self.replica(node).waiting().is_some_and(|waiting| !waiting.awaited.is_empty()) || self.has_diverged(node) {
+                if self.replica(node).ordering().voters_awaited().is_some_and(|awaited| !awaited.is_empty()) || self.has_diverged(node) {
                     self.world.turn(node, vec![Input::Zab(zab::Input::GiveUp)]);
                 }
             }
@@ -249,7 +249,7 @@ impl Run {
     }
 
     fn has_diverged(&self, node: usize) -> bool {
-        self.replica(node).waiting().is_some_and(|waiting| waiting.doubt == Doubt::OtherHistory)
+        self.replica(node).ordering().doubt_cause() == Some(DoubtCause::OtherHistory)
     }
 }
 

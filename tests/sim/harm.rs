@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use paddock::ids::{Epoch, ServerId, Zxid};
-use paddock::zab::{Doubt, Input, Packet, StartFindings, Zab};
+use paddock::zab::{DoubtCause, Input, Packet, StartFindings, Zab};
 
 use super::{Event, Node, World};
 use crate::members;
@@ -48,12 +48,12 @@ pub(super) struct Harms {
 }
 
 impl Node {
-    pub(super) fn doubt(&self) -> Option<Doubt> {
-        Some(self.zab.as_ref()?.waiting()?.doubt)
+    pub(super) fn doubt(&self) -> Option<DoubtCause> {
+        self.zab.as_ref()?.doubt_cause()
     }
 
     pub(super) fn is_harmed(&self) -> bool {
-        self.disk.is_blank() || self.disk.is_lost || self.disk.is_damaged || self.doubt().is_some_and(|doubt| doubt != Doubt::Differs)
+        self.disk.is_blank() || self.disk.is_lost || self.disk.is_damaged || self.doubt().is_some_and(|doubt| doubt != DoubtCause::Differs)
     }
 }
 

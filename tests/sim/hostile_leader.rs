@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, Doubt, FailoverOp, HistoryLimits, Input, LinkId, Membership, NetworkOp, Notification, Output, Packet, QuorumVerifier,
-    RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, Timing, Vote, Zab, answer_ping,
+    Configuration, CoreOutput as Output, DiskOp, DurableState, FailoverOp, HistoryLimits, Input, KeepReason, LinkId, Membership, NetworkOp,
+    Notification, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Vote, Zab, answer_ping,
 };
 
 use crate::disk::{Disk, State, Write, id_of};
@@ -75,7 +75,7 @@ fn zab(own: ServerId, disk: &mut Disk, outputs: &mut Vec<Output>) -> (Zab, State
         seed: 1,
     };
     let (recovered, state) = disk.recover(5);
-    (Zab::start(settings, recovered, 0, outputs), state)
+    (Zab::from_durable(settings, DurableState::new(recovered), 0, 0, outputs), state)
 }
 
 impl Follower {
@@ -112,7 +112,7 @@ impl Follower {
         self.pending.push_back(input);
         while let Some(input) = self.pending.pop_front() {
             let mut outputs = Vec::new();
-            self.zab.handle(input, self.now_ms, &mut outputs);
+            self.zab.step(input, self.now_ms, &mut outputs);
             assert!(outputs.len() <= OUTPUTS_MAX, "{} outputs", outputs.len());
             self.carry_out(outputs);
             (self.known.last, self.known.delivered) = (self.zab.last_logged(), self.zab.last_delivered());
@@ -122,17 +122,17 @@ impl Follower {
     fn carry_out(&mut self, outputs: Vec<Output>) {
         for output in outputs {
             match output {
-                Output::Storage(StorageOp::Append { zxid, payload }) => self.disk.push(Write::Append(zxid, payload)),
-                Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => {
+                Output::Storage(DiskOp::Append { zxid, payload }) => self.disk.push(Write::Append(zxid, payload)),
+                Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => {
                     assert!(Some(epoch) > self.disk.accepted_epoch, "a promise is not taken back: {epoch}");
                     self.disk.push(Write::AcceptedEpoch(epoch));
                 }
-                Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.disk.push(Write::CurrentEpoch(epoch)),
-                Output::Storage(StorageOp::Truncate(to)) => {
+                Output::Storage(DiskOp::StoreCurrentEpoch(adopted)) => self.disk.push(Write::CurrentEpoch(adopted.epoch)),
+                Output::Storage(DiskOp::Truncate(to)) => {
                     assert!(to >= self.shown, "{to} takes back what was shown up to {}", self.shown);
                     self.disk.push(Write::Truncate(to));
                 }
-                Output::Storage(StorageOp::InstallSnapshot(zxid)) => {
+                Output::Storage(DiskOp::InstallSnapshot(zxid)) => {
                     assert!(zxid >= self.shown && zxid.epoch() <= self.known.epoch, "{zxid} is installed; shown is {}", self.shown);
                     self.disk.push(Write::Install(zxid, vec![(zxid, 0)]));
                 }
@@ -158,10 +158,10 @@ impl Follower {
                     self.pending.push_back(Input::ToLeader(answer_ping(&ping, Some(Bytes::new()))));
                 }
                 // Only a snapshot from a later epoch may roll back visible txns, and only if the old files are kept permanently.
-                Output::Storage(StorageOp::KeepFiles(Some(Doubt::OtherHistory))) if self.shown.epoch() < self.known.epoch => {
+                Output::Storage(DiskOp::KeepFiles { reason: KeepReason::OtherHistory, .. }) if self.shown.epoch() < self.known.epoch => {
                     self.shown = Zxid::ZERO;
                 }
-                Output::FromLeader(_) | Output::Role(_) | Output::Storage(StorageOp::KeepFiles(_) | StorageOp::StoreLoss(_)) => {}
+                Output::FromLeader(_) | Output::Role(_) | Output::Storage(DiskOp::KeepFiles { .. } | DiskOp::StoreLoss(_)) => {}
                 Output::Failover(FailoverOp::Signal { .. }) => {}
                 other => panic!("a learner does not ask for this: {other:?}"),
             }

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, HistoryLimits, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet,
-    QuorumVerifier, Recovered, RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, SyncId, Timing, Vote, Zab, answer_ping,
-    follows,
+    Configuration, CoreOutput as Output, DiskOp, DurableState, HistoryLimits, Input, Introduction, LearnerOp, LinkId, Membership,
+    NetworkOp, Notification, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, SyncId, Timing, Vote, Zab,
+    answer_ping, follows,
 };
 
 use crate::disk::{Disk, Write};
@@ -117,7 +117,7 @@ fn zab(outputs: &mut Vec<Output>) -> Zab {
         has_observer_masters: false,
         seed: 1,
     };
-    Zab::start(settings, Recovered::default(), 0, outputs)
+    Zab::from_durable(settings, DurableState::default(), 0, 0, outputs)
 }
 
 impl Leader {
@@ -151,7 +151,7 @@ impl Leader {
         self.pending.push_back(input);
         while let Some(input) = self.pending.pop_front() {
             let mut outputs = Vec::new();
-            self.zab.handle(input, self.now_ms, &mut outputs);
+            self.zab.step(input, self.now_ms, &mut outputs);
             self.carry_out(outputs);
         }
     }
@@ -160,9 +160,9 @@ impl Leader {
         assert!(outputs.len() <= OUTPUTS_MAX, "{} outputs", outputs.len());
         for output in outputs {
             match output {
-                Output::Storage(StorageOp::Append { zxid, payload }) => self.disk.push(Write::Append(zxid, payload)),
-                Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => self.disk.push(Write::AcceptedEpoch(epoch)),
-                Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.disk.push(Write::CurrentEpoch(epoch)),
+                Output::Storage(DiskOp::Append { zxid, payload }) => self.disk.push(Write::Append(zxid, payload)),
+                Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => self.disk.push(Write::AcceptedEpoch(epoch)),
+                Output::Storage(DiskOp::StoreCurrentEpoch(adopted)) => self.disk.push(Write::CurrentEpoch(adopted.epoch)),
                 Output::Deliver { zxid, .. } => self.delivered(zxid),
                 Output::Network(NetworkOp::OpenQuorumPort) => self.port_is_open = true,
                 Output::Network(NetworkOp::CloseQuorumPort) => {
@@ -278,7 +278,7 @@ impl Leader {
     fn propose(&mut self) {
         if self.zab.can_propose() {
             let mut outputs = Vec::new();
-            self.zab.propose(payload(&mut self.random), &mut outputs);
+            self.zab.propose_txn(payload(&mut self.random), &mut outputs);
             self.carry_out(outputs);
         }
     }

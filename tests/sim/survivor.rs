@@ -7,7 +7,7 @@
 pub mod restores;
 
 use paddock::ids::{Epoch, ServerId};
-use paddock::zab::{Doubt, Input};
+use paddock::zab::{DoubtCause, Input};
 
 use super::{Event, World};
 use crate::disk::Disk;
@@ -156,7 +156,7 @@ impl World {
                 return;
             }
             let awaits_voter = |node: &usize| {
-                self.nodes[*node].zab.as_ref().and_then(|zab| zab.waiting()).is_some_and(|waiting| !waiting.awaited.is_empty())
+                self.nodes[*node].zab.as_ref().and_then(|zab| zab.voters_awaited()).is_some_and(|awaited| !awaited.is_empty())
             };
             let waiting: Vec<usize> = nodes.iter().copied().filter(awaits_voter).collect();
             self.random.pick(&waiting).into_iter().for_each(|node| self.input(node, Input::GiveUp));
@@ -258,7 +258,7 @@ impl World {
     }
 
     fn has_diverged(&self, node: usize) -> bool {
-        self.nodes[node].doubt() == Some(Doubt::OtherHistory)
+        self.nodes[node].doubt() == Some(DoubtCause::OtherHistory)
     }
 
     fn is_quorum(&self, nodes: &[usize]) -> bool {

@@ -20,8 +20,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, ConfigurationChange, DiskOp, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output,
-    Packet, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Zab, answer_ping,
+    Configuration, ConfigurationChange, CoreOutput as Output, DiskOp, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership,
+    NetworkOp, Packet, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Zab, answer_ping,
 };
 
 use crate::checkers::Checkers;
@@ -391,7 +391,7 @@ impl World {
         durable.loss = disk.loss;
         durable.restore = disk.restore_record();
         durable.ran_alone = disk.ran_alone;
-        let zab = Zab::new(settings, durable, self.now, now_ms, &mut outputs);
+        let zab = Zab::from_durable(settings, durable, self.now, now_ms, &mut outputs);
         let old = &mut self.nodes[node];
         let (disk, file, keeps_file) = (std::mem::take(&mut old.disk), old.file.take(), old.keeps_file);
         let tree = trees::Tree::of(&disk);
@@ -468,7 +468,7 @@ impl World {
             self.nodes[node].leader_link.take_if(|own| *own == link);
         }
         let Some(zab) = self.nodes[node].zab.as_mut() else { return };
-        zab.handle(input, local, &mut outputs);
+        zab.step(input, local, &mut outputs);
         self.execute(node, outputs);
     }
 
@@ -517,10 +517,7 @@ impl World {
 
     fn execute_one(&mut self, node: usize, output: Output) {
         match output {
-            Output::Storage(op) => {
-                let ops = self.nodes[node].zab.as_ref().expect("only a running server has outputs").disk_ops(op);
-                ops.for_each(|op| self.queue_for_disk(node, op));
-            }
+            Output::Storage(op) => self.queue_for_disk(node, op),
             Output::Deliver { zxid, payload } => self.apply(node, zxid, id_of(&payload)),
             Output::LeaderDigest(digest) => self.compare_with_leader(node, digest),
             Output::Network(NetworkOp::Notify { to, notification }) => self.notify(node, to, notification),
@@ -873,7 +870,7 @@ impl World {
         let Node { zab, disk, .. } = &mut self.nodes[node];
         let zab = zab.as_mut().expect("it runs");
         self.session_ends.extend(disk.has_loss_after(zab.last_logged()).then_some(id));
-        let zxid = zab.propose(payload, &mut outputs);
+        let zxid = zab.propose_txn(payload, &mut outputs);
         self.say(|| format!("{node} proposes {zxid}"));
         self.checkers.broadcast(node, run, id, zxid);
         self.stamp_digest(node, id);

@@ -71,8 +71,9 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
     } else {
         let waiting = node.view_replica(|replica| waiting::view(replica, repair_command));
         waiting.into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
-        let conflict =
-            node.view_replica(|replica| replica.ordering().conflicting_voters().first().copied().filter(|_| replica.waiting().is_none()));
+        let conflict = node.view_replica(|replica| {
+            replica.ordering().conflicting_voters().first().copied().filter(|_| replica.ordering().doubt_cause().is_none())
+        });
         let (code, text) = conflict.map_or_else(|| why_not_serving(&status, &members, peers), undecided_conflict);
         add(code, own, text);
     }

@@ -14,7 +14,7 @@ use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WA
 use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, DoubtCause, ReadableCopy, Stake, Waiting};
+use crate::zab::{self, DoubtCause, ReadableCopy, Stake};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -29,7 +29,7 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
 
 /// Returns the [`WaitingView::reason`] and the explanation.
 fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
-    let Waiting { awaited, .. } = replica.waiting()?;
+    let awaited = replica.ordering().voters_awaited()?;
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
     if let Some(newer) = newer_voter(replica) {

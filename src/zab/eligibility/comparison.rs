@@ -4,9 +4,9 @@
 //! merged, so the servers compare a fingerprint of the txn at their last common zxid.
 
 use super::super::core::Core;
+use super::super::disk_op::{DiskOp, KeepReason};
 use super::super::learner::{Learner, LearnerPhase};
-use super::super::output::{Output, Reason, StorageOp};
-use super::Doubt;
+use super::super::output::{Output, Reason};
 use super::data_loss::may_be_discarded;
 use crate::ids::Zxid;
 use crate::zab::wire::message::Message;
@@ -94,14 +94,14 @@ impl Learner {
 
     /// Keeps the old data files when a snapshot replaces them, unless they are intact and the leader has confirmed their last txn.
     pub(in crate::zab) fn keep_files(&self, core: &Core, outputs: &mut Vec<Output>) {
-        let doubt = core.eligibility.reason_to_keep(self.shares_end).or(core.digest_vote.is_open().then_some(Doubt::Differs));
+        let reason = core.eligibility.reason_to_keep(self.shares_end).or(core.digest_vote.is_open().then_some(KeepReason::Differs));
         let is_unconfirmed = !self.shares_end && core.own_end() > Zxid::ZERO;
         // A leader that has logged many txns since a recovery can no longer tell which of this server's txns the recovery discarded.
         let has_missed_recovery = may_be_discarded(Zxid::ZERO, core.current_epoch, self.epoch) && core.unused_restore().is_none();
         let may_be_only_copy = core.has_seen_rollback || (is_unconfirmed && has_missed_recovery);
-        let doubt = doubt.or(may_be_only_copy.then_some(Doubt::OtherHistory));
-        if doubt.is_some() || is_unconfirmed {
-            outputs.push(Output::Storage(StorageOp::KeepFiles(doubt)));
+        let reason = reason.or(may_be_only_copy.then_some(KeepReason::OtherHistory));
+        if let Some(reason) = reason.or(is_unconfirmed.then_some(KeepReason::Unconfirmed)) {
+            outputs.push(Output::Storage(DiskOp::KeepFiles { reason, discarded: core.discarded(reason) }));
         }
     }
 }

@@ -10,8 +10,9 @@
 use std::collections::BTreeSet;
 
 use super::super::core::Core;
+use super::super::disk_op::DiskOp;
 use super::super::membership::Membership;
-use super::super::output::{Output, StorageOp};
+use super::super::output::Output;
 use super::super::wire::message::Message;
 use super::Candidacy;
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -63,17 +64,22 @@ impl Core {
     /// Stores a loss record, unless a later one is pending.
     pub(in crate::zab) fn store_loss(&mut self, record: Zxid, outputs: &mut Vec<Output>) {
         if self.pending_loss() < Some(record) {
-            self.eligibility.loss_record = Some(record);
-            outputs.push(Output::Storage(StorageOp::StoreLoss(Some(record))));
+            self.store_records(Some(record), outputs);
         }
     }
 
     /// Removes a pending loss record, because a quorum of other servers has lost nothing.
     pub(in crate::zab) fn withdraw_loss(&mut self, outputs: &mut Vec<Output>) {
         if self.pending_loss().is_some() {
-            self.eligibility.loss_record = None;
-            outputs.push(Output::Storage(StorageOp::StoreLoss(None)));
+            self.store_records(None, outputs);
         }
+    }
+
+    /// Replaces or removes the loss record, and then stores the record of a restore, if there is one.
+    pub(super) fn store_records(&mut self, loss: Option<Zxid>, outputs: &mut Vec<Output>) {
+        self.eligibility.loss_record = loss;
+        outputs.push(Output::Storage(DiskOp::StoreLoss(loss)));
+        outputs.extend(self.eligibility.restore_record().map(|record| Output::Storage(DiskOp::StoreRestore(Box::new(record)))));
     }
 }
 

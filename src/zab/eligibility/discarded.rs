@@ -24,8 +24,9 @@ impl Core {
         self.lineage = Some((epoch, lineage));
     }
 
-    /// What the operator must be told about the data up to `last`, whose files are kept for `reason`.
-    pub(in crate::zab) fn discarded(&self, reason: KeepReason, last: Zxid) -> Option<Discarded> {
+    /// What the operator must be told about this server's data, whose files are kept for `reason`.
+    pub(in crate::zab) fn discarded(&self, reason: KeepReason) -> Option<Discarded> {
+        let last = self.eligibility.last_readable(self.history.last()).max(Zxid::ZERO);
         let lineage = self.lineage_of(self.accepted_epoch);
         let is_pending = self.eligibility.is_pending();
         // A member that has joined its restore's history has nothing to lose until it logs a txn.

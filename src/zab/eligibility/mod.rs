@@ -25,6 +25,7 @@ pub(super) use restore::RestoreClaim;
 pub use restore::RestoreRecord;
 
 use super::core::Recovered;
+use super::disk_op::KeepReason;
 use super::membership::Membership;
 use super::wire::message::Message;
 use super::wire::notification::Vote;
@@ -43,53 +44,21 @@ pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
 pub(super) const ABANDONED_UNUSED: Zxid = Zxid(-1);
 
 /// Why a server cannot rely on its data, and therefore serves no clients.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum DoubtCause {
     /// The server is empty but the ensemble is not. The server may be new, or may have lost its disk.
     Empty,
-    /// The database is missing, and the server either had one before or is not allowed to create one. A restored member also reports
-    /// this until its restore takes effect.
+    /// The database is missing.
     Lost,
+    /// The member was restored from a backup, and the restore has not taken effect.
+    Restored,
     /// The server's files are corrupt or truncated.
     Damaged,
     /// The server's tree digest differs from the leader's. The server may still vote, because its log is intact.
     Differs,
     /// The server's history has diverged from the ensemble's.
     OtherHistory,
-}
-
-/// The released [`Doubt`] with one variant for each cause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DoubtCause {
-    Empty,
-    /// The database is missing.
-    Lost,
-    /// The member was restored from a backup, and the restore has not taken effect.
-    Restored,
-    Damaged,
-    Differs,
-    OtherHistory,
-}
-
-impl DoubtCause {
-    pub(super) fn released(self) -> Doubt {
-        match self {
-            Self::Empty => Doubt::Empty,
-            Self::Lost | Self::Restored => Doubt::Lost,
-            Self::Damaged => Doubt::Damaged,
-            Self::Differs => Doubt::Differs,
-            Self::OtherHistory => Doubt::OtherHistory,
-        }
-    }
-}
-
-/// The status of a server that is waiting to recover its data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Waiting {
-    /// What is wrong with the data.
-    pub doubt: Doubt,
-    /// The other voters that are unreachable or have not reported their data.
-    pub awaited: Vec<ServerId>,
 }
 
 /// What startup found in the data files, in addition to the history.
@@ -437,11 +406,11 @@ impl VoteEligibility {
 
     /// Returns the reason to keep the old data files when a snapshot replaces them. The reason determines how long they are kept.
     /// `is_shared` is true if the leader has this server's last readable txn.
-    pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<Doubt> {
+    pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<KeepReason> {
         match self.state {
-            _ if self.has_abandoned || self.is_pending() => Some(Doubt::OtherHistory),
-            Eligibility::Recovering(DoubtCause::Damaged) if is_shared && !self.backs_best => Some(Doubt::Damaged),
-            Eligibility::Recovering(DoubtCause::Damaged) => Some(Doubt::Lost),
+            _ if self.has_abandoned || self.is_pending() => Some(KeepReason::OtherHistory),
+            Eligibility::Recovering(DoubtCause::Damaged) if is_shared && !self.backs_best => Some(KeepReason::Superseded),
+            Eligibility::Recovering(DoubtCause::Damaged) => Some(KeepReason::Damaged),
             _ => None,
         }
     }

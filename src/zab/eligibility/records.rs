@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Zab, ZabRole};
-use crate::ids::{ServerId, Zxid};
+use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::core::{Core, Recovered, Settings};
-use crate::zab::disk_op::{Discarded, KeepReason};
-use crate::zab::eligibility::{RestoreRecord, StartFindings};
+use crate::zab::disk_op::AdoptedEpoch;
+use crate::zab::eligibility::{DoubtCause, RestoreRecord, StartFindings};
 use crate::zab::leader::Leader;
 use crate::zab::output::{Output, Reason, RoleChange};
 use crate::zab::vote_delay::DelayReason;
@@ -55,6 +55,23 @@ impl Core {
             self.epoch_floor = self.epoch_floor.max(record.epoch());
         }
     }
+
+    /// Why this server cannot rely on its data. `None` if the data is intact.
+    pub(super) fn doubt_cause(&self) -> Option<DoubtCause> {
+        self.eligibility.doubt().or(self.digest_vote.is_open().then_some(DoubtCause::Differs))
+    }
+
+    pub(super) fn is_only_voter(&self) -> bool {
+        !self.membership.is_changing() && self.membership.participants() == [self.own].into()
+    }
+
+    /// The values to store with a new `currentEpoch`. `heeds_loss` is true if the epoch's leader acts on this server's loss record.
+    pub(in crate::zab) fn adopted_epoch(&self, epoch: Epoch, heeds_loss: bool) -> AdoptedEpoch {
+        let last = self.history.last();
+        let is_restore = self.eligibility.restore_record().is_some_and(|record| record.data.zxid == last);
+        let recovers_from = (heeds_loss && !is_restore && self.pending_loss() > Some(last)).then_some(last);
+        AdoptedEpoch { epoch, is_only_voter: self.is_only_voter(), recovers_from, is_waiting: self.doubt_cause().is_some() }
+    }
 }
 
 impl Zab {
@@ -63,10 +80,14 @@ impl Zab {
     ///
     /// # Panics
     /// If the findings describe corrupt files, but `Recovered::is_damaged` is not set.
+    #[doc(hidden)]
     #[must_use]
-    pub fn new(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
+    pub fn from_durable(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         let DurableState { recovered, findings, has_data, loss, restore, ran_alone } = durable;
+        let Recovered { accepted_epoch, current_epoch, .. } = recovered;
         let mut core = Core::new(settings, recovered, outputs);
+        // Corrupt epoch files are not rewritten, because the next startup would then miss the corruption.
+        let is_damaged = core.eligibility.doubt() == Some(DoubtCause::Damaged);
         core.note_findings(&findings, now_ms);
         core.eligibility.ran_alone = ran_alone;
         if let Some(has_data) = has_data {
@@ -83,6 +104,9 @@ impl Zab {
             if let Some(record) = restore {
                 core.eligibility.note_restore(record, wall_ms - now_ms);
                 core.eligibility.review_restore(core.history.last(), core.current_epoch);
+            }
+            if !is_damaged {
+                core.raise_epoch_files(accepted_epoch, current_epoch, outputs);
             }
             // The delay lets the other voters choose a leader first, so a sole voter needs none.
             if findings.is_tree_suspect && core.membership.participants() != [core.own].into() {
@@ -101,17 +125,6 @@ impl Zab {
         self.core.pending_loss().is_some()
     }
 
-    /// The last surviving txn, if this server's new leader is recovering from a data loss that no operator has chosen by a restore.
-    pub(in crate::zab) fn recovers_from(&self) -> Option<Zxid> {
-        let last = self.core.history.last();
-        let has_leader = match &self.role {
-            ZabRole::Learning(learner) => !learner.withdraws_loss,
-            role => matches!(role, ZabRole::Leading(_)),
-        };
-        let is_restore = self.restore_record().is_some_and(|record| record.data.zxid == last);
-        (has_leader && !is_restore && self.core.pending_loss() > Some(last)).then_some(last)
-    }
-
     /// The record of this member's restore. A driver that does not use [`Self::disk_ops`] must store it with `StorageOp::StoreLoss`.
     #[must_use]
     pub fn restore_record(&self) -> Option<RestoreRecord> {
@@ -122,12 +135,6 @@ impl Zab {
     #[must_use]
     pub fn has_pending_restore(&self) -> bool {
         self.core.eligibility.is_pending()
-    }
-
-    /// What the operator must be told about this server's data, whose files are kept for `reason`.
-    #[cold]
-    pub(in crate::zab) fn discarded(&self, reason: KeepReason) -> Option<Discarded> {
-        self.core.discarded(reason, self.stake().own)
     }
 
     /// The voters that were found to have a conflicting history since this server last synchronized.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::super::core::Core;
-use super::super::output::{Output, StorageOp};
+use super::super::output::Output;
 use super::super::wire::notification::Vote;
 use super::{Candidacy, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -189,8 +189,7 @@ impl Core {
         let loss = self.pending_loss().unwrap_or(self.history.last());
         let Some(restore) = &mut self.eligibility.restored else { return };
         if std::mem::replace(&mut restore.record, record) != record {
-            self.eligibility.loss_record = Some(loss);
-            outputs.push(Output::Storage(StorageOp::StoreLoss(Some(loss))));
+            self.store_records(Some(loss), outputs);
         }
     }
 

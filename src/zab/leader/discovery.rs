@@ -144,7 +144,7 @@ impl Leader {
         core.stamp_configuration(self.epoch);
         core.move_records.lead(core.current_epoch, self.epoch);
         core.extend_lineage(self.epoch);
-        core.store_current_epoch(self.epoch, core.history.last(), outputs);
+        core.store_current_epoch(self.epoch, core.history.last(), true, outputs);
         let promised: Vec<LinkId> =
             self.learners.values().filter(|handler| handler.stage == Stage::Promised).map(|handler| handler.link).collect();
         for link in promised {

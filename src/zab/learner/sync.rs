@@ -189,7 +189,7 @@ impl Learner {
         if core.current_epoch == self.epoch {
             self.adopted(core, outputs);
         } else {
-            core.store_current_epoch(self.epoch, until, outputs);
+            core.store_current_epoch(self.epoch, until, !self.withdraws_loss, outputs);
         }
     }
 
