@@ -11,7 +11,7 @@ use super::input::LinkId;
 use super::leader::Leader;
 use super::learner::Learner;
 use super::output::Output;
-use super::wire::volume_report::VolumeReport;
+use super::wire::message::Message;
 
 const UNLIMITED: i64 = i64::MAX;
 
@@ -44,7 +44,7 @@ impl VolumeLimits {
 }
 
 impl Leader {
-    pub(super) fn volume_reported(&mut self, link: LinkId, VolumeReport(limit): VolumeReport, core: &mut Core) {
+    pub(super) fn volume_reported(&mut self, link: LinkId, limit: i64, core: &mut Core) {
         if let Some(handler) = self.learners.get_mut(&link).filter(|handler| !handler.is_observer) {
             handler.volume_limit = Some(limit);
             core.volumes.lowest_reported = core.volumes.lowest_reported.min(limit);
@@ -71,7 +71,7 @@ impl Learner {
     /// Sends this voter's volume limit to a Paddock leader. Releases that have no such limit skip the packet.
     pub(super) fn report_volume_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && core.is_participant() {
-            self.send(VolumeReport(core.volumes.own).packet(), outputs);
+            self.send(Message::VolumeLimit(core.volumes.own).packet(self.epoch), outputs);
         }
     }
 
@@ -103,7 +103,7 @@ mod tests {
             handler.stage = Stage::Synced;
             handler.is_observer = !core.membership.is_participant(ServerId(sid));
             leader.learners.insert(link, handler);
-            limit.into_iter().for_each(|limit| leader.volume_reported(link, VolumeReport(limit), &mut core));
+            limit.into_iter().for_each(|limit| leader.volume_reported(link, limit, &mut core));
         }
         (leader, core)
     }
@@ -135,7 +135,7 @@ mod tests {
         let (mut leader, mut core) = lead(three(), 900, &[(2, Some(10)), (3, Some(900))]);
         leader.learners.get_mut(&LinkId(3)).expect("connected").stage = Stage::Syncing;
         assert_eq!(leader.volume_limit(&core), 10);
-        leader.volume_reported(LinkId(2), VolumeReport(700), &mut core);
+        leader.volume_reported(LinkId(2), 700, &mut core);
         leader.refresh_volume_limits(&mut core);
         assert!(leader.volume_limit(&core) == 700 && core.volumes.is_below_all(700), "space was freed");
     }

@@ -91,9 +91,7 @@ impl Zab {
                 return;
             }
             Input::Notification { from, notification } => self.notification(from, notification, now_ms, outputs),
-            Input::Signal { from, signal } => {
-                self.signalled(from, Message::decode(signal, Route::ElectionPort), signal.epoch, now_ms, outputs)
-            }
+            Input::Signal { from, signal } => self.signalled(from, signal.message(Route::ElectionPort), signal.epoch, now_ms, outputs),
             Input::PeerReachable(peer) => {
                 self.greet(peer, outputs);
                 self.core.greet_with_pulse(peer, now_ms, outputs);

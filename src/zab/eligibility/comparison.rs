@@ -67,6 +67,7 @@ impl Learner {
                 self.withdraws_loss = false;
                 core.store_loss(record, outputs);
             }
+            Message::Lineage(lineage) if self.phase == LearnerPhase::Promised => core.lineage = Some((self.epoch, lineage)),
             Message::Counts => self.leader_counts = true,
             Message::LeaderTree(digest) => {
                 self.leader_tree = Some(digest);

@@ -5,8 +5,17 @@
 
 use super::super::core::Core;
 use super::super::disk_op::{Discarded, KeepReason};
-use super::super::wire::lineage::Lineage;
+use super::TreeDigest;
 use crate::ids::{Epoch, Zxid};
+
+/// What a server knows about restores and recoveries in the past of its history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::zab) struct Lineage {
+    /// No restore or recovery has ended the sessions after the start of this epoch.
+    pub(in crate::zab) lossless_since: Epoch,
+    /// The restore from which the history starts, and the wall clock time of that start.
+    pub(in crate::zab) restore: Option<(TreeDigest, i64)>,
+}
 
 impl Core {
     /// The lineage of the leader of `epoch`, if this server is that leader or has received it.

@@ -21,6 +21,7 @@ pub(super) use best_copy::{Candidacy, DataReport, Winner, has_restored_quorum, j
 pub use best_copy::{Holding, ReadableCopy};
 pub use digest_vote::{Difference, Objection, TreeDigest};
 pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch};
+pub(super) use discarded::Lineage;
 pub(super) use restore::RestoreClaim;
 pub use restore::RestoreRecord;
 

@@ -69,7 +69,7 @@ impl Leader {
             let is_large = is_suspect && !std::mem::replace(&mut handler.check.has_sent_large, true);
             handler.check.asked_ms = Some(now_ms);
             let check = Message::Check { is_large, sent_ms: now_ms };
-            handler.send(check.signal(self.epoch).filler(is_large), outputs);
+            handler.send(check.filler(self.epoch, is_large), outputs);
             outputs.push(check.output(to, self.epoch));
         }
     }
@@ -107,7 +107,7 @@ impl Learner {
     /// Writes a test packet to the quorum connection, and tells the leader on the election port how long that connection has been silent.
     pub(in crate::zab) fn answer_check(&self, epoch: Epoch, is_large: bool, sent_ms: i64, outputs: &mut Vec<Output>) {
         if self.is_serving() && self.master.is_none() && epoch == self.epoch {
-            self.send(Message::Check { is_large, sent_ms }.signal(epoch).filler(is_large), outputs);
+            self.send(Message::Check { is_large, sent_ms }.filler(epoch, is_large), outputs);
             let silence_ms = (self.now_ms - self.heard_ms.max(self.busy_ms)).try_into().unwrap_or(u32::MAX);
             outputs.push(Message::Checked { silence_ms, asked_ms: sent_ms }.output(self.leader, epoch));
         }

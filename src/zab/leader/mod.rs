@@ -34,7 +34,6 @@ use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
 use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacketKind};
-use super::wire::volume_report::VolumeReport;
 use crate::ids::{Epoch, ServerId, Zxid};
 use acks::Acks;
 use epoch_count::{Discovery, HistorySummary};
@@ -444,11 +443,11 @@ impl Leader {
                 Ok(())
             }
             (Packet::Unknown { type_code, data, .. }, stage) if stage != Stage::Connected => {
-                if let Some(report) = VolumeReport::of_packet(type_code, data.as_deref()) {
-                    self.volume_reported(link, report, core);
-                }
                 // Ignore packets of unknown types, which a later release may send.
                 let Some((message, epoch)) = Message::of_packet(type_code, data, Route::FromLearner) else { return Ok(()) };
+                if let Message::VolumeLimit(limit) = message {
+                    self.volume_reported(link, limit, core);
+                }
                 self.signalled(link, message, epoch, core, outputs);
                 self.compared(link, message, core, outputs);
                 if self.learners.contains_key(&link) { Ok(()) } else { self.lost_learner(core, outputs) }

@@ -29,7 +29,6 @@ use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
 use super::master::observer_master::ObserverMaster;
 use super::output::{NetworkOp, Output, Reason, SyncMode};
-use super::wire::lineage::Lineage;
 use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacket, SessionPacketKind};
@@ -319,10 +318,6 @@ impl Learner {
         match (self.phase, packet) {
             (LearnerPhase::Promising | LearnerPhase::Replacing { .. }, packet) => self.hold(packet),
             (LearnerPhase::Registered, Packet::LeaderInfo { epoch, is_paddock, .. }) => self.leader_info(epoch, is_paddock, core, outputs),
-            (LearnerPhase::Promised, ref packet) if let Some(lineage) = Lineage::of_packet(packet) => {
-                core.lineage = Some((self.epoch, lineage));
-                Ok(())
-            }
             (phase, Packet::Unknown { type_code, data, .. }) if phase != LearnerPhase::Serving => {
                 Message::of_packet(type_code, data, Route::FromLeader).map_or(Ok(()), |(message, _)| self.compare(message, core, outputs))
             }

@@ -130,9 +130,10 @@ pub(super) trait LearnerMaster {
     }
 
     fn tell_lineage(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
-        let lineage = core.lineage_of(self.epoch());
+        let epoch = self.epoch();
+        let lineage = core.lineage_of(epoch);
         if let Some((handler, lineage)) = self.learners().get(&link).filter(|handler| handler.is_paddock).zip(lineage) {
-            handler.send(lineage.packet(), outputs);
+            handler.signal(Message::Lineage(lineage), epoch, outputs);
         }
     }
 

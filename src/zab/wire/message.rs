@@ -1,23 +1,73 @@
-//! Decodes a [`Signal`] into a [`Message`], in which each variant and each field has one meaning.
+//! The codec for signals, Paddock's extension messages to the quorum protocol (docs/protocol/quorum.md §7.5 to §7.8, §17).
 //!
-//! On the wire, several messages share a kind, and the stamp carries a time, a round or a cause. Only this file may interpret the stamp.
+//! The protocol must tolerate lost, duplicated and late signals, so each names its epoch. A request carries a timestamp from the sender's
+//! clock and the reply echoes it, so that the clocks of two hosts are never compared.
+//!
+//! On the wire, several messages share a code, and the stamp carries a time, a round or a cause. In a [`Message`], each variant and each
+//! field has one meaning.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 
 use super::packet::Packet;
 use super::pulse::Pulse;
-use super::signal::{Signal, SignalKind};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::ceilings::Ceiling;
-use crate::zab::eligibility::{DataReport, Difference, Objection, RestoreClaim, TreeDigest};
+use crate::zab::eligibility::{DataReport, Difference, Holding, Lineage, Objection, RestoreClaim, TreeDigest};
 use crate::zab::health::MoveCause;
 use crate::zab::leader::transfer::TransferRefusal;
-use crate::zab::output::{FailoverOp, Output};
 
-/// The start time that a pending member sends.
-const NOT_STARTED: i64 = -1;
+/// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
+/// field, so that ZooKeeper and older releases skip the frame as having an unknown state.
+pub(super) const MARK: i32 = i32::from_be_bytes(*b"PDK1");
+/// The size of an encoded message. It equals that of a vote without a configuration, which every release reads without an error.
+pub(super) const SIGNAL_BYTES: usize = 40;
+/// The size of a test packet that exceeds the MTU of a network, even with jumbo frames.
+const LARGE_BYTES: usize = 10_000;
+/// The start time that a pending member sends, and that of a history that starts from no known restore.
+pub(super) const NOT_STARTED: i64 = -1;
+/// Set in a message's value field if the low 32 bits hold a txn checksum.
+const HAS_FINGERPRINT: i64 = 1 << 32;
+const IS_ESTABLISHED: i64 = 1 << 33;
 
-/// How a signal has arrived, which tells apart the messages that share a kind.
+fn flags(fingerprint: Option<u32>, is_established: bool) -> i64 {
+    fingerprint.map_or(0, |fingerprint| HAS_FINGERPRINT | i64::from(fingerprint)) | if is_established { IS_ESTABLISHED } else { 0 }
+}
+
+pub(super) fn start_time(stamp: i64) -> Option<i64> {
+    (stamp != NOT_STARTED).then_some(stamp)
+}
+
+/// The fields that every signal has on the wire, after [`MARK`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SignalFields {
+    pub(super) code: i32,
+    pub(super) epoch: Epoch,
+    pub(super) stamp: i64,
+    pub(super) value: i64,
+    pub(super) zxid: Zxid,
+}
+
+impl SignalFields {
+    pub(super) fn decode(mut frame: &[u8]) -> Option<Self> {
+        if frame.len() < SIGNAL_BYTES || frame.get_i32() != MARK {
+            return None;
+        }
+        let code = frame.get_i32();
+        let [epoch, stamp, value, zxid] = std::array::from_fn(|_| frame.get_i64());
+        Some(Self { code, epoch: Epoch(epoch), stamp, value, zxid: Zxid(zxid) })
+    }
+
+    pub(super) fn encode(self) -> [u8; SIGNAL_BYTES] {
+        let mut bytes = [0; SIGNAL_BYTES];
+        let mut out = bytes.as_mut_slice();
+        out.put_i32(MARK);
+        out.put_i32(self.code);
+        [self.epoch.0, self.stamp, self.value, self.zxid.0].into_iter().for_each(|long| out.put_i64(long));
+        bytes
+    }
+}
+
+/// How a signal has arrived, which tells apart the messages that share a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::zab) enum Route {
     ElectionPort,
@@ -27,7 +77,7 @@ pub(in crate::zab) enum Route {
     FromLearner,
 }
 
-/// The content of a signal. A variant without a comment is described at the [`SignalKind`] of the same name.
+/// The content of a signal. A variant without a comment is described at the `SignalKind` of the same name.
 ///
 /// `sent_ms` is a time on the sender's clock. A reply echoes it as `asked_ms`, which is therefore a time on the receiver's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,154 +160,190 @@ pub(in crate::zab) enum Message {
     ReceiptRequest,
     /// The leader has received this many of the learner's PING replies.
     Receipt(u64),
+    /// A leader or an observer master describes the past of its history.
+    Lineage(Lineage),
+    /// The largest tree that a follower's volumes can hold, as the bytes of its snapshot.
+    VolumeLimit(i64),
 }
 
 impl Message {
-    pub(in crate::zab) fn decode(Signal { kind, epoch, stamp_ms: stamp }: Signal, route: Route) -> Self {
-        match kind {
-            SignalKind::Hello => Self::Hello,
-            SignalKind::Heartbeat(window_ms) => Self::Heartbeat { window_ms, sent_ms: stamp },
-            SignalKind::Grant(window_ms) => Self::Grant { window_ms, asked_ms: stamp },
-            SignalKind::PreVote(leader) => Self::PreVote { leader, sent_ms: stamp },
-            SignalKind::Agree => Self::Agree { asked_ms: stamp },
-            SignalKind::Ends { floor, fingerprint } => Self::Ends { floor, fingerprint },
-            SignalKind::Common { zxid, fingerprint, is_established } => Self::Common { zxid, fingerprint, is_established },
-            SignalKind::OtherHistory { is_established } => Self::OtherHistory { is_established },
-            SignalKind::Tree(data) => match route {
-                Route::FromLeader => Self::LeaderTree(data),
-                Route::FromLearner => Self::UnusedRestore(data),
-                Route::ElectionPort => Self::Restored(RestoreClaim { data, epoch, started_ms: (stamp != NOT_STARTED).then_some(stamp) }),
-            },
-            SignalKind::Differs(difference) => Self::Differs(difference),
-            SignalKind::Upheld(difference) => Self::Upheld(difference),
-            SignalKind::Ceiling(server, ceiling) => Self::Ceiling(server, ceiling),
-            SignalKind::Willing(is_willing) => Self::Willing(is_willing),
-            SignalKind::Transfer(to) => Self::Transfer(to),
-            SignalKind::Refused(refusal) => Self::Refused(refusal),
-            SignalKind::HandOver(successor) => Self::HandOver { successor, cause: MoveCause::of_number(stamp) },
-            SignalKind::KeepsConnections => Self::KeepsConnections,
-            SignalKind::RecordsMoves(since) => Self::RecordsMoves(since),
-            SignalKind::Holds(holding) => Self::Holds { report: DataReport { holding, current_epoch: epoch }, round: stamp },
-            SignalKind::SoleVoter => Self::SoleVoter { round: stamp },
-            SignalKind::Counts if route == Route::FromLeader => Self::Counts,
-            SignalKind::Counts => Self::CountRequest,
-            SignalKind::Objects(objection) => Self::Objects(objection),
-            SignalKind::Pulse(pulse) => Self::Pulse { pulse, sent_ms: stamp },
-            SignalKind::Resigns => Self::Resigns,
-            SignalKind::Check { is_large } => Self::Check { is_large, sent_ms: stamp },
-            SignalKind::Checked(silence_ms) => Self::Checked { silence_ms, asked_ms: stamp },
-            SignalKind::Loss(record) => Self::Loss(record),
-            SignalKind::WasStandalone => Self::WasStandalone,
-            SignalKind::Receipt(count) if route == Route::FromLeader => Self::Receipt(count),
-            SignalKind::Receipt(_) => Self::ReceiptRequest,
+    /// Returns `None` for a code that this release does not know, and for a value that is out of range.
+    pub(super) fn decode(SignalFields { code, epoch, stamp, value, zxid }: SignalFields, route: Route) -> Option<Self> {
+        let is_established = value & IS_ESTABLISHED != 0;
+        let fingerprint = (value & HAS_FINGERPRINT != 0).then_some(value as u32);
+        let digest = TreeDigest { zxid, value: value as u64 };
+        Some(match (code, route) {
+            (0, _) => Self::Hello,
+            (1, _) => Self::Heartbeat { window_ms: value.try_into().ok()?, sent_ms: stamp },
+            (2, _) => Self::Grant { window_ms: value.try_into().ok()?, asked_ms: stamp },
+            (3, _) => Self::PreVote { leader: ServerId(value), sent_ms: stamp },
+            (4, _) => Self::Agree { asked_ms: stamp },
+            (5, _) => Self::Ends { floor: zxid, fingerprint },
+            (6, _) => Self::Common { zxid, fingerprint, is_established },
+            (7, _) => Self::OtherHistory { is_established },
+            (8, Route::FromLeader) => Self::LeaderTree(digest),
+            (8, Route::FromLearner) => Self::UnusedRestore(digest),
+            (8, Route::ElectionPort) => Self::Restored(RestoreClaim { data: digest, epoch, started_ms: start_time(stamp) }),
+            (9, _) => Self::Differs(Difference { own: digest, leader: stamp as u64 }),
+            (10, _) => Self::Upheld(Difference { own: digest, leader: stamp as u64 }),
+            (11, _) => Self::Willing(value != 0),
+            (12, _) => Self::Transfer(Some(ServerId(value))),
+            (13, _) => Self::Transfer(None),
+            (14, _) => Self::Refused(TransferRefusal::of_number(value)?),
+            (15, _) => Self::HandOver { successor: ServerId(value), cause: MoveCause::of_number(stamp) },
+            (16, _) => Self::KeepsConnections,
+            (17, _) => Self::RecordsMoves(Epoch(value)),
+            (20, _) => Self::Ceiling(ServerId(zxid.0), Ceiling::decode(value)),
+            (21 | 22, _) => {
+                let holding = Holding { last: zxid, hidden: Zxid(value), has_given_up: code == 22 };
+                Self::Holds { report: DataReport { holding, current_epoch: epoch }, round: stamp }
+            }
+            (23, _) => Self::SoleVoter { round: stamp },
+            (24, Route::FromLeader) => Self::Counts,
+            (24, _) => Self::CountRequest,
+            (25 | 26, _) => Self::Objects(Objection { digest, is_suspect: code == 26 }),
+            (27, _) => Self::Pulse { pulse: Pulse::decode(value, zxid.0), sent_ms: stamp },
+            (28, _) => Self::Resigns,
+            (29, _) => Self::Check { is_large: value != 0, sent_ms: stamp },
+            (30, _) => Self::Checked { silence_ms: value.try_into().ok()?, asked_ms: stamp },
+            (31, _) => Self::Loss(zxid),
+            (32, _) => Self::WasStandalone,
+            (34, Route::FromLeader) => Self::Receipt(value.try_into().ok()?),
+            (34, _) if value >= 0 => Self::ReceiptRequest,
+            (35, Route::FromLeader) => {
+                Self::Lineage(Lineage { lossless_since: epoch, restore: start_time(stamp).map(|started_ms| (digest, started_ms)) })
+            }
+            (36, Route::FromLearner) => Self::VolumeLimit(value.max(0)),
+            _ => return None,
+        })
+    }
+
+    /// `epoch` is the leader's epoch. Some messages need the epoch field for their own content, and ignore it.
+    pub(super) fn encode(self, epoch: Epoch) -> SignalFields {
+        let fields = |code, stamp, value, zxid| SignalFields { code, epoch, stamp, value, zxid };
+        let number = |code, stamp, value| fields(code, stamp, value, Zxid::ZERO);
+        let digest = |code, stamp, digest: TreeDigest| fields(code, stamp, digest.value as i64, digest.zxid);
+        match self {
+            Self::Hello => number(0, 0, 0),
+            Self::Heartbeat { window_ms, sent_ms } => number(1, sent_ms, window_ms.into()),
+            Self::Grant { window_ms, asked_ms } => number(2, asked_ms, window_ms.into()),
+            Self::PreVote { leader, sent_ms } => number(3, sent_ms, leader.0),
+            Self::Agree { asked_ms } => number(4, asked_ms, 0),
+            Self::Ends { floor, fingerprint } => fields(5, 0, flags(fingerprint, false), floor),
+            Self::Common { zxid, fingerprint, is_established } => fields(6, 0, flags(fingerprint, is_established), zxid),
+            Self::OtherHistory { is_established } => number(7, 0, flags(None, is_established)),
+            Self::LeaderTree(data) | Self::UnusedRestore(data) => digest(8, 0, data),
+            Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
+                SignalFields { epoch, ..digest(8, started_ms.unwrap_or(NOT_STARTED), data) }
+            }
+            Self::Differs(Difference { own, leader }) => digest(9, leader as i64, own),
+            Self::Upheld(Difference { own, leader }) => digest(10, leader as i64, own),
+            Self::Willing(is_willing) => number(11, 0, is_willing.into()),
+            Self::Transfer(Some(successor)) => number(12, 0, successor.0),
+            Self::Transfer(None) => number(13, 0, 0),
+            Self::Refused(refusal) => number(14, 0, refusal as i64),
+            Self::HandOver { successor, cause } => number(15, cause.map_or(0, |cause| cause as i64), successor.0),
+            Self::KeepsConnections => number(16, 0, 0),
+            Self::RecordsMoves(since) => number(17, 0, since.0),
+            Self::Ceiling(server, ceiling) => fields(20, 0, Ceiling::encode(ceiling), Zxid(server.0)),
+            Self::Holds { report: DataReport { holding: Holding { last, hidden, has_given_up }, current_epoch }, round } => {
+                SignalFields { epoch: current_epoch, ..fields(21 + i32::from(has_given_up), round, hidden.0, last) }
+            }
+            Self::SoleVoter { round } => number(23, round, 0),
+            Self::Counts | Self::CountRequest => number(24, 0, 0),
+            Self::Objects(objection) => digest(25 + i32::from(objection.is_suspect), 0, objection.digest),
+            Self::Pulse { pulse, sent_ms } => {
+                let [value, times] = pulse.encode();
+                fields(27, sent_ms, value, Zxid(times))
+            }
+            Self::Resigns => number(28, 0, 0),
+            Self::Check { is_large, sent_ms } => number(29, sent_ms, is_large.into()),
+            Self::Checked { silence_ms, asked_ms } => number(30, asked_ms, silence_ms.into()),
+            Self::Loss(record) => fields(31, 0, 0, record),
+            Self::WasStandalone => number(32, 0, 0),
+            Self::ReceiptRequest => number(34, 0, 0),
+            Self::Receipt(count) => number(34, 0, count as i64),
+            Self::Lineage(Lineage { lossless_since, restore }) => {
+                let (data, started_ms) = restore.unwrap_or((TreeDigest { zxid: Zxid::ZERO, value: 0 }, NOT_STARTED));
+                SignalFields { epoch: lossless_since, ..digest(35, started_ms, data) }
+            }
+            // The report belongs to its connection, so it needs neither an epoch nor a stamp.
+            Self::VolumeLimit(limit) => SignalFields { epoch: Epoch(0), ..number(36, 0, limit) },
         }
     }
 
     /// Returns the message in a `Packet::Unknown` with its epoch. The test packet of a `Check` only fills the connection, and has none.
     pub(in crate::zab) fn of_packet(type_code: i32, data: Option<Bytes>, route: Route) -> Option<(Self, Epoch)> {
-        let signal = Signal::of_packet(type_code, data).filter(|signal| !matches!(signal.kind, SignalKind::Check { .. }))?;
-        Some((Self::decode(signal, route), signal.epoch))
-    }
-
-    /// Encodes the message. `Holds` and `Restored` need the epoch field for their own content, and ignore `epoch`.
-    pub(in crate::zab) fn signal(self, epoch: Epoch) -> Signal {
-        let (kind, stamp_ms) = match self {
-            Self::Hello => (SignalKind::Hello, 0),
-            Self::Heartbeat { window_ms, sent_ms } => (SignalKind::Heartbeat(window_ms), sent_ms),
-            Self::Grant { window_ms, asked_ms } => (SignalKind::Grant(window_ms), asked_ms),
-            Self::PreVote { leader, sent_ms } => (SignalKind::PreVote(leader), sent_ms),
-            Self::Agree { asked_ms } => (SignalKind::Agree, asked_ms),
-            Self::Ends { floor, fingerprint } => (SignalKind::Ends { floor, fingerprint }, 0),
-            Self::Common { zxid, fingerprint, is_established } => (SignalKind::Common { zxid, fingerprint, is_established }, 0),
-            Self::OtherHistory { is_established } => (SignalKind::OtherHistory { is_established }, 0),
-            Self::LeaderTree(data) | Self::UnusedRestore(data) => (SignalKind::Tree(data), 0),
-            Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
-                return Signal { kind: SignalKind::Tree(data), epoch, stamp_ms: started_ms.unwrap_or(NOT_STARTED) };
-            }
-            Self::Differs(difference) => (SignalKind::Differs(difference), difference.leader as i64),
-            Self::Upheld(difference) => (SignalKind::Upheld(difference), difference.leader as i64),
-            Self::Ceiling(server, ceiling) => (SignalKind::Ceiling(server, ceiling), 0),
-            Self::Willing(is_willing) => (SignalKind::Willing(is_willing), 0),
-            Self::Transfer(to) => (SignalKind::Transfer(to), 0),
-            Self::Refused(refusal) => (SignalKind::Refused(refusal), 0),
-            Self::HandOver { successor, cause } => (SignalKind::HandOver(successor), cause.map_or(0, |cause| cause as i64)),
-            Self::KeepsConnections => (SignalKind::KeepsConnections, 0),
-            Self::RecordsMoves(since) => (SignalKind::RecordsMoves(since), 0),
-            Self::Holds { report, round } => {
-                return Signal { kind: SignalKind::Holds(report.holding), epoch: report.current_epoch, stamp_ms: round };
-            }
-            Self::SoleVoter { round } => (SignalKind::SoleVoter, round),
-            Self::Counts | Self::CountRequest => (SignalKind::Counts, 0),
-            Self::Objects(objection) => (SignalKind::Objects(objection), 0),
-            Self::Pulse { pulse, sent_ms } => (SignalKind::Pulse(pulse), sent_ms),
-            Self::Resigns => (SignalKind::Resigns, 0),
-            Self::Check { is_large, sent_ms } => (SignalKind::Check { is_large }, sent_ms),
-            Self::Checked { silence_ms, asked_ms } => (SignalKind::Checked(silence_ms), asked_ms),
-            Self::Loss(record) => (SignalKind::Loss(record), 0),
-            Self::WasStandalone => (SignalKind::WasStandalone, 0),
-            Self::ReceiptRequest => (SignalKind::Receipt(0), 0),
-            Self::Receipt(count) => (SignalKind::Receipt(count), 0),
-        };
-        Signal { kind, epoch, stamp_ms }
+        let fields = SignalFields::decode(&data.filter(|_| type_code == MARK)?)?;
+        Self::decode(fields, route).filter(|message| !matches!(message, Self::Check { .. })).map(|message| (message, fields.epoch))
     }
 
     /// Wraps the message in a packet for the quorum port.
     pub(in crate::zab) fn packet(self, epoch: Epoch) -> Packet {
-        self.signal(epoch).packet()
+        packet_of(self.encode(epoch).encode().to_vec())
     }
 
-    /// The output that sends the message to a peer's election port.
-    pub(in crate::zab) fn output(self, to: ServerId, epoch: Epoch) -> Output {
-        Output::Failover(FailoverOp::Signal { to, signal: self.signal(epoch) })
+    /// Builds the packet that tests whether a quorum connection is stuck. With `is_large`, it is padded to exceed the MTU.
+    pub(in crate::zab) fn filler(self, epoch: Epoch, is_large: bool) -> Packet {
+        let mut data = self.encode(epoch).encode().to_vec();
+        data.resize(if is_large { LARGE_BYTES } else { SIGNAL_BYTES }, 0);
+        packet_of(data)
     }
+}
 
-    /// Like [`Self::output`], for a report on the sender's data that precedes its vote in `round`. The format stamps all such reports with
-    /// the round, including those whose receiver ignores it.
-    pub(in crate::zab) fn output_before_vote(self, to: ServerId, round: i64) -> Output {
-        Output::Failover(FailoverOp::Signal { to, signal: Signal { stamp_ms: round, ..self.signal(Epoch(0)) } })
+pub(super) fn packet_of(data: Vec<u8>) -> Packet {
+    Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(data.into()) }
+}
+
+impl Packet {
+    /// Whether this packet is a Paddock-specific message that must not overtake earlier proposals or commits.
+    pub(crate) fn is_ordered_signal(&self) -> bool {
+        let Self::Unknown { type_code, data, .. } = self else { return false };
+        let message = Message::of_packet(*type_code, data.clone(), Route::FromLeader);
+        matches!(message, Some((Message::HandOver { .. } | Message::LeaderTree(_), _)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Route::{ElectionPort, FromLeader, FromLearner};
     use super::*;
-    use crate::zab::Holding;
+    use crate::zab::Signal;
 
-    /// The expected signals are those that 0.7.0 sends.
+    const ROUTES: [Route; 3] = [Route::ElectionPort, Route::FromLeader, Route::FromLearner];
+
+    /// This covers a new message without a change, and fails if the two directions use different codes or fields for it.
     #[test]
-    fn messages_that_share_a_kind_or_use_the_stamp_keep_their_wire_format() {
-        let data = TreeDigest { zxid: Zxid(5), value: 9 };
-        let restored = |started_ms| Message::Restored(RestoreClaim { data, epoch: Epoch(7), started_ms });
-        let holding = Holding { last: Zxid(3), hidden: Zxid(4), has_given_up: true };
-        let report = DataReport { holding, current_epoch: Epoch(7) };
-        let difference = Difference { own: data, leader: 11 };
-        let peer = ServerId(2);
-        for (message, route, kind, stamp_ms) in [
-            (Message::LeaderTree(data), FromLeader, SignalKind::Tree(data), 0),
-            (Message::UnusedRestore(data), FromLearner, SignalKind::Tree(data), 0),
-            (restored(None), ElectionPort, SignalKind::Tree(data), -1),
-            (restored(Some(0)), ElectionPort, SignalKind::Tree(data), 0),
-            (Message::Counts, FromLeader, SignalKind::Counts, 0),
-            (Message::CountRequest, FromLearner, SignalKind::Counts, 0),
-            (Message::Receipt(8), FromLeader, SignalKind::Receipt(8), 0),
-            (Message::ReceiptRequest, FromLearner, SignalKind::Receipt(0), 0),
-            (Message::HandOver { successor: peer, cause: Some(MoveCause::Disk) }, FromLeader, SignalKind::HandOver(peer), 3),
-            (Message::HandOver { successor: peer, cause: None }, FromLeader, SignalKind::HandOver(peer), 0),
-            (Message::Holds { report, round: 6 }, ElectionPort, SignalKind::Holds(holding), 6),
-            (Message::SoleVoter { round: 6 }, ElectionPort, SignalKind::SoleVoter, 6),
-            (Message::Differs(difference), ElectionPort, SignalKind::Differs(difference), 11),
-            (Message::Heartbeat { window_ms: 400, sent_ms: 12 }, ElectionPort, SignalKind::Heartbeat(400), 12),
-            (Message::Grant { window_ms: 400, asked_ms: 12 }, FromLearner, SignalKind::Grant(400), 12),
-            (Message::PreVote { leader: peer, sent_ms: 12 }, ElectionPort, SignalKind::PreVote(peer), 12),
-            (Message::Agree { asked_ms: 12 }, ElectionPort, SignalKind::Agree, 12),
-            (Message::Pulse { pulse: Pulse::default(), sent_ms: 12 }, ElectionPort, SignalKind::Pulse(Pulse::default()), 12),
-            (Message::Check { is_large: true, sent_ms: 12 }, ElectionPort, SignalKind::Check { is_large: true }, 12),
-            (Message::Checked { silence_ms: 400, asked_ms: 12 }, ElectionPort, SignalKind::Checked(400), 12),
+    fn every_message_that_decodes_encodes_with_its_code_and_round_trips() {
+        let mut codes = std::collections::BTreeSet::new();
+        for (code, route, value) in
+            (0..100).flat_map(|code| ROUTES.into_iter().flat_map(move |route| [0, 1, 3 << 32].map(|value| (code, route, value))))
+        {
+            let fields = SignalFields { code, epoch: Epoch(7), stamp: 3, value, zxid: Zxid(5) };
+            let Some(message) = Message::decode(fields, route) else { continue };
+            let encoded = message.encode(Epoch(7));
+            assert_eq!(encoded.code, code, "{message:?}");
+            assert_eq!(SignalFields::decode(&encoded.encode()), Some(encoded));
+            assert_eq!(Message::decode(encoded, route), Some(message));
+            codes.insert(code);
+        }
+        assert!((0..=36).filter(|code| ![18, 19, 33].contains(code)).all(|code| codes.contains(&code)), "{codes:?}");
+    }
+
+    /// The expected fields are those that 0.8.0 sends.
+    #[test]
+    fn messages_without_a_released_kind_keep_their_wire_format() {
+        let lineage = |restore| Message::Lineage(Lineage { lossless_since: Epoch(4), restore });
+        for (message, route, code, longs) in [
+            (lineage(None), Route::FromLeader, 35_i32, [4, -1, 0, 0]),
+            (lineage(Some((TreeDigest { zxid: Zxid(5), value: u64::MAX }, 0))), Route::FromLeader, 35, [4, 0, -1, 5]),
+            (Message::VolumeLimit(77), Route::FromLearner, 36, [0, 0, 77, 0]),
         ] {
-            let signal = Signal { kind, epoch: Epoch(7), stamp_ms };
-            assert_eq!(message.signal(Epoch(7)), signal);
-            assert_eq!(Message::decode(signal, route), message);
+            let data = [b"PDK1".as_slice(), &code.to_be_bytes(), longs.map(i64::to_be_bytes).as_flattened()].concat();
+            assert_eq!(message.packet(Epoch(7)), packet_of(data.clone()));
+            let decoded = |data: &[u8]| Message::of_packet(MARK, Some(Bytes::copy_from_slice(data)), route).map(|(message, _)| message);
+            assert_eq!(decoded(&data), Some(message));
+            assert_eq!(decoded(&data[..SIGNAL_BYTES - 1]), None);
+            assert_eq!(Signal::decode(&data), None);
         }
     }
 }

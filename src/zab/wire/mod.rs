@@ -1,10 +1,8 @@
 //! The messages between servers and their encodings, which must stay compatible with ZooKeeper and with older Paddock releases.
 
 pub(super) mod authinfo;
-pub(super) mod lineage;
 pub(super) mod message;
 pub(super) mod notification;
 pub(super) mod packet;
 pub(super) mod pulse;
 pub(super) mod signal;
-pub(super) mod volume_report;

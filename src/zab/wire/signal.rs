@@ -1,24 +1,18 @@
-//! Signals, Paddock's extension messages to the quorum protocol, and their encoding (docs/protocol/quorum.md §7.5 to §7.8, §17).
+//! [`Signal`], the released form in which a [`Message`] passes between Zab and the election port. `message.rs` has the encoding.
 //!
-//! The protocol must tolerate lost, duplicated and late signals, so each names its epoch. A request carries a timestamp from the sender's
-//! clock and the reply echoes it, so that the clocks of two hosts are never compared.
+//! `SignalKind` cannot gain a variant, so a new message needs no change here, and must use the quorum port.
 
-use bytes::{Buf, BufMut, Bytes};
-
-use super::packet::Packet;
+use super::message::{Message, NOT_STARTED, Route, SIGNAL_BYTES, SignalFields, start_time};
 use super::pulse::Pulse;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::ceilings::Ceiling;
-use crate::zab::eligibility::{Difference, Holding, Objection, TreeDigest};
+use crate::zab::eligibility::{DataReport, Difference, Holding, Objection, RestoreClaim, TreeDigest};
+use crate::zab::health::MoveCause;
 use crate::zab::leader::transfer::TransferRefusal;
+use crate::zab::output::{FailoverOp, Output};
 
-/// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
-/// field, so that ZooKeeper and older releases skip the frame as having an unknown state.
-pub(super) const MARK: i32 = i32::from_be_bytes(*b"PDK1");
-/// The size of an encoded message. It equals that of a vote without a configuration, which every release reads without an error.
-pub(super) const SIGNAL_BYTES: usize = 40;
-/// The size of a test packet that exceeds the MTU of a network, even with jumbo frames.
-const LARGE_BYTES: usize = 10_000;
+/// The route on which each kind becomes a message that keeps the kind's whole content.
+const LOSSLESS_ROUTE: Route = Route::FromLeader;
 
 /// A message that only Paddock servers exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,109 +109,60 @@ pub enum SignalKind {
     Receipt(u64),
 }
 
-/// Set in a message's value field if the low 32 bits hold a txn checksum.
-const HAS_FINGERPRINT: i64 = 1 << 32;
-const IS_ESTABLISHED: i64 = 1 << 33;
-
-fn flags(fingerprint: Option<u32>, is_established: bool) -> i64 {
-    fingerprint.map_or(0, |fingerprint| HAS_FINGERPRINT | i64::from(fingerprint)) | if is_established { IS_ESTABLISHED } else { 0 }
-}
-
 impl Signal {
     /// Decodes a frame from the election port. Returns `None` unless the frame is a Paddock-specific message.
     #[must_use]
-    pub fn decode(mut frame: &[u8]) -> Option<Self> {
-        if frame.len() < SIGNAL_BYTES || frame.get_i32() != MARK {
-            return None;
-        }
-        let code = frame.get_i32();
-        let epoch = Epoch(frame.get_i64());
-        let stamp_ms = frame.get_i64();
-        let value = frame.get_i64();
-        let zxid = Zxid(frame.get_i64());
-        let is_established = value & IS_ESTABLISHED != 0;
-        let fingerprint = (value & HAS_FINGERPRINT != 0).then_some(value as u32);
-        let digest = TreeDigest { zxid, value: value as u64 };
-        let kind = match code {
-            0 => SignalKind::Hello,
-            1 => SignalKind::Heartbeat(value.try_into().ok()?),
-            2 => SignalKind::Grant(value.try_into().ok()?),
-            3 => SignalKind::PreVote(ServerId(value)),
-            4 => SignalKind::Agree,
-            5 => SignalKind::Ends { floor: zxid, fingerprint },
-            6 => SignalKind::Common { zxid, fingerprint, is_established },
-            7 => SignalKind::OtherHistory { is_established },
-            8 => SignalKind::Tree(digest),
-            9 => SignalKind::Differs(Difference { own: digest, leader: stamp_ms as u64 }),
-            10 => SignalKind::Upheld(Difference { own: digest, leader: stamp_ms as u64 }),
-            11 => SignalKind::Willing(value != 0),
-            12 => SignalKind::Transfer(Some(ServerId(value))),
-            13 => SignalKind::Transfer(None),
-            14 => SignalKind::Refused(TransferRefusal::of_number(value)?),
-            15 => SignalKind::HandOver(ServerId(value)),
-            16 => SignalKind::KeepsConnections,
-            17 => SignalKind::RecordsMoves(Epoch(value)),
-            20 => SignalKind::Ceiling(ServerId(zxid.0), Ceiling::decode(value)),
-            21 | 22 => SignalKind::Holds(Holding { last: zxid, hidden: Zxid(value), has_given_up: code == 22 }),
-            23 => SignalKind::SoleVoter,
-            24 => SignalKind::Counts,
-            25 | 26 => SignalKind::Objects(Objection { digest, is_suspect: code == 26 }),
-            27 => SignalKind::Pulse(Pulse::decode(value, zxid.0)),
-            28 => SignalKind::Resigns,
-            29 => SignalKind::Check { is_large: value != 0 },
-            30 => SignalKind::Checked(value.try_into().ok()?),
-            31 => SignalKind::Loss(zxid),
-            32 => SignalKind::WasStandalone,
-            34 => SignalKind::Receipt(value.try_into().ok()?),
-            _ => return None,
-        };
-        Some(Self { kind, epoch, stamp_ms })
+    pub fn decode(frame: &[u8]) -> Option<Self> {
+        let fields = SignalFields::decode(frame)?;
+        let kind = Message::decode(fields, LOSSLESS_ROUTE)?.signal(fields.epoch)?.kind;
+        Some(Self { kind, epoch: fields.epoch, stamp_ms: fields.stamp })
     }
 
     /// Encodes the signal as a frame for the election port.
     #[must_use]
     pub fn encode(&self) -> [u8; SIGNAL_BYTES] {
-        let (code, value, zxid) = match self.kind {
-            SignalKind::Hello => (0, 0, Zxid::ZERO),
-            SignalKind::Heartbeat(window_ms) => (1, window_ms.into(), Zxid::ZERO),
-            SignalKind::Grant(window_ms) => (2, window_ms.into(), Zxid::ZERO),
-            SignalKind::PreVote(leader) => (3, leader.0, Zxid::ZERO),
-            SignalKind::Agree => (4, 0, Zxid::ZERO),
-            SignalKind::Ends { floor, fingerprint } => (5, flags(fingerprint, false), floor),
-            SignalKind::Common { zxid, fingerprint, is_established } => (6, flags(fingerprint, is_established), zxid),
-            SignalKind::OtherHistory { is_established } => (7, flags(None, is_established), Zxid::ZERO),
-            SignalKind::Tree(digest) => (8, digest.value as i64, digest.zxid),
-            SignalKind::Differs(Difference { own, .. }) => (9, own.value as i64, own.zxid),
-            SignalKind::Upheld(Difference { own, .. }) => (10, own.value as i64, own.zxid),
-            SignalKind::Willing(is_willing) => (11, is_willing.into(), Zxid::ZERO),
-            SignalKind::Transfer(Some(successor)) => (12, successor.0, Zxid::ZERO),
-            SignalKind::Transfer(None) => (13, 0, Zxid::ZERO),
-            SignalKind::Refused(refusal) => (14, refusal as i64, Zxid::ZERO),
-            SignalKind::HandOver(successor) => (15, successor.0, Zxid::ZERO),
-            SignalKind::KeepsConnections => (16, 0, Zxid::ZERO),
-            SignalKind::RecordsMoves(since) => (17, since.0, Zxid::ZERO),
-            SignalKind::Ceiling(server, ceiling) => (20, Ceiling::encode(ceiling), Zxid(server.0)),
-            SignalKind::Holds(Holding { last, hidden, has_given_up }) => (21 + i32::from(has_given_up), hidden.0, last),
-            SignalKind::SoleVoter => (23, 0, Zxid::ZERO),
-            SignalKind::Counts => (24, 0, Zxid::ZERO),
-            SignalKind::Objects(Objection { digest, is_suspect }) => (25 + i32::from(is_suspect), digest.value as i64, digest.zxid),
-            SignalKind::Pulse(pulse) => {
-                let [value, times] = pulse.encode();
-                (27, value, Zxid(times))
-            }
-            SignalKind::Resigns => (28, 0, Zxid::ZERO),
-            SignalKind::Check { is_large } => (29, is_large.into(), Zxid::ZERO),
-            SignalKind::Checked(silence_ms) => (30, silence_ms.into(), Zxid::ZERO),
-            SignalKind::Loss(record) => (31, 0, record),
-            SignalKind::WasStandalone => (32, 0, Zxid::ZERO),
-            SignalKind::Receipt(count) => (34, count as i64, Zxid::ZERO),
-        };
-        let mut bytes = [0; SIGNAL_BYTES];
-        let mut out = bytes.as_mut_slice();
-        out.put_i32(MARK);
-        out.put_i32(code);
-        [self.epoch.0, self.stamp_ms, value, zxid.0].into_iter().for_each(|long| out.put_i64(long));
-        bytes
+        SignalFields { stamp: self.stamp_ms, ..self.message(LOSSLESS_ROUTE).encode(self.epoch) }.encode()
+    }
+
+    pub(in crate::zab) fn message(self, route: Route) -> Message {
+        let Self { kind, epoch, stamp_ms: stamp } = self;
+        match kind {
+            SignalKind::Hello => Message::Hello,
+            SignalKind::Heartbeat(window_ms) => Message::Heartbeat { window_ms, sent_ms: stamp },
+            SignalKind::Grant(window_ms) => Message::Grant { window_ms, asked_ms: stamp },
+            SignalKind::PreVote(leader) => Message::PreVote { leader, sent_ms: stamp },
+            SignalKind::Agree => Message::Agree { asked_ms: stamp },
+            SignalKind::Ends { floor, fingerprint } => Message::Ends { floor, fingerprint },
+            SignalKind::Common { zxid, fingerprint, is_established } => Message::Common { zxid, fingerprint, is_established },
+            SignalKind::OtherHistory { is_established } => Message::OtherHistory { is_established },
+            SignalKind::Tree(data) => match route {
+                Route::FromLeader => Message::LeaderTree(data),
+                Route::FromLearner => Message::UnusedRestore(data),
+                Route::ElectionPort => Message::Restored(RestoreClaim { data, epoch, started_ms: start_time(stamp) }),
+            },
+            SignalKind::Differs(difference) => Message::Differs(difference),
+            SignalKind::Upheld(difference) => Message::Upheld(difference),
+            SignalKind::Ceiling(server, ceiling) => Message::Ceiling(server, ceiling),
+            SignalKind::Willing(is_willing) => Message::Willing(is_willing),
+            SignalKind::Transfer(to) => Message::Transfer(to),
+            SignalKind::Refused(refusal) => Message::Refused(refusal),
+            SignalKind::HandOver(successor) => Message::HandOver { successor, cause: MoveCause::of_number(stamp) },
+            SignalKind::KeepsConnections => Message::KeepsConnections,
+            SignalKind::RecordsMoves(since) => Message::RecordsMoves(since),
+            SignalKind::Holds(holding) => Message::Holds { report: DataReport { holding, current_epoch: epoch }, round: stamp },
+            SignalKind::SoleVoter => Message::SoleVoter { round: stamp },
+            SignalKind::Counts if route == Route::FromLeader => Message::Counts,
+            SignalKind::Counts => Message::CountRequest,
+            SignalKind::Objects(objection) => Message::Objects(objection),
+            SignalKind::Pulse(pulse) => Message::Pulse { pulse, sent_ms: stamp },
+            SignalKind::Resigns => Message::Resigns,
+            SignalKind::Check { is_large } => Message::Check { is_large, sent_ms: stamp },
+            SignalKind::Checked(silence_ms) => Message::Checked { silence_ms, asked_ms: stamp },
+            SignalKind::Loss(record) => Message::Loss(record),
+            SignalKind::WasStandalone => Message::WasStandalone,
+            SignalKind::Receipt(count) if route == Route::FromLeader => Message::Receipt(count),
+            SignalKind::Receipt(_) => Message::ReceiptRequest,
+        }
     }
 
     /// Whether this signal describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
@@ -229,34 +174,77 @@ impl Signal {
     }
 
     /// Wraps the signal in a packet for the quorum port.
-    pub(crate) fn packet(&self) -> Packet {
-        Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(Bytes::copy_from_slice(&self.encode())) }
-    }
-
-    /// Builds the packet that tests whether a quorum connection is stuck. With `is_large`, it is padded to exceed the MTU.
-    pub(in crate::zab) fn filler(&self, is_large: bool) -> Packet {
-        let mut data = self.encode().to_vec();
-        data.resize(if is_large { LARGE_BYTES } else { SIGNAL_BYTES }, 0);
-        Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(data.into()) }
-    }
-
-    /// Extracts the signal from a `Packet::Unknown`, if it holds one.
-    pub(super) fn of_packet(type_code: i32, data: Option<Bytes>) -> Option<Self> {
-        Self::decode(&data.filter(|_| type_code == MARK)?)
+    #[cfg(test)]
+    pub(crate) fn packet(&self) -> super::packet::Packet {
+        super::message::packet_of(self.encode().to_vec())
     }
 }
 
-impl Packet {
-    /// Whether this packet is a Paddock-specific message that must not overtake earlier proposals or commits.
-    pub(crate) fn is_ordered_signal(&self) -> bool {
-        let Self::Unknown { type_code, data, .. } = self else { return false };
-        Signal::of_packet(*type_code, data.clone())
-            .is_some_and(|signal| matches!(signal.kind, SignalKind::HandOver(_) | SignalKind::Tree(_)))
+impl Message {
+    /// The message as a `Signal`, or `None` if it is newer than `SignalKind`.
+    fn signal(self, epoch: Epoch) -> Option<Signal> {
+        let (kind, stamp_ms) = match self {
+            Self::Hello => (SignalKind::Hello, 0),
+            Self::Heartbeat { window_ms, sent_ms } => (SignalKind::Heartbeat(window_ms), sent_ms),
+            Self::Grant { window_ms, asked_ms } => (SignalKind::Grant(window_ms), asked_ms),
+            Self::PreVote { leader, sent_ms } => (SignalKind::PreVote(leader), sent_ms),
+            Self::Agree { asked_ms } => (SignalKind::Agree, asked_ms),
+            Self::Ends { floor, fingerprint } => (SignalKind::Ends { floor, fingerprint }, 0),
+            Self::Common { zxid, fingerprint, is_established } => (SignalKind::Common { zxid, fingerprint, is_established }, 0),
+            Self::OtherHistory { is_established } => (SignalKind::OtherHistory { is_established }, 0),
+            Self::LeaderTree(data) | Self::UnusedRestore(data) => (SignalKind::Tree(data), 0),
+            Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
+                return Some(Signal { kind: SignalKind::Tree(data), epoch, stamp_ms: started_ms.unwrap_or(NOT_STARTED) });
+            }
+            Self::Differs(difference) => (SignalKind::Differs(difference), difference.leader as i64),
+            Self::Upheld(difference) => (SignalKind::Upheld(difference), difference.leader as i64),
+            Self::Ceiling(server, ceiling) => (SignalKind::Ceiling(server, ceiling), 0),
+            Self::Willing(is_willing) => (SignalKind::Willing(is_willing), 0),
+            Self::Transfer(to) => (SignalKind::Transfer(to), 0),
+            Self::Refused(refusal) => (SignalKind::Refused(refusal), 0),
+            Self::HandOver { successor, cause } => (SignalKind::HandOver(successor), cause.map_or(0, |cause| cause as i64)),
+            Self::KeepsConnections => (SignalKind::KeepsConnections, 0),
+            Self::RecordsMoves(since) => (SignalKind::RecordsMoves(since), 0),
+            Self::Holds { report, round } => {
+                return Some(Signal { kind: SignalKind::Holds(report.holding), epoch: report.current_epoch, stamp_ms: round });
+            }
+            Self::SoleVoter { round } => (SignalKind::SoleVoter, round),
+            Self::Counts | Self::CountRequest => (SignalKind::Counts, 0),
+            Self::Objects(objection) => (SignalKind::Objects(objection), 0),
+            Self::Pulse { pulse, sent_ms } => (SignalKind::Pulse(pulse), sent_ms),
+            Self::Resigns => (SignalKind::Resigns, 0),
+            Self::Check { is_large, sent_ms } => (SignalKind::Check { is_large }, sent_ms),
+            Self::Checked { silence_ms, asked_ms } => (SignalKind::Checked(silence_ms), asked_ms),
+            Self::Loss(record) => (SignalKind::Loss(record), 0),
+            Self::WasStandalone => (SignalKind::WasStandalone, 0),
+            Self::ReceiptRequest => (SignalKind::Receipt(0), 0),
+            Self::Receipt(count) => (SignalKind::Receipt(count), 0),
+            _ => return None,
+        };
+        Some(Signal { kind, epoch, stamp_ms })
+    }
+
+    fn election_signal(self, epoch: Epoch) -> Signal {
+        self.signal(epoch).expect("a message without a `SignalKind` is sent on the quorum port")
+    }
+
+    /// The output that sends the message to a peer's election port.
+    pub(in crate::zab) fn output(self, to: ServerId, epoch: Epoch) -> Output {
+        Output::Failover(FailoverOp::Signal { to, signal: self.election_signal(epoch) })
+    }
+
+    /// Like [`Self::output`], for a report on the sender's data that precedes its vote in `round`. The format stamps all such reports with
+    /// the round, including those whose receiver ignores it.
+    pub(in crate::zab) fn output_before_vote(self, to: ServerId, round: i64) -> Output {
+        Output::Failover(FailoverOp::Signal { to, signal: Signal { stamp_ms: round, ..self.election_signal(Epoch(0)) } })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
+    use super::super::message::MARK;
     use super::SignalKind::*;
     use super::*;
     use crate::zab::{Notification, NotificationError};
@@ -295,6 +283,45 @@ mod tests {
             assert_eq!(Signal::decode(&bytes), Some(signal));
             assert!((0..SIGNAL_BYTES).all(|length| Signal::decode(&bytes[..length]).is_none()));
             assert_eq!(Notification::decode(&Bytes::copy_from_slice(&bytes)), Err(NotificationError::UnknownState { code: MARK }));
+        }
+    }
+
+    /// The expected signals are those that 0.7.0 sends.
+    #[test]
+    fn messages_that_share_a_kind_or_use_the_stamp_keep_their_wire_format() {
+        use Route::{ElectionPort, FromLeader, FromLearner};
+        let data = TreeDigest { zxid: Zxid(5), value: 9 };
+        let restored = |started_ms| Message::Restored(RestoreClaim { data, epoch: Epoch(7), started_ms });
+        let holding = Holding { last: Zxid(3), hidden: Zxid(4), has_given_up: true };
+        let report = DataReport { holding, current_epoch: Epoch(7) };
+        let difference = Difference { own: data, leader: 11 };
+        let peer = ServerId(2);
+        for (message, route, kind, stamp_ms) in [
+            (Message::LeaderTree(data), FromLeader, Tree(data), 0),
+            (Message::UnusedRestore(data), FromLearner, Tree(data), 0),
+            (restored(None), ElectionPort, Tree(data), -1),
+            (restored(Some(0)), ElectionPort, Tree(data), 0),
+            (Message::Counts, FromLeader, Counts, 0),
+            (Message::CountRequest, FromLearner, Counts, 0),
+            (Message::Receipt(8), FromLeader, Receipt(8), 0),
+            (Message::ReceiptRequest, FromLearner, Receipt(0), 0),
+            (Message::HandOver { successor: peer, cause: Some(MoveCause::Disk) }, FromLeader, HandOver(peer), 3),
+            (Message::HandOver { successor: peer, cause: None }, FromLeader, HandOver(peer), 0),
+            (Message::Holds { report, round: 6 }, ElectionPort, Holds(holding), 6),
+            (Message::SoleVoter { round: 6 }, ElectionPort, SoleVoter, 6),
+            (Message::Differs(difference), ElectionPort, Differs(difference), 11),
+            (Message::Heartbeat { window_ms: 400, sent_ms: 12 }, ElectionPort, Heartbeat(400), 12),
+            (Message::Grant { window_ms: 400, asked_ms: 12 }, FromLearner, Grant(400), 12),
+            (Message::PreVote { leader: peer, sent_ms: 12 }, ElectionPort, PreVote(peer), 12),
+            (Message::Agree { asked_ms: 12 }, ElectionPort, Agree, 12),
+            (Message::Pulse { pulse: super::Pulse::default(), sent_ms: 12 }, ElectionPort, SignalKind::Pulse(super::Pulse::default()), 12),
+            (Message::Check { is_large: true, sent_ms: 12 }, ElectionPort, Check { is_large: true }, 12),
+            (Message::Checked { silence_ms: 400, asked_ms: 12 }, ElectionPort, Checked(400), 12),
+        ] {
+            let signal = Signal { kind, epoch: Epoch(7), stamp_ms };
+            assert_eq!(message.signal(Epoch(7)), Some(signal));
+            assert_eq!(signal.message(route), message);
+            assert_eq!(message.encode(Epoch(7)).encode(), signal.encode());
         }
     }
 }
