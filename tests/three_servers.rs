@@ -68,6 +68,16 @@ impl Ensemble {
     }
 }
 
+impl Drop for Ensemble {
+    fn drop(&mut self) {
+        self.servers.clear();
+        for data in self.folders.iter().map(|folder| folder.path().join("data")) {
+            let unlisted = paddock::storage::unlisted_files(&data, &data);
+            assert!(unlisted.is_empty() || std::thread::panicking(), "add {unlisted:?} to src/storage/inventory/table.rs");
+        }
+    }
+}
+
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what}: waited for {PATIENCE:?}"))
 }

@@ -21,6 +21,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 
 use crate::storage::LOCK_NAME;
 use crate::storage::directory::VERSION_DIR;
+use crate::storage::inventory;
 
 pub(crate) type AccessSecret = [u8; 32];
 
@@ -38,7 +39,7 @@ pub(crate) fn socket_name((device, inode): (u64, u64)) -> String {
 /// A user who can only list the directory learns nothing from this name. Startup removes leftover files with its suffix.
 pub(crate) fn proof_name(secret: &AccessSecret) -> String {
     let hash: Vec<_> = Sha256::digest(secret).iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("paddock-access.{}.tmp", hash.concat())
+    format!("{}{}.tmp", inventory::ACCESS, hash.concat())
 }
 
 /// Returns an authenticated connection to the server that uses `data_dir`.

@@ -12,6 +12,7 @@ use super::folder;
 use crate::console::{guarded, identity};
 use crate::ids::Epoch;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};
+use crate::storage::inventory;
 use crate::storage::restored_epoch::{after_gap, beyond_lost_history, of_repeated_restore};
 use crate::storage::{RealFileSystem, list_logs, list_snapshots, whole_file};
 
@@ -19,7 +20,7 @@ use crate::storage::{RealFileSystem, list_logs, list_snapshots, whole_file};
 const LIST_NAME: &str = ".restores";
 const LIST_BYTES_MAX: usize = 1 << 20;
 /// The name prefix of old data that was moved aside within the data directory, which may be a mount point. Servers ignore this data.
-pub(super) const MOVED_AWAY: &str = "version-2.";
+const MOVED_AWAY: &str = inventory::MOVED_AWAY;
 
 /// The epoch of a restore.
 pub(super) struct NewEpoch {

@@ -19,9 +19,9 @@ use super::choice::{BackupChoice, choose};
 use super::folder::{check_room, remove, sync};
 use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use super::manifest::{self, Manifest, SavedEpochs};
-use super::new_epoch::{MOVED_AWAY, NewEpoch};
+use super::new_epoch::NewEpoch;
 use super::past::go_back;
-use super::replay::{Workspace, scratch};
+use super::replay::Workspace;
 use super::restore_intent::RestoreIntent;
 use super::running_server::{self, old_data};
 use super::sources::log_copy;
@@ -31,11 +31,11 @@ use crate::console;
 use crate::console::guarded;
 use crate::console::identity::{User, as_caller, as_user, assumed_user, creator_of};
 use crate::console::named_files::as_author;
+use crate::history::Moment;
 use crate::history::records::quoted;
-use crate::history::{Moment, writers};
 use crate::ids::{Epoch, Zxid};
-use crate::storage::directory::{ACCEPT_LOSS_NAME, ACCEPTED_COPY_NAME, RESTORE_DIR, VERSION_DIR, WAITING_NAME, noted_log_dir};
-use crate::storage::waiting_note::WAITING_LOSS_NAME;
+use crate::storage::directory::{RESTORE_DIR, VERSION_DIR, noted_log_dir};
+use crate::storage::inventory::Treatment;
 use crate::storage::{
     Compression, FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
     restore_record, umask_for_copy,
@@ -43,13 +43,6 @@ use crate::storage::{
 use crate::times;
 use crate::zab::{RestoreRecord, TreeDigest};
 
-/// The entries that a data directory may contain and still count as empty for a restore.
-const HARMLESS: [&str; 6] = ["myid", "initialize", "lost+found", "zookeeper_server.pid", "paddock.repairs", RESTORE_DIR];
-/// Name prefixes that are also allowed, such as those of rotated audit and writer logs, and of data that was moved aside.
-const HARMLESS_PREFIXES: [&str; 6] =
-    [crate::config::IGNORE_NEARBY_NAME, "zookeeper_audit.log", writers::FILE_NAME, "repair-", MOVED_AWAY, scratch::PREFIX];
-/// Status files that describe the old data. A restore deletes them.
-const OUTDATED: [&str; 5] = [WAITING_NAME, WAITING_LOSS_NAME, ACCEPTED_COPY_NAME, ACCEPT_LOSS_NAME, crate::findings::file::NAME];
 /// The maximum number of file names in the error for a non-empty directory.
 const LISTED_MAX: usize = 5;
 
@@ -275,9 +268,8 @@ fn is_harmless(target: &DataPaths, dir: &Path, name: &str) -> bool {
         path.starts_with(&entry)
             || (path.parent() == entry.parent() && entry.to_string_lossy().starts_with(&format!("{}.", path.display())))
     };
-    HARMLESS.contains(&name)
-        || OUTDATED.contains(&name)
-        || HARMLESS_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    Treatment::RestoreKeeps.applies_to(name)
+        || Treatment::RestoreDeletes.applies_to(name)
         || target.other_files.iter().chain([&target.data_log_dir]).any(leads_to)
 }
 
@@ -324,7 +316,7 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, u
         }
         first_start::mark(&RealFileSystem, &prepared.snap_dir, at, now_ms())?;
         sync(&temporary)?;
-        for path in OUTDATED.iter().map(|name| target.data_dir.join(name)).filter(|path| path.exists()) {
+        for path in Treatment::RestoreDeletes.names().iter().map(|name| target.data_dir.join(name)).filter(|path| path.exists()) {
             guarded::remove_file(&path).map_err(|error| BackupError::io("remove", &path, &error))?;
         }
         guarded::rename(&prepared.snap_dir, &final_dir).map_err(|error| BackupError::io("create", &final_dir, &error))

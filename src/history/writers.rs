@@ -11,9 +11,10 @@ use serde_json::Value;
 
 use super::records::{Author, ReportRecord, TxnEntry, WriterLine, Writers, to_json};
 use crate::console::guarded;
+use crate::storage::inventory;
 
 /// The name of the current file. Rotated files have the suffixes `.1`, `.2` and so on.
-pub const FILE_NAME: &str = "paddock.writers";
+pub const FILE_NAME: &str = inventory::WRITERS;
 /// The number of rotated files to keep.
 pub const BACKUPS: u32 = 3;
 /// The maximum number of sessions in one query.

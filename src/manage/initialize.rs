@@ -11,9 +11,9 @@ use super::examine;
 use crate::console;
 use crate::console::guarded;
 use crate::console::identity::{as_user, creator_of};
-use crate::database::generation_number;
 use crate::storage::directory::{MARKER_NAME, VERSION_DIR, is_in_use};
-use crate::storage::{FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem};
+use crate::storage::inventory::Treatment;
+use crate::storage::{FileSystem, LOCK_NAME, RealFileSystem};
 
 /// Creates the data directories of a new server.
 ///
@@ -58,8 +58,7 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
 
 /// Like `make`, but also removes the disk store. Only the store's own files are deleted, because its directory may be a mount point.
 fn make_with_store(data_dir: &Path, log_dir: &Path, store_dir: &Path, arguments: &Initialize) -> Result<(), String> {
-    let entries = store_dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
-    let parts: Vec<PathBuf> = entries.filter(|path| path.ends_with(IDENTITY_NAME) || generation_number(path).is_some()).collect();
+    let parts = Treatment::InitializeDeletes.entries_in(store_dir);
     let dir = store_dir.display();
     if !parts.is_empty() && !arguments.force && !data_dir.join(VERSION_DIR).exists() {
         return Err(format!("a disk store already exists at {dir} (use --force to re-initialize, which deletes this server's data)"));

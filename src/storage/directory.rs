@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::{File, FileSystem};
+use super::inventory;
 use super::log::reader::{LogReader, last_txn};
 use super::names::{LOCK_NAME, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots, remove_if_there};
 use super::store_link::StoreLink;
@@ -17,10 +18,10 @@ use super::{first_start, whole_file};
 use crate::ids::Zxid;
 
 /// The subdirectory of `dataDir` and `dataLogDir` that holds the data files, as in ZooKeeper.
-pub const VERSION_DIR: &str = "version-2";
+pub const VERSION_DIR: &str = inventory::VERSION;
 
 /// The directory in `dataDir` in which `paddock restore` prepares the new database.
-pub(crate) const RESTORE_DIR: &str = "paddock-restore.tmp";
+pub(crate) const RESTORE_DIR: &str = inventory::RESTORE;
 
 /// The maximum size of a lock file's content, which consists of two paths.
 const NOTE_BYTES_MAX: usize = 2 * 4096;
@@ -263,7 +264,7 @@ pub(crate) fn log_dir_of_last_run(fs: &dyn FileSystem, data_dir: &Path) -> Resul
 /// `myid` or the epoch files, but seldom both.
 pub(crate) fn is_of_member(data_dir: &Path) -> bool {
     let epoch_files = [super::epoch_file::ACCEPTED_EPOCH, super::epoch_file::CURRENT_EPOCH];
-    data_dir.join("myid").exists() && epoch_files.iter().any(|name| data_dir.join(VERSION_DIR).join(name).exists())
+    data_dir.join(inventory::MYID).exists() && epoch_files.iter().any(|name| data_dir.join(VERSION_DIR).join(name).exists())
 }
 
 /// Whether a Paddock server uses the data directory.
@@ -300,20 +301,20 @@ pub(crate) fn open_one(fs: &dyn FileSystem, dir: &Path, create: bool) -> Result<
 }
 
 /// The file that an operator creates to allow one startup with an empty database.
-pub const MARKER_NAME: &str = "initialize";
+pub const MARKER_NAME: &str = inventory::INITIALIZE;
 
 /// The file in `dataDir` with which an operator forces recovery: the server stops waiting for missing voters, and may lose data.
-pub const ACCEPT_LOSS_NAME: &str = "paddock.accept-loss";
+pub const ACCEPT_LOSS_NAME: &str = inventory::ACCEPT_LOSS;
 
 /// The file in `dataDir` in which a server explains why it is not voting and which servers it is waiting for.
-pub const WAITING_NAME: &str = "paddock.waiting";
+pub const WAITING_NAME: &str = inventory::WAITING;
 
 /// The content of [`ACCEPT_LOSS_NAME`] if the operator has not allowed the server to discard diverged data.
 pub(crate) const KEEPS_HISTORY: &str = "keep the history";
 
 /// A file in `dataDir` that holds a zxid. It tells the next startup that this server's data, up to that zxid, was compared with the other
 /// servers' data and chosen as the most recent copy.
-pub(crate) const ACCEPTED_COPY_NAME: &str = "paddock.best-copy";
+pub(crate) const ACCEPTED_COPY_NAME: &str = inventory::BEST_COPY;
 
 pub(crate) fn note_accepted_copy(fs: &dyn FileSystem, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
     whole_file::write(fs, &data_dir.join(ACCEPTED_COPY_NAME), format!("{:x}\n", last.0).as_bytes())

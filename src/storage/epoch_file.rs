@@ -7,13 +7,14 @@ use std::path::Path;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 use super::whole_file;
 use crate::ids::{Epoch, Zxid};
 
 /// The file with the latest epoch that this server accepted from a prospective leader. The server must reject earlier epochs.
-pub const ACCEPTED_EPOCH: &str = "acceptedEpoch";
+pub const ACCEPTED_EPOCH: &str = inventory::ACCEPTED_EPOCH;
 /// The file with the epoch of the last leader whose history this server adopted.
-pub const CURRENT_EPOCH: &str = "currentEpoch";
+pub const CURRENT_EPOCH: &str = inventory::CURRENT_EPOCH;
 
 const NUMBER_BYTES_MAX: usize = 32;
 

@@ -9,13 +9,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 use super::log::mark::last_marked;
 use super::log::reader::{LogReader, last_txn};
 use super::names::{LOCK_NAME, list_logs};
 use super::whole_file;
 use crate::ids::Zxid;
 
-pub(super) const NAME: &str = "paddock.first-start";
+const NAME: &str = inventory::FIRST_START;
 const BYTES_MAX: usize = 4096;
 
 pub(crate) fn mark(fs: &dyn FileSystem, snap_dir: &Path, restored: Zxid, now_ms: i64) -> Result<(), StorageError> {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 use super::snapshot::codec::Compression;
 use crate::ids::Zxid;
 
@@ -13,19 +14,19 @@ pub const SNAPSHOT_PREFIX: &str = "snapshot";
 /// First part of the name of a log.
 pub const LOG_PREFIX: &str = "log";
 /// First part of the name of a snapshot being written. ZooKeeper ignores it.
-pub const TEMPORARY_PREFIX: &str = "paddock-snapshot";
+pub const TEMPORARY_PREFIX: &str = inventory::NEW_SNAPSHOT;
 /// Last part of the names of files being written.
 pub const TEMPORARY_SUFFIX: &str = ".tmp";
 /// First part of the name of a log whose first batch is not durable yet.
-pub const TEMPORARY_LOG_PREFIX: &str = "paddock-log";
+pub const TEMPORARY_LOG_PREFIX: &str = inventory::NEW_LOG;
 /// First part of the name of a received snapshot being installed.
-pub const INSTALL_PREFIX: &str = "paddock-install";
+pub const INSTALL_PREFIX: &str = inventory::INSTALL;
 /// First part of the name of an empty file that marks a truncation: everything above the zxid in the name is being removed.
-pub const TRUNCATE_PREFIX: &str = "paddock-truncate";
+pub const TRUNCATE_PREFIX: &str = inventory::TRUNCATE;
 /// The file that records the position up to which the log has been synced to disk (`log/mark.rs`).
-pub const MARK_NAME: &str = "paddock.synced";
+pub const MARK_NAME: &str = inventory::SYNCED;
 /// The file whose lock keeps a second server out of the directory.
-pub const LOCK_NAME: &str = "paddock.lock";
+pub const LOCK_NAME: &str = inventory::LOCK;
 
 /// `log.<hex>`.
 #[must_use]

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use super::directory::{VERSION_DIR, is_in_use};
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 use super::names::{TEMPORARY_SUFFIX, remove_files};
 use super::whole_file;
 
@@ -38,11 +39,11 @@ pub(crate) enum RequestError {
 pub(crate) struct Requests(&'static str);
 
 /// Requests from `paddock snapshot take`.
-pub(crate) const SNAPSHOTS: Requests = Requests("paddock-snapshot");
+pub(crate) const SNAPSHOTS: Requests = Requests(inventory::NEW_SNAPSHOT);
 /// Requests from `paddock scrub`.
-pub(crate) const SCRUBS: Requests = Requests("paddock-scrub");
+pub(crate) const SCRUBS: Requests = Requests(inventory::SCRUB_REQUEST);
 /// Requests from `paddock history`, which asks which client owned a session.
-pub(crate) const WRITERS: Requests = Requests("paddock-writers");
+pub(crate) const WRITERS: Requests = Requests(inventory::WRITERS_REQUEST);
 
 impl Requests {
     /// The files of a request and of its answer.

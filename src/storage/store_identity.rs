@@ -5,11 +5,12 @@ use std::path::Path;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 use super::whole_file;
 use crate::tree::disk::FORMAT_VERSION;
 
 /// The name of the file that records which database and server a disk store belongs to.
-pub(crate) const IDENTITY_NAME: &str = "identity";
+pub(crate) const IDENTITY_NAME: &str = inventory::IDENTITY;
 const IDENTITY_BYTES_MAX: usize = 4096;
 const STANDALONE: &str = "standalone";
 

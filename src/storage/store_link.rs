@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 use super::log::reader::{LogEntry, LogReader};
 use super::names::{list_logs, list_snapshots, log_name};
 use super::whole_file;
@@ -16,7 +17,7 @@ use crate::ids::Zxid;
 use crate::tree::disk::FORMAT_VERSION;
 
 /// The name of the file, in the snapshot directory, that records which disk store belongs to the snapshots and log.
-pub const STORE_LINK_NAME: &str = "paddock.store";
+pub const STORE_LINK_NAME: &str = inventory::STORE_LINK;
 const LINK_BYTES_MAX: usize = 64 << 10;
 
 /// The oldest log file or snapshot that a disk store depends on. If this file is missing or different, another server has purged or

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory;
 
 /// Replaces the content of the file durably, through a temporary file `NAME.tmp`.
 ///
@@ -22,6 +23,7 @@ pub fn write_like(fs: &dyn FileSystem, path: &Path, bytes: &[u8], like: &Path) -
 }
 
 fn write_with_access(fs: &dyn FileSystem, path: &Path, bytes: &[u8], like: Option<&Path>) -> Result<(), StorageError> {
+    debug_assert!(!inventory::is_unlisted_data_file(path), "{} needs a row in inventory/table.rs", path.display());
     let temporary = path.with_added_extension("tmp");
     // Do not reuse a leftover file: if its fsync failed earlier, later writes to it may never reach the disk.
     if fs.exists(&temporary).context("look for", &temporary)? {

@@ -4,6 +4,7 @@ mod bench;
 mod dev;
 mod findings;
 mod host;
+mod inventory;
 mod launcher;
 mod migrate;
 mod offline;

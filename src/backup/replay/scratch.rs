@@ -16,10 +16,11 @@ use rustix::process::geteuid;
 use crate::backup::print_notes;
 use crate::console::guarded;
 use crate::console::identity::{as_caller, assumed_user};
+use crate::storage::inventory;
 use crate::storage::kept_history::DiskSpace;
 
 /// The first part of the name of a temporary store's directory.
-pub(in crate::backup) const PREFIX: &str = "paddock-replay-";
+pub(in crate::backup) const PREFIX: &str = inventory::REPLAY;
 /// The subdirectory with the engine's files.
 const STORE: &str = "store";
 /// The magic numbers of tmpfs and ramfs. Their files would count against the command's memory limit.

@@ -11,6 +11,7 @@ use super::engines::Engines;
 use super::suspicion::SUSPICION_NAME;
 use crate::database::settings::DatabaseSettings;
 use crate::replica::Restored;
+use crate::storage::inventory::{self, Treatment};
 use crate::storage::kept_files::Keeping;
 use crate::storage::{
     FileSystem, IDENTITY_NAME, IoContext, RecoveryOptions, STORE_LINK_NAME, StorageError, directory, kept_files, list_snapshots,
@@ -19,12 +20,12 @@ use crate::storage::{
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{DiskOptions, Head, HeadError};
 
-const GENERATION_PREFIX: &str = "generation.";
+const GENERATION_PREFIX: &str = inventory::GENERATION;
 /// The file in which a running server records corruption. Startup does not read the engine's tables, so it would not notice otherwise.
-pub(super) const DAMAGE_NOTE_NAME: &str = "damaged";
+pub(super) const DAMAGE_NOTE_NAME: &str = inventory::STORE_DAMAGE;
 pub(super) const DAMAGE_NOTE_BYTES_MAX: usize = 64 << 10;
 /// The directory that preserves the store that the last repair replaced.
-const KEPT_FOLDER: &str = "damaged-store";
+const KEPT_FOLDER: &str = inventory::DAMAGED_STORE;
 /// The engine key that holds the database id and the generation number. It is written last, and marks the generation as complete.
 const SEAL_KEY: &[u8] = b"i";
 
@@ -165,7 +166,7 @@ impl StoreDir {
         for path in self.generations()?.into_iter().filter(|number| !new.contains(number)).map(|number| self.path(number)) {
             kept_files::link_all(fs, &path, &fs.list(&path).context("list", &path)?, &kept.join(path.file_name().unwrap_or_default()))?;
         }
-        kept_files::link_all(fs, &self.settings.dir, &[IDENTITY_NAME, DAMAGE_NOTE_NAME, SUSPICION_NAME].map(str::to_owned), &kept)?;
+        kept_files::link_all(fs, &self.settings.dir, &Treatment::CopiedWithStore.names(), &kept)?;
         if keeping == Keeping::Superseded { kept_files::mark_superseded(fs, &kept) } else { Ok(()) }
     }
 

@@ -10,10 +10,11 @@ use paddock_engine::EngineError;
 
 use super::DiskStore;
 use super::dir::{DAMAGE_NOTE_BYTES_MAX, DAMAGE_NOTE_NAME, StoreDir};
+use crate::storage::inventory;
 use crate::storage::{FileSystem, IoContext, StorageError, remove_if_there, whole_file};
 
 /// The file in the store's directory that records a read error. Releases up to 0.7.0 ignore it.
-pub(super) const SUSPICION_NAME: &str = "read-error";
+pub(super) const SUSPICION_NAME: &str = inventory::READ_ERROR;
 
 /// Records a read error for the next startup.
 pub(crate) fn note_read_error(fs: &dyn FileSystem, store_dir: &Path, error: &EngineError) -> Result<(), StorageError> {

@@ -10,7 +10,8 @@ use rustix::fs::{Access, AtFlags, CWD, accessat};
 use super::DataUse;
 use crate::console::identity::{self, Assumed, NOBODY, User};
 use crate::console::{guarded, trust};
-use crate::storage::directory::{MARKER_NAME, RESTORE_DIR, VERSION_DIR};
+use crate::storage::directory::VERSION_DIR;
+use crate::storage::inventory::Treatment;
 
 /// The identity of a command, and what to tell the operator about it.
 pub(super) struct IdentityPlan {
@@ -116,9 +117,9 @@ impl DataDirs {
     /// Who writes `dir` if it is missing or empty, and `user` can reach but not write it. `user` may have chosen the path, and so must
     /// not receive the directory.
     fn creator(&self, dir: &Path, user: User) -> Option<User> {
-        let harmless: &[&str] = match self.data_use {
-            DataUse::Restores => &["lost+found", "myid", MARKER_NAME, RESTORE_DIR],
-            DataUse::Initializes => &["lost+found"],
+        let blank = match self.data_use {
+            DataUse::Restores => Treatment::BlankForRestore,
+            DataUse::Initializes => Treatment::BlankForInitialize,
             DataUse::Nothing | DataUse::Asks | DataUse::Works | DataUse::Copies => return None,
         };
         let dir = std::path::absolute(dir).ok()?;
@@ -139,7 +140,7 @@ impl DataDirs {
             return Some(root);
         }
         let is_empty_dir = |path: &Path| !path.is_symlink() && path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-        let is_harmless = |entry: fs::DirEntry| harmless.iter().any(|name| entry.file_name() == *name) || is_empty_dir(&entry.path());
+        let is_harmless = |entry: fs::DirEntry| blank.applies_to(&entry.file_name().to_string_lossy()) || is_empty_dir(&entry.path());
         real.read_dir().ok()?.all(|entry| entry.is_ok_and(is_harmless)).then(|| User::owning(&found).unwrap_or(root))
     }
 

@@ -11,6 +11,7 @@ use crate::offline::verify;
 use crate::proto::txn::Txn;
 use crate::storage::directory::check_log_dir;
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
+use crate::storage::inventory::Treatment;
 use crate::storage::{FileSystem, IoContext, LogEntry, LogReader, MARK_NAME, RawEntry, StorageError, last_marked, list_logs, log_header};
 use crate::zab::follows;
 
@@ -138,10 +139,7 @@ fn unfinished_files(fs: &dyn FileSystem, place: &DataFolders) -> Result<Vec<Stri
     let mut names = Vec::new();
     for dir in place.directories() {
         let listed = fs.list(dir).context("list", dir)?;
-        names.extend(listed.into_iter().filter(|name| {
-            let is_temporary = name.ends_with(".tmp") && ["paddock-snapshot", "paddock-log"].iter().any(|begin| name.starts_with(begin));
-            is_temporary || name.starts_with("paddock-truncate.") || name.starts_with("paddock-install.")
-        }));
+        names.extend(listed.into_iter().filter(|name| Treatment::RepairReports.applies_to(name)));
     }
     Ok(names)
 }

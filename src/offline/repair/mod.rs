@@ -9,7 +9,6 @@ mod give_up;
 mod new_ensemble;
 mod wrong_tree;
 
-use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,10 +24,11 @@ use crate::console::{guarded, identity, named_files};
 use crate::database::{self, DatabaseSettings, RestoredDatabase};
 use crate::storage::directory::{self, check_log_dir, is_of_member};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
+use crate::storage::inventory::{self, Treatment};
 use crate::storage::{
-    Directories, FileSystem, IDENTITY_NAME, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, STORE_LINK_NAME,
-    StorageError, StoreIdentity, StoreLink, WITNESS_NAME, behind_store, is_of_other_files, kept_files, last_marked, list_logs,
-    list_snapshots, loss_record, ran_alone, replacement_marker, snapshot_name,
+    Directories, FileSystem, IoContext, LOCK_NAME, MARK_NAME, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError,
+    StoreIdentity, StoreLink, WITNESS_NAME, behind_store, is_of_other_files, kept_files, last_marked, list_logs, list_snapshots,
+    loss_record, ran_alone, replacement_marker, snapshot_name,
 };
 
 const NO_LOSS: &str = "No acknowledged write is lost.";
@@ -345,12 +345,6 @@ fn unreadable_store(fs: &dyn FileSystem, place: &DataFolders) -> Result<Option<P
     }
 }
 
-/// The entries of `dir` that belong to the disk store: its identity file, its corruption marker and its generations.
-fn parts_of_store(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.filter(|path| path.ends_with(IDENTITY_NAME) || path.ends_with("damaged") || database::generation_number(path).is_some()).collect()
-}
-
 /// Applies repairs, and saves a copy of each file before changing it.
 struct FileEditor<'a> {
     place: &'a DataFolders,
@@ -446,7 +440,7 @@ impl FileEditor<'_> {
 
     /// Moves a disk store's files into a subdirectory of `dir`, because the store may be on a separate, larger disk.
     fn set_store_aside(&mut self, fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
-        let parts = parts_of_store(dir);
+        let parts = Treatment::RepairMoves.entries_in(dir);
         if parts.is_empty() {
             return Ok(());
         }
@@ -502,7 +496,7 @@ impl FileEditor<'_> {
 fn new_folder(parent: &Path, is_configured: bool) -> Result<PathBuf, StorageError> {
     let mut number = 1;
     loop {
-        let dir = parent.join(format!("repair-{number}"));
+        let dir = parent.join(format!("{}{number}", inventory::REPAIR));
         let user = identity::assumed_user();
         let created = guarded::create_dir(&dir, 0o700).or_else(|error| match error.kind() {
             // The server's user may own only version-2.

@@ -7,6 +7,7 @@ use super::DataFolders;
 use super::diagnosis::{FileAction, RepairStep};
 use crate::database::{self, RestoredDatabase, older_right_snapshot};
 use crate::ids::Zxid;
+use crate::storage::inventory::Treatment;
 use crate::storage::{FileSystem, StorageError, StoreLink};
 
 /// Chooses the repair for a tree with a digest mismatch. `last` is the tree's last zxid.
@@ -30,7 +31,7 @@ pub(super) fn without_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid
     let options = &place.options;
     let link = StoreLink::in_use(fs, &place.options.snap_dir).ok()??;
     let store = link.store_dir(&options.snap_dir);
-    if super::parts_of_store(&store).is_empty() {
+    if Treatment::RepairMoves.entries_in(&store).is_empty() {
         return None;
     }
     let found: RestoredDatabase = database::inspect(fs, options, &place.settings, fastrand::u64(..)).ok()?.compared_with_log(fs, options);

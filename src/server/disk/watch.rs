@@ -13,13 +13,14 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use rustix::fs::{Mode, OFlags};
 
 use crate::net::Uptime;
+use crate::storage::inventory;
 use crate::storage::{DirectoryLock, File, FileFacts, FileSystem};
 
 const NEVER: i64 = i64::MIN;
 /// Cap on the expected fsync duration. A longer fsync is treated as a one-off stall that does not predict the next fsync.
 const SLOW_SYNC_MS_MAX: i64 = 3000;
 /// Temporary name of the scratch file that is fsynced to detect a hung disk, on file systems without `O_TMPFILE`.
-const PROBE_NAME: &str = "paddock.probe.tmp";
+const PROBE_NAME: &str = inventory::PROBE;
 
 /// The thread that performs a timed file operation. Each thread has at most one operation in progress.
 #[derive(Clone, Copy)]

@@ -13,10 +13,11 @@ use rustix::io::Errno;
 
 use crate::server::disk::background_drop::BackgroundDrop;
 use crate::server::node::Node;
+use crate::storage::inventory;
 use crate::storage::{FileSystem, RealFileSystem};
 
 /// The file in the snapshot directory that a server locks while it has no leader, to tell `paddock backup` that the data may be stale.
-const NAME: &str = "paddock.election.lock";
+const NAME: &str = inventory::ELECTION_LOCK;
 /// Pause before another attempt to lock `paddock.election.lock`, which `paddock backup` may hold for a moment.
 const RETRY: Duration = Duration::from_millis(500);
 

@@ -6,11 +6,12 @@
 use std::path::Path;
 
 use crate::ids::Zxid;
+use crate::storage::inventory;
 use crate::storage::{FileSystem, remove_if_there, whole_file};
 use crate::zab::Configuration;
 
 /// This file in the snapshot directory holds the CRC-32 of the `server.N` lines and the last zxid when they were first seen, in hex.
-const NAME: &str = "paddock.lines";
+const NAME: &str = inventory::LINES;
 const BYTES_MAX: usize = 64;
 
 /// The zxid up to which `lines` override logged reconfigurations. `end` is the last zxid of the history.

@@ -7,9 +7,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::storage::inventory;
 use crate::storage::{FileSystem, RealFileSystem};
 
-const NAME: &str = "paddock-copy-id";
+const NAME: &str = inventory::COPY_ID;
 
 /// Returns the id that tells this data directory from its copies. Creates the id file if missing or truncated. Calls must not overlap.
 pub(super) fn of(snap_dir: &Path) -> io::Result<String> {

@@ -27,6 +27,7 @@ use crate::config::Settings;
 use crate::database::OnWrongTree;
 use crate::ids::Zxid;
 use crate::storage::directory::note_accepted_copy;
+use crate::storage::inventory;
 use crate::storage::{IoContext, RealFileSystem, StorageError, whole_file};
 use crate::zab::KeepReason;
 
@@ -34,7 +35,7 @@ use crate::zab::KeepReason;
 const REPAIRS_MAX: usize = 5;
 const WINDOW: Duration = Duration::from_secs(3600);
 /// The file in `dataDir` with the times of recent repairs: one on each line, in seconds since 1970.
-const TIMES_NAME: &str = "paddock.repairs";
+const TIMES_NAME: &str = inventory::REPAIRS;
 const TIMES_BYTES_MAX: usize = 4096;
 /// ZooKeeper's exit code for data that cannot be used.
 const DAMAGE_EXIT_CODE: i32 = 3;

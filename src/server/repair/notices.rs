@@ -10,6 +10,7 @@ use crate::config::StorageSettings;
 use crate::findings::{self, Code, Finding};
 use crate::ids::Zxid;
 use crate::storage::directory::VERSION_DIR;
+use crate::storage::inventory::Treatment;
 use crate::storage::{RealFileSystem, whole_file};
 
 const CODES: [Code; 2] = [Code::RestoreReplaced, Code::DataLoss];
@@ -89,9 +90,7 @@ fn describe(storage: &StorageSettings, code: Code) -> Option<String> {
 
 /// The list is not stored with the event, because the next repair renames `version-2.damaged`.
 fn kept_directories(parents: [&Path; 2]) -> Vec<String> {
-    let is_kept = |name: &str| ["version-2.", "repair-", "damaged-store"].iter().any(|prefix| name.starts_with(prefix));
-    let entries = parents.into_iter().flat_map(std::fs::read_dir).flatten().flatten();
-    let mut kept: Vec<_> = entries.filter(|entry| is_kept(&entry.file_name().to_string_lossy())).map(|entry| entry.path()).collect();
+    let mut kept = parents.map(|parent| Treatment::HoldsOldData.entries_in(parent)).concat();
     kept.sort_by_cached_key(|dir| dir.metadata().and_then(|found| found.modified()).ok());
     kept.iter().rev().take(DIRECTORIES_MAX).map(|dir| dir.display().to_string()).collect()
 }

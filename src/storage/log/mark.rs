@@ -21,6 +21,7 @@ use super::reader::{LogEnd, LogEntry, LogReader};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::{File, FileFacts, FileSystem};
+use crate::storage::inventory;
 use crate::storage::layout::{
     MARK_BYTES, MARKED_FILES_BYTES, Mark, MarkedFiles, STAMPED_MARK_BYTES, mark_stamp, marked_files_bytes, parse_mark, parse_marked_files,
     rest_bytes, stamped_mark_bytes,
@@ -29,7 +30,7 @@ use crate::storage::names::{MARK_NAME, log_name};
 
 /// An empty file that an ensemble member creates next to `paddock.synced`. If the log and `paddock.synced` are both deleted, this file
 /// shows that they existed.
-pub(crate) const WITNESS_NAME: &str = "paddock.marked";
+pub(crate) const WITNESS_NAME: &str = inventory::MARKED;
 
 /// The offsets of the log positions stored in `paddock.synced`, chosen so that they never share a sector. Versions before 0.5.0 read only
 /// the first two.

@@ -8,10 +8,11 @@ use std::path::Path;
 use crate::ids::ServerId;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
+use crate::storage::inventory;
 use crate::storage::names::remove_if_there;
 use crate::storage::whole_file;
 
-const MARKER_NAME: &str = "paddock.diverged";
+const MARKER_NAME: &str = inventory::DIVERGED;
 const MARKER_BYTES_MAX: usize = 32;
 
 /// Durably creates or removes `paddock.diverged`, the file that keeps a server with diverged data from voting.

@@ -7,10 +7,11 @@ use std::path::Path;
 use crate::ids::ServerId;
 use crate::storage::error::StorageError;
 use crate::storage::fs::FileSystem;
+use crate::storage::inventory;
 use crate::storage::whole_file;
 
 /// This file in the snapshot directory has one decimal server id per line.
-pub(crate) const NAME: &str = "paddock.lost";
+pub(crate) const NAME: &str = inventory::LOST_MEMBERS;
 const BYTES_MAX: usize = 64 << 10;
 
 pub(crate) fn store(fs: &dyn FileSystem, snap_dir: &Path, members: &BTreeSet<ServerId>) -> Result<(), StorageError> {

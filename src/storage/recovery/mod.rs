@@ -21,10 +21,9 @@ use std::sync::Arc;
 use super::directory::VERSION_DIR;
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
+use super::inventory::Treatment;
 use super::log::reader::{LogEnd, LogEntry, LogReader};
-use super::names::{
-    SnapshotName, TEMPORARY_LOG_PREFIX, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, install_name, list_logs, list_snapshots, remove_files,
-};
+use super::names::{SnapshotName, install_name, list_logs, list_snapshots, remove_files};
 use super::replacement::{self, Replacement};
 use super::snapshot::{Sections, SnapshotVisitor, read_snapshot};
 use crate::ids::Zxid;
@@ -249,10 +248,8 @@ fn check_misplaced_files(fs: &dyn FileSystem, options: &RecoveryOptions) -> Resu
 }
 
 fn remove_left_overs(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
-    let begins = [TEMPORARY_PREFIX, TEMPORARY_LOG_PREFIX, "snapshot."];
-    let is_ours = |name: &str| begins.iter().any(|begin| name.starts_with(begin)) || name == "acceptedEpoch.tmp";
     let names = fs.list(dir).context("list", dir)?;
-    let left_over = names.iter().filter(|name| (name.ends_with(TEMPORARY_SUFFIX) && is_ours(name)) || *name == super::first_start::NAME);
+    let left_over = names.iter().filter(|name| Treatment::StartupDeletes.applies_to(name));
     remove_files(fs, dir, left_over.map(|name| dir.join(name)))
 }
 

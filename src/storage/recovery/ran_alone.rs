@@ -8,12 +8,13 @@ use std::path::Path;
 use crate::ids::Epoch;
 use crate::storage::error::StorageError;
 use crate::storage::fs::FileSystem;
+use crate::storage::inventory;
 use crate::storage::names::remove_if_there;
 use crate::storage::{epoch_file, whole_file};
 
-const NAME: &str = "paddock.alone";
+const NAME: &str = inventory::ALONE;
 /// The files of releases up to 0.6.0, each with the value of [`RanAlone::was_voter`] that it stands for. They contain only the epoch.
-const RELEASED: [(&str, bool); 2] = [("paddock.sole", true), ("paddock.standalone", false)];
+const RELEASED: [(&str, bool); 2] = [(inventory::SOLE, true), (inventory::STANDALONE, false)];
 const VOTER: &str = "voter";
 const STANDALONE: &str = "standalone";
 const BYTES_MAX: usize = 64;

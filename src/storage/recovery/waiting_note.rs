@@ -8,9 +8,10 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::directory::waiting_line;
+use crate::storage::inventory;
 use crate::storage::{RealFileSystem, whole_file};
 
-pub(crate) const WAITING_LOSS_NAME: &str = "paddock.waiting-loss";
+pub(crate) const WAITING_LOSS_NAME: &str = inventory::WAITING_LOSS;
 const RECORD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

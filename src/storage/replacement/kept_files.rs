@@ -13,24 +13,24 @@ use std::path::{Path, PathBuf};
 use crate::console::guarded;
 use crate::ids::Zxid;
 use crate::storage::directory::{Directories, VERSION_DIR, open_one};
-use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
-use crate::storage::names::{LOCK_NAME, MARK_NAME, list_logs, list_snapshots, remove_files};
+use crate::storage::inventory::{self, Treatment};
+use crate::storage::names::{LOCK_NAME, list_logs, list_snapshots, remove_files};
 use crate::storage::recovery::RecoveryOptions;
 use crate::storage::store_link::{STORE_LINK_NAME, StoreLink};
 use crate::storage::{replacement, whole_file};
 
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for the files that the last repair replaced.
-pub(crate) const DAMAGED_FOLDER: &str = "version-2.damaged";
+pub(crate) const DAMAGED_FOLDER: &str = inventory::DAMAGED;
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for intact files that a leader's snapshot replaced although the leader had
 /// not confirmed that it has their last txn.
-const REPLACED_FOLDER: &str = "version-2.replaced";
+const REPLACED_FOLDER: &str = inventory::REPLACED;
 /// The quarantine directory, inside the disk store's directory, for intact store files that a leader's snapshot replaced.
-pub(crate) const REPLACED_STORE_FOLDER: &str = "replaced-store";
+pub(crate) const REPLACED_STORE_FOLDER: &str = inventory::REPLACED_STORE;
 /// A marker file in [`DAMAGED_FOLDER`]: the current data includes every committed txn in that directory, so it is safe to delete.
-const SUPERSEDED_NAME: &str = "superseded";
-const MARKER_NAME: &str = "paddock.repairing";
+const SUPERSEDED_NAME: &str = inventory::SUPERSEDED;
+const MARKER_NAME: &str = inventory::REPAIRING;
 
 /// Why the files that a leader's snapshot replaces are quarantined. The reason determines when they may be deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ pub(crate) fn keep_unconfirmed(fs: &dyn FileSystem, options: &RecoveryOptions) -
     for dir in [&options.snap_dir, &options.log_dir] {
         discard(&dir.with_file_name(REPLACED_FOLDER))?;
     }
-    let folder = keep(fs, options, REPLACED_FOLDER, &[STORE_LINK_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH].map(str::to_owned))?;
+    let folder = keep(fs, options, REPLACED_FOLDER, &Treatment::CopiedIfUnconfirmed.names())?;
     tracing::warn!(
         folder = %folder.display(),
         "The leader's snapshot replaces this server's data, and the leader has not confirmed that it has this server's last transaction. \
@@ -172,8 +172,8 @@ pub(crate) fn begin_repair(
     if check_repair(fs, snap_dir).is_ok() {
         let folders = [snap_dir, log_dir].map(|dir| dir.with_file_name(DAMAGED_FOLDER));
         folders.iter().try_for_each(|folder| vacate(folder))?;
-        let small = [MARK_NAME, STORE_LINK_NAME, ACCEPTED_EPOCH, CURRENT_EPOCH].map(str::to_owned);
-        let folder = keep(fs, options, DAMAGED_FOLDER, &[&small, unfinished.as_slice()].concat())?;
+        let small = Treatment::CopiedIfCorrupt.names();
+        let folder = keep(fs, options, DAMAGED_FOLDER, &[small.as_slice(), unfinished.as_slice()].concat())?;
         folders.iter().filter(|_| is_superseded).try_for_each(|folder| mark_superseded(fs, folder))?;
         keep_more()?;
         whole_file::write(fs, &snap_dir.join(MARKER_NAME), &[])?;

@@ -8,10 +8,11 @@ use std::path::Path;
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
+use crate::storage::inventory;
 use crate::storage::names::remove_if_there;
 use crate::storage::whole_file;
 
-pub(crate) const NAME: &str = "paddock.loss";
+pub(crate) const NAME: &str = inventory::LOSS;
 /// A placeholder that is stored before a truncation whose resulting last zxid is not yet known. The next startup replaces it.
 pub(crate) const UNKNOWN_END: Zxid = Zxid(i64::MAX);
 const BYTES_MAX: usize = 64;

@@ -11,11 +11,12 @@ use crate::storage::directory::VERSION_DIR;
 use crate::storage::epoch_file::{self, CURRENT_EPOCH};
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
+use crate::storage::inventory;
 use crate::storage::{remove_if_there, whole_file};
 use crate::zab::{RestoreRecord, TreeDigest};
 
-pub(crate) const NAME: &str = "paddock.restored";
-const ROLLBACK_NAME: &str = "paddock.rollback";
+pub(crate) const NAME: &str = inventory::RESTORED;
+const ROLLBACK_NAME: &str = inventory::ROLLBACK;
 const CONFIRMED: &str = "confirmed";
 const NEWER_VOTER: &str = "newer-voter ";
 const BYTES_MAX: usize = 256;
