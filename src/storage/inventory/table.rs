@@ -44,6 +44,7 @@ table! {
     INITIALIZE = "initialize", [DataDir], Lasting, [RestoreKeeps, BlankForRestore], HARMLESS, "Allows one empty start";
     "lost+found", [DataDir, LogDir, Store], Lasting, [RestoreKeeps, BlankForRestore, BlankForInitialize], HARMLESS, "File system's own";
     "zookeeper_server.pid", [DataDir], Lasting, [RestoreKeeps], HARMLESS, "Process ID";
+    "paddock.pid", [DataDir], Lasting, [RestoreKeeps], HARMLESS, "Process ID, from the [migration guide](docs/migration.md)";
     "zoo.cfg*", [DataDir], Lasting, [], "Stops startup", "Configuration, if stored here";
     "zookeeper_audit.log*", [DataDir], Lasting, [RestoreKeeps], HARMLESS, "[Audit log](docs/operating/audit-log.md)";
     WRITERS = "paddock.writers" "*", [DataDir], Lasting, [RestoreKeeps], HARMLESS, "[Who wrote](docs/reference/history.md#who-wrote)";
