@@ -104,6 +104,7 @@ fn packet(packet: &Packet) -> String {
             Some(SignalKind::Willing(true)) => "signal: would lead".to_owned(),
             Some(SignalKind::HandOver(successor)) => format!("signal: hand over to {successor}"),
             None if data[4..8] == 35_i32.to_be_bytes() => "signal: lineage".to_owned(),
+            None if data[4..8] == 37_i32.to_be_bytes() => format!("signal: {}", if data[31] == 1 { "loading" } else { "progress" }),
             other => format!("signal: {other:?}"),
         },
         other => format!("{other:?}"),

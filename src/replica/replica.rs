@@ -220,6 +220,11 @@ impl Replica {
         self.common.zab.set_ceiling(ceiling);
     }
 
+    /// Records that the installation of the leader's snapshot has advanced.
+    pub(crate) fn note_load_progress(&mut self) {
+        self.common.zab.note_load_progress();
+    }
+
     /// Sets the largest tree that this server's volumes can hold, as the bytes of its snapshot.
     pub(crate) fn set_volume_limit(&mut self, limit: Option<i64>) {
         self.common.zab.set_volume_limit(limit);

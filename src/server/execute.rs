@@ -221,7 +221,7 @@ impl Effects for Execute<'_> {
             LearnerOp::TakeSnapshot(link) => self.to_freeze.push(link),
             LearnerOp::StreamSnapshot(link) => {
                 self.node.stats.metrics.counters.snap_count.inc();
-                ensemble.stream_snapshot(link);
+                ensemble.stream_snapshot(self.node, link);
             }
         }
     }

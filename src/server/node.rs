@@ -177,8 +177,7 @@ impl Node {
         let zxid = start.zxid;
         let walk = TreeWalk { shared: Arc::clone(&self.shared), id: start.walk, on_wrong_tree: self.repairs.on_wrong_tree() };
         if let Some(ensemble) = &self.ensemble {
-            let view_opened = self.shared.tree.read().engine().map(|_| std::time::Instant::now());
-            ensemble.hold_snapshot(link, LearnerSnapshot { walk, zxid, head, slice_bytes: SNAPSHOT_SLICE_BYTES, view_opened });
+            ensemble.hold_snapshot(link, LearnerSnapshot { walk, zxid, head, slice_bytes: SNAPSHOT_SLICE_BYTES, store_view: None });
             self.inbox.enqueue(vec![Input::Zab(zab::Input::SnapshotTaken(link, zxid))]);
         }
     }

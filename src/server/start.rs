@@ -22,7 +22,7 @@ use super::disk::watch::Probe;
 use super::disk::{background_sync, full, volume_limit};
 use super::ensemble::drain::drain;
 use super::ensemble::join::{self, server_id};
-use super::ensemble::received_snapshots::ReceivedSnapshots;
+use super::ensemble::received_snapshots::{self, ReceivedSnapshots};
 use super::ensemble::{ConfigFiles, Ensemble, vitals, waiting};
 use super::error::StartError;
 use super::event_writer::EventWriter;
@@ -186,8 +186,9 @@ fn assemble(
         disk_store::start(store, Arc::clone(&node), snapshots.clone(), settings)?;
     }
     let received_snapshots = node.ensemble.as_ref().map(|_| {
+        let fs = received_snapshots::reporting_progress(&data.fs, &node);
         let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
-        Arc::new(ReceivedSnapshots::new(Arc::clone(&data.fs), Arc::clone(&data.directories), data.settings.compression, field_bytes_max))
+        Arc::new(ReceivedSnapshots::new(fs, Arc::clone(&data.directories), data.settings.compression, field_bytes_max))
     });
     let config_files = config_files(&data.fs, settings);
     config_files.iter().for_each(ConfigFiles::forget_proposed);

@@ -42,6 +42,7 @@ pub(crate) use log::end_marker::cut_log_at;
 pub use log::for_learners::{HistoryReader, HistoryReaderSettings};
 pub(crate) use log::mark::Checkpoint;
 pub(crate) use log::mark::{WITNESS_NAME, is_of_other_files, last_marked, torn_batch};
+pub(crate) use log::needed::NeededLog;
 pub use log::reader::{LogEnd, LogEntry, LogHeader, LogReader, RawEntry, RawRecord};
 pub(crate) use log::scanner::read_txn;
 pub use log::scanner::{LogScanner, LogStart, ScanEnd, txn_time_ms, used_bytes};

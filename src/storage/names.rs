@@ -40,6 +40,15 @@ pub fn temporary_log_name(zxid: Zxid) -> String {
     format!("{TEMPORARY_LOG_PREFIX}.{:x}{TEMPORARY_SUFFIX}", zxid.0)
 }
 
+/// The name of the empty file that keeps a purge from deleting the log from this txn on (`log/needed.rs`).
+pub(super) fn needed_log_name(after: Zxid) -> String {
+    format!("{TEMPORARY_LOG_PREFIX}-needed.{:x}{TEMPORARY_SUFFIX}", after.0)
+}
+
+pub(super) fn parse_needed_log_name(name: &str) -> Option<Zxid> {
+    parse_hex(name.strip_prefix(TEMPORARY_LOG_PREFIX)?.strip_prefix("-needed.")?.strip_suffix(TEMPORARY_SUFFIX)?)
+}
+
 /// `snapshot.<hex>`, with the suffix of the codec.
 #[must_use]
 pub fn snapshot_name(zxid: Zxid, compression: Compression) -> String {

@@ -1,5 +1,5 @@
 //! Purges old snapshots and log files (docs/protocol/files.md §9). A purge always keeps the newest intact snapshots, and all of the log
-//! that recovery from any of them would need.
+//! that recovery from any of them would need. It keeps the log that a synchronizing learner needs too, unless the volume is short.
 
 use std::path::{Path, PathBuf};
 
@@ -8,6 +8,7 @@ use super::directory::Directories;
 use super::error::StorageError;
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
+use super::log::needed::lower_base;
 use super::names::{SnapshotName, list_logs, list_snapshots};
 use super::paced_removal::remove_paced;
 use super::replacement;
@@ -36,6 +37,7 @@ pub(crate) fn purge_before(
     base: Option<Zxid>,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
+    let base = lower_base(fs, log_dir, base)?;
     let mut removed = purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?;
     removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, base, 0, files)?);
     Ok(removed)
@@ -43,7 +45,7 @@ pub(crate) fn purge_before(
 
 /// Removes old snapshots and log files when disk space is low, keeping `retain` intact snapshots and all files from the snapshot `base` on.
 /// With a disk store, log files are kept for learners only if they leave `wanted_bytes` free. Snapshots are verified only if there is
-/// something to remove.
+/// something to remove. With `u64::MAX`, which requests all possible space, even a synchronizing learner loses the log that it needs.
 pub(crate) fn purge_for_room(
     fs: &dyn FileSystem,
     directories: &Directories,
@@ -54,6 +56,7 @@ pub(crate) fn purge_for_room(
     let snap_dir = directories.snap_dir();
     let log_dir = directories.log_dir();
     let files = directories.files();
+    let base = if wanted_bytes == u64::MAX { base } else { lower_base(fs, log_dir, base)? };
     let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, base, wanted_bytes, files)?;
     let snapshots = list_snapshots(fs, snap_dir)?;
     if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain], base)?.is_empty() {

@@ -91,6 +91,8 @@ pub(super) struct Core {
     pub(super) history: History,
     /// The last zxid that is durable in the log.
     pub(super) persisted: Zxid,
+    /// The total size of the txns that were delivered since startup.
+    pub(super) delivered_bytes: u64,
     pub(super) accepted_epoch: Epoch,
     /// The next leader's epoch must exceed this epoch. Either a member has already accepted this epoch, or lost txns may have used it.
     pub(super) epoch_floor: Epoch,
@@ -158,6 +160,7 @@ impl Core {
             is_standalone: settings.is_standalone,
             history: History::recovered(settings.history, last_zxid, recent),
             persisted: last_zxid,
+            delivered_bytes: 0,
             accepted_epoch: accepted_epoch.unwrap_or_default(),
             current_epoch: current_epoch.unwrap_or_default(),
             eligibility,
@@ -267,8 +270,10 @@ impl Core {
     }
 
     pub(super) fn deliver_up_to(&mut self, zxid: Zxid, outputs: &mut Vec<Output>) {
+        self.history.keep_after(self.persisted);
         while self.history.next_undelivered().is_some_and(|next| next <= zxid) {
             let (zxid, payload) = self.history.deliver().expect("there is an undelivered txn");
+            self.delivered_bytes += payload.len() as u64;
             outputs.push(Output::Deliver { zxid, payload });
         }
     }
@@ -322,6 +327,7 @@ impl Core {
                 let last = self.history.last();
                 assert!(zxid <= last, "{zxid} is reported durable, but the log ends in {last}");
                 self.persisted = self.persisted.max(zxid);
+                self.history.keep_after(self.persisted);
             }
             Input::AcceptedEpochStored(epoch) => {
                 self.accepted_epoch = self.accepted_epoch.max(epoch);

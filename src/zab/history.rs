@@ -6,13 +6,18 @@
 //! ```
 //!
 //! Invariants: floor <= delivered <= last; the entries are all txns in (floor, last], without a hole: an entry follows the one before it
-//! either with the next counter, or as the first of a later epoch (ZOOKEEPER-4925 is impossible by construction).
+//! either with the next counter, or as the first of a later epoch (ZOOKEEPER-4925 is impossible by construction). On an ensemble member,
+//! every txn up to floor is durable, so a learner finds each txn in memory or in the log.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use crate::ids::Zxid;
+
+/// While a learner reads the log, this many bytes of txns are kept regardless of their number. Under a heavy load, more than
+/// `commitLogCount` txns can commit during each read, and the learner would then never reach the txns in memory.
+const READING_BYTES_MAX: usize = 4 << 20;
 
 /// Limits on the applied txns that are kept in memory to synchronize learners by DIFF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +68,10 @@ pub struct History {
     floor_payload: Option<Bytes>,
     delivered: Zxid,
     last: Zxid,
+    /// Later txns are kept regardless of the limits, because the log may not have them yet. They share their memory with the log's queue.
+    durable: Option<Zxid>,
+    /// Whether a learner is catching up from the log on disk.
+    pub(super) is_log_read: bool,
 }
 
 impl History {
@@ -154,9 +163,21 @@ impl History {
         Some((entry.zxid, entry.payload))
     }
 
+    /// Keeps the txns after `durable` in memory until a later call.
+    pub(super) fn keep_after(&mut self, durable: Zxid) {
+        self.durable = Some(durable);
+        self.trim();
+    }
+
+    fn is_over_limits(&self) -> bool {
+        let is_count_limited = !self.is_log_read || self.delivered_bytes > READING_BYTES_MAX;
+        (self.delivered_count > self.limits.delivered_count_max && is_count_limited)
+            || self.delivered_bytes > self.limits.delivered_bytes_max
+    }
+
     fn trim(&mut self) {
-        while self.delivered_count > self.limits.delivered_count_max || self.delivered_bytes > self.limits.delivered_bytes_max {
-            let Some(dropped) = self.entries.pop_front() else { return };
+        while self.is_over_limits() {
+            let Some(dropped) = self.entries.pop_front_if(|entry| self.durable.is_none_or(|durable| entry.zxid <= durable)) else { return };
             self.delivered_count -= 1;
             self.delivered_bytes -= dropped.payload.len();
             self.floor = dropped.zxid;
@@ -274,6 +295,21 @@ mod tests {
         let mut history = self::history(bytes, &[zxid(1, 1), zxid(1, 2), zxid(1, 3)]);
         while history.deliver().is_some() {}
         assert_eq!(history.floor(), zxid(1, 1), "two of them fit");
+    }
+
+    #[test]
+    fn txns_are_kept_beyond_the_limits_until_they_are_durable_and_while_the_log_is_read() {
+        let limits = HistoryLimits { delivered_count_max: 1, delivered_bytes_max: 1000 };
+        let mut history = history(limits, &[zxid(1, 1), zxid(1, 2), zxid(1, 3), zxid(1, 4)]);
+        history.keep_after(zxid(1, 1));
+        while history.deliver().is_some() {}
+        assert_eq!(history.floor(), zxid(1, 1));
+        history.is_log_read = true;
+        history.keep_after(zxid(1, 4));
+        assert_eq!(history.floor(), zxid(1, 1));
+        history.is_log_read = false;
+        history.keep_after(zxid(1, 4));
+        assert_eq!(history.floor(), zxid(1, 3));
     }
 
     /// Truncation at every boundary keeps exactly what is at or below it (ZOOKEEPER-1156 removed one record too many).

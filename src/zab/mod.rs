@@ -62,6 +62,7 @@ pub use leader::restore_point::RestorePoint;
 pub use leader::transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
 pub use learner::answer_ping;
 pub(crate) use learner::sync::UNCOMMITTED_BYTES_MAX;
+pub(crate) use master::failed_syncs::{FailedSync, SyncFailure};
 pub use master::progress::LearnerProgress;
 pub use master::synchronization::{Offer, Plan, choose};
 pub use master::traffic::{ObserverTraffic, PacketCounts};

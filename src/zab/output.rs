@@ -157,7 +157,7 @@ pub enum CloseReason {
     Ahead,
     /// The learner's history has diverged, for example after a restore or after too many servers lost their data.
     OtherPast,
-    /// The learner is an observer, and too many learners are being synchronized.
+    /// The learner must retry later: it is an observer and too many learners are being synchronized, or its synchronization has failed.
     Throttled,
     /// The learner was silent for too long, or took too long to synchronize.
     Silent,
@@ -174,7 +174,7 @@ impl CloseReason {
             Self::LaterConfiguration => "the learner has a newer configuration",
             Self::Ahead => "the learner has newer data",
             Self::OtherPast => "the learner's data has diverged",
-            Self::Throttled => "too many learners are synchronizing",
+            Self::Throttled => "the learner must retry later: too many learners are synchronizing, or its last attempt has failed",
             Self::Silent => "the learner timed out",
             Self::Replaced => "the learner reconnected",
         }

@@ -1,9 +1,13 @@
 //! Queries of [`Zab`] for the replica, the metrics and the operator's commands. None of them changes a role or produces an output.
 
+use std::collections::BTreeMap;
+
 use super::{Zab, ZabRole};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::leader::LeaderPhase;
 use crate::zab::leader::lease::UNLIMITED;
+use crate::zab::master::failed_syncs::{FailedSync, FailedSyncs};
+use crate::zab::master::handler::LearnerHandler;
 use crate::zab::{Configuration, LearnerCounts, LearnerProgress, Membership, ServerState};
 
 impl Zab {
@@ -120,12 +124,39 @@ impl Zab {
     /// The progress of each learner of this leader, or of each observer of this follower.
     #[must_use]
     pub fn learner_progress(&self) -> Vec<LearnerProgress> {
+        self.learners().filter_map(LearnerHandler::progress).collect()
+    }
+
+    fn learners(&self) -> impl Iterator<Item = &LearnerHandler> {
         let handlers = match &self.role {
             ZabRole::Leading(leader) => Some(&leader.learners),
             ZabRole::Learning(learner) => learner.observer_master.as_ref().map(|master| &master.observers),
             _ => None,
         };
-        handlers.into_iter().flatten().filter_map(|(_, handler)| handler.progress()).collect()
+        handlers.into_iter().flat_map(BTreeMap::values)
+    }
+
+    /// The learners that this server is sending the data that they lack.
+    pub(crate) fn synchronizing_learners(&self) -> Vec<ServerId> {
+        self.learners().filter(|handler| handler.is_synchronizing()).filter_map(|handler| handler.sid).collect()
+    }
+
+    /// The zxid from which synchronizing learners still need the log on disk. No purge should delete those txns.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn oldest_needed_zxid(&self) -> Option<Zxid> {
+        self.learners().filter_map(LearnerHandler::needed_zxid).min()
+    }
+
+    /// The learners that have not caught up, because their synchronization keeps failing.
+    pub(crate) fn failed_syncs(&self) -> Vec<(ServerId, FailedSync)> {
+        let failed = match &self.role {
+            ZabRole::Leading(leader) => Some(&leader.failed_syncs),
+            ZabRole::Learning(learner) => learner.observer_master.as_ref().map(|master| &master.failed_syncs),
+            _ => None,
+        };
+        let keeps_up = |sid| self.learners().any(|handler| handler.sid == Some(sid) && handler.keeps_up());
+        failed.into_iter().flat_map(FailedSyncs::lasting).filter(|(sid, _)| !keeps_up(*sid)).collect()
     }
 
     /// The total size of the txns that are proposed, but not yet passed on to be applied to the tree.

@@ -270,6 +270,14 @@ impl Zab {
         }
     }
 
+    /// Records that the installation of a snapshot has advanced. The leader is told after a later input.
+    #[doc(hidden)]
+    pub fn note_load_progress(&mut self) {
+        if let ZabRole::Learning(learner) = &mut self.role {
+            learner.has_advanced = true;
+        }
+    }
+
     /// Asks the leader to confirm this learner's last PING reply now, instead of with its next PING.
     pub(crate) fn request_receipt(&self, outputs: &mut Vec<Output>) {
         if let ZabRole::Learning(learner) = &self.role {
@@ -624,6 +632,7 @@ impl Zab {
         self.leave(outputs);
         self.review_ended_role(reason, now_ms, outputs);
         self.core.state = ServerState::Looking;
+        self.core.history.is_log_read = false;
         let had_lease = self.lease_until_ms() != UNLIMITED;
         // Drop old saved votes. After a failed election drop all of them, because their senders may have left that round since.
         self.missed.retain(|_, (came_ms, _)| !has_failed_early && now_ms - *came_ms <= MISSED_MS);

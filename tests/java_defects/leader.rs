@@ -121,7 +121,7 @@ fn zookeeper_2846_u4_txns_after_a_log_gap_are_not_sent() {
             server.input(Input::HistoryRead(SECOND, slice(&[zxid(1, 8)])));
             assert_eq!(
                 server.outputs,
-                [Output::Network(NetworkOp::CloseLearner(SECOND, CloseReason::Silent))],
+                [Output::Network(NetworkOp::CloseLearner(SECOND, CloseReason::Throttled))],
                 "it comes again, with what it has by then"
             );
         }

@@ -99,10 +99,17 @@ impl Peers {
         let step = if *is_connected { "synchronize with" } else { "connect to" };
         let error = match error {
             Some(error) => error.clone(),
-            None if *is_connected => "the transfer has not finished. If it times out, raise initLimit and check the MTU".to_owned(),
+            None if *is_connected => {
+                "the transfer has not finished. Do not restart either server while it advances. If it times out, check the MTU".to_owned()
+            }
             None => explain(&io::ErrorKind::TimedOut.into()),
         };
         Some(format!("this server is not serving, because it cannot {step} the leader, server {leader} at {addresses}: {error}"))
+    }
+
+    /// Why this server itself broke the last connection of the learner `sid`, if it did.
+    pub(crate) fn learner_fault(&self, sid: ServerId) -> Option<String> {
+        self.quorum.learner_fault(sid)
     }
 
     /// The addresses of the server `sid`, if it is connected to the election port. That server need not be a member.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::snapshots::Snapshots;
 use crate::proto::limits::reserve_bytes;
+use crate::replica::Shared;
 use crate::storage::directory::size_bytes;
 use crate::storage::kept_history::DiskSpace;
 use crate::storage::{Compression, StorageError, list_snapshots, parse_temporary_snapshot_name};
@@ -124,6 +125,11 @@ impl Snapshots {
         let snapshot_bytes = if self.are_needed() { self.next_file_bytes(tree_bytes) } else { 0 };
         let tightest = |is_exact| self.volumes(snapshot_bytes, is_exact).into_iter().min_by_key(Headroom::growth_bytes);
         tightest(false).filter(|volume| volume.free_bytes() > 2 * volume.needed_bytes()).or_else(|| tightest(true))
+    }
+
+    pub(in crate::server) fn is_space_low(&self, shared: &Shared) -> bool {
+        let tree_bytes = shared.tree.read().snapshot_bytes();
+        self.tightest_volume(tree_bytes).is_some_and(|volume| volume.is_low())
     }
 
     /// Whether a compaction of a disk store whose tree has `tree_bytes` would find the space for its output.

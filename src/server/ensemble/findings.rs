@@ -8,7 +8,7 @@ use crate::findings::{self, Code, Finding};
 use crate::ids::ServerId;
 use crate::net::peers::Peers;
 use crate::server::node::Node;
-use crate::zab::{Ailment, MoveCause, Reason, ServerState};
+use crate::zab::{Ailment, FailedSync, MoveCause, Reason, ServerState, SyncFailure};
 
 /// The codes of the conditions that [`update`] reports.
 const POLLED: [Code; 10] = [
@@ -23,6 +23,9 @@ const POLLED: [Code; 10] = [
     Code::LeaderDistant,
     Code::NoQuorum,
 ];
+
+const STILL_SYNCHRONIZING: &str =
+    "That server is receiving the data that it lacks. Do not restart either server, which would repeat the transfer";
 
 /// Reports the current problems of the ensemble. Of two reports with the same code and server, the later one counts.
 pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair_command: &str) {
@@ -41,6 +44,7 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
         add(code, sid, format!("{text} (host {host})"));
     }
     let learners = node.view_replica(|replica| replica.learner_progress());
+    let synchronizing = node.view_replica(|replica| replica.ordering().synchronizing_learners());
     let is_voter = |sid| members.servers.get(&sid).is_some_and(|member| member.role == Role::Participant);
     // Two observers do not need a connection to each other.
     for &sid in members.servers.keys().filter(|&&sid| sid != own && (is_voter(own) || is_voter(sid))) {
@@ -48,9 +52,12 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
             add(Code::PeerUnreachable, sid, text);
         } else if status.serving == Some(ServerState::Leading) && is_voter(sid) && !learners.iter().any(|it| it.sid == sid && it.is_synced)
         {
-            let text = format!("server {sid} is reachable, but is not in sync with this leader. Run `paddock status --config` on its host");
-            add(Code::FollowerNotSynced, sid, text);
+            let advice = if synchronizing.contains(&sid) { STILL_SYNCHRONIZING } else { "Run `paddock status --config` on its host" };
+            add(Code::FollowerNotSynced, sid, format!("server {sid} is reachable, but is not in sync with this leader. {advice}"));
         }
+    }
+    for (sid, failed) in node.view_replica(|replica| replica.ordering().failed_syncs()) {
+        add(Code::FollowerNotSynced, sid, cannot_catch_up(sid, failed, peers));
     }
     // Serving members exchange no votes, so after a reconfiguration their last votes are outdated.
     if !settings.reconfig_enabled || status.serving.is_none() {
@@ -74,7 +81,7 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
         let conflict = node.view_replica(|replica| {
             replica.ordering().conflicting_voters().first().copied().filter(|_| replica.ordering().doubt_cause().is_none())
         });
-        let (code, text) = conflict.map_or_else(|| why_not_serving(&status, &members, peers), undecided_conflict);
+        let (code, text) = conflict.map_or_else(|| why_not_serving(&status, &members, peers, &synchronizing), undecided_conflict);
         add(code, own, text);
     }
     findings::replace(&POLLED, &found);
@@ -90,7 +97,17 @@ fn undecided_conflict(other: ServerId) -> (Code, String) {
     (Code::NoQuorum, text)
 }
 
-fn why_not_serving(status: &MemberStatus, members: &Members, peers: &Peers) -> (Code, String) {
+fn cannot_catch_up(sid: ServerId, failed: FailedSync, peers: &Peers) -> String {
+    let own_fault = peers.learner_fault(sid).filter(|_| failed.cause == SyncFailure::ConnectionLost);
+    let cause = own_fault.as_deref().unwrap_or(failed.cause.describe());
+    format!("server {sid} cannot catch up with this server, and retries with growing pauses (failed attempts: {}): {cause}", failed.count)
+}
+
+fn why_not_serving(status: &MemberStatus, members: &Members, peers: &Peers, synchronizing: &[ServerId]) -> (Code, String) {
+    if let Some(sid) = synchronizing.first() {
+        let text = format!("this server was elected leader, but accepts no writes until server {sid} is in sync. {STILL_SYNCHRONIZING}");
+        return (Code::NoQuorum, text);
+    }
     if status.reason == Some(Reason::EpochTooOld) {
         let text = "Cannot follow the leader: this server has accepted a later epoch (acceptedEpoch), so the other servers were \
                     probably rolled back. To take their data, stop this server, move its version-2 directories away, and start it";

@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 use crate::database::TreeWalk;
 use crate::ids::Zxid;
 use crate::net::peers::SnapshotSource;
+use crate::server::disk::snapshots::Snapshots;
 use crate::storage::put_signature;
 use crate::tree::snapshot_walk::Walked;
 
-/// Time limit for sending a snapshot from a disk store, which cannot free overwritten values until the transfer ends. This limit is for
-/// slow learners: a learner that stops reading is disconnected much earlier.
+/// A disk store cannot free overwritten values until a transfer ends. After this time, a transfer therefore continues only while the
+/// volumes have space.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(2 * 3600);
 
 /// A consistent snapshot of the state at `zxid`, serialized on demand.
@@ -22,7 +23,14 @@ pub(crate) struct LearnerSnapshot {
     /// Bytes of znodes copied under one hold of the tree's read lock.
     pub(crate) slice_bytes: usize,
     /// When the snapshot of the disk store began, for [`VIEW_TIME_MAX`]. `None` with the memory store.
-    pub(crate) view_opened: Option<Instant>,
+    pub(crate) store_view: Option<(Instant, Snapshots)>,
+}
+
+impl LearnerSnapshot {
+    fn holds_needed_space(&self) -> bool {
+        let Some((opened, snapshots)) = &self.store_view else { return false };
+        opened.elapsed() > VIEW_TIME_MAX && snapshots.is_space_low(&self.walk.shared)
+    }
 }
 
 impl SnapshotSource for LearnerSnapshot {
@@ -31,8 +39,11 @@ impl SnapshotSource for LearnerSnapshot {
             out.append(&mut self.head);
             return Ok(true);
         }
-        if self.view_opened.is_some_and(|opened| opened.elapsed() > VIEW_TIME_MAX) {
-            return Err(io::Error::other(format!("sending snapshot {} took more than {} s", self.zxid, VIEW_TIME_MAX.as_secs())));
+        if self.holds_needed_space() {
+            let hours = VIEW_TIME_MAX.as_secs() / 3600;
+            let text =
+                format!("this server's disk space is low, and the snapshot has taken over {hours} hours. Enlarge the store's volume");
+            return Err(io::Error::other(text));
         }
         match self.walk.advance(self.slice_bytes, out) {
             Walked::More => Ok(true),
@@ -40,7 +51,11 @@ impl SnapshotSource for LearnerSnapshot {
                 put_signature(out);
                 Ok(false)
             }
-            Walked::Ended => Err(io::Error::other(format!("the state at {} is no longer available", self.zxid))),
+            Walked::Ended => Err(io::Error::other(format!(
+                "the state at {} is no longer available, usually because the znodes that changed during the transfer did not fit into this \
+                 server's memory. Raise paddock.memory, or reduce the write rate",
+                self.zxid
+            ))),
         }
     }
 }

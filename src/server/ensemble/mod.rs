@@ -12,6 +12,7 @@ pub(super) mod findings;
 pub(crate) mod join;
 pub(super) mod leader_transfer;
 mod learner_snapshot;
+mod log_keeper;
 mod members;
 mod metrics;
 pub(crate) mod received_snapshots;
@@ -24,6 +25,7 @@ mod wake;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -32,6 +34,7 @@ use tokio::sync::Notify;
 pub(crate) use self::buffered_inbox::INBOX_INPUTS_MAX;
 pub(crate) use self::config_files::ConfigFiles;
 pub(crate) use self::learner_snapshot::LearnerSnapshot;
+use self::log_keeper::LogKeeper;
 use self::members::CurrentMembers;
 use self::status::MemberStatus;
 use self::wake::Wake;
@@ -45,12 +48,13 @@ use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{Outbox, Peers};
 use crate::replica::Input;
 use crate::storage::{HistoryReader, lost_members};
-use crate::zab::{self, ConfigurationChange, HistorySlice, LinkId, MoveCause, NetworkOp, RoleChange, ServerState};
+use crate::zab::{self, ConfigurationChange, LinkId, MoveCause, NetworkOp, RoleChange, ServerState};
 
 pub(crate) struct Ensemble {
     pub(crate) peers: OnceLock<Arc<Peers>>,
     runtime: Handle,
     history: Arc<Mutex<HistoryReader>>,
+    log_keeper: LogKeeper,
     /// Snapshots begun for a learner and not sent yet.
     frozen: Mutex<BTreeMap<LinkId, LearnerSnapshot>>,
     snapshots: Snapshots,
@@ -81,6 +85,7 @@ impl Ensemble {
             peers: OnceLock::new(),
             runtime,
             history: Arc::new(Mutex::new(history)),
+            log_keeper: LogKeeper::default(),
             frozen: Mutex::default(),
             lost_members: lost_members::read(snapshots.fs.as_ref(), snapshots.directories.snap_dir()),
             snapshots,
@@ -137,7 +142,8 @@ impl Ensemble {
     }
 
     /// Stores a learner's snapshot until Zab asks to send it, which happens in the replica's next batch of inputs.
-    pub(crate) fn hold_snapshot(&self, link: LinkId, snapshot: LearnerSnapshot) {
+    pub(crate) fn hold_snapshot(&self, link: LinkId, mut snapshot: LearnerSnapshot) {
+        snapshot.store_view = self.snapshots.store.is_some().then(|| (Instant::now(), self.snapshots.clone()));
         self.frozen.lock().insert(link, snapshot);
     }
 
@@ -160,22 +166,25 @@ impl Ensemble {
         let Some(peers) = self.peers.get() else { return };
         let peers = Arc::clone(peers);
         let history = Arc::clone(&self.history);
+        self.log_keeper.start(&node, &self.snapshots);
         self.runtime.spawn(async move {
             peers.room(link).await;
+            let shared = Arc::clone(&node.shared);
             let read = tokio::task::spawn_blocking(move || {
-                let mut history = history.lock();
-                // If a DIFF would be too large, still return the learner's last txn, which Zab compares to detect divergence.
-                let worthwhile = if is_optional { history.read(after) } else { None };
-                let cut = |slice: HistorySlice| if is_optional { HistorySlice { txns: Vec::new(), ..slice } } else { slice };
-                worthwhile.or_else(|| history.read_on(after).map(cut))
+                if !is_optional {
+                    return history.lock().read_rest(after);
+                }
+                let snapshot_bytes = shared.tree.read().snapshot_bytes();
+                history.lock().read_if_cheaper(after, snapshot_bytes)
             });
             let slice = read.await.ok().flatten();
             node.submit(vec![Input::Zab(zab::Input::HistoryRead(link, slice))]);
         });
     }
 
-    pub(crate) fn stream_snapshot(&self, link: LinkId) {
+    pub(crate) fn stream_snapshot(&self, node: &Node, link: LinkId) {
         if let (Some(peers), Some(snapshot)) = (self.peers.get(), self.frozen.lock().remove(&link)) {
+            self.log_keeper.start(node, &self.snapshots);
             peers.stream_snapshot(link, Box::new(snapshot));
         }
     }

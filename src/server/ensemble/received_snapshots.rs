@@ -1,14 +1,26 @@
 //! Stores a snapshot that arrives from the leader (SNAP synchronization) in a temporary file, until the log thread installs it.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
 use crate::ids::Zxid;
 use crate::net::peers::{SnapshotFactory, SnapshotSink};
+use crate::replica::Replica;
 use crate::server::disk::background_drop::BackgroundDrop;
-use crate::storage::{Compression, Directories, FileSystem, ReceiveError, Received, ReceivedSnapshot, SnapshotReceiver};
+use crate::server::node::Node;
+use crate::storage::{
+    Compression, Directories, FileSystem, Purpose, ReceiveError, Received, ReceivedSnapshot, SnapshotReceiver, WatchedFileSystem,
+};
+
+/// Wraps the file system of the received snapshots, so that each read during their installation counts as progress for the leader.
+pub(in crate::server) fn reporting_progress(fs: &Arc<dyn FileSystem>, node: &Arc<Node>) -> Arc<dyn FileSystem> {
+    let node = Arc::downgrade(node);
+    let report = move |_: &Path, _, _| node.upgrade().iter().for_each(|node| node.with_replica(Replica::note_load_progress));
+    Arc::new(WatchedFileSystem(Arc::clone(fs), Purpose::Progress(Arc::new(report))))
+}
 
 /// Holds the last snapshot that was received completely. Older snapshots are dropped, because only the current leader's is needed.
 pub(crate) struct ReceivedSnapshots {

@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(list_snapshots(snapshots.fs.as_ref(), snapshots.directories.snap_dir()).expect("there"), []);
         let start = node.begin_snapshot(&mut Vec::new());
         let walk = TreeWalk { shared: Arc::clone(&node.shared), id: start.walk, on_wrong_tree: None };
-        let mut for_learner = LearnerSnapshot { walk, zxid: start.zxid, head: Vec::new(), slice_bytes: 1 << 20, view_opened: None };
+        let mut for_learner = LearnerSnapshot { walk, zxid: start.zxid, head: Vec::new(), slice_bytes: 1 << 20, store_view: None };
         let mut sent = Vec::new();
         assert!(for_learner.next_slice(&mut sent).is_err() && sent.is_empty());
     }

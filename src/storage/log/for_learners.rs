@@ -9,26 +9,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::mark::read_mark;
-use super::scanner::{LogScanner, find};
+use super::scanner::{LogScanner, Place, find};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
+use crate::storage::layout::RECORD_OVERHEAD_BYTES;
 use crate::storage::names::{list_logs, list_snapshots};
 use crate::storage::store_link::StoreLink;
-use crate::zab::HistorySlice;
+use crate::zab::{HistorySlice, follows};
 
-/// Above this snapshot size, a learner may time out while loading the snapshot into a disk store. The learner must then be allowed to catch
-/// up from the log, or it would load snapshots forever.
+/// Above this size, a snapshot takes a learner much longer to load than the same amount of log, so the log may be twice as large.
 const SLOW_SNAPSHOT_BYTES: u64 = 64 << 20;
-/// The most log that is sent instead of a large snapshot. The learner keeps the affected znodes in memory until it has caught up.
-const BEHIND_STORE_BYTES_MAX: u64 = 2 << 30;
+/// The most log that is sent instead of a large snapshot.
+const LOG_BYTES_MAX: u64 = 2 << 30;
 
 /// Limits on reading the transaction log to synchronize a learner.
 #[derive(Clone, Copy, Debug)]
 pub struct HistoryReaderSettings {
     /// One read of the log stops once it has collected this many bytes of txns for the learner.
     pub slice_bytes: usize,
-    /// `snapshotSizeFactor`: the log is not used if it exceeds this fraction of the snapshot size (`ZKDatabase.calculateTxnLogSizeLimit`).
+    /// `snapshotSizeFactor`: the log is not used if a learner lacks more of it than this fraction of the snapshot size.
     pub size_factor: f64,
 }
 
@@ -48,43 +48,56 @@ impl HistoryReader {
     /// Reads the next consecutive txns after `after`. Returns `None` if the log does not reach back that far, is corrupt, or is so long
     /// that a snapshot is cheaper.
     pub fn read(&mut self, after: Zxid) -> Option<HistorySlice> {
-        self.read_if(after, true)
+        let read = self.stored_snapshot_bytes().and_then(|bytes| self.try_read(after, Some(self.bytes_max(bytes))));
+        logged(after, read).filter(|read| !read.is_too_long).map(|read| read.slice)
     }
 
     /// Reads the next consecutive txns after `after`, even if a snapshot would be smaller than the remaining log. This is for a learner
     /// that has already received a snapshot or part of the log, and so can continue only with the log.
     pub fn read_on(&mut self, after: Zxid) -> Option<HistorySlice> {
-        self.read_if(after, false)
+        logged(after, self.try_read(after, None)).map(|read| read.slice)
     }
 
-    fn read_if(&mut self, after: Zxid, worth_reading: bool) -> Option<HistorySlice> {
-        self.try_read(after, worth_reading).unwrap_or_else(|error| {
-            tracing::warn!(%after, %error, "the log cannot be read for a learner, which gets a snapshot instead");
-            None
-        })
+    /// Like [`Self::read`], for a tree whose snapshot has `snapshot_bytes`. If the snapshot is cheaper, the slice still has the txn
+    /// `after`, which Zab compares to detect divergence.
+    pub(crate) fn read_if_cheaper(&mut self, after: Zxid, snapshot_bytes: u64) -> Option<HistorySlice> {
+        logged(after, self.try_read(after, Some(self.bytes_max(snapshot_bytes)))).map(|read| read.slice)
     }
 
-    fn try_read(&mut self, after: Zxid, worth_reading: bool) -> Result<Option<HistorySlice>, StorageError> {
-        let logs = list_logs(self.log.fs.as_ref(), &self.log.log_dir)?;
-        // Look for the offset at which an earlier read stopped. That read has already checked that the log is not too large to send.
-        let mut place = self.log.take_place(after, &logs);
-        if place.is_none() {
-            let Some(first) = logs.iter().rposition(|(name, _)| *name <= after) else { return Ok(None) };
-            if worth_reading && self.bytes_of(&logs[first..])? > self.bytes_max()? {
-                return Ok(None);
-            }
-            match find(self.log.fs.as_ref(), &self.log.log_dir, after)? {
-                Some((found, _)) if found.zxid == after => place = Some(found),
-                other => return Ok(other.map(|_| HistorySlice::default())),
-            }
+    /// Like [`Self::read_on`]. If the log lacks the txn `after`, returns the txns of a file whose first txn could follow it. The caller
+    /// must know that no txn lies between them.
+    pub(crate) fn read_rest(&mut self, after: Zxid) -> Option<HistorySlice> {
+        let read = self.read_on(after);
+        if read.as_ref().is_some_and(|slice| slice.begins_exactly) {
+            return read;
         }
-        let mut slice = HistorySlice::default();
+        let logs = logged(after, list_logs(self.log.fs.as_ref(), &self.log.log_dir).map(Some))?;
+        let Some(&(first, _)) = logs.iter().find(|(name, _)| follows(after, *name)) else { return read };
+        let HistorySlice { base, mut txns, .. } = self.read_on(first)?;
+        txns.insert(0, (first, base?));
+        Some(HistorySlice { begins_exactly: false, base: None, txns })
+    }
+
+    fn try_read(&mut self, after: Zxid, bytes_max: Option<u64>) -> Result<Option<Read>, StorageError> {
+        let logs = list_logs(self.log.fs.as_ref(), &self.log.log_dir)?;
+        let place = match self.log.take_place(after, &logs) {
+            Some(place) => place,
+            None => match find(self.log.fs.as_ref(), &self.log.log_dir, after)? {
+                Some((place, _)) if place.zxid == after => place,
+                other => return Ok(other.map(|_| Read::default())),
+            },
+        };
+        let excess_bytes = bytes_max.map_or(Ok(0), |max| self.bytes_from(place, &logs).map(|bytes| bytes.saturating_sub(max)))?;
+        let mut read = Read::default();
         let mut bytes = 0;
         let mut take = |zxid, payload: &[u8]| {
+            let slice = &mut read.slice;
             if zxid == after {
                 slice.begins_exactly = true;
                 slice.base = Some(Bytes::copy_from_slice(payload));
-            } else if slice.begins_exactly && (bytes < self.settings.slice_bytes || slice.txns.is_empty()) {
+                // The learner already has this txn.
+                read.is_too_long = excess_bytes > (payload.len() + RECORD_OVERHEAD_BYTES) as u64;
+            } else if slice.begins_exactly && !read.is_too_long && (bytes < self.settings.slice_bytes || slice.txns.is_empty()) {
                 bytes += payload.len();
                 slice.txns.push((zxid, Bytes::copy_from_slice(payload)));
             } else {
@@ -92,36 +105,53 @@ impl HistoryReader {
             }
             true
         };
-        self.log.scan_from(after, place, &mut take).1?;
-        Ok(Some(slice))
+        self.log.scan_from(after, Some(place), &mut take).1?;
+        Ok(Some(read))
     }
 
-    /// The total size of these log files, excluding the preallocated space in the current one.
-    fn bytes_of(&self, logs: &[(Zxid, String)]) -> Result<u64, StorageError> {
+    /// The size of the log from the record at `place` on, excluding the preallocated space in the current file.
+    fn bytes_from(&self, place: Place, logs: &[(Zxid, String)]) -> Result<u64, StorageError> {
         let mark = read_mark(self.log.fs.as_ref(), &self.log.log_dir)?;
         let mut bytes = 0;
-        for (name, file) in logs {
+        for (name, file) in logs.iter().filter(|(name, _)| *name >= place.file) {
             let path = self.log.log_dir.join(file);
             let len = self.log.fs.len(&path).context("stat", &path)?;
             bytes += mark.filter(|mark| mark.log == *name).map_or(len, |mark| len.min(mark.offset));
         }
-        Ok(bytes)
+        Ok(bytes.saturating_sub(place.offset))
     }
 
-    /// The log size above which sending a snapshot is preferred.
-    fn bytes_max(&self) -> Result<u64, StorageError> {
-        if let Some(link) = StoreLink::in_use(self.log.fs.as_ref(), &self.log.snap_dir)?.filter(|_| self.settings.size_factor > 0.0) {
-            let share = (link.snapshot_bytes as f64 * self.settings.size_factor) as u64;
-            return Ok(if link.snapshot_bytes > SLOW_SNAPSHOT_BYTES {
-                share.max(link.snapshot_bytes * 2).min(BEHIND_STORE_BYTES_MAX)
-            } else {
-                share
-            });
+    /// The log size above which a snapshot of `snapshot_bytes` is preferred.
+    fn bytes_max(&self, snapshot_bytes: u64) -> u64 {
+        let share = (snapshot_bytes as f64 * self.settings.size_factor) as u64;
+        let is_slow = snapshot_bytes > SLOW_SNAPSHOT_BYTES && self.settings.size_factor > 0.0;
+        if is_slow { share.max(snapshot_bytes.saturating_mul(2)).min(LOG_BYTES_MAX) } else { share }
+    }
+
+    /// The size of the disk store's tree or of the newest snapshot file, for a caller that does not have the tree.
+    fn stored_snapshot_bytes(&self) -> Result<u64, StorageError> {
+        if let Some(link) = StoreLink::in_use(self.log.fs.as_ref(), &self.log.snap_dir)? {
+            return Ok(link.snapshot_bytes);
         }
         let Some(newest) = list_snapshots(self.log.fs.as_ref(), &self.log.snap_dir)?.into_iter().next() else { return Ok(0) };
         let path = self.log.snap_dir.join(newest.name);
-        Ok((self.log.fs.len(&path).context("stat", &path)? as f64 * self.settings.size_factor) as u64)
+        self.log.fs.len(&path).context("stat", &path)
     }
+}
+
+/// The result of one read.
+#[derive(Default)]
+struct Read {
+    slice: HistorySlice,
+    /// A snapshot is cheaper, so the slice has no txns.
+    is_too_long: bool,
+}
+
+fn logged<T>(after: Zxid, read: Result<Option<T>, StorageError>) -> Option<T> {
+    read.unwrap_or_else(|error| {
+        tracing::warn!(%after, %error, "the log cannot be read for a learner, which gets a snapshot instead");
+        None
+    })
 }
 
 #[cfg(test)]
@@ -239,15 +269,42 @@ mod tests {
     }
 
     #[test]
-    fn a_log_above_the_snapshot_size_factor_is_not_read() {
+    fn only_the_bytes_after_the_learners_txn_count_against_the_snapshot_size_factor() {
         let dir = two_files();
         let snapshot = std::fs::metadata(dir.path().join("snapshot.0")).expect("there").len() as f64;
-        // The file has a 16-byte header and four 63-byte records. Preallocated space does not count.
-        let needed = 16.0 + 4.0 * 63.0;
+        // Each file has a 16-byte header and 63-byte records. Preallocated space does not count.
+        let needed = 2.0 * 63.0;
         assert!(reader(dir.path(), 100, (needed + 1.0) / snapshot).read(Zxid(7)).is_some());
         let mut reader = super::tests::reader(dir.path(), 100, (needed - 1.0) / snapshot);
         assert_eq!(reader.read(Zxid(7)), None);
+        assert_eq!(reader.read(Zxid(7)), None, "a cached offset does not skip the comparison");
         assert_eq!(zxids(&reader.read_on(Zxid(7)).expect("it holds this one")), [8, 9], "behind a snapshot there is no choice");
+        // A server releases the preallocated space of the earlier files.
+        let earlier = std::fs::File::options().write(true).open(dir.path().join("log.1")).expect("there");
+        earlier.set_len(16 + 5 * 63).expect("writable");
+        let mut reader = super::tests::reader(dir.path(), 1000, 1.0);
+        let declined = reader.read_if_cheaper(Zxid(4), 5 * 63).expect("it holds this one");
+        assert_eq!((declined.base, declined.txns), (Some(payload(4).into()), vec![]));
+        assert_eq!(zxids(&reader.read_if_cheaper(Zxid(4), 6 * 63).expect("it holds this one")), [5, 6, 7, 8, 9]);
+    }
+
+    #[test]
+    fn a_large_snapshot_allows_twice_its_size_of_log_up_to_a_cap() {
+        let mebibytes_max = |size_factor, snapshot_mib: u64| reader(Path::new("."), 1, size_factor).bytes_max(snapshot_mib << 20) >> 20;
+        assert_eq!([64, 65, 1000, 100_000].map(|mib| mebibytes_max(0.25, mib)), [16, 130, 2000, 2048]);
+        assert_eq!([mebibytes_max(0.0, 1000), mebibytes_max(3.0, 100)], [0, 300]);
+    }
+
+    /// After a restore or a received snapshot, the log begins after the tree's last txn.
+    #[test]
+    fn a_synchronization_continues_with_a_log_that_begins_after_the_snapshot() {
+        let dir = tempfile::tempdir().expect("a directory");
+        write_log(dir.path(), 0x3_0000_0001, 0x3_0000_0003);
+        let mut reader = reader(dir.path(), 1000, 1e3);
+        let slice = reader.read_rest(Zxid(7)).expect("the file could follow");
+        assert_eq!((slice.begins_exactly, zxids(&slice)), (false, vec![0x3_0000_0001, 0x3_0000_0002, 0x3_0000_0003]));
+        assert_eq!(slice.txns[0].1, payload(0x3_0000_0001));
+        assert_eq!(reader.read_rest(Zxid(0x3_0000_0007)), None);
     }
 
     /// A former leader's log may be truncated while it is a follower. If it leads again, its cached read offsets are stale.

@@ -5,6 +5,7 @@ pub(super) mod cursor;
 pub(super) mod end_marker;
 pub(super) mod for_learners;
 pub(super) mod mark;
+pub(super) mod needed;
 pub(super) mod reader;
 pub(super) mod scanner;
 pub(super) mod writer;

@@ -56,8 +56,8 @@ pub struct LogStart {
 pub(super) struct Place {
     pub(super) zxid: Zxid,
     /// The zxid in the name of the file.
-    file: Zxid,
-    offset: u64,
+    pub(super) file: Zxid,
+    pub(super) offset: u64,
 }
 
 /// State of one scan.

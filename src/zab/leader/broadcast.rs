@@ -119,7 +119,7 @@ impl Leader {
             self.lease.owes_ping = true;
             return;
         }
-        for handler in self.learners.values_mut().filter(|handler| handler.is_forwarding() && is_wanted(handler)) {
+        for handler in self.learners.values_mut().filter(|handler| handler.takes_pings() && is_wanted(handler)) {
             handler.send(Packet::Session(handler.ping(self.last_proposed)), outputs);
             // Before UPTODATE a learner does not answer PINGs.
             if handler.stage == Stage::Synced {

@@ -5,8 +5,8 @@
 //!                                                                                                                     │
 //!             BROADCASTING ◄─ a quorum (with itself) has the history and has adopted the epoch, all of it durable ◄───┘
 //! ```
-//! Each of the first four states may take initLimit ticks. A leader that loses its quorum of learners steps down at once, because it can
-//! commit nothing and its learners have already started an election.
+//! Each of the first four states may take initLimit ticks, but ADOPTING continues while the voters that the leader needs make progress. A
+//! leader that loses its quorum of learners steps down at once, because it can commit nothing and its learners have started an election.
 
 mod acks;
 mod broadcast;
@@ -28,6 +28,7 @@ use super::eligibility::{DigestCount, TreeDigest, UNINITIALIZED};
 use super::health::MoveCause;
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
+use super::master::failed_syncs::FailedSyncs;
 use super::master::handler::{LearnerHandler, Stage};
 use super::master::{LearnerMaster, send_up_to_date};
 use super::output::{CloseReason, NetworkOp, Output, Reason, RoleChange};
@@ -80,6 +81,7 @@ pub(super) struct Leader {
     /// Whether the leader has stored the new `currentEpoch`, which serves as its own ACK of NEWLEADER.
     has_adopted: bool,
     pub(super) learners: BTreeMap<LinkId, LearnerHandler>,
+    pub(super) failed_syncs: FailedSyncs,
     pub(super) had_quorum: bool,
     /// Participants that back another server in this leader's election round: they will not connect before their next election.
     backs_other: BTreeSet<ServerId>,
@@ -167,8 +169,29 @@ impl Leader {
             return None;
         }
         let is_established = self.phase == LeaderPhase::Broadcasting;
-        let due_ms = if is_established { self.lease.due_ms } else { self.phase_began_ms + core.timing.init_limit_ms() + 1 };
+        let due_ms = if is_established { self.lease.due_ms } else { self.advanced_ms(core) + core.timing.init_limit_ms() + 1 };
         Some(due_ms.min(self.ping_at_ms).min(self.transfer.as_ref().map_or(i64::MAX, |transfer| transfer.ends_ms())))
+    }
+
+    /// When this leader last came closer to being established: the start of its phase, or the latest progress of a quorum's synchronization.
+    fn advanced_ms(&self, core: &Core) -> i64 {
+        if self.phase != LeaderPhase::Adopting || !self.has_adopted || self.is_new_epoch_faster(core) {
+            return self.phase_began_ms;
+        }
+        let counted = self.learners.values().filter(|handler| handler.counts && (handler.is_synchronizing() || handler.has_adopted()));
+        let advanced = counted.filter_map(|handler| Some((handler.sid?, handler.advanced_ms(self.now_ms))));
+        let quorum_ms = core.membership.reached_by_quorum(&advanced.chain([(core.own, self.now_ms)]).collect());
+        quorum_ms.map_or(self.phase_began_ms, |quorum_ms| quorum_ms.max(self.phase_began_ms))
+    }
+
+    /// Whether a quorum could form without the voters that are still synchronizing. A voter that has reconnected cannot count in this
+    /// epoch, but would in the next.
+    fn is_new_epoch_faster(&self, core: &Core) -> bool {
+        let would_count = |handler: &LearnerHandler| {
+            handler.stage == Stage::Waiting && !handler.counts && handler.last_zxid > Zxid::ZERO && self.required_restore.is_none()
+        };
+        let ready = self.learners.values().filter(|handler| would_count(handler) || (handler.counts && handler.has_adopted()));
+        core.membership.contains_quorum(&ready.filter_map(|handler| handler.sid).chain([core.own]).collect())
     }
 
     pub(super) fn enter(&mut self, phase: LeaderPhase) {
@@ -282,7 +305,7 @@ impl Leader {
             }
             Input::LearnerPacket(link, packet) => self.packet(link, packet, core, outputs),
             Input::LearnerDisconnected(link) => {
-                self.learners.remove(&link);
+                self.remove(link);
                 self.count_grants(core, outputs);
                 self.lost_learner(core, outputs)
             }
@@ -293,7 +316,7 @@ impl Leader {
                 Ok(())
             }
             Input::LinkBusy(link) => {
-                self.learners.entry(link).and_modify(|handler| handler.busy_ms = self.now_ms);
+                self.learners.entry(link).and_modify(|handler| handler.note_busy(self.now_ms));
                 Ok(())
             }
             Input::Persisted(_) => {
@@ -331,9 +354,7 @@ impl Leader {
         if core.is_standalone {
             return Ok(());
         }
-        let init_limit_ms = core.timing.init_limit_ms();
-        let sync_limit_ms = core.timing.sync_limit_ms();
-        if self.phase != LeaderPhase::Broadcasting && self.now_ms - self.phase_began_ms > init_limit_ms {
+        if self.phase != LeaderPhase::Broadcasting && self.now_ms - self.advanced_ms(core) > core.timing.init_limit_ms() {
             return Err(Reason::QuorumNeverCame);
         }
         self.conclude_discovery(core, outputs)?;
@@ -342,13 +363,11 @@ impl Leader {
             return Ok(());
         }
         self.ping_at_ms = self.now_ms + core.timing.ping_interval_ms();
-        let slow = self.learners.values().filter(|handler| handler.is_too_slow(self.now_ms, init_limit_ms, sync_limit_ms));
-        for link in slow.map(|handler| handler.link).collect::<Vec<_>>() {
-            self.close(link, CloseReason::Silent, outputs);
-        }
+        self.review_learners(core, outputs);
         self.lost_learner(core, outputs)?;
         self.note_followed(core);
-        if self.phase == LeaderPhase::Broadcasting && self.now_ms - self.followed_ms.max(self.phase_began_ms) > sync_limit_ms {
+        if self.phase == LeaderPhase::Broadcasting && self.now_ms - self.followed_ms.max(self.phase_began_ms) > core.timing.sync_limit_ms()
+        {
             return Err(Reason::QuorumLost);
         }
         self.forget_absent_ceilings(core);

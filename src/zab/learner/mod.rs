@@ -14,6 +14,7 @@
 mod discovery;
 pub(super) mod master_rotation;
 mod ping_answers;
+mod progress_reports;
 mod suspicion;
 pub(super) mod sync;
 
@@ -111,6 +112,9 @@ pub(super) struct Learner {
     pub(super) heard_ms: i64,
     /// When the connection to the leader was last known to be alive without delivering a packet, as during a large packet.
     pub(super) busy_ms: i64,
+    /// Whether the disk has done work for the synchronization since the last progress report, and when that report was sent.
+    pub(super) has_advanced: bool,
+    reported_ms: i64,
     /// The reason that the leader gave for a leadership transfer.
     pub(super) move_cause: Option<MoveCause>,
     ping_answers: PingAnswers,
@@ -208,6 +212,10 @@ impl Learner {
     /// when this server sent the last PING reply that the leader confirmed. One PING interval is added to the latter, because a
     /// confirmation arrives only with the next PING.
     fn timeout_at_ms(&self, core: &Core) -> i64 {
+        if self.phase < LearnerPhase::Adopted {
+            // No reads depend on this timeout yet, and the leader is not silent if this server has stopped reading for its own disk.
+            return self.heard_ms.max(self.busy_ms).saturating_add(self.silence_limit_ms(core));
+        }
         let confirmed_ms = self.ping_answers.confirmed_ms().map_or(i64::MAX, |confirmed_ms| confirmed_ms + core.timing.ping_interval_ms());
         self.heard_ms.min(confirmed_ms).saturating_add(self.silence_limit_ms(core))
     }
@@ -223,6 +231,10 @@ impl Learner {
     /// Handles an input. An error makes this server leave its leader.
     pub(super) fn handle(&mut self, input: Input, core: &mut Core, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         self.now_ms = now_ms;
+        if matches!(self.phase, LearnerPhase::Replacing { .. } | LearnerPhase::Collecting | LearnerPhase::Persisting { .. }) {
+            self.has_advanced |= matches!(input, Input::Persisted(_));
+            self.report_progress_if_due(core, outputs);
+        }
         match input {
             Input::Tick => self.tick(core, outputs),
             Input::LeaderConnected(link) if link == self.link => self.connected(core, outputs),
@@ -336,6 +348,7 @@ impl Learner {
             (LearnerPhase::Promised, Packet::Trunc { zxid }) if !self.needs_snapshot => self.truncate(zxid, core, outputs),
             (LearnerPhase::Promised | LearnerPhase::Objecting, Packet::Snap { zxid }) if self.may_install(zxid, core) => {
                 self.phase = LearnerPhase::Replacing { snap: Some(zxid) };
+                self.report_progress(true, outputs);
                 Ok(())
             }
             (LearnerPhase::Objecting, Packet::Session(_)) => Ok(()),

@@ -61,6 +61,9 @@ impl Learner {
     pub(super) fn replaced(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         // The completed disk operation must be this learner's own, because a `Learner` is created only when no write is pending.
         assert!(matches!(self.phase, LearnerPhase::Replacing { snap: None }), "only a replacement that was asked for ends");
+        if self.mode == SyncMode::Snap {
+            self.report_progress(false, outputs);
+        }
         self.collect(self.mode, core, outputs)
     }
 

@@ -6,7 +6,7 @@
 //!      ┌───────────── WAITING (txns to be committed, or the epoch to be established) ◄──────► choose a plan
 //!      │                                                                                  │      │      │
 //!      │               READING (log from disk) ◄──────────────────────────────────────────┘      │      │ DIFF, TRUNC
-//!      │                   │         STREAMING (snapshot) ◄── FREEZING ◄─────────────────────────┘      │
+//!      │                   │         LOADING ◄── STREAMING (snapshot) ◄── FREEZING ◄─────────────┘      │
 //!      │                   ▼             │                                                              ▼
 //!      │            txns from memory, NEWLEADER: from here on every proposal is forwarded ────────► SYNCING
 //!      └─► close                                                        ACK of NEWLEADER ─► ACKED ─► UPTODATE ─► SYNCED
@@ -17,6 +17,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use smart_default::SmartDefault;
 
+use super::failed_syncs::{Pace, SyncFailure};
 use super::traffic::PacketCounts;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::eligibility::{Objection, TreeDigest};
@@ -26,6 +27,7 @@ use crate::zab::leader::lease::Heartbeats;
 use crate::zab::leader::link_check::LinkCheck;
 use crate::zab::output::{CloseReason, NetworkOp, Output};
 use crate::zab::reconfiguration::inform_and_activate;
+use crate::zab::timing::Timing;
 use crate::zab::wire::message::Message;
 use crate::zab::wire::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
 
@@ -47,6 +49,10 @@ pub(in crate::zab) enum Stage {
     Freezing,
     /// A snapshot at zxid `at` is being sent.
     Streaming {
+        at: Zxid,
+    },
+    /// The learner is loading the snapshot at zxid `at`. The later txns stay in the log meanwhile, so a long load needs no memory.
+    Loading {
         at: Zxid,
     },
     /// NEWLEADER was sent.
@@ -101,6 +107,15 @@ pub(in crate::zab) struct LearnerHandler {
     pub(in crate::zab) heard_ms: i64,
     /// When the connection last showed activity without completing a packet, for example in the middle of a large packet.
     pub(in crate::zab) busy_ms: i64,
+    /// When the synchronization last advanced. Not every packet shows that, because a learner with a hung disk still sends signals.
+    pub(in crate::zab) advanced_ms: i64,
+    /// The learner has reported that it is receiving or loading a snapshot.
+    pub(super) is_loading: bool,
+    /// The zxid of the snapshot that was begun on this connection, until the learner has shown that it keeps up.
+    pub(super) snapshot: Option<Zxid>,
+    pub(super) pace: Pace,
+    /// The failure to record if the connection ends now.
+    pub(super) failure: Option<SyncFailure>,
     pub(in crate::zab) check: LinkCheck,
     /// The number of PINGs sent since UPTODATE. The learner answers each of them, in order.
     pub(in crate::zab) ping_count: u64,
@@ -123,6 +138,8 @@ pub(in crate::zab) struct LearnerHandler {
 
 /// Of the PINGs that are sent within this many milliseconds, only one has its send time recorded.
 const PING_GRAIN_MS: i64 = 10;
+/// A learner that has kept up for this many periods of syncLimit after its snapshot has completed its recovery.
+const PROBATION_SYNC_LIMITS: i64 = 6;
 
 impl LearnerHandler {
     pub(in crate::zab) fn new(link: LinkId, now_ms: i64) -> Self {
@@ -167,7 +184,53 @@ impl LearnerHandler {
     pub(in crate::zab) fn adopted(&mut self, now_ms: i64) {
         assert_eq!(self.stage, Stage::Syncing, "NEWLEADER is acked once");
         self.stage = Stage::Acked;
+        self.failure = None;
         self.due = self.due.filter(|(due, _)| *due > self.acked).map(|(due, _)| (due, now_ms));
+    }
+
+    /// Whether the learner is being sent the data that it lacks, or is storing that data.
+    pub(in crate::zab) fn is_synchronizing(&self) -> bool {
+        matches!(self.stage, Stage::Reading { .. } | Stage::Freezing | Stage::Streaming { .. } | Stage::Loading { .. } | Stage::Syncing)
+    }
+
+    /// The zxid after which this learner may still need the log on disk.
+    pub(in crate::zab) fn needed_zxid(&self) -> Option<Zxid> {
+        if let Stage::Reading { at, .. } | Stage::Streaming { at } | Stage::Loading { at } = self.stage { Some(at) } else { None }
+    }
+
+    /// When this learner's synchronization last advanced. The network layer ends a snapshot transfer that stalls, and a learner that has
+    /// acknowledged NEWLEADER only waits for the leader.
+    pub(in crate::zab) fn advanced_ms(&self, now_ms: i64) -> i64 {
+        if matches!(self.stage, Stage::Freezing | Stage::Streaming { .. } | Stage::Acked) { now_ms } else { self.advanced_ms }
+    }
+
+    /// Records that the connection is active, although it delivers no packet.
+    pub(in crate::zab) fn note_busy(&mut self, now_ms: i64) {
+        self.busy_ms = now_ms;
+        self.advanced_ms = now_ms;
+    }
+
+    /// Whether the learner is sent PINGs. A learner that loads a snapshot gets nothing else, and would take the silence for a failure.
+    pub(in crate::zab) fn takes_pings(&self) -> bool {
+        self.is_forwarding() || matches!(self.stage, Stage::Loading { .. })
+    }
+
+    /// Judges a learner that serves after a snapshot. If it is dropped for lagging, its next attempt probably needs a snapshot again.
+    pub(super) fn review_lag(&mut self, timing: &Timing, now_ms: i64) {
+        if self.stage != Stage::Synced || self.snapshot.is_none() {
+            return;
+        }
+        // Silence does not count, because a restart or a network partition looks the same.
+        let lag_ms = self.heard_ms - self.followed_ms.max(self.serves_since_ms);
+        self.failure = (lag_ms > timing.sync_limit_ms() / 2 + timing.ping_interval_ms()).then_some(SyncFailure::TooSlow);
+        if self.failure.is_none() && now_ms - self.serves_since_ms > PROBATION_SYNC_LIMITS.saturating_mul(timing.sync_limit_ms()) {
+            self.snapshot = None;
+        }
+    }
+
+    /// Whether the learner serves, and does not lag after its snapshot.
+    pub(in crate::zab) fn keeps_up(&self) -> bool {
+        self.stage == Stage::Synced && self.failure.is_none()
     }
 
     /// Whether new txns are forwarded to this learner.
@@ -330,12 +393,14 @@ impl LearnerHandler {
         self.serves_since_ms = now_ms;
     }
 
-    /// Whether the learner has timed out: it is silent, an ACK is overdue, or its PING replies lag so far that its clients read stale data.
-    /// Silence is allowed while a snapshot is taken or sent, because the network layer enforces that timeout.
+    /// Whether the learner has timed out: it is silent, its synchronization has stalled, an ACK is overdue, or its PING replies lag so far
+    /// that its clients read stale data.
     pub(in crate::zab) fn is_too_slow(&self, now_ms: i64, init_limit_ms: i64, sync_limit_ms: i64) -> bool {
-        let silence_limit_ms = if self.stage == Stage::Synced { sync_limit_ms } else { init_limit_ms };
-        let is_served = matches!(self.stage, Stage::Freezing | Stage::Streaming { .. });
-        let is_silent = !is_served && now_ms - self.heard_ms > silence_limit_ms;
+        let is_silent = match self.stage {
+            Stage::Synced => now_ms - self.heard_ms > sync_limit_ms,
+            stage if stage <= Stage::Confirming => now_ms - self.heard_ms > init_limit_ms,
+            _ => now_ms - self.advanced_ms(now_ms) > init_limit_ms,
+        };
         // ACKs cannot be overdue before the ACK of NEWLEADER, because the learner is still storing the history.
         let is_stuck = self.has_adopted() && !self.is_observer && self.due.is_some_and(|(_, since_ms)| now_ms - since_ms > sync_limit_ms);
         let is_behind = self.stage == Stage::Synced && now_ms - self.followed_ms.max(self.serves_since_ms) > sync_limit_ms;
@@ -429,15 +494,16 @@ mod tests {
         assert!(handler.ack(zxid(1), 0));
     }
 
-    /// Sending a snapshot never counts as silence of the learner. Until UPTODATE, the learner may be silent for initLimit.
+    /// Neither sending a snapshot nor waiting for UPTODATE counts as silence of the learner. Otherwise, it may stall for initLimit.
     #[test]
     fn the_silence_timeout_depends_on_the_learners_stage() {
         let mut handler = handler(false);
         for (stage, is_given_up) in [
             (Stage::Freezing, false),
             (Stage::Streaming { at: zxid(1) }, false),
+            (Stage::Loading { at: zxid(1) }, true),
             (Stage::Syncing, true),
-            (Stage::Acked, true),
+            (Stage::Acked, false),
             (Stage::Synced, true),
         ] {
             handler.stage = stage;

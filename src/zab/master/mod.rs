@@ -3,6 +3,7 @@
 //! A learner is sent the in-memory txns and subscribed to new proposals in a single step, so that it sees neither a gap nor a duplicate. No
 //! proposals are queued for it before that step, so reading the log or sending a snapshot builds no backlog.
 
+pub(super) mod failed_syncs;
 pub(super) mod handler;
 pub(super) mod observer_master;
 pub(super) mod progress;
@@ -21,6 +22,7 @@ use super::reconfiguration::offered_configuration;
 use super::wire::message::Message;
 use super::wire::packet::Packet;
 use crate::ids::{Epoch, ServerId, Zxid};
+use failed_syncs::{FailedSyncs, SyncFailure};
 use handler::{LearnerHandler, Stage};
 use synchronization::{Offer, Plan, choose};
 
@@ -33,6 +35,8 @@ pub(super) trait LearnerMaster {
 
     fn learners(&mut self) -> &mut BTreeMap<LinkId, LearnerHandler>;
 
+    fn failed_syncs(&mut self) -> &mut FailedSyncs;
+
     fn offer<'a>(&self, core: &'a Core) -> Offer<'a>;
 
     /// Postpones a learner's synchronization until this server has committed the txns that the learner already has from this epoch.
@@ -43,9 +47,48 @@ pub(super) trait LearnerMaster {
     fn may_stamp(&self, link: LinkId, core: &Core) -> bool;
 
     fn close(&mut self, link: LinkId, reason: CloseReason, outputs: &mut Vec<Output>) {
-        if let Some(handler) = self.learners().remove(&link) {
+        if let Some(handler) = self.remove(link) {
             handler.close(reason, outputs);
         }
+    }
+
+    /// Forgets a learner whose connection has ended, and records whether its synchronization has failed.
+    fn remove(&mut self, link: LinkId) -> Option<LearnerHandler> {
+        let now_ms = self.now_ms();
+        let handler = self.learners().remove(&link)?;
+        if let Some((sid, cause)) = handler.sid.zip(handler.failure) {
+            self.failed_syncs().add(sid, cause, now_ms);
+        }
+        Some(handler)
+    }
+
+    /// Ends a synchronization that cannot succeed. The learner reconnects, and then gets the log or a snapshot, whichever is smaller.
+    fn fail(&mut self, link: LinkId, cause: SyncFailure, outputs: &mut Vec<Output>) {
+        let Some(handler) = self.learners().get_mut(&link) else { return };
+        handler.failure = Some(cause);
+        tracing::warn!(sid = handler.sid.map(|sid| sid.0), "cannot synchronize a learner: {}", cause.describe());
+        self.close(link, CloseReason::Throttled, outputs);
+    }
+
+    /// Disconnects the learners that have timed out. Called once per PING interval.
+    fn review_learners(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
+        let now_ms = self.now_ms();
+        let timing = core.timing;
+        let mut slow = Vec::new();
+        let mut trying = BTreeSet::new();
+        for handler in self.learners().values_mut() {
+            handler.review_lag(&timing, now_ms);
+            trying.extend(handler.sid.filter(|_| handler.is_synchronizing() || handler.snapshot.is_some()));
+            if handler.is_too_slow(now_ms, timing.init_limit_ms(), timing.sync_limit_ms()) {
+                slow.push(handler.link);
+                if handler.is_synchronizing() && handler.snapshot.is_some() {
+                    handler.failure = Some(SyncFailure::Stalled);
+                }
+            }
+        }
+        slow.into_iter().for_each(|link| self.close(link, CloseReason::Silent, outputs));
+        self.failed_syncs().forget_old(|sid| trying.contains(&sid), &timing, now_ms);
+        core.history.is_log_read = self.learners().values().any(|handler| matches!(handler.stage, Stage::Reading { .. }));
     }
 
     /// Whether a quorum has this server's history.
@@ -82,6 +125,7 @@ pub(super) trait LearnerMaster {
 
     /// Handles the Paddock-specific learner messages that a leader and an observer master treat alike, such as history comparison.
     fn compared(&mut self, link: LinkId, message: Message, core: &mut Core, outputs: &mut Vec<Output>) {
+        let now_ms = self.now_ms();
         let starting_epoch = (!self.is_established()).then(|| self.epoch());
         match (message, self.learners().get_mut(&link)) {
             // An established leader has a quorum without this learner, so the learner's loss is not the ensemble's.
@@ -100,6 +144,15 @@ pub(super) trait LearnerMaster {
             (Message::CountRequest, Some(_)) => core.digest_vote.note_report(),
             (Message::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
             (Message::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
+            (Message::Progress { is_loading }, Some(handler)) => {
+                handler.advanced_ms = now_ms;
+                handler.is_loading = is_loading;
+                if let Stage::Loading { at } = handler.stage
+                    && !is_loading
+                {
+                    self.catch_up(link, at, core, outputs);
+                }
+            }
             (Message::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
             (Message::Objects(objection), Some(handler)) if handler.stage == Stage::Syncing => {
                 handler.objection = Some(objection);
@@ -137,17 +190,27 @@ pub(super) trait LearnerMaster {
         }
     }
 
-    /// Chooses DIFF, TRUNC or SNAP for a learner, and starts the synchronization.
+    /// Synchronizes a learner, unless it must retry later or wait for the epoch.
     fn synchronize(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
         self.tell_loss(link, core, outputs);
         self.tell_lineage(link, core, outputs);
-        let is_held_back = self.holds_back(link, core);
-        let is_established = self.is_established();
-        let Some(handler) = self.learners().get_mut(&link) else { return };
-        if is_held_back {
-            handler.stage = Stage::Waiting;
-            return;
+        let now_ms = self.now_ms();
+        let sid = self.learners().get(&link).and_then(|handler| handler.sid);
+        if self.is_established() && sid.is_some_and(|sid| self.failed_syncs().is_paused(sid, &core.timing, now_ms)) {
+            self.close(link, CloseReason::Throttled, outputs);
+        } else if self.holds_back(link, core) {
+            self.stage(link, Stage::Waiting);
+        } else {
+            self.start_synchronization(link, core, outputs);
         }
+    }
+
+    /// Chooses DIFF, TRUNC or SNAP for a learner, and starts the synchronization.
+    fn start_synchronization(&mut self, link: LinkId, core: &mut Core, outputs: &mut Vec<Output>) {
+        let is_established = self.is_established();
+        let now_ms = self.now_ms();
+        let Some(handler) = self.learners().get_mut(&link) else { return };
+        handler.advanced_ms = now_ms;
         if handler.objection.take().is_some() {
             // An established leader may already have sent proposals on this link, so the learner must reconnect for its snapshot.
             return if is_established { self.close(link, CloseReason::OtherPast, outputs) } else { self.snapshot(link, core, outputs) };
@@ -263,6 +326,7 @@ pub(super) trait LearnerMaster {
 
     /// Sends a learner the txns that were read from the log on disk. Falls back to SNAP if they do not continue the learner's history.
     fn history_read(&mut self, link: LinkId, slice: Option<HistorySlice>, core: &mut Core, outputs: &mut Vec<Output>) {
+        let epoch = self.epoch();
         let now_ms = self.now_ms();
         let Some(handler) = self.learners().get(&link) else { return };
         let Stage::Reading { mut at, mut has_begun } = handler.stage else { return };
@@ -271,11 +335,15 @@ pub(super) trait LearnerMaster {
             self.tell_common(link, common, slice.base.as_deref().map(fingerprint), outputs);
         }
         let Some(handler) = self.learners().get_mut(&link) else { return };
-        // A learner with a negative last zxid needs a snapshot in any case. The log was read only to check its history for divergence.
+        // A learner with a negative last zxid needs a snapshot first. Until then, the log is read only to check its history for divergence.
         let peer = handler.last_zxid;
-        let Some(slice) = slice.filter(|slice| slice.begins_exactly && peer >= Zxid::ZERO) else {
+        let takes_txns = has_begun || peer >= Zxid::ZERO;
+        // The log lacks a snapshot's last txn if this server got that txn by a snapshot or a restore. All later txns are of this epoch.
+        let follows_snapshot =
+            |slice: &HistorySlice| handler.snapshot == Some(at) && slice.txns.first().is_some_and(|(zxid, _)| zxid.epoch() == epoch);
+        let Some(slice) = slice.filter(|slice| takes_txns && (slice.begins_exactly || follows_snapshot(slice))) else {
             if has_begun {
-                self.close(link, CloseReason::Silent, outputs);
+                self.fail(link, SyncFailure::LogUnreadable, outputs);
             } else if peer == UNINITIALIZED {
                 self.reseed(link, core, outputs);
             } else {
@@ -284,6 +352,7 @@ pub(super) trait LearnerMaster {
             return;
         };
         let before = at;
+        let mut sent_bytes = 0;
         for (zxid, payload) in slice.txns.into_iter().take_while(|(zxid, _)| *zxid <= core.history.delivered()) {
             if !follows(at, zxid) {
                 // The local log has a gap (ZOOKEEPER-2846), which only a snapshot can bridge.
@@ -293,6 +362,7 @@ pub(super) trait LearnerMaster {
                 has_begun = true;
                 handler.send(Packet::Diff { zxid: core.history.delivered() }, outputs);
             }
+            sent_bytes += payload.len() as u64;
             handler.send(Packet::Proposal { zxid, payload }, outputs);
             handler.sent = zxid;
             if !handler.is_paddock {
@@ -304,12 +374,13 @@ pub(super) trait LearnerMaster {
             handler.send(Packet::Commit { zxid: at }, outputs);
         }
         handler.stage = Stage::Reading { at, has_begun };
-        handler.heard_ms = now_ms;
         if at == before {
             // The log on disk does not connect to the history in memory, so treat the read as failed.
             self.history_read(link, None, core, outputs);
-        } else {
+        } else if handler.pace.note_sent(sent_bytes, core.delivered_bytes, &core.timing, now_ms) {
             self.catch_up(link, at, core, outputs);
+        } else {
+            self.fail(link, SyncFailure::TooSlow, outputs);
         }
     }
 
@@ -318,6 +389,7 @@ pub(super) trait LearnerMaster {
         let epoch = self.epoch();
         let now_ms = self.now_ms();
         let Some(handler) = self.learners().get_mut(&link) else { return };
+        handler.advanced_ms = now_ms;
         if core.history.at_or_below(at) == Some(at) {
             feed(handler, at, epoch, now_ms, core, outputs);
         } else {
@@ -339,17 +411,24 @@ pub(super) trait LearnerMaster {
         let zxid = if needs_stamp { epoch.zxid() } else { at };
         handler.send(Packet::Snap { zxid }, outputs);
         handler.stage = Stage::Streaming { at };
+        handler.snapshot = Some(at);
+        handler.failure = Some(SyncFailure::ConnectionLost);
         outputs.push(Output::Learner(LearnerOp::StreamSnapshot(link)));
     }
 
-    /// Continues with the txns after the snapshot, once the whole snapshot has been written to the connection.
+    /// Continues with the txns after the snapshot, once the whole snapshot has been written to the connection. If the learner reports its
+    /// progress, the txns follow only after it has loaded the snapshot.
     fn snapshot_sent(&mut self, link: LinkId, core: &Core, outputs: &mut Vec<Output>) {
         let now_ms = self.now_ms();
         let Some(handler) = self.learners().get_mut(&link) else { return };
         let Stage::Streaming { at } = handler.stage else { return };
-        handler.heard_ms = now_ms;
         handler.sent = at;
-        self.catch_up(link, at, core, outputs);
+        if handler.is_loading {
+            handler.stage = Stage::Loading { at };
+            handler.advanced_ms = now_ms;
+        } else {
+            self.catch_up(link, at, core, outputs);
+        }
     }
 }
 
@@ -366,8 +445,12 @@ impl LearnerMaster for Leader {
         &mut self.learners
     }
 
+    fn failed_syncs(&mut self) -> &mut FailedSyncs {
+        &mut self.failed_syncs
+    }
+
     fn close(&mut self, link: LinkId, reason: CloseReason, outputs: &mut Vec<Output>) {
-        if let Some(handler) = self.learners.remove(&link) {
+        if let Some(handler) = self.remove(link) {
             self.lease.release(&handler, self.now_ms, outputs);
             handler.close(reason, outputs);
         }

@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use super::failed_syncs::FailedSyncs;
 use super::handler::{LearnerHandler, Stage};
 use super::synchronization::Offer;
 use super::{LearnerMaster, inform, send_up_to_date};
@@ -27,13 +28,14 @@ pub(in crate::zab) struct ObserverMaster {
     epoch: Epoch,
     now_ms: i64,
     pub(in crate::zab) observers: BTreeMap<LinkId, LearnerHandler>,
+    pub(in crate::zab) failed_syncs: FailedSyncs,
     pinged_ms: i64,
 }
 
 impl ObserverMaster {
     pub(in crate::zab) fn open(epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         outputs.push(Output::Network(NetworkOp::OpenObserverMasterPort));
-        Self { epoch, now_ms, observers: BTreeMap::new(), pinged_ms: now_ms }
+        Self { epoch, now_ms, observers: BTreeMap::new(), failed_syncs: FailedSyncs::default(), pinged_ms: now_ms }
     }
 
     pub(in crate::zab) fn check(&self) {
@@ -45,7 +47,8 @@ impl ObserverMaster {
         match input {
             Input::LearnerConnected(link) => drop(self.observers.insert(link, LearnerHandler::new(link, now_ms))),
             Input::LearnerPacket(link, packet) => self.packet(link, packet, core, outputs),
-            Input::LearnerDisconnected(link) => drop(self.observers.remove(&link)),
+            Input::LearnerDisconnected(link) => drop(self.remove(link)),
+            Input::LinkBusy(link) => self.observers.get_mut(&link).into_iter().for_each(|handler| handler.note_busy(now_ms)),
             Input::HistoryRead(link, slice) => self.history_read(link, slice, core, outputs),
             Input::SnapshotTaken(link, at) => self.snapshot_taken(link, at, core, outputs),
             Input::SnapshotSent(link) => self.snapshot_sent(link, core, outputs),
@@ -122,19 +125,14 @@ impl ObserverMaster {
     }
 
     /// On a PING from the leader, drops timed-out observers and pings the rest. Rate-limited, because the leader may ping very often.
-    pub(in crate::zab) fn pinged(&mut self, core: &Core, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn pinged(&mut self, core: &mut Core, now_ms: i64, outputs: &mut Vec<Output>) {
         self.now_ms = now_ms;
         if now_ms - self.pinged_ms < core.timing.ping_interval_ms() / 2 {
             return;
         }
         self.pinged_ms = now_ms;
-        let init_limit_ms = core.timing.init_limit_ms();
-        let sync_limit_ms = core.timing.sync_limit_ms();
-        let slow = self.observers.values().filter(|handler| handler.is_too_slow(now_ms, init_limit_ms, sync_limit_ms));
-        for link in slow.map(|handler| handler.link).collect::<Vec<_>>() {
-            self.close(link, CloseReason::Silent, outputs);
-        }
-        for handler in self.observers.values_mut().filter(|handler| handler.is_forwarding()) {
+        self.review_learners(core, outputs);
+        for handler in self.observers.values_mut().filter(|handler| handler.takes_pings()) {
             handler.send(Packet::Session(handler.ping(core.history.delivered())), outputs);
             if handler.stage == Stage::Synced {
                 handler.pinged(now_ms);
@@ -160,6 +158,10 @@ impl LearnerMaster for ObserverMaster {
 
     fn learners(&mut self) -> &mut BTreeMap<LinkId, LearnerHandler> {
         &mut self.observers
+    }
+
+    fn failed_syncs(&mut self) -> &mut FailedSyncs {
+        &mut self.failed_syncs
     }
 
     fn offer<'a>(&self, core: &'a Core) -> Offer<'a> {

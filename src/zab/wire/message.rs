@@ -164,6 +164,10 @@ pub(in crate::zab) enum Message {
     Lineage(Lineage),
     /// The largest tree that a follower's volumes can hold, as the bytes of its snapshot.
     VolumeLimit(i64),
+    /// A learner's synchronization has advanced. `is_loading` is set from the start of a snapshot until the learner has installed it.
+    Progress {
+        is_loading: bool,
+    },
 }
 
 impl Message {
@@ -214,6 +218,7 @@ impl Message {
                 Self::Lineage(Lineage { lossless_since: epoch, restore: start_time(stamp).map(|started_ms| (digest, started_ms)) })
             }
             (36, Route::FromLearner) => Self::VolumeLimit(value.max(0)),
+            (37, Route::FromLearner) => Self::Progress { is_loading: value != 0 },
             _ => return None,
         })
     }
@@ -269,6 +274,7 @@ impl Message {
             }
             // The report belongs to its connection, so it needs neither an epoch nor a stamp.
             Self::VolumeLimit(limit) => SignalFields { epoch: Epoch(0), ..number(36, 0, limit) },
+            Self::Progress { is_loading } => number(37, 0, is_loading.into()),
         }
     }
 
@@ -326,7 +332,7 @@ mod tests {
             assert_eq!(Message::decode(encoded, route), Some(message));
             codes.insert(code);
         }
-        assert!((0..=36).filter(|code| ![18, 19, 33].contains(code)).all(|code| codes.contains(&code)), "{codes:?}");
+        assert!((0..=37).filter(|code| ![18, 19, 33].contains(code)).all(|code| codes.contains(&code)), "{codes:?}");
     }
 
     /// The expected fields are those that 0.8.0 sends.

@@ -219,7 +219,7 @@ pub(super) const TABLE: &[Section] = sections! {
         "standaloneEnabled": Is("true"), Restart, ensemble.standalone_enabled = strict_bool;
         /// `participant` or `observer`. The `server.N` line takes precedence.
         "peerType": Unset("none"), Restart, _ = with_whole_file;
-        /// The timeout for the initial synchronization with the leader, in ticks.
+        /// How long the initial synchronization with the leader may stall, in ticks.
         "initLimit": Unset("required"), Reload, ensemble.init_limit_ticks = |v| strict(v, 0, i32::MAX).map(i32::unsigned_abs);
         /// The response timeout between leader and follower, in ticks.
         "syncLimit": Unset("required"), Reload, ensemble.sync_limit_ticks = |v| strict(v, 0, i32::MAX).map(i32::unsigned_abs);
@@ -267,6 +267,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The number of transactions cached for synchronizing followers, at least 500.
         "commitLogCount": Is("500"), Restart, ensemble.commit_log_count = |v| decode_u32(v, 0).map(|count| count.max(500));
         /// A follower synchronizes from the log files if it lacks less than this fraction of a snapshot's size; -1 means never.
+        /// Above 64 MiB, it may lack twice that size, up to 2 GiB.
         "snapshotSizeFactor": Is("0.33"), Restart, ensemble.snapshot_size_factor = words::snapshot_size_factor;
         /// Always synchronizes followers by snapshot.
         "forceSnapshotSync": Is("false"), Restart, ensemble.forces_snapshot = property_bool;

@@ -65,6 +65,7 @@ pub(in crate::net::peers) async fn serve(
     let tls = socket.is_encrypted();
     let Some(link) = quorum.add_learner(port, socket, &first) else { return };
     let mut reading = PacketReader::new(reader, decoder, quorum.silence_limit_ms());
+    reading.is_from_learner = true;
     tracing::info!(%address, port = port.name(), tls, "a learner connected");
     let info = if let Packet::FollowerInfo(info) | Packet::ObserverInfo(info) = first { Some(info) } else { None };
     if info.is_some_and(|info| info.reads_checksums) {
@@ -80,6 +81,7 @@ async fn serve_link(quorum: Arc<QuorumLinks>, link: Arc<Link>, mut reading: Pack
     let result = exchange(&quorum, &link, &mut reading).await;
     if let (Some(sid), Err(error)) = (sid, &result) {
         quorum.count_corruption(sid, error);
+        quorum.note_learner_fault(sid, link.fault.get());
     }
     // Inform the replica before closing. The leader's lease relies on this learner not voting, but the learner may vote as soon as it sees
     // the connection close.
@@ -105,20 +107,26 @@ async fn first_packet(reader: &mut SocketReader, decoder: &mut PacketDecoder) ->
 
 /// Passes packets to the replica until the connection ends. Returns `Ok` only if the replica requested the close.
 async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader) -> io::Result<()> {
+    // A learner sends session packets only once it serves.
+    let mut is_serving = false;
     loop {
         loop {
             let inputs = reading.inputs(link, |packet| Input::LearnerPacket(link.id, packet))?;
             if inputs.is_empty() {
                 break;
             }
+            is_serving = is_serving || inputs.iter().any(|input| matches!(input, Input::LearnerPacket(_, Packet::Session(_))));
             quorum.inbox.submit(inputs);
         }
         if reading.decoder.len() > 0 {
             reading.note_busy(link, &*quorum.inbox);
         }
         reading.wait_for_inbox_space(link, &*quorum.inbox).await;
-        if let ReadStop::Sent = reading.read(link).await? {
-            return Ok(());
+        match reading.read(link).await? {
+            ReadStop::Sent => return Ok(()),
+            // This is the only sign of progress from a ZooKeeper learner. Once a learner serves, it must answer instead.
+            ReadStop::Drained if !is_serving => reading.note_busy(link, &*quorum.inbox),
+            ReadStop::Drained | ReadStop::Bytes => {}
         }
     }
 }

@@ -2,8 +2,8 @@
 //! the connection's task takes over when the socket is full. The output queue is bounded: a connection that exceeds its limit is closed.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,6 +58,8 @@ pub(in crate::net::peers) struct Link {
     /// Notified when the output queue drops below [`LINK_QUEUE_BYTES_ROOM`] or the connection closes.
     drained: Notify,
     state: Mutex<LinkState>,
+    /// Why this server has closed the connection, if Zab did not request that.
+    pub(super) fault: OnceLock<String>,
 }
 
 /// A copy of the connection state, from which the connection's task decides what to wait for.
@@ -68,8 +70,6 @@ pub(in crate::net::peers) struct LinkStatus {
     pub(in crate::net::peers) is_blocked: bool,
     /// All queued output has been sent.
     pub(in crate::net::peers) is_idle: bool,
-    /// A snapshot is being sent. The learner sends nothing meanwhile.
-    pub(super) is_streaming: bool,
 }
 
 /// The size of a connection's output queue.
@@ -95,7 +95,7 @@ impl Link {
             close_by: None,
         };
         let references = QueueReferences::new(group);
-        Self { id, references, socket, wake: Notify::new(), drained: Notify::new(), state: Mutex::new(state) }
+        Self { id, references, socket, wake: Notify::new(), drained: Notify::new(), state: Mutex::new(state), fault: OnceLock::new() }
     }
 
     /// Reduces the memory that a new connection uses outside its output queue, because a server can have hundreds of observers.
@@ -135,6 +135,7 @@ impl Link {
     /// the replica must be informed first.
     #[cold]
     pub(super) fn close_for_memory(&self, limit: usize) {
+        self.fault.get_or_init(|| format!("that server reads too slowly for a send queue of {} MiB. Check its disk and link", limit >> 20));
         let bytes = self.state.lock().abort();
         let address = self.socket.peer_address();
         tracing::warn!(%address, bytes, limit, "the other server reads too slowly: closing the link");
@@ -267,7 +268,6 @@ impl Link {
             phase: if is_late { LinkPhase::Closed } else { state.phase },
             is_blocked: state.output.is_blocked(),
             is_idle: state.output.is_idle(),
-            is_streaming: state.after_snapshot.is_some(),
         }
     }
 

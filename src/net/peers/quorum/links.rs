@@ -68,6 +68,8 @@ struct QuorumLinkTable {
     leader: Option<(LinkId, LeaderSlot)>,
     /// For each member, the number of connections closed because data from that member was corrupted in transit.
     damaged: BTreeMap<ServerId, u64>,
+    /// For each member, why this server closed its last broken connection as a learner.
+    learner_faults: BTreeMap<ServerId, String>,
     /// Connections with packets that are queued and not written.
     dirty: Vec<Arc<Link>>,
 }
@@ -279,6 +281,18 @@ impl QuorumLinks {
                 *table.damaged.entry(sid).or_default() += 1;
             }
         }
+    }
+
+    pub(super) fn note_learner_fault(&self, sid: ServerId, fault: Option<&String>) {
+        let mut table = self.table.lock();
+        match fault.filter(|_| table.members.contains_key(&sid)) {
+            Some(fault) => table.learner_faults.insert(sid, fault.clone()),
+            None => table.learner_faults.remove(&sid),
+        };
+    }
+
+    pub(in crate::net::peers) fn learner_fault(&self, sid: ServerId) -> Option<String> {
+        self.table.lock().learner_faults.get(&sid).cloned()
     }
 
     pub(in crate::net::peers) fn damaged(&self) -> BTreeMap<ServerId, u64> {

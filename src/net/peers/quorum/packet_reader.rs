@@ -27,8 +27,10 @@ const BUSY_REPORT: Duration = Duration::from_millis(100);
 pub(in crate::net::peers) struct PacketReader {
     pub(in crate::net::peers) reader: SocketReader,
     pub(in crate::net::peers) decoder: PacketDecoder,
-    /// The connection times out after this long without incoming data. A configuration reload can change the value.
+    /// The connection times out after this long with a full socket, or without data from a leader. A reload can change the value.
     limit_ms: Arc<AtomicU64>,
+    /// Whether the peer is a learner. Only Zab knows when a learner has reason to be silent, so it enforces that timeout.
+    pub(super) is_from_learner: bool,
     last_received: Instant,
     /// When the connection became busy without delivering a packet, or when that was last reported to the replica.
     busy_since: Option<Instant>,
@@ -42,13 +44,15 @@ pub(in crate::net::peers) struct PacketReader {
 pub(in crate::net::peers) enum ReadStop {
     /// Bytes were received.
     Bytes,
+    /// The socket was full, and the learner has taken data from it.
+    Drained,
     /// The connection was closing, and its output queue is sent.
     Sent,
 }
 
 impl PacketReader {
     pub(in crate::net::peers) fn new(reader: SocketReader, decoder: PacketDecoder, limit_ms: Arc<AtomicU64>) -> Self {
-        Self { reader, decoder, limit_ms, last_received: Instant::now(), busy_since: None, expects_frames: false }
+        Self { reader, decoder, limit_ms, is_from_learner: false, last_received: Instant::now(), busy_since: None, expects_frames: false }
     }
 
     /// Periodically tells the replica that the connection is alive although it delivers no packets. Called while a packet is partly
@@ -85,18 +89,18 @@ impl PacketReader {
                 LinkPhase::Closing => {}
                 LinkPhase::Closed => return Err(io::ErrorKind::ConnectionAborted.into()),
             }
-            if status.is_streaming {
-                self.last_received = Instant::now();
-            }
             let limit = self.limit();
             let silent_at = self.last_received + limit;
             let Self { reader, decoder, .. } = self;
             tokio::select! {
                 read = timeout_at(silent_at, receive(reader, decoder)), if status.phase == LinkPhase::Open => {
-                    // A timeout during a snapshot transfer is not an error, because a learner sends nothing while it receives a snapshot.
                     let Ok(read) = read else {
-                        if status.is_streaming || self.limit() > limit { continue }
-                        return Err(io::ErrorKind::TimedOut.into());
+                        if self.is_from_learner {
+                            self.last_received = Instant::now();
+                        } else if self.limit() <= limit {
+                            return Err(io::ErrorKind::TimedOut.into());
+                        }
+                        continue;
                     };
                     if read? == 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());
@@ -104,7 +108,12 @@ impl PacketReader {
                     self.last_received = Instant::now();
                     return Ok(ReadStop::Bytes);
                 }
-                ready = link.writable(limit), if status.is_blocked => ready?,
+                ready = link.writable(limit), if status.is_blocked => {
+                    ready?;
+                    if self.is_from_learner {
+                        return Ok(ReadStop::Drained);
+                    }
+                }
                 () = link.wait_for_wake() => {}
             }
         }

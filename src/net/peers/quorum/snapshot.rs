@@ -26,6 +26,7 @@ pub(in crate::net::peers) async fn send(quorum: Arc<QuorumLinks>, link: Arc<Link
             Ok(next) => next,
             Err(error) => {
                 tracing::warn!(%error, "cannot send a snapshot to a learner: closing the link");
+                link.fault.get_or_init(|| error.to_string());
                 link.close();
                 return;
             }
