@@ -109,6 +109,8 @@ pub(super) struct Health {
     pub(super) may_be_at_fault: bool,
     pub(super) failures: FailedLeaderships,
     pub(super) moves: MoveHistory,
+    /// This leader is synchronizing a learner. That traffic lengthens its round trips, and a leadership transfer would discard the work.
+    pub(super) is_synchronizing_learner: bool,
 }
 
 impl Health {
@@ -239,7 +241,8 @@ impl Core {
         let health = &self.health;
         Pulse {
             echo: 0,
-            quorum_round_trip_ms: self.quorum_round_trip_ms(now_ms).map(short),
+            // Without a round-trip time, this server is neither reported as distant nor replaced by leader placement.
+            quorum_round_trip_ms: self.quorum_round_trip_ms(now_ms).filter(|_| !health.is_synchronizing_learner).map(short),
             cpu_wait_ms: short(health.cpu_wait_ms()),
             disk_wait_ms: short(health.vitals.disk_wait_ms),
             synced_ago_ms: health.vitals.synced_ago_ms.map(|ago_ms| short(ago_ms + now_ms - health.vitals_ms)),

@@ -58,18 +58,19 @@ impl Core {
         let nearest_ms = voters.filter_map(|(_, _, pulse)| pulse.quorum_round_trip_ms).min().map_or(0, i64::from);
         let mut report = HealthReport::default();
         for &(id, round_trip_ms, pulse) in &all {
+            let reported_ms = pulse.quorum_round_trip_ms.map(i64::from);
             let member = MemberHealth {
                 id,
                 disk_wait_ms: if id == self.own { self.health.vitals.disk_wait_ms } else { pulse.disk_wait_ms.into() },
                 cpu_wait_ms: pulse.cpu_wait_ms.into(),
-                quorum_round_trip_ms: pulse.quorum_round_trip_ms.map(i64::from),
+                quorum_round_trip_ms: if id == self.own { self.quorum_round_trip_ms(now_ms) } else { reported_ms },
                 round_trip_ms,
                 priority: pulse.priority,
             };
             let disk = (member.disk_wait_ms >= STALLED_PULSES * self.timing.pulse_ms).then_some(Ailment::Disk(member.disk_wait_ms));
             let cpu = self.lacks_cpu(pulse).then_some(Ailment::Cpu(member.cpu_wait_ms));
             // CPU starvation also inflates round-trip times, so a member that lacks CPU is not additionally reported as distant.
-            let far = member.quorum_round_trip_ms.filter(|&ms| pulse.has_epoch && cpu.is_none() && self.is_much_lower(nearest_ms, ms));
+            let far = reported_ms.filter(|&ms| pulse.has_epoch && cpu.is_none() && self.is_much_lower(nearest_ms, ms));
             report.ailments.extend([disk, cpu, far.map(Ailment::Distance)].into_iter().flatten().map(|ailment| (id, ailment)));
             report.members.push(member);
         }

@@ -10,6 +10,7 @@ use crate::zab::health::placement::Placement;
 use crate::zab::health::report::{Ailment, HealthReport};
 use crate::zab::health::{MoveCause, Vitals};
 use crate::zab::leader::LeaderPhase;
+use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
 use crate::zab::vote_delay::DelayReason;
 use crate::zab::wire::message::Message;
@@ -52,6 +53,8 @@ impl Zab {
         if self.core.is_standalone {
             return Ok(());
         }
+        self.core.health.is_synchronizing_learner =
+            matches!(&self.role, ZabRole::Leading(leader) if leader.learners.values().any(LearnerHandler::is_synchronizing));
         self.core.note_vitals(vitals, self.has_epoch(), now_ms, outputs);
         match &mut self.role {
             ZabRole::Leading(leader) => {
