@@ -104,6 +104,8 @@ pub struct Disk {
     pub loss: Option<Zxid>,
     pub restore: Option<RestoreRecord>,
     pub ran_alone: bool,
+    /// A purge keeps the log from this txn on, for a learner.
+    pub needed: Option<Zxid>,
 }
 
 impl Disk {
@@ -349,11 +351,13 @@ impl Disk {
                 (self.hidden, self.wrong_by) = (Zxid::ZERO, self.incoming_wrong_by);
             }
             Step::Purge => {
-                while self.snapshots.len() > SNAPSHOTS_KEPT {
+                let is_needed =
+                    |snapshots: &BTreeMap<Zxid, State>| self.needed.is_some_and(|needed| snapshots.keys().nth(1) > Some(&needed));
+                while self.snapshots.len() > SNAPSHOTS_KEPT && !is_needed(&self.snapshots) {
                     self.snapshots.pop_first();
                 }
                 let oldest = self.snapshots.first_key_value().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-                self.log.retain(|(zxid, _)| *zxid >= oldest);
+                self.log.retain(|(zxid, _)| *zxid >= self.needed.map_or(oldest, |needed| needed.min(oldest)));
             }
         }
     }
@@ -415,6 +419,10 @@ impl Disk {
         }
         let recent = self.log[self.log.len().saturating_sub(recent_count)..].to_vec();
         (Recovered { last_zxid: self.last_zxid(), recent, is_uninitialized: self.is_lost, ..found }, self.readable())
+    }
+
+    pub fn logged(&self) -> Vec<Zxid> {
+        self.log.iter().map(|(zxid, _)| *zxid).collect()
     }
 
     /// Reads up to `count` txns that follow `after` in the log.

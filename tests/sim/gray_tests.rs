@@ -3,6 +3,7 @@
 use paddock::ids::ServerId;
 use paddock::zab::{Ailment, FailoverEvent, Input, MoveCause};
 
+use super::super::bandwidth::Costs;
 use super::super::gray::Sickness;
 use super::super::{Event, World};
 use super::Scene;
@@ -471,5 +472,42 @@ fn a_healthy_quorum_serves_after_a_bounded_number_of_leader_changes() {
         }
         let changes = scene.newest_epoch() - first_epoch;
         assert!(changes <= 8, "{changes} changes of leader");
+    });
+}
+
+impl Scene {
+    /// Makes the observer receive a snapshot for 100 s. The transfer fills the leader's link, which adds to the leader's round trips.
+    fn begin_long_snapshot(&mut self) {
+        let observer = self.world.nodes.len() - 1;
+        self.write();
+        self.pass(20_000);
+        self.world.crash(observer, true);
+        self.world.nodes[observer].disk = crate::disk::Disk::default();
+        self.world.bandwidth.costs = Some(Costs { learner: observer, txn_ms: 1, snapshot_txns: 100_000, load_ms: 0 });
+        self.world.restart(observer);
+        self.pass(2000);
+        assert_eq!(self.world.bandwidth.snapshots.len(), 1);
+        self.world.infect(self.leader, Sickness::Far(100));
+    }
+}
+
+#[test]
+fn a_leader_is_judged_by_its_distance_only_after_a_synchronization() {
+    Scene::some(with_health, |scene| {
+        scene.begin_long_snapshot();
+        scene.expect_same_leader_for(90_000);
+        assert!(scene.voters().into_iter().all(|node| scene.ailments(node).is_empty()));
+        scene.expect_same_leader_for(15_000);
+        assert!(scene.world.is_serving());
+        scene.expect_move(Sickness::Far(100), MoveCause::Distance, 45_000);
+        assert_eq!(scene.world.bandwidth.snapshots.len(), 1);
+    });
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_during_a_synchronization() {
+    Scene::some(with_health, |scene| {
+        scene.begin_long_snapshot();
+        scene.expect_move(Sickness::HungDisk, MoveCause::Disk, 5000);
     });
 }

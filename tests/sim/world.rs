@@ -1,5 +1,7 @@
 //! Runs N Zab state machines with simulated network, disks and clocks. A run must depend only on its seed, so that it can be replayed.
 
+#[path = "bandwidth.rs"]
+mod bandwidth;
 #[path = "failover.rs"]
 mod failover;
 #[path = "gray.rs"]
@@ -151,6 +153,7 @@ pub struct World {
     stops: Option<Random>,
     /// Random source for data loss and failed snapshot installations, if enabled.
     pub losses: Option<Random>,
+    bandwidth: bandwidth::Bandwidth,
     harms: harm::Harms,
     trees: trees::Trees,
     /// One for each server, if their health is measured.
@@ -197,6 +200,7 @@ impl World {
             stops: (seed % 4 == 2).then(|| Random::new(seed.rotate_left(32))),
             losses: seed.is_multiple_of(3).then(|| Random::new(seed.rotate_left(16))),
             changes,
+            bandwidth: bandwidth::Bandwidth::default(),
             harms: harm::Harms::default(),
             trees: trees::Trees::default(),
             hosts: Vec::new(),
@@ -462,6 +466,7 @@ impl World {
             }
         }
         self.say(|| format!("{node} <- {input:?}"));
+        self.report_load(node);
         let mut outputs = Vec::new();
         let local = self.nodes[node].local(self.now);
         if let Input::LeaderDisconnected(link) = input {
@@ -502,6 +507,7 @@ impl World {
             DiskOp::Truncate(to) => Write::Truncate(to),
             DiskOp::InstallSnapshot(zxid) => {
                 let state = self.nodes[node].received.take().expect("a received snapshot is installed");
+                self.begin_load(node);
                 self.nodes[node].disk.incoming_wrong_by = self.nodes[node].tree.received;
                 let is_refused = self.losses.as_mut().is_some_and(|random| random.chance(10));
                 if is_refused { Write::RefuseInstall(zxid) } else { Write::Install(zxid, state) }
@@ -529,6 +535,7 @@ impl World {
                 let links = self.nodes[node].links.clone();
                 for (link, (stream, end)) in links.into_iter().filter(|(_, (_, end))| *end == 1) {
                     self.nodes[node].links.remove(&link);
+                    self.discard_unsent(stream, None);
                     self.close(stream, end, true);
                 }
             }
@@ -538,17 +545,15 @@ impl World {
             Output::Network(NetworkOp::CloseLearner(link, _) | NetworkOp::DisconnectLeader(link)) => {
                 self.nodes[node].leader_link.take_if(|own| *own == link);
                 if let Some((stream, end)) = self.nodes[node].links.remove(&link) {
+                    self.discard_unsent(
+                        stream,
+                        if let Output::Network(NetworkOp::CloseLearner(_, reason)) = output { Some(reason) } else { None },
+                    );
                     self.close(stream, end, true);
                 }
                 self.nodes[node].received = None;
             }
-            Output::Learner(LearnerOp::ReadHistory { link, after, is_optional }) => {
-                let count = self.random.between(1, 8) as usize;
-                // Skip some optional reads, as a server does when the log is too long.
-                let is_read = !is_optional || after.counter() % 4 > 0;
-                let slice = self.nodes[node].disk.read_history(after, if is_read { count } else { 0 });
-                self.answer_later(node, Input::HistoryRead(link, slice));
-            }
+            Output::Learner(LearnerOp::ReadHistory { link, after, is_optional }) => self.read_history(node, link, after, is_optional),
             Output::Learner(LearnerOp::TakeSnapshot(link)) => self.answer_later(node, Input::SnapshotTaken(link, Zxid::ZERO)),
             Output::Learner(LearnerOp::StreamSnapshot(link)) => self.stream_snapshot(node, link),
             Output::Configuration(ConfigurationChange::Activated(committed)) => {
@@ -635,7 +640,7 @@ impl World {
         }
         self.note_disk_call(node);
         let (delay, run) = (self.random.between(0, busy_max), self.nodes[node].run);
-        self.after(delay, Event::Disk { node, run });
+        self.after(delay.max(self.load_ms(node)), Event::Disk { node, run });
     }
 
     fn disk_done(&mut self, node: usize) {
@@ -670,6 +675,7 @@ impl World {
     pub fn own_snapshot(&mut self, node: usize) {
         let Some(zab) = self.nodes[node].zab.as_ref().filter(|zab| zab.is_serving()) else { return };
         let zxid = zab.last_delivered();
+        self.nodes[node].disk.needed = zab.oldest_needed_zxid();
         let state = self.nodes[node].state.clone();
         self.nodes[node].disk.push(Write::Snapshot(zxid, state));
         self.start_disk(node);
@@ -736,19 +742,6 @@ impl World {
             Packet::LeaderInfo { epoch, .. } => assert!(disk.accepted_epoch >= Some(*epoch), "LEADERINFO follows the leader's own promise"),
             _ => {}
         }
-    }
-
-    fn transmit(&mut self, stream: usize, to_end: usize, message: Message) {
-        let arrival = self.network.send(stream, to_end, message, self.now, &mut self.random);
-        self.at(arrival, Event::Stream { stream, end: to_end });
-    }
-
-    fn stream_snapshot(&mut self, node: usize, link: LinkId) {
-        let Some(state) = self.nodes[node].frozen.remove(&link) else { return };
-        let Some(&(stream, end)) = self.nodes[node].links.get(&link) else { return };
-        self.trees.sent.insert(stream, self.nodes[node].tree.wrong_by);
-        self.transmit(stream, 1 - end, Message::Snapshot(state));
-        self.answer_later(node, Input::SnapshotSent(link));
     }
 
     fn deliver(&mut self, stream: usize, end: usize) {
