@@ -5,6 +5,10 @@
 // Tests may use the deprecated methods that see only a disk store's cache: see `tree::memory_tree`.
 #![cfg_attr(test, allow(deprecated))]
 
+// The unit tests of the log thread include `tests/sim_fs`, which uses this name.
+#[cfg(test)]
+extern crate self as paddock;
+
 pub mod admin;
 pub mod backup;
 pub mod database;

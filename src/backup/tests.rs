@@ -661,6 +661,21 @@ fn the_writes_that_a_recovery_has_lost_are_kept_and_can_be_restored() {
     assert_refused(place.restore(&place.newest(), "stale", Some("5"), None), "--history");
 }
 
+/// Without history, the newer backup has no log that could contradict the older one.
+#[test]
+fn the_last_backup_before_a_restore_is_kept_because_of_the_skipped_epochs_alone() {
+    for (epoch, is_kept) in [(1, false), (101, true)] {
+        let place = Place::new(3);
+        let take = || back_up(&place.parse("@backups --data-dir @data --history 0 --keep 1")).expect("an intact source");
+        take();
+        let earlier = place.newest();
+        place.append((epoch << 32) + 1, (epoch << 32) + 1);
+        place.take_snapshot();
+        take();
+        assert_eq!(earlier.exists(), is_kept, "epoch {epoch}");
+    }
+}
+
 #[test]
 fn the_last_backup_before_a_wipe_is_kept_after_the_zxids_have_caught_up() {
     let place = Place::new(3);

@@ -133,6 +133,11 @@ impl Node {
         self.inbox.with_inputs(|inputs| inputs.len())
     }
 
+    #[cfg(test)]
+    pub(super) fn take_inputs(&self) -> Vec<Input> {
+        self.inbox.with_inputs(std::mem::take)
+    }
+
     /// Bytes of the leader's packets that are queued for the replica.
     pub(super) fn inbox_leader_bytes(&self) -> usize {
         self.inbox.with_inputs(|inputs| leader_bytes(inputs))

@@ -12,14 +12,16 @@ use super::event_writer::EventWriter;
 use super::node::Node;
 use super::repair::Repairs;
 use super::settings;
-use crate::config::{Config, Settings};
+use crate::config::{self, Config, Settings};
 use crate::database::DatabaseSettings;
+use crate::ids::Zxid;
 use crate::net::Connection;
 use crate::replica::{Replica, Restored, Shared};
 use crate::storage::{Directories, FileSystem, RealFileSystem};
 use crate::tree::stat::OwnerRules;
+use crate::zab::{DurableState, Recovered};
 
-/// A node without a log thread or sockets. Its replica is always standalone, even if the node has an `Ensemble`.
+/// A node without a log thread or sockets. Its replica starts as standalone, even if the node has an `Ensemble`.
 pub(super) struct TestNode {
     pub(super) dir: TempDir,
     pub(super) node: Arc<Node>,
@@ -33,6 +35,20 @@ impl TestNode {
 
     pub(super) fn member(runtime: &Handle) -> Self {
         Self::new(Some(runtime))
+    }
+
+    /// Replaces the replica with that of one of three voters, which has no leader. Returns that member's configuration.
+    pub(super) fn become_looking_member(&self, recovered: Recovered) -> Config {
+        let dir = self.dir.path();
+        let members = String::from_iter((1..=3).map(|id| format!("server.{id}=127.0.0.1:288{id}:388{id}\n")));
+        let text = format!("dataDir={}\nclientPort=2181\ntickTime=2000\ninitLimit=5\nsyncLimit=5\n{members}", dir.display());
+        std::fs::write(dir.join("zoo.cfg"), text).and_then(|()| std::fs::write(dir.join("myid"), "1")).expect("writable");
+        let config = config::load(&dir.join("zoo.cfg"), &config::environment()).expect("valid").config();
+        let ensemble = (join::zab_settings(&config, 1, None, Zxid::ZERO), DurableState::new(recovered));
+        let shared = Arc::clone(&self.node.shared);
+        let member = Replica::from_durable(settings::replica(&config, 1, 1), ensemble, shared, &[], self.node.clock.now());
+        self.node.with_replica(|replica| *replica = member);
+        config
     }
 
     fn new(runtime: Option<&Handle>) -> Self {

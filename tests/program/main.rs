@@ -9,6 +9,7 @@ mod launcher;
 mod migrate;
 mod offline;
 mod operator;
+mod permissions;
 mod process;
 mod session;
 mod switch;

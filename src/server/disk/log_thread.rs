@@ -369,3 +369,6 @@ impl LogThread {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

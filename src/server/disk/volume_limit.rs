@@ -117,10 +117,16 @@ impl VolumeKeeper {
         });
         findings::set(Code::DiskSpaceLow, "limit", volume.is_low().then(|| warning(&volume)));
         self.garbage.peak_bytes = self.garbage.peak_bytes.max(tree_bytes);
+        if volume.is_low() {
+            self.free_space_if_due(tree_bytes);
+        }
+    }
+
+    fn free_space_if_due(&mut self, tree_bytes: u64) {
         let (due, last_bytes) = self.next_attempt;
         let began = Instant::now();
         // A recovering server must not purge: its files may be the only copy of some txns.
-        if volume.is_low() && began >= due && self.node.view_replica(Replica::waiting).is_none() {
+        if began >= due && self.node.view_replica(Replica::waiting).is_none() {
             // Wait for the end of a mass deletion, so that one compaction or snapshot covers all of it.
             let is_shrinking = tree_bytes + GARBAGE_BYTES_MIN / 16 < last_bytes;
             self.free_space(tree_bytes, is_shrinking);
@@ -188,8 +194,45 @@ fn warning(volume: &Headroom) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::Zxid;
+    use crate::server::disk::purge::Purger;
+    use crate::server::testing::TestNode;
+    use crate::storage::{Compression, Sections, SnapshotWriter};
+    use crate::zab::Recovered;
 
     const MIB: i64 = 1 << 20;
+
+    /// Gives a member five snapshots, of which it must retain three, and returns how many are left after it has tried to free space.
+    fn snapshots_left(recovered: Recovered) -> usize {
+        let test = TestNode::standalone();
+        let mut config = test.become_looking_member(recovered);
+        config.storage.autopurge_purge_interval_hours = Some(1);
+        config.storage.history_age_ms = 0;
+        let TestNode { dir: _dir, node, mut snapshots } = test;
+        for zxid in 0..5 {
+            let snap_dir = snapshots.directories.snap_dir();
+            let mut writer = SnapshotWriter::new(Arc::clone(&snapshots.fs), snap_dir, Zxid(zxid), Compression::None).expect("writable");
+            writer.write(b"\0\0\0\0\0\0\0\0\0\0\0\x01/").expect("writable");
+            writer.finish(Sections { digest: None, last_zxid: None }).expect("writable");
+        }
+        snapshots.purger = Purger::new(&snapshots.fs, &snapshots.directories, &config.storage);
+        let mut keeper = VolumeKeeper {
+            node,
+            snapshots,
+            filter: LimitFilter::default(),
+            garbage: Garbage::default(),
+            compaction: None,
+            next_attempt: (Instant::now(), 0),
+        };
+        keeper.free_space_if_due(0);
+        keeper.snapshots.file_sizes().count()
+    }
+
+    #[test]
+    fn low_disk_space_causes_a_purge_unless_the_server_is_recovering() {
+        assert_eq!(snapshots_left(Recovered::default()), 3);
+        assert_eq!(snapshots_left(Recovered { is_uninitialized: true, is_damaged: true, ..Recovered::default() }), 5);
+    }
 
     #[test]
     fn a_brief_shortage_keeps_the_limit_and_a_lasting_one_lowers_it() {

@@ -275,4 +275,20 @@ mod tests {
             assert_eq!([run_dir.join("off").exists(), fenced(run_dir, "db").is_some()], [is_enforced; 2], "{content:?}");
         }
     }
+
+    /// The first attempt to fence the service fails, and leaves the lease file unreadable.
+    #[test]
+    fn the_last_known_lease_is_enforced_while_its_file_is_unreadable() {
+        let dir = tempfile::tempdir().unwrap();
+        let run_dir = dir.path();
+        let script = format!("cd {}; [ -s db.lease ] && true >db.lease && exit 1; touch off", run_dir.display());
+        let table = format!("[hooks]\nfence = ['sh', '-c', '{script}']");
+        let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", Duration::from_secs(600)).unwrap();
+        let service = service::open(&role, "a", run_dir, run_dir).unwrap();
+        let lease = Lease { sent: Moment(0), timeout: Duration::from_secs(1) };
+        let expired = GuardState { guard_id: 1, token: 1, lease, is_on: true, is_demoting: false, hook: None };
+        SharedFile::open(&GuardState::path(run_dir, "db"), 0o600).unwrap().write(&expired).unwrap();
+        Guard { role, run_dir: run_dir.to_owned(), service, escalation: None }.watch(Some(1), &|| true);
+        assert!(GuardState::read(&GuardState::path(run_dir, "db")).is_none() && run_dir.join("off").exists());
+    }
 }
