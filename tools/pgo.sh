@@ -49,8 +49,8 @@ train() (
   done
 )
 
-# make_profile memory|disk: builds and trains an instrumented program in target/pgo, with `disk` also the one with the disk store. Then it adds the
-# counts, in the file $profile, to RUSTFLAGS. They fit a build with the profile `dist` and this machine as the --target.
+# make_profile memory|disk: builds and trains an instrumented program in target/pgo, with `disk` also the one with the disk store. The counts
+# are then in the file $profile. They fit a build with the profile `dist` and this machine as the --target.
 make_profile() {
   local host out=$PWD/target/pgo work=$PWD/target/pgo/training build program
   host=$(rustc --print host-tuple)
@@ -73,6 +73,10 @@ make_profile() {
   profile=$work/$(date +%s).profdata
   llvm-profdata merge -o "$profile" "$work"/*.profraw
   rm -r "${work:?}"/*/ "$work"/*.profraw
+}
+
+# use_profile: makes later builds use the counts in $profile.
+use_profile() {
   export RUSTFLAGS="${RUSTFLAGS:-} -Cprofile-use=$profile"
 }
 
