@@ -29,7 +29,8 @@ fn run_with(new: fn(u64, u64) -> Workload, seed: u64, steps: u64, images_per_mom
     let mut workload = new(seed, images_per_moment);
     if let Err(violation) = workload.run(steps) {
         panic!(
-            "seed {seed}, {steps} steps, {images_per_moment} images: {violation}\nagain: POWER_CUT_SEED={seed} cargo test --test recovery power_cuts"
+            "seed {seed}, {steps} steps, {images_per_moment} images: {violation}\n\
+             again: POWER_CUT_SEED={seed} cargo test --workspace --test recovery power_cuts"
         );
     }
     workload.counts

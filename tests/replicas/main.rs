@@ -1,6 +1,6 @@
 //! Deterministically simulates ensembles of complete replicas and their clients under crashes and network faults.
 //!
-//! `REPLICA_SEEDS=5000 cargo test --release --test replicas` runs 5,000 seeds, covering static membership, reconfiguration, disk stores and
+//! `make sim-replicas REPLICA_SEEDS=5000` runs 5,000 seeds, covering static membership, reconfiguration, disk stores and
 //! disk corruption. A failing seed prints how to replay it.
 
 mod clients;
@@ -221,7 +221,8 @@ fn check_seeds_with(test: &str, variant: Variant, run: fn(u64, Variant, bool) ->
             Ok(counts) => totals.iter_mut().zip(counts).for_each(|(total, count)| *total += count),
             Err(_) => {
                 println!(
-                    "seed {seed} failed; replay it with: REPLICA_SEED={seed} REPLICA_TRACE=1 cargo test --test replicas {test} -- --nocapture"
+                    "seed {seed} failed; replay it with: REPLICA_SEED={seed} REPLICA_TRACE=1 \
+                     cargo test --workspace --test replicas {test} -- --nocapture"
                 );
                 failed.push(seed);
             }

@@ -2,7 +2,7 @@
 //!
 //! Two more tests connect one core to partners that violate the protocol.
 //!
-//! `SIM_SEEDS=20000 cargo test --release --test sim` runs that number of fresh seeds; `SIM_SEED=7 SIM_TRACE=1 cargo test --test sim --
+//! `make sim SEEDS=20000` runs that number of fresh seeds; `SIM_SEED=7 SIM_TRACE=1 cargo test --workspace --test sim --
 //! --nocapture` runs one seed and prints each event.
 
 mod checkers;
@@ -317,7 +317,7 @@ fn attacks(name: &str, run: fn(u64) -> usize) {
     let mut done = 0;
     for seed in environment("SIM_SEED").map_or_else(|| seeds.collect(), |seed| vec![seed]) {
         let result = catch_unwind(|| run(seed));
-        done += result.unwrap_or_else(|_| panic!("replay it with: SIM_SEED={seed} cargo test --test sim {name} -- --nocapture"));
+        done += result.unwrap_or_else(|_| panic!("replay with: SIM_SEED={seed} cargo test --workspace --test sim {name} -- --nocapture"));
     }
     println!("{name}: {done} in {} seeds", FIXED_SEEDS + fresh);
     assert!(done > 0 || environment("SIM_SEED").is_some(), "the core got nowhere");
@@ -347,7 +347,9 @@ fn check_seed_count(fixed: u64, run: fn(u64, bool) -> (u64, usize, usize)) {
                 changes += seed_changes;
             }
             Err(_) => {
-                println!("seed {seed} failed; replay it with: SIM_SEED={seed} SIM_TRACE=1 cargo test --test sim -- --nocapture");
+                println!(
+                    "seed {seed} failed; replay it with: SIM_SEED={seed} SIM_TRACE=1 cargo test --workspace --test sim -- --nocapture"
+                );
                 failed.push(seed);
                 if failed.len() >= 10 {
                     break;

@@ -1,6 +1,7 @@
 //! The configuration keys. The parser, the spelling hints, the reload and docs/reference/keys.md all come from one table.
 //!
-//! A new key is a field of [`Config`] and a row in `table.rs`. `UPDATE_KEYS_PAGE=1 cargo test -p paddock-config` then rewrites the page.
+//! A new key is a field of [`Config`] and a row in `table.rs`. `UPDATE_KEYS_PAGE=1 cargo test --workspace --lib keys::` then
+//! rewrites the page.
 
 pub(super) mod inert;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::{DefaultValue, Key, Section, TABLE, inert};
 const HEAD: &str = "\
 # Configuration keys
 
-<!-- Generated from crates/config/src/keys/table.rs by: UPDATE_KEYS_PAGE=1 cargo test -p paddock-config -->
+<!-- Generated from crates/config/src/keys/table.rs by: UPDATE_KEYS_PAGE=1 cargo test --workspace --lib keys:: -->
 This page lists every key of `zoo.cfg`, with aliases in parentheses. You can [reload](docs/operating/reload.md) the keys marked
 `yes`; all other keys require a restart. `ssl.[quorum.]` stands for two prefixes: `ssl.` for client ports, and `ssl.quorum.` for
 quorum connections and the AdminServer. A server without a configuration file has [different defaults](docs/operating/running.md).

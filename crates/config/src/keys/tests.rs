@@ -56,7 +56,7 @@ fn the_reference_page_matches_the_key_table() {
         fs::write(&file, &expected).expect("writable");
     }
     let is_current = fs::read_to_string(&file).is_ok_and(|found| found == expected);
-    assert!(is_current, "docs/reference/keys.md differs from the table: run UPDATE_KEYS_PAGE=1 cargo test -p paddock-config");
+    assert!(is_current, "docs/reference/keys.md differs from the table: run UPDATE_KEYS_PAGE=1 cargo test --workspace --lib keys::");
 }
 
 #[test]
