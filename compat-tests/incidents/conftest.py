@@ -11,7 +11,7 @@ from .testbed import Testbed
 
 def stagger():
     """Starting all ensembles at once would starve them of CPU."""
-    with deps.locked("incidents-start"):
+    with deps.exclusive("incidents-start"):
         time.sleep(2)
 
 

@@ -4,7 +4,9 @@
     deps.py [VERSION…]      all versions that the stages use, or the named ones
 """
 import contextlib
+import ctypes
 import fcntl
+import os
 import shutil
 import subprocess
 import sys
@@ -22,6 +24,32 @@ MAVEN_SECONDS = 600
 @contextlib.contextmanager
 def locked(name):
     """Only one process at a time installs `name`: stages may be started side by side."""
+    with exclusive(name), outer_network():
+        yield
+
+
+@contextlib.contextmanager
+def outer_network():
+    """Moves this thread, and the processes that it starts, out of the network namespace that tools/long gives a parallel target.
+
+    A test that has its own process or user namespace cannot leave. It must install everything before it enters that namespace.
+    """
+    setns = ctypes.CDLL(None, use_errno=True).setns
+    outer = os.environ.get("TEST_OUTER_NETWORK", "")
+    if not os.access(outer, os.R_OK):
+        yield
+        return
+    with open("/proc/thread-self/ns/net", "rb") as inside, open(outer, "rb") as outside:
+        has_left = setns(outside.fileno(), 0) == 0
+        try:
+            yield
+        finally:
+            if has_left and setns(inside.fileno(), 0) != 0:
+                raise OSError(ctypes.get_errno(), "cannot return to the test's network namespace")
+
+
+@contextlib.contextmanager
+def exclusive(name):
     stage.DEPS.mkdir(parents=True, exist_ok=True)
     with open(stage.DEPS / f"{name}.lock", "w") as handle:
         fcntl.flock(handle, fcntl.LOCK_EX)

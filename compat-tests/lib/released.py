@@ -22,7 +22,7 @@ def build(folder, commit):
     source.mkdir()
     subprocess.run(["tar", "-x"], cwd=source, input=archive.stdout, check=True)
     environment = os.environ | {"CARGO_TARGET_DIR": str(source / "target")}
-    subprocess.run([source / "tools" / "build-disk-store", "release", folder], env=environment, check=True)
+    subprocess.run(["nice", "-n", "19", source / "tools" / "build-disk-store", "release", folder], env=environment, check=True)
     shutil.rmtree(source)
 
 

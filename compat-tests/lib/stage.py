@@ -22,8 +22,9 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 TESTS = ROOT / "compat-tests"
 DEPS = TESTS / ".deps"
 SHARED_WORK = TESTS / ".work"
-# A stage can run in several profiles at the same time.
-WORK = SHARED_WORK if profiles.NAME == profiles.DEFAULT else SHARED_WORK / f"in-{profiles.NAME}"
+# A stage can run in several profiles, and for several parallel targets of tools/long, at the same time.
+TARGET_WORK = SHARED_WORK / os.environ.get("TEST_WORK", "")
+WORK = TARGET_WORK if profiles.NAME == profiles.DEFAULT else TARGET_WORK / f"in-{profiles.NAME}"
 SKIPPED = 77
 RETRY_PREFIX = "unsteady: "
 # The name of the running stage. pytest sets it before each test.

@@ -6,7 +6,7 @@ import subprocess
 import time
 
 import pytest
-from testkit import HOST, Server, eventually, mntr, stage, wait_for, zk
+from testkit import HOST, Server, deps, eventually, mntr, stage, wait_for, zk
 
 from .scraping import AWKWARD, MANUAL, SECONDS, Members, Page, load, promtool, request, with_metrics
 
@@ -168,7 +168,8 @@ def test_the_providers_port_serves_only_metrics(tmp_path):
 def build_telegraf():
     stage.need("go")
     program = stage.DEPS / "telegraf-input"
-    subprocess.run(["go", "build", "-buildvcs=false", "-o", program, "."], cwd=HERE / "telegraf", check=True)
+    with deps.locked(program.name):
+        subprocess.run(["go", "build", "-buildvcs=false", "-o", program, "."], cwd=HERE / "telegraf", check=True)
     return program
 
 

@@ -24,7 +24,7 @@ JVM = (*SMALL_JVM, f"-XX:SharedArchiveFile={CLASSES}")
 
 def share_classes(folder):
     """Makes an archive of ZooKeeper's classes, once: most of the control's time goes into starts of the JVM."""
-    with deps.locked(CLASSES.name):
+    with deps.exclusive(CLASSES.name):
         if not CLASSES.exists():
             ensemble = Ensemble("java", folder, jvm=SMALL_JVM)
             ensemble.servers[1].jvm += (f"-XX:ArchiveClassesAtExit={CLASSES}",)

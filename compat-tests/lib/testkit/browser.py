@@ -7,7 +7,7 @@ import os
 import shutil
 import signal
 
-from . import debian, eventually, servers, stage
+from . import debian, deps, eventually, servers, stage
 
 SECONDS = 60
 ENTER, ESCAPE, CONTROL, RELEASE, LEFT, RIGHT, DOWN = "\ue007", "\ue00c", "\ue009", "\ue000", "\ue012", "\ue014", "\ue015"
@@ -26,11 +26,12 @@ def install():
     if stage.in_ci() and not (shutil.which("chromium") and shutil.which("chromedriver")):
         stage.need("apt-get")
         command = ["apt-get", "install", "-y", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=200", "chromium", "chromium-driver"]
-        try:
-            debian.run(command, stage.ROOT)
-        except stage.Missing:
-            debian.run(["apt-get", "update"], stage.ROOT)
-            debian.run(command, stage.ROOT)
+        with deps.locked("system-packages"):
+            try:
+                debian.run(command, stage.ROOT)
+            except stage.Missing:
+                debian.run(["apt-get", "update"], stage.ROOT)
+                debian.run(command, stage.ROOT)
     stage.need("chromium", "chromedriver")
 
 

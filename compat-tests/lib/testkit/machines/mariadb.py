@@ -59,7 +59,7 @@ class Database(Host):
     def initialize(self):
         """Fills an empty data directory, as a package does. The cases of a run share one template, because creating it is slow."""
         template = pathlib.Path(os.environ["DATABASE_TEMPLATES"], f"empty-{self.kind}")
-        with deps.locked(f"agent-{template.parent.name}-{template.name}"):
+        with deps.exclusive(f"agent-{template.parent.name}-{template.name}"):
             if not template.exists():
                 self.create_system_tables()
                 partial = template.with_name(f"{template.name}-partial")
