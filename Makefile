@@ -5,6 +5,7 @@ $(error Paddock runs on Linux only: on $(shell uname -s), build and run it in a 
 endif
 
 CARGO ?= cargo
+RUSTC ?= rustc
 PADDOCK = target/release/paddock
 
 # Sizes of the long runs; POWER_CUT_IMAGES counts for each of three tests.
@@ -56,13 +57,18 @@ run-ensemble: build ## three servers on client ports 2181 to 2183 (FIRST_PORT), 
 test: ## the Rust tests; needs only Rust, a C compiler and make
 	$(CARGO) test --workspace --locked --no-fail-fast
 
-check: format lint test ## a quick check before a commit: format, clippy and the Rust tests
+check: format tidy lint test ## a quick check before a commit: format, tidy, clippy and the Rust tests
 
 gate: ## everything that a change must pass: make test, the linters and the integration tests; as root; a skipped test fails it
 	.ci/run
 
 build: ## the server, target/release/paddock
 	$(CARGO) build --release --locked
+
+# Selecting a test gives the dependencies the features that they have in `make test`. A plain `cargo build` would compile them again.
+.PHONY: build-debug
+build-debug: ## the unoptimized server that make test also builds, target/debug/paddock
+	$(CARGO) build --workspace --locked --test links
 
 build-disk-store: ## the server with paddock.store=disk, target/disk-store/paddock; needs Maven
 	tools/build-disk-store
@@ -96,11 +102,15 @@ clean: ## removes what cargo built
 ##@ Releases
 
 .PHONY: release-check
-release-check: ## the long tests that a release must pass, on the packaged binaries; as root, about 4 hours; resumable; LONG=--help
+release-check: format tidy ## the long tests that a release must pass, on the gate's binaries; as root, hours; resumable; LONG=--help
 	packaging/release check
 	tools/long --release $(LONG)
 
-long: ## all long tests in sequence; many hours; resumable; LONG=--help
+.PHONY: packages-check
+packages-check: ## after the last fix: builds the binaries of the packages, and runs a few long tests on them; as root; LONG=--help
+	tools/long --packaged $(LONG)
+
+long: ## all long tests; many hours; resumable; LONG=--help
 	tools/long $(LONG)
 
 build-pgo: ## the server with profile-guided optimization, target/pgo/paddock, for this machine
@@ -110,6 +120,15 @@ build-pgo: ## the server with profile-guided optimization, target/pgo/paddock, f
 
 format: ## checks the formatting of the Rust code
 	$(CARGO) fmt --all --check
+
+# Cargo would first build the server and all dependencies, which these two tests do not use.
+.PHONY: tidy
+tidy: ## the tests tidy and links, in a few seconds
+	mkdir -p target/tidy
+	$(RUSTC) --edition 2024 --test tests/tidy.rs --out-dir target/tidy
+	$(RUSTC) --edition 2024 --test tests/links.rs --out-dir target/tidy
+	target/tidy/tidy --quiet
+	target/tidy/links --quiet
 
 lint: ## clippy
 	$(CARGO) clippy --workspace --all-targets --test with_kdc --locked -- -D warnings
@@ -181,26 +200,27 @@ instructions: build ## instructions per get, set and create (callgrind); INSTRUC
 docs: ## checks that rustdoc builds without warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --locked
 
+SIMULATE = $(CARGO) test --profile simulation --locked
 sim: ## simulates ensembles of Zab state machines, with SEEDS (20000) seeds
-	SIM_SEEDS=$(SEEDS) $(CARGO) test --release --locked --test sim -- --nocapture
+	SIM_SEEDS=$(SEEDS) $(SIMULATE) --test sim -- --nocapture
 
 .PHONY: recovery-model
 recovery-model: ## the exhaustive model of the recovery rules, with up to five voters
-	MODEL_LARGE=1 $(CARGO) test --release --locked --lib model_tests -- --nocapture
+	MODEL_LARGE=1 $(SIMULATE) --lib model_tests -- --nocapture
 
 sim-replicas: ## simulates ensembles of complete replicas with clients, with REPLICA_SEEDS (1000) seeds
-	REPLICA_FIRST_SEED=$${REPLICA_FIRST_SEED:-$$(date +%s)} REPLICA_SEEDS=$(REPLICA_SEEDS) $(CARGO) test --release --locked --test replicas -- --nocapture
+	REPLICA_FIRST_SEED=$${REPLICA_FIRST_SEED:-$$(date +%s)} REPLICA_SEEDS=$(REPLICA_SEEDS) $(SIMULATE) --test replicas -- --nocapture
 
 .PHONY: properties
 properties: ## the Rust tests, with a fresh seed for the property tests
 	PROPTEST_RNG_SEED=$$(date +%s) $(CARGO) test --workspace --locked
 
 power-cuts: ## recovery from a million disk images that a power cut could leave
-	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(CARGO) test --release --locked --test recovery power_cuts -- --nocapture
+	POWER_CUT_IMAGES=$(POWER_CUT_IMAGES) $(SIMULATE) --test recovery power_cuts -- --nocapture
 
 .PHONY: sweeps
 sweeps: ## recovery from corruption at every byte, and from faults and power cuts at every file change; make test tries one in seven
-	SWEEP_STRIDE=1 $(CARGO) test --release --locked --test recovery -- damage faults replace
+	SWEEP_STRIDE=1 $(SIMULATE) --test recovery -- damage faults replace
 
 .PHONY: coverage
 coverage: released-debug ## line coverage of the Rust tests and the process tests, in target/coverage; as root
@@ -208,6 +228,10 @@ coverage: released-debug ## line coverage of the Rust tests and the process test
 
 mistakes: ## makes deliberate mistakes in a copy of the code; the tests must catch each
 	tests/mistakes/run
+
+.PHONY: mistakes-new
+mistakes-new: ## like mistakes, but only those that the last release does not list
+	tests/mistakes/run --since "$$(PYTHONPATH=compat-tests/lib python3 -c 'import testkit; print(testkit.released.COMMIT)')"
 
 mistakes-simulated: ## like mistakes, but runs only the simulations
 	tests/mistakes/run --simulated
@@ -382,11 +406,15 @@ metrics-long: build build-disk-store ## Telegraf's input plugin against `mntr` o
 
 .PHONY: history-long
 history-long: build build-disk-store ## undo on a model, both stores (UNDOS, 100) and ZooKeeper; a change feed of WRITES (1000000) writes
-	UNDO_CASES=10000 $(CARGO) test --locked --lib backup::past
+	UNDO_CASES=10000 $(CARGO) test --workspace --locked --lib backup::past
 	compat-tests/pytest compat-tests/history --long
 
 web-long: build ## the web page in Chromium, also with a million children; keeps the screenshots
 	compat-tests/pytest compat-tests/web --long
+
+.PHONY: upgrade
+upgrade: build ## a rolling upgrade from the last release, and a downgrade
+	compat-tests/pytest compat-tests/upgrade
 
 migration: build ## moves an ensemble of Java servers to Paddock and back under load, ROUNDS (20) times
 	compat-tests/migration/run --rounds $(ROUNDS)

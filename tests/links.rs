@@ -1,4 +1,6 @@
 //! Each link of a Markdown page leads to a file that exists, and to a heading of it if it names one. `tidy.rs` checks the pages that code cites.
+//!
+//! `make tidy` compiles this file without cargo, so it may use only the standard library.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -93,16 +95,12 @@ fn every_alert_has_a_runbook() {
 
 #[test]
 fn broken_links_are_noticed() {
-    let root = tempfile::tempdir().expect("a temporary directory");
-    let page = &root.path().join("docs/start.md");
-    fs::create_dir(root.path().join("docs")).expect("the directory is writable");
-    fs::write(page, "# First steps\n").expect("the directory is writable");
-    fs::write(root.path().join("README.md"), "# Paddock\n").expect("the directory is writable");
-    assert_eq!(fault(page, "#first-steps"), None);
-    assert_eq!(fault(page, "../README.md#paddock"), None);
+    let page = Path::new("CONTRIBUTING.md");
+    assert_eq!(fault(page, "#contributing"), None);
+    assert_eq!(fault(page, "docs/internals/testing.md#testing"), None);
     assert_eq!(fault(page, "#second-steps"), Some("no such heading"));
-    assert_eq!(fault(page, "../README.md#first-steps"), Some("no such heading"));
-    assert_eq!(fault(page, "Cargo.toml"), Some("no such file"));
+    assert_eq!(fault(page, "docs/internals/testing.md#contributing"), Some("no such heading"));
+    assert_eq!(fault(Path::new("docs/start.md"), "Cargo.toml"), Some("no such file"));
 }
 
 #[test]

@@ -1,4 +1,6 @@
 //! Rules of the code that the compiler does not check: direction of imports, sizes, banned calls.
+//!
+//! `make tidy` compiles this file without cargo, so it may use only the standard library.
 
 #[path = "tidy/growth.rs"]
 mod growth;
