@@ -1,7 +1,7 @@
 //! Tries the addresses of one or more targets with overlapping attempts, and keeps the first connection. It starts no threads.
 //!
 //! The next address is tried as soon as an attempt fails or has been unanswered for a short delay. Earlier attempts continue, so a slow
-//! address still gets the whole time limit.
+//! address still gets the whole time limit. Names are looked up again meanwhile, because a silent server may have moved.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpStream};
@@ -21,6 +21,8 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const DELAYS_PER_LIMIT: usize = 8;
 /// How often a race checks for new addresses and for attempts that are due.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a race repeats its DNS lookups while an address is silent.
+const LOOKUP_REPEAT: Duration = Duration::from_secs(1);
 const ADDRESSES_PER_TARGET_MAX: usize = 16;
 
 /// The index of a target, and one of its addresses.
@@ -36,14 +38,21 @@ pub(crate) fn connect_by_name<S: Source<Answer = Addresses>>(
     let mut race = Race::new(limit);
     let head_start = HEAD_START.min(limit / 4);
     // Look up every name now, so that its addresses are known if DNS is slow at the next connection.
-    targets.iter().for_each(|(host, _)| lookup::start(cache, host));
+    let start_lookups = || targets.iter().for_each(|(host, _)| lookup::start(cache, host));
+    start_lookups();
+    let head_start_ends = Instant::now() + head_start;
+    let mut repeat_at = Instant::now() + LOOKUP_REPEAT;
     cache.wait(|table| Some(table.entries.get(first_host)?.pending_since? + head_start));
     loop {
+        if Instant::now() >= repeat_at && race.has_silent_address() {
+            start_lookups();
+            repeat_at = Instant::now() + LOOKUP_REPEAT;
+        }
         let mut candidates = Vec::new();
         let mut awaits_lookup = false;
         for (index, &(host, port)) in targets.iter().enumerate() {
             let entry = lookup::entry(cache, host);
-            if entry.pending_since.is_some_and(|since| since.elapsed() < head_start) {
+            if entry.pending_since.is_some_and(|since| Instant::now() < head_start_ends.min(since + head_start)) {
                 awaits_lookup = true;
                 break;
             }
@@ -125,12 +134,16 @@ impl Race {
         self.began.elapsed() >= self.limit
     }
 
+    fn has_silent_address(&self) -> bool {
+        self.attempts.iter().any(|attempt| attempt.error.is_none())
+    }
+
     fn untried(&self, candidates: &[Candidate]) -> Option<Candidate> {
         candidates.iter().copied().find(|candidate| self.attempts.iter().all(|attempt| attempt.candidate != *candidate))
     }
 
     fn has_failed(&self, candidates: &[Candidate]) -> bool {
-        self.untried(candidates).is_none() && self.attempts.iter().all(|attempt| attempt.error.is_some())
+        self.untried(candidates).is_none() && !self.has_silent_address()
     }
 
     /// Starts the attempts that are due, and waits briefly for a connection.

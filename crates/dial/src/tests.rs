@@ -115,6 +115,21 @@ fn a_dead_address_does_not_hide_a_restarted_server() {
 }
 
 #[test]
+fn a_connection_follows_dns_while_the_old_address_is_silent() {
+    let network = Network::new(&[2]);
+    let _dead = dead_address(at(2, network.port));
+    let _listener = network.listen(1);
+    thread::scope(|scope| {
+        let client = scope.spawn(|| network.assert_reaches(&["a"], 1));
+        while network.cache.entry("a").is_none_or(|entry| entry.answer.is_none()) {
+            thread::yield_now();
+        }
+        network.set("a", &[1]);
+        client.join().expect("it connects");
+    });
+}
+
+#[test]
 fn known_addresses_are_used_while_dns_hangs_or_fails() {
     let network = Network::new(&[1]);
     network.set("b", &[2]);

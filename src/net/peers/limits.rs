@@ -11,6 +11,9 @@ pub const GREETING_ADDRESS_BYTES_MAX: usize = 2048;
 /// Maximum number of one server's addresses that are dialed in parallel.
 pub const DIALED_ADDRESSES_MAX: usize = 16;
 
+/// Maximum number of IP addresses that one dial tries, even if every DNS lookup returns new ones.
+pub(super) const DIAL_TARGETS_MAX: usize = DIALED_ADDRESSES_MAX * DIALED_ADDRESSES_MAX;
+
 /// Once one address of a server has answered with a failure, its other addresses have this long to accept a TCP connection. This
 /// allows for one lost SYN, which TCP retransmits after a second.
 pub(super) const SILENT_ADDRESS_WAIT: Duration = Duration::from_millis(1500);
@@ -32,6 +35,9 @@ pub const LOOK_UP_HEAD_START: Duration = Duration::from_millis(50);
 
 /// Minimum interval between two DNS lookups of the same name, whether the first succeeded or failed.
 pub const LOOK_UP_PAUSE: Duration = paddock_dial::cache::LOOKUP_PAUSE;
+
+/// Interval at which a dial repeats its DNS lookups while an address is silent.
+pub(super) const LOOK_UP_REPEAT: Duration = Duration::from_secs(1);
 
 /// Age at which a member's cached addresses are refreshed in the background.
 pub const LOOK_UP_REFRESH: Duration = Duration::from_secs(60);

@@ -14,12 +14,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::names::{Names, Resolved, lookup_error};
 use crate::config::HostPort;
 use crate::net::listener::bind;
-use crate::net::peers::limits::{DIALED_ADDRESSES_MAX, REFUSED_ADDRESS_PAUSE, SILENT_ADDRESS_WAIT};
+use crate::net::peers::limits::{DIAL_TARGETS_MAX, DIALED_ADDRESSES_MAX, LOOK_UP_REPEAT, REFUSED_ADDRESS_PAUSE, SILENT_ADDRESS_WAIT};
 use crate::net::socket::{Connected, Socket};
 use crate::net::tls::TlsEndpoint;
 
-/// Connects to all addresses of a server in parallel and returns the first established connection. Addresses that DNS returns in the
-/// meantime are tried too. With `tls`, a connection counts as established only after its handshake.
+/// Connects to all addresses of a server in parallel and returns the first established connection. While it waits, it repeats the DNS
+/// lookups and tries new addresses too, because the server may have moved. With `tls`, a connection counts as established only after its
+/// handshake.
 ///
 /// It fails as soon as every address has failed once. Until then, an address that refuses is tried again, because a dead address would
 /// otherwise hide a port that opens a moment later.
@@ -38,6 +39,7 @@ pub(in crate::net::peers) async fn dial(
     let Some(first) = addresses.first() else { return Err(io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is configured")) };
     let mut search = names.search(addresses);
     let mut attempts = DialAttempts::default();
+    let mut repeat_at = Instant::now() + LOOK_UP_REPEAT;
     loop {
         let found = search.found();
         for (HostPort { host, .. }, addresses) in found.addresses {
@@ -54,7 +56,12 @@ pub(in crate::net::peers) async fn dial(
                     None => continue,
                 },
                 () = sleep_until(give_up_at) => {}
-                () = search.more(), if found.is_pending => continue,
+                () = search.more() => continue,
+                () = sleep_until(repeat_at) => {
+                    search.start_lookups();
+                    repeat_at = Instant::now() + LOOK_UP_REPEAT;
+                    continue;
+                }
             }
         }
         return Err(attempts.into_error().or(found.failure).unwrap_or_else(|| lookup_error(&first.host, "the DNS lookup timed out")));
@@ -79,7 +86,7 @@ struct DialAttempts {
 
 impl DialAttempts {
     fn start(&mut self, target: DialTarget) {
-        if self.tried.insert(target.clone()) {
+        if self.tried.len() < DIAL_TARGETS_MAX && self.tried.insert(target.clone()) {
             self.silent.insert(target.clone());
             self.connects.spawn(connect_after(None, target));
         }
@@ -229,7 +236,9 @@ pub(in crate::net::peers) fn set_election_options(socket: &Socket, has_keep_aliv
 
 #[cfg(test)]
 mod tests {
-    use super::super::names::SystemResolver;
+    use std::sync::atomic::{AtomicU8, Ordering::SeqCst};
+
+    use super::super::names::{Resolver, SystemResolver};
     use super::*;
 
     fn names() -> Arc<Names> {
@@ -278,12 +287,36 @@ mod tests {
         assert!(attempts.advance(None).await.is_some());
     }
 
+    /// Like a pod that restarts: its name has the old address, then no record, and then the new address.
+    #[tokio::test]
+    async fn a_dial_follows_dns_while_the_old_address_is_silent() {
+        #[derive(Debug, Default)]
+        struct Moving(AtomicU8);
+
+        impl Resolver for Moving {
+            fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
+                match self.0.fetch_add(1, SeqCst) {
+                    0 => Ok(vec![([127, 0, 0, 2], 0).into()]),
+                    1 => Err(io::ErrorKind::NotFound.into()),
+                    _ => Ok(vec![([127, 0, 0, 1], 0).into()]),
+                }
+            }
+        }
+
+        let port = paddock_test_ports::free_port();
+        let _dead = paddock_test_ports::dead_address(([127, 0, 0, 2], port).into());
+        let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
+        let names = Names::new(Arc::new(Moving::default()));
+        let (stream, _) = dial(&names, &[at("a", port)], None, 6 * LIMIT).await.expect("the new address answers");
+        assert_eq!(stream.peer_addr().ok(), listener.local_addr().ok());
+    }
+
     #[tokio::test]
     async fn a_slow_lookup_is_not_reported_as_a_connection_timeout() {
         #[derive(Debug)]
         struct Hanging;
 
-        impl super::super::names::Resolver for Hanging {
+        impl Resolver for Hanging {
             fn resolve(&self, _: &str) -> io::Result<Vec<SocketAddr>> {
                 loop {
                     std::thread::park();

@@ -145,8 +145,9 @@ impl Names {
     /// Looks up the hosts of these addresses.
     pub(super) fn search<'a>(self: &'a Arc<Self>, addresses: &'a [HostPort]) -> Search<'a> {
         let ended = self.cache.source().ended.subscribe();
-        addresses.iter().filter(|address| address.host.parse::<IpAddr>().is_err()).for_each(|address| self.cache.start(&address.host));
-        Search { names: self, addresses, ended, head_start_ends: Instant::now() + LOOK_UP_HEAD_START, is_early: true }
+        let search = Search { names: self, addresses, ended, head_start_ends: Instant::now() + LOOK_UP_HEAD_START, is_early: true };
+        search.start_lookups();
+        search
     }
 }
 
@@ -183,6 +184,12 @@ pub(in crate::net::peers) struct Found {
 }
 
 impl Search<'_> {
+    /// Looks up each host, unless its lookup is pending or has just ended.
+    pub(super) fn start_lookups(&self) {
+        let names = self.addresses.iter().map(|address| &address.host).filter(|host| host.parse::<IpAddr>().is_err());
+        names.for_each(|host| self.names.cache.start(host));
+    }
+
     /// Returns the addresses known so far. A host whose lookup is pending contributes its cached addresses only after
     /// [`LOOK_UP_HEAD_START`].
     pub(in crate::net::peers) fn found(&mut self) -> Found {
