@@ -1,9 +1,11 @@
 //! Election port: which connection is kept, what is reported, and which vote arrives (docs/protocol/quorum.md §2.1).
 
 use paddock::ids::ServerId;
+use paddock::net::peers::limits::{CALL_BACK_WAIT, DIAL_PAUSE, PENDING_HANDSHAKES_MAX};
 use paddock::net::peers::{ANONYMOUS, Greeting, PeerSettings, PeersError, notification_frame};
 use paddock::zab::Input;
 use tokio::net::TcpListener;
+use tokio::time::sleep;
 
 use crate::harness::*;
 
@@ -112,6 +114,51 @@ async fn a_server_connects_back_to_a_smaller_sid() {
         drop(raw);
         server.unreachable(sid).await;
     }
+}
+
+/// On a slow link, a request that was sent before the callback arrived ends its TLS and SASL handshakes long after that callback.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_request_that_began_after_the_callback_replaces_it() {
+    let members = members([5]);
+    let server = start(5, &members).await;
+    let port = election_port(&members, 5);
+    let callback = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+    let own_port = callback.local_addr().expect("bound").port();
+    let mut slow_request = Raw::connect(port).await;
+    Raw::greet(port, 2, own_port).await.closed().await;
+    let (stream, _) = soon("the callback", callback.accept()).await.expect("accepted");
+    let mut link = Raw { stream, bytes: Default::default() };
+    link.greeting().await;
+    server.reachable(2).await;
+
+    sleep(DIAL_PAUSE.1 + CALL_BACK_WAIT).await;
+    slow_request.write(&2_i64.to_be_bytes()).await;
+    slow_request.closed().await;
+    link.write(&notification_frame(&vote(6))).await;
+    server.vote_from(2, 6).await;
+    server.notify(2, 4);
+    link.vote(4).await;
+
+    Raw::greet(port, 2, own_port).await.closed().await;
+    link.closed().await;
+    soon("the second callback", callback.accept()).await.expect("accepted");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn observers_that_connect_at_once_do_not_evict_a_voters_handshake() {
+    let members = members([1, 5]);
+    let server = start(1, &members).await;
+    let port = election_port(&members, 1);
+    let mut voter = Raw::connect(port).await;
+    let mut observers = Vec::new();
+    for _ in 0..2 * PENDING_HANDSHAKES_MAX {
+        observers.push(Raw::connect(port).await);
+    }
+    // The server accepts connections in order, so it has accepted all others once it knows this observer.
+    let _last = Raw::greet(port, 6, 1).await;
+    server.reachable(6).await;
+    voter.write(&5_i64.to_be_bytes()).await;
+    server.reachable(5).await;
 }
 
 async fn anonymous(server: &Server) -> i64 {

@@ -1,7 +1,7 @@
 //! Peers that break the protocol: each loses its connection, and all others are served.
 
 use paddock::ids::{ServerId, Zxid};
-use paddock::net::peers::limits::{OUTSIDERS_MAX, PENDING_HANDSHAKES_MAX};
+use paddock::net::peers::limits::{LEARNERS_MAX, OUTSIDERS_MAX, PENDING_HANDSHAKES_MAX};
 use paddock::net::peers::notification_frame;
 use paddock::zab::{Input, NetworkOp, Packet};
 
@@ -75,7 +75,7 @@ async fn idle_connections_do_not_keep_servers_out() {
     let server = start(1, &members).await;
     let port = election_port(&members, 1);
     let mut silent = Vec::new();
-    for _ in 0..PENDING_HANDSHAKES_MAX + 10 {
+    for _ in 0..PENDING_HANDSHAKES_MAX + LEARNERS_MAX + 10 {
         silent.push(Raw::connect(port).await);
     }
     serves(&server, port).await;

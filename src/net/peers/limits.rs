@@ -45,7 +45,7 @@ pub const LOOK_UP_REFRESH: Duration = Duration::from_secs(60);
 /// Interval at which a failed DNS lookup of a member's name is retried in the background.
 pub const LOOK_UP_RETRY: Duration = Duration::from_secs(5);
 
-/// Maximum number of connections per port that have not completed their handshake. One more evicts the oldest. A port for learners
+/// Maximum number of connections per port that have not completed their handshake. One more evicts the oldest. Each port
 /// also allows one for each learner that could still connect.
 pub const PENDING_HANDSHAKES_MAX: usize = 64;
 

@@ -52,7 +52,7 @@ pub use transport::tls::PeerTls;
 
 use self::election::heartbeat_repeater::HeartbeatRepeater;
 use self::election::links::ElectionLinks;
-use self::limits::{BIND_PAUSE, LINK_THREADS, PENDING_HANDSHAKES_MAX};
+use self::limits::{BIND_PAUSE, LINK_THREADS};
 use self::quorum::links::{LearnerPort, QuorumLinks};
 use self::transport::endpoints;
 use self::transport::names::Names;
@@ -359,7 +359,7 @@ fn election_port(settings: &PeerSettings, addresses: Vec<HostPort>, bound: Vec<T
     let weak = Arc::downgrade(election);
     let accept = Arc::new(move |stream: TcpStream, address: SocketAddr| {
         let Some(election) = weak.upgrade() else { return };
-        pending.spawn(PENDING_HANDSHAKES_MAX, |entry| election::link::receive_greeting(election, stream, address, entry));
+        pending.spawn(election.pending_handshakes_max(), |entry| election::link::receive_greeting(election, stream, address, entry));
     });
     Port::new(rules, addresses, bound, accept)
 }

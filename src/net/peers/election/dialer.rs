@@ -147,6 +147,7 @@ async fn attempt(election: &Arc<ElectionLinks>, peer: &Arc<Peer>) -> Outcome {
 
 async fn try_dial(election: &Arc<ElectionLinks>, peer: &Arc<Peer>, addresses: &[crate::config::HostPort]) -> io::Result<Outcome> {
     let limit = election.settings.connect_timeout();
+    let began = Instant::now();
     let connected = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
     let (socket, mut reader) = Socket::new(connected, &election.event_loop)?;
     // The peer may have connected to this server meanwhile. Sending the handshake now would make the peer close that connection.
@@ -162,6 +163,7 @@ async fn try_dial(election: &Arc<ElectionLinks>, peer: &Arc<Peer>, addresses: &[
         }
         return Ok(Outcome::Asked);
     }
+    peer.state.lock().dial_time = began.elapsed();
     election.link(peer, socket, reader, input);
     Ok(Outcome::Linked)
 }

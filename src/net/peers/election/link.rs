@@ -9,7 +9,7 @@ use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::frame::take_notifications;
 use super::handshake::Greeting;
@@ -40,6 +40,7 @@ pub(in crate::net::peers) async fn receive_greeting(
     address: SocketAddr,
     pending: PendingHandshake,
 ) {
+    let accepted = Instant::now();
     let limit = Duration::from_millis(election.current_settings().handshake_timeout_ms);
     let Some((socket, mut reader)) = tls::accept(&election, stream, address, limit).await else { return };
     let mut bytes = BytesMut::new();
@@ -58,7 +59,7 @@ pub(in crate::net::peers) async fn receive_greeting(
             if greeting.sid == CHECK_SID {
                 check_connection::reply(&election, socket, reader).await;
             } else {
-                election.handle_greeting((socket, reader), greeting, bytes);
+                election.handle_greeting((socket, reader), greeting, bytes, accepted);
             }
         }
         // Health checks connect without sending anything, so log this only at debug level.
@@ -194,7 +195,6 @@ mod tests {
     use bytes::Bytes;
     use tokio::net::TcpListener;
     use tokio::sync::Notify;
-    use tokio::time::Instant;
 
     use super::*;
     use crate::ids::ServerId;

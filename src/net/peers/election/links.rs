@@ -25,7 +25,7 @@ use super::peer::{ElectionLink, ElectionWriter, Peer, Reported};
 use crate::findings::{self, Code};
 use crate::ids::ServerId;
 use crate::net::peers::driver::PeerInbox;
-use crate::net::peers::limits::{CALL_BACK_WAIT, OUTSIDERS_MAX};
+use crate::net::peers::limits::{LEARNERS_MAX, OUTSIDERS_MAX, PENDING_HANDSHAKES_MAX};
 use crate::net::peers::settings::{Addresses, PeerSettings, election_addresses};
 use crate::net::peers::transport::endpoints::set_election_options;
 use crate::net::peers::transport::names::Names;
@@ -219,8 +219,20 @@ impl ElectionLinks {
 
     // Connections.
 
+    /// When this server starts, all observers connect at once, and must evict neither a voter's handshake nor each other's.
+    pub(in crate::net::peers) fn pending_handshakes_max(&self) -> usize {
+        let connected = self.peers.lock().by_sid.values().filter(|peer| peer.state.lock().link.is_some()).count();
+        PENDING_HANDSHAKES_MAX + LEARNERS_MAX.saturating_sub(connected)
+    }
+
     /// Handles the greeting (ZooKeeper's `InitialMessage`) on an incoming connection. `rest` holds the bytes received after the greeting.
-    pub(super) fn handle_greeting(self: &Arc<Self>, (socket, reader): (Socket, SocketReader), greeting: Greeting, rest: BytesMut) {
+    pub(super) fn handle_greeting(
+        self: &Arc<Self>,
+        (socket, reader): (Socket, SocketReader),
+        greeting: Greeting,
+        rest: BytesMut,
+        accepted: Instant,
+    ) {
         let own = self.settings.server_id;
         let sid = match greeting.sid {
             ANONYMOUS => ServerId(-1 - self.counter.fetch_add(1, Relaxed) as i64),
@@ -245,9 +257,7 @@ impl ElectionLinks {
             return;
         }
         drop((socket, reader));
-        let link = peer.state.lock().link.clone();
-        if link.is_some_and(|link| link.since.elapsed() < CALL_BACK_WAIT) {
-            // Both servers dialed at the same time, so the connection that the peer asks for already exists.
+        if peer.state.lock().has_called_back(accepted) {
             return;
         }
         // The peer asks for a new connection, so any existing one is broken at the peer's end.

@@ -1,6 +1,7 @@
 //! The election connection state for one other server: its addresses, the current connection, and the latest vote to send to it.
 
 use std::sync::Weak;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,6 +13,7 @@ use super::inquiries::InquirySupport;
 use crate::config::{HostPort, Members};
 use crate::ids::ServerId;
 use crate::net::output::OutputQueue;
+use crate::net::peers::limits::{CALL_BACK_WAIT, DIAL_PAUSE};
 use crate::net::socket::Socket;
 use crate::zab::Signal;
 
@@ -72,6 +74,8 @@ pub(in crate::net::peers) struct PeerState {
     pub(super) inquiry_support: InquirySupport,
     /// The connection was closed because the peer was silent, and no vote or control message (such as a heartbeat) has arrived since.
     pub(super) is_silent: bool,
+    /// How long this server took to open its last connection, which is at least one round trip.
+    pub(super) dial_time: Duration,
     /// The last attempt to connect failed.
     pub(in crate::net::peers) has_failed: bool,
     /// Why the last attempt failed or the last connection ended, for operators.
@@ -103,6 +107,7 @@ impl Peer {
             reported: Reported::Nothing,
             inquiry_support: InquirySupport::NotAsked,
             is_silent: false,
+            dial_time: Duration::ZERO,
             has_failed: false,
             last_error: None,
             members: None,
@@ -165,6 +170,15 @@ impl PeerState {
 
     pub(super) fn is_link(&self, number: u64) -> bool {
         self.link.as_ref().is_some_and(|link| link.number == number)
+    }
+
+    /// Whether the current connection already answers the peer's request for a callback, whose own connection was `accepted` at that time.
+    /// The peer sends the request unless it has seen the current connection by then, so the two can cross within one round trip. The
+    /// request's TLS and SASL handshakes only delay its arrival, and must not count.
+    pub(super) fn has_called_back(&self, accepted: Instant) -> bool {
+        // A dial may also have waited for DNS, which says nothing about the round trip.
+        let round_trip = self.dial_time.min(DIAL_PAUSE.1);
+        self.link.as_ref().is_some_and(|link| accepted < link.since + round_trip + CALL_BACK_WAIT)
     }
 
     /// Returns the peer's configured addresses, followed by any others that it announced in its greeting.
@@ -240,6 +254,20 @@ mod tests {
         assert_eq!(state.unreported(), Some(Reported::Reachable(2)), "what was sent over the old one may be lost");
         state.link = None;
         assert_eq!(state.unreported(), None, "it is being dialed");
+    }
+
+    #[test]
+    fn a_request_for_a_callback_may_cross_the_connection_for_one_round_trip() {
+        let peer = Peer::new(ServerId(1), Vec::new());
+        let mut state = peer.state.lock();
+        let link = link(1);
+        assert!(!state.has_called_back(link.since));
+        state.set_link(Arc::clone(&link));
+        for (dial_ms, accepted_ms, expected) in [(0, 199, true), (0, 200, false), (300, 499, true), (300, 500, false), (5000, 1200, false)]
+        {
+            state.dial_time = Duration::from_millis(dial_ms);
+            assert_eq!(state.has_called_back(link.since + Duration::from_millis(accepted_ms)), expected, "{dial_ms}, {accepted_ms}");
+        }
     }
 
     #[test]
