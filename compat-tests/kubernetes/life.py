@@ -39,9 +39,11 @@ def install(space: Space) -> None:
         assert "from 3 to 5" in space.run(*upgrade, "replicaCount=5", code=1)
         space.step("Change the number of members")
         client.check("a member added", 4)
+        space.run(*upgrade, "replicaCount=3")
+        client.check("a member removed", 3, keeps_session=False)
         assert_no_restarts(space)
         space.run(*upgrade, "replicaCount=0")
-        assert "from 4 to 2" in space.run(*upgrade, "replicaCount=2", code=1)
+        assert "from 3 to 1" in space.run(*upgrade, "replicaCount=1", code=1)
     space.step("Remove")
     assert len(space.items("persistentvolumeclaims")) == 4
     space.run("packaging/build", stage.paddock_binary(), space.folder / "packed", "chart")
