@@ -1,6 +1,8 @@
 """Servers with a disk store, and what the cases ask of them and of their files."""
 import hashlib
 import json
+import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -79,6 +81,13 @@ def purge_all_snapshots(server, ledger):
 def copy(source, target):
     shutil.rmtree(target, ignore_errors=True)
     shutil.copytree(source, target)
+
+
+def record(server: servers.Server, listing: dict) -> None:
+    """Copies a stopped server's data and its `listing` to the folder RECORD, which `tests/released/make` sets."""
+    folder = pathlib.Path(os.environ.get("RECORD") or server.folder / "record")
+    shutil.copytree(server.data_dir, folder / "data", ignore=shutil.ignore_patterns("*.lock"))
+    (folder / "listing.json").write_text(json.dumps(listing))
 
 
 def contents(folder):

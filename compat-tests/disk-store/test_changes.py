@@ -1,12 +1,11 @@
 """The ways between the two stores, ZooKeeper, and releases."""
 import json
-import os
 import random
 import subprocess
-import tarfile
+import zlib
 
 import pytest
-from testkit import digests, stage, wait_for, zk
+from testkit import digests, released, stage, wait_for, zk
 from testkit.script_helpers import histories, workload
 
 from . import stores
@@ -19,7 +18,6 @@ EVERY_KIND = {
 }
 # No znode may go by itself between two dumps.
 NO_SWEEP = ["znode.container.checkIntervalMs=2000000000"]
-RELEASED = stage.ROOT / "tests" / "released"
 
 
 def become(server, kind):
@@ -137,7 +135,7 @@ def listing(server):
 
 @pytest.mark.long
 def test_the_format_can_be_recorded(tmp_path):
-    """Writes the data of a killed server, without a snapshot and with a log to replay, and the tree that it has, to the file RECORD."""
+    """Writes the data of a killed server, without a snapshot and with a log to replay, and the tree that it has, to the folder RECORD."""
     dice, server = random.Random(1), every_kind_server(tmp_path).start()
     write_every_kind(server, "flushed", dice)
     for _ in range(40):
@@ -147,23 +145,31 @@ def test_the_format_can_be_recorded(tmp_path):
         if not stores.files(server, "snapshot"):
             break
     write_every_kind(server, "logged", dice)
-    (tmp_path / "listing.json").write_text(json.dumps({"tree": listing(server), "digest": digest(server)}))
+    expected = {"tree": listing(server), "digest": digest(server)}
     server.kill()
-    with tarfile.open(os.environ.get("RECORD") or tmp_path / "data.tar.xz", "w:xz") as packed:
-        for name in ("data", "listing.json"):
-            packed.add(tmp_path / name, name, filter=lambda member: None if member.name.endswith(".lock") else member)
+    stores.record(server, expected)
 
 
 def test_released_formats_open(tmp_path):
-    archives = sorted(RELEASED.glob("disk-store-*.tar.xz"))
-    assert archives
-    for archive in archives:
-        server = every_kind_server(tmp_path)
-        subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path], check=True)
+    # Version 0.2.0 also has a sample from the commit that introduced format 2.
+    for sample in released.records("disk-store", tmp_path) + released.records("disk-store-2", tmp_path):
+        server = every_kind_server(tmp_path / "server")
+        (sample / "data").rename(server.data_dir)
         assert not stores.files(server, "snapshot")
         with server:
-            assert {"tree": listing(server), "digest": digest(server)} == json.loads((tmp_path / "listing.json").read_text())
+            assert {"tree": listing(server), "digest": digest(server)} == json.loads((sample / "listing.json").read_text())
             write_every_kind(server, "later", random.Random(1))
             expected = digest(server)
             server.stop()
         assert stores.verify(server)[1] == expected
+
+
+def test_a_released_read_error_makes_the_start_check_the_store(tmp_path):
+    for sample in released.records("read-error", tmp_path):
+        server = stores.standalone(tmp_path / "server")
+        (sample / "data").rename(server.data_dir)
+        checksums = json.loads((sample / "listing.json").read_text())
+        with server, zk.Client(server.host, server.port) as client:
+            assert {path: zlib.crc32(client.get_data(path)[0]) for path in checksums} == checksums
+        assert "reading the whole disk store" in server.log_text()
+        assert not (server.store_dir / "read-error").exists()

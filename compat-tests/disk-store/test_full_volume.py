@@ -129,7 +129,7 @@ def test_one_full_disk_stops_no_write_and_its_member_rejoins(tmp_path, store, sm
 @pytest.mark.parametrize("kinds", ["paddock", ["paddock", "paddock", "released"]], ids=["alike", "mixed"])
 def test_writes_are_rejected_only_while_no_quorum_has_space(tmp_path, kinds):
     with on_small_volumes(tmp_path, "disk", kinds=kinds) as (members, volumes):
-        # An older leader would enforce no limit.
+        # A leader before 0.8.0 would enforce no limit.
         wait_for(lambda: members.leader() != 3 or not members.servers[3].restart(), "a leader other than the third member", stores.SECONDS)
         members.wait_all_serving()
         fill(volumes[1], left=8 << 20)

@@ -2,6 +2,7 @@
 import contextlib
 import pathlib
 import subprocess
+import zlib
 
 import pytest
 from testkit import stage, wait_for, zk
@@ -47,6 +48,22 @@ def test_a_standalone_store_outlives_a_read_error_that_lasts_for_several_starts(
     set_mode(server, 0o644)
     ledger.check(server.start())
     assert not (server.store_dir / "read-error").exists() and not (server.store_dir / "damaged-store").exists()
+
+
+@pytest.mark.long
+def test_a_read_error_can_be_recorded(tmp_path):
+    server = stores.standalone(tmp_path).start()
+    ledger = Ledger(server, 1, sizes=(20,))
+    stores.purge_all_snapshots(server, ledger)
+    server.stop()
+    break_tables(server)
+    with contextlib.suppress(zk.Closed, ConnectionError):
+        if stores.comes_up(server):
+            ledger.check(server)
+    stores.expect_end(server, "Input/output error")
+    assert (server.store_dir / "read-error").exists()
+    set_mode(server, 0o644)
+    stores.record(server, {path: zlib.crc32(data) for path, data in ledger.data.items()})
 
 
 def test_a_member_with_a_bad_sector_repairs_its_store(tmp_path, options):

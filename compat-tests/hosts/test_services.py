@@ -144,9 +144,12 @@ def test_the_master_follows_healthy_hosts_but_not_against_an_operator(scene):
     assert json.loads(command(scene, "dba", "status", "--json"))["roles"]["db"]["term"]["term"] == 4
 
 
+# The time limit includes the build of 0.7.0.
 @pytest.mark.long
-def test_released_agents_take_over_and_publish_health(scene):
-    old, port = str(released.program()), servers.free_port()
+@pytest.mark.slow
+@pytest.mark.timeout(3600)
+def test_agents_without_health_checks_take_over_and_publish_health(scene):
+    old, port = str(released.program_0_7_0()), servers.free_port()
     start_sites(scene, old)
     scene.start(old, "agent", "--config", scene.configure("ns", table(port)))
     scene.agent("weba2", 'site = "a"\naddresses = ["127.0.0.22"]\n' + WEB + CHECK)

@@ -7,7 +7,9 @@ import subprocess
 import languages
 import stage
 
-COMMIT = "4d933583"
+COMMIT = "e36a65de"
+# The last release without `paddock.rollback`, the disk space limit and the agent's health checks. Only slow tests may use it.
+COMMIT_0_7_0 = "4d933583"
 # The last release without `paddock.restored`, `paddock.alone` and the agent's second watchdog. Only slow tests may use it, since the gate
 # lacks it.
 COMMIT_0_6_0 = "300af313"
@@ -33,5 +35,23 @@ def program():
     return languages.once("released", COMMIT, lambda folder: build(folder, COMMIT)) / "paddock"
 
 
+def program_0_7_0() -> pathlib.Path:
+    return languages.once("released-0.7.0", COMMIT_0_7_0, lambda folder: build(folder, COMMIT_0_7_0)) / "paddock"
+
+
 def program_0_6_0():
     return languages.once("released-0.6.0", COMMIT_0_6_0, lambda folder: build(folder, COMMIT_0_6_0)) / "paddock"
+
+
+def records(name: str, folder: pathlib.Path) -> list[pathlib.Path]:
+    """Unpacks the sample `name` of each release in `tests/released` that has it, and returns the samples' folders."""
+    found = []
+    for archive in sorted((stage.ROOT / "tests/released").glob("*.tar.gz")):
+        if f"{name}/" not in subprocess.check_output(["tar", "-tf", archive], text=True).splitlines():
+            continue
+        release = folder / archive.name.removesuffix(".tar.gz")
+        release.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["tar", "--no-same-owner", "--touch", "-xf", archive, "-C", release, name], check=True)
+        found.append(release / name)
+    assert found, f"no release has recorded {name}"
+    return found

@@ -1,10 +1,11 @@
 """Members that are empty because they are new, and members of a release, need no step of an operator."""
-import gzip
 import json
+import pathlib
+import shutil
 
 import pytest
 from testkit import cluster as c
-from testkit import disks, stage, zk
+from testkit import disks, released, zk
 from testkit.cluster import Cluster
 from testkit.script_helpers import reconfig
 
@@ -115,28 +116,22 @@ def test_members_start_one_at_a_time(tmp_path, store):
 
 def test_released_members_with_the_disk_store_go_on(tmp_path):
     """Two members start on what one left, and the third is new. The test `released` does that for the memory store."""
-    recorded = sorted((stage.ROOT / "tests" / "released").glob("*/disk-member"))
-    assert recorded
-    for release in recorded:
+    for release in released.records("disk-member", tmp_path / "records"):
         settings = {"extendedTypesEnabled": "true", "znode.container.checkIntervalMs": "3600000"}
-        with Cluster(tmp_path, "disk", settings=settings) as cluster:
-            owner = cluster.servers[int(unpacked(release / "data" / "myid.gz.gz"))]
+        with Cluster(tmp_path / "cluster", "disk", settings=settings) as cluster:
+            owner = cluster.servers[int((release / "data/myid").read_text())]
             other, new = (server for server in cluster.all if server is not owner)
-            for packed in (release / "data").glob("*/**/*.gz.gz"):
-                name = str(packed.relative_to(release / "data")).removesuffix(".gz.gz")
+            for file in filter(pathlib.Path.is_file, (release / "data").glob("*/**/*")):
+                name = str(file.relative_to(release / "data"))
                 for server in (owner,) if "paddock-store" in name or "paddock.store" in name else (owner, other):
                     (server.data_dir / name).parent.mkdir(parents=True, exist_ok=True)
-                    (server.data_dir / name).write_bytes(unpacked(packed))
+                    shutil.copyfile(file, server.data_dir / name)
             c.start(owner, other)
             new.start()
             stats = {path: znode["stat"] for path, znode in json.loads((release / "listing.json").read_text())["znodes"].items()}
             for server in cluster.all:
                 assert lasting(c.insist(server, stats_of)) == lasting(stats), f"{release} on member {server.sid}"
             assert not (owner.data_dir / "version-2.damaged").exists()
-
-
-def unpacked(path):
-    return gzip.decompress(gzip.decompress(path.read_bytes()))
 
 
 def stats_of(client):

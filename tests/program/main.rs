@@ -11,5 +11,8 @@ mod offline;
 mod operator;
 mod permissions;
 mod process;
+#[path = "../released/records.rs"]
+#[expect(dead_code, reason = "only one release's data directories are needed here")]
+mod records;
 mod session;
 mod switch;

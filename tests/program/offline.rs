@@ -1,12 +1,10 @@
 //! Offline tools on damaged files: every flipped and every missing byte, and the repairs of a data directory.
 
 use std::fs;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use flate2::read::GzDecoder;
 use paddock::database::{DatabaseSettings, restore};
 use paddock::offline::verify::{self, DigestCheck};
 use paddock::storage::{Directories, FileSystem, LogEntry, LogReader, RealFileSystem, StorageError};
@@ -16,21 +14,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::launcher::{LOG, PADDOCK, Server, paddock};
+use crate::records::extract;
 
-/// Unpacks a data directory from `tests/released`, where the files are gzipped twice.
+/// Unpacks a data directory from `tests/released`.
 fn server(kind: &str) -> TempDir {
-    let dir = tempfile::tempdir().expect("a directory");
-    let from = Path::new("tests/released/0.1.0").join(kind).join("data/version-2");
-    let to = dir.path().join("version-2");
-    fs::create_dir(&to).expect("writable");
-    for entry in fs::read_dir(from).expect("the folder is there") {
-        let path = entry.expect("readable").path();
-        let mut bytes = Vec::new();
-        let packed = fs::File::open(&path).expect("readable");
-        GzDecoder::new(GzDecoder::new(packed)).read_to_end(&mut bytes).expect("packed twice");
-        let name = path.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".gz.gz")).expect("packed");
-        fs::write(to.join(name), bytes).expect("writable");
-    }
+    let dir = extract(&Path::new("0.1.0").join(kind).join("data"));
     adopt(dir.path());
     dir
 }

@@ -8,9 +8,10 @@ use paddock::client::session::ANY_VERSION;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::data::{open, unpack};
+use super::assert_includes;
+use super::data::open;
 use super::program::{Daemon, Server, free_port, json_in, run_in};
-use super::{assert_includes, read_json, recorded};
+use super::records::{read_json, recorded, unpack};
 
 /// The files of a recorded agent, configured to use the server under test.
 struct Host(TempDir);
@@ -43,7 +44,8 @@ impl Host {
         let mut versions: Vec<String> = names.filter(|name| u64::from_str_radix(name, 16).is_ok()).collect();
         versions.sort();
         let limits = fs::read_to_string(copy.join("current/shop/limits/@data")).ok();
-        json!({ "state": read_json(copy.join("state.json")), "versions": versions, "limits": limits })
+        let state: Value = serde_json::from_slice(&fs::read(copy.join("state.json")).expect("readable")).expect("JSON");
+        json!({ "state": state, "versions": versions, "limits": limits })
     }
 }
 
@@ -87,6 +89,25 @@ fn status_shows_the_recorded_znodes() {
             assert_includes(&Host::unpack(&agents, "one", &server).status(), &expected, name);
         }
     }
+}
+
+/// The agent of site `b` never runs, so only the znodes below `ROOT/services` show that the service has had a host there.
+#[test]
+fn a_service_is_remembered_with_its_sites() {
+    let mut count = 0;
+    for agents in recorded("agent") {
+        if read_json(agents.join("stopped/status.json"))["services"].is_null() {
+            continue;
+        }
+        let folder = unpack(&agents.join("stopped"));
+        let server = Server::start(folder.path(), "");
+        let host = Host::unpack(&agents, "one", &server);
+        assert_eq!(host.status()["services"]["shop"]["serving"], json!([]));
+        let names_site_b = |status: &Value| status["services"]["shop"]["problems"].to_string().contains("site b has no healthy host");
+        host.start().await_value(|| host.status(), names_site_b);
+        count += 1;
+    }
+    assert!(count > 0, "at least one release has recorded services");
 }
 
 #[test]

@@ -7,11 +7,13 @@ use std::path::Path;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use paddock::client::session::ANY_VERSION;
+use serde_json::Value;
 use sha1::{Digest, Sha1};
 
-use super::data::{assert_sessions, assert_znodes, open, unpack};
+use super::assert_includes;
+use super::data::{assert_sessions, assert_znodes, open};
 use super::program::{Daemon, Server, free_port, json_in, run_in};
-use super::{assert_includes, read_json, recorded};
+use super::records::{read_json, recorded, unpack};
 
 /// Restores the archive in `data` to the point that the `moment` options select, and starts a server on the result.
 fn restored(folder: &Path, name: &str, moment: &[&str]) -> Server {
@@ -39,16 +41,30 @@ fn archives_are_verified_and_restored() {
 }
 
 /// Since 0.4.0 an archive identifies its source by the content and the inode of `paddock-copy-id`. Unpacking has changed the inode.
-fn update_source_inode(archive: &Path, source: &Path) {
+pub fn update_source_inode(archive: &Path, source: &Path) {
     let id_file = source.join("data/version-2/paddock-copy-id");
     let Ok(metadata) = fs::metadata(id_file) else { return };
     for name in ["start.json", "progress.json"] {
         let file = archive.join("data/line-000001").join(name);
-        let mut record = read_json(file.clone());
+        let mut record = serde_json::from_slice::<Value>(&fs::read(&file).expect("readable")).expect("JSON");
         let (id, _) = record["copies"][0].as_str().and_then(|copy| copy.split_once('-')).expect("an id and an inode");
         record["copies"][0] = format!("{id}-{:x}", metadata.ino()).into();
         fs::write(file, record.to_string()).expect("the folder can be written");
     }
+}
+
+/// Starts a server that an archiver can follow, and returns the port of its AdminServer too.
+pub fn serve_changes(folder: &Path) -> (Server, u16) {
+    let port = free_port();
+    let hash = STANDARD.encode(Sha1::digest("super:secret"));
+    let lines = format!("admin.serverPort={port}\nadmin.changes.enabled=true\nDigestAuthenticationProvider.superDigest=super:{hash}\n");
+    (Server::start(folder, &lines), port)
+}
+
+/// Starts an archiver for the archive in `folder/data`.
+pub fn start_archiver(folder: &Path, admin_port: u16, options: &[&str]) -> Daemon {
+    let arguments = ["archive", "data", "--admin-server", &format!("127.0.0.1:{admin_port}"), "--interval", "100ms"];
+    Daemon::start(folder, &[&arguments, options].concat(), &[("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret")])
 }
 
 /// The archiver must extend the recorded timeline without a gap, instead of starting a new one.
@@ -57,13 +73,10 @@ fn archives_are_continued() {
     for archive in recorded("archive") {
         let (folder, data) = (unpack(&archive), unpack(&archive.with_file_name("standalone")));
         update_source_inode(folder.path(), data.path());
-        let (port, hash) = (free_port(), STANDARD.encode(Sha1::digest("super:secret")));
-        let lines = format!("admin.serverPort={port}\nadmin.changes.enabled=true\nDigestAuthenticationProvider.superDigest=super:{hash}\n");
-        let server = Server::start(data.path(), &lines);
+        let (server, port) = serve_changes(data.path());
         let zxid = open(&server).set("/last", Some(b"of today"), ANY_VERSION).expect("the znode was recorded").mzxid;
 
-        let arguments = ["archive", "data", "--admin-server", &format!("127.0.0.1:{port}"), "--interval", "100ms", "--keep", "forever"];
-        let mut archiver = Daemon::start(folder.path(), &arguments, &[("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret")]);
+        let mut archiver = start_archiver(folder.path(), port, &["--keep", "forever"]);
         archiver.await_value(
             || json_in(folder.path(), &["archive", "list", "data"]),
             |report| {
@@ -92,7 +105,7 @@ fn a_timeline_that_was_taken_over_is_kept() {
 
 #[test]
 fn the_recorded_retention_is_read() {
-    for file in recorded("archive/data/retention.json.gz.gz") {
+    for file in recorded("archive/data/retention.json") {
         let folder = unpack(file.ancestors().nth(2).expect("the archive's folder"));
         assert_eq!(json_in(folder.path(), &["archive", "list", "data"])["keep"], "20000d");
     }

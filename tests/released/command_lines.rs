@@ -1,9 +1,10 @@
 //! The command lines of each release still parse. These are unit tests of the binary, so that they reach its parser without running anything.
 
-use std::ffi::OsString;
-use std::fs;
+#[path = "records.rs"]
+#[expect(dead_code, reason = "only the JSON files are needed here")]
+mod records;
 
-use serde_json::Value;
+use std::ffi::OsString;
 
 use super::{command_line, shell};
 
@@ -14,8 +15,8 @@ fn parse<'a>(arguments: impl Iterator<Item = &'a str>) -> Result<clap::ArgMatche
 #[test]
 fn the_command_lines_of_each_manual_parse() {
     let mut failures = Vec::new();
-    for release in fs::read_dir("tests/released").unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()) {
-        let inputs: Value = serde_json::from_slice(&fs::read(release.join("inputs.json")).expect("make-inputs has run")).unwrap();
+    for release in records::releases() {
+        let inputs = records::read_json(release.join("inputs.json"));
         for line in inputs["commands"].as_array().unwrap() {
             let error = parse(line.as_array().unwrap().iter().map(|word| word.as_str().unwrap())).err();
             failures.extend(error.map(|error| format!("{}: {line}: {error}", release.display())));

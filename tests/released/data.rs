@@ -1,11 +1,7 @@
 //! Tests that the current server opens each release's data directories with every znode, stat, ACL, quota, session, epoch and digest.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader};
-use std::os::unix::fs::symlink;
-use std::path::Path;
+use std::fs;
 
-use flate2::read::GzDecoder;
 use paddock::client::frames::Ticket;
 use paddock::client::servers::Host;
 use paddock::client::session::{Options, Session, SessionError};
@@ -13,38 +9,14 @@ use paddock::ids::SessionId;
 use paddock::proto::records::data::Stat;
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
-use tempfile::TempDir;
 
 use super::program::{Server, await_serving, free_port, json_in, run_in};
-use super::{read_json, recorded, releases};
+use super::records::{read_json, recorded, releases, unpack};
 
 /// Longer data is compared by its checksum.
 const DATA_BYTES_MAX: usize = 64;
-
-/// Unpacks a data directory into the folder `data` of a new folder.
-pub fn unpack(recorded: &Path) -> TempDir {
-    fn unpack_all(from: &Path, to: &Path) {
-        fs::create_dir_all(to).expect("the folder can be written");
-        for entry in fs::read_dir(from).expect("the data was recorded") {
-            let path = entry.expect("readable").path();
-            let name = path.file_name().and_then(|name| name.to_str()).expect("a name");
-            if path.is_dir() {
-                unpack_all(&path, &to.join(name));
-                continue;
-            }
-            if let Some(link) = name.strip_suffix(".link") {
-                symlink(fs::read_to_string(&path).expect("readable"), to.join(link)).expect("the folder can be written");
-                continue;
-            }
-            let packed = BufReader::new(File::open(&path).expect("readable"));
-            let mut file = File::create(to.join(name.strip_suffix(".gz.gz").expect("packed twice"))).expect("the folder can be written");
-            io::copy(&mut GzDecoder::new(GzDecoder::new(packed)), &mut file).expect("gzip");
-        }
-    }
-    let folder = TempDir::new().expect("a temporary folder");
-    unpack_all(&recorded.join("data"), &folder.path().join("data"));
-    folder
-}
+/// The last byte of a record, and the end marker.
+const CLOSED_LOG_END: &[u8] = b"B\0\0\0\0\0\0\0\0\0\0\0\0";
 
 /// A session that may read every recorded znode.
 pub fn open(server: &Server) -> Session {
@@ -133,10 +105,9 @@ fn data_directories_open() {
 
 #[test]
 fn backups_are_restored() {
-    let recorded: Vec<_> = releases().into_iter().filter(|release| release.join("backup").exists()).collect();
-    assert!(!recorded.is_empty());
-    for release in recorded {
-        let (backups, listing) = (unpack(&release.join("backup")), read_json(release.join("standalone/listing.json")));
+    for backup in recorded("backup") {
+        let backups = unpack(&backup);
+        let listing = read_json(backup.with_file_name("standalone/listing.json"));
         let restored = run_in(backups.path(), &["restore", "data", "--data-dir", "without-sessions/data"]);
         assert!(restored.status.success(), "{restored:?}");
         let restored = run_in(backups.path(), &["restore", "data", "--data-dir", "restored/data", "--keep-sessions"]);
@@ -198,6 +169,30 @@ fn log_replay_reproduces_the_recorded_digest() {
             assert_znodes(&mut open(&server), &listing);
         }
     }
+}
+
+/// If the zeros that end a closed log counted as preallocated space, the gap would look like the end of a copy from a running server, and
+/// the server would start without the later txns.
+#[test]
+fn a_gap_after_a_log_with_an_end_marker_is_refused() {
+    let mut count = 0;
+    for standalone in recorded("standalone") {
+        let folder = unpack(&standalone);
+        let dir = folder.path().join("data/version-2");
+        if !fs::read(dir.join("log.1")).expect("the first log").ends_with(CLOSED_LOG_END) {
+            continue;
+        }
+        let names: Vec<_> = fs::read_dir(&dir).expect("readable").filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+        let later_logs = names.iter().filter(|name| name.starts_with("log.") && *name != "log.1");
+        let second_log = later_logs.min_by_key(|name| (name.len(), *name)).expect("a second log");
+        for name in names.iter().filter(|name| name.starts_with("snapshot.") && *name != "snapshot.0").chain([second_log]) {
+            fs::remove_file(dir.join(name)).expect("the folder can be written");
+        }
+        let mut server = Server::launch(folder.path(), "");
+        assert!(server.await_refusal().contains("transactions are missing"));
+        count += 1;
+    }
+    assert!(count > 0, "at least one release has recorded an end marker");
 }
 
 /// Starts two servers on copies of one recorded data directory. They must serve the recorded tree in a later epoch.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use paddock::config::{self, Examined, Level, Reason};
 use tempfile::TempDir;
 
-use super::{read_json, recorded};
+use super::records::{read_json, recorded};
 
 /// Required settings that the manual's examples omit.
 const CONTEXT: &str = "clientPort=2181\nsecureClientPort=2281\ninitLimit=5\nsyncLimit=5\njava.security.auth.login.config=jaas.conf\n\

@@ -6,10 +6,10 @@ use std::path::Path;
 use paddock::client::session::SessionError;
 use serde_json::Value;
 
-use super::data::{assert_sessions, assert_znodes, open, resume, unpack};
+use super::data::{assert_sessions, assert_znodes, open, resume};
 use super::program::{Server, await_serving, free_port};
+use super::records::{read_json, recorded, unpack};
 use super::repaired::{empty_member, launch_lazily, start};
-use super::{read_json, recorded};
 
 /// The lines of `zoo.cfg` for an ensemble whose only member is server 1.
 fn sole_voter() -> String {

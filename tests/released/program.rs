@@ -142,6 +142,16 @@ impl Server {
         }
     }
 
+    /// Waits until the server exits without having served, and returns its log.
+    pub fn await_refusal(&mut self) -> String {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while self.process.try_wait().expect("it is a child").is_none() {
+            assert!(Instant::now() < deadline && !self.ask("srvr").contains("Mode: "), "the server has not refused; {}", self.log());
+            thread::sleep(Duration::from_millis(10));
+        }
+        self.log()
+    }
+
     /// The answer to a four-letter word; empty when there is none.
     pub fn ask(&self, word: &str) -> String {
         let mut answer = String::new();

@@ -9,9 +9,9 @@ use std::time::UNIX_EPOCH;
 use sha1::{Digest, Sha1};
 use tempfile::TempDir;
 
-use super::data::{assert_sessions, assert_znodes, open, unpack};
+use super::data::{assert_sessions, assert_znodes, open};
 use super::program::{Server, await_serving, free_port};
-use super::{read_json, recorded};
+use super::records::{read_json, recorded, unpack};
 
 /// Unpacks a data directory, and sets the time of its recorded repair to now, so that the repair counts as recent.
 fn unpack_member(member: &Path) -> TempDir {

@@ -1,13 +1,14 @@
-//! The files of a restore keep their released meaning: `paddock.restored`, `paddock.first-start`, `paddock.restore-replaced` and
-//! `paddock.data-loss`. The restored data has the znode `/saved`, and the intact data also has `/later`.
+//! The files of a restore keep their released meaning: `paddock.restored`, `paddock.first-start`, `paddock.rollback`,
+//! `paddock.waiting-loss`, `paddock.restore-replaced` and `paddock.data-loss`. The restored data has the znode `/saved`, and the intact data
+//! also has `/later`.
 
 use std::fs::{self, File};
 use std::time::UNIX_EPOCH;
 
-use super::data::{open, unpack};
-use super::program::{Server, await_serving};
-use super::recorded;
-use super::repaired::{launch_lazily, start};
+use super::data::open;
+use super::program::{Server, await_serving, run_in};
+use super::records::{read_json, recorded, unpack};
+use super::repaired::{launch, launch_lazily, start};
 
 fn sorted_children(server: &Server) -> Vec<String> {
     let mut children = open(server).children("/", false).expect("children");
@@ -68,6 +69,55 @@ fn stored_notices_are_reported_as_findings() {
             let findings = data.join("paddock.findings");
             fs::remove_file(&findings).expect("the findings were recorded");
             start(&folders)[0].await_condition(code, || fs::read_to_string(&findings).is_ok_and(|text| text.contains(notice.trim())));
+        }
+    }
+}
+
+/// Without `confirmed` in `paddock.rollback`, the restored members would wait, because the intact member has newer writes.
+#[test]
+fn a_confirmed_rollback_discards_the_newer_writes() {
+    for confirmed in recorded("restore/confirmed") {
+        let folders = ["intact", "confirmed", "confirmed"].map(|name| unpack(&confirmed.with_file_name(name)));
+        let mut members = launch_lazily(&folders);
+        let mut servers = vec![members.next().expect("the intact member")];
+        // The restored members would not wait for a member whose election port is still closed.
+        servers[0].await_condition("the client port", || !servers[0].ask("srvr").is_empty());
+        servers.extend(members);
+        await_serving(&mut servers);
+        assert_eq!(sorted_children(&servers[0]), ["saved", "zookeeper"]);
+    }
+}
+
+/// Server 3 does not run, so only `newer-voter` in `paddock.rollback` keeps the other two from forming a quorum.
+#[test]
+fn restored_members_still_wait_for_the_recorded_newer_voter() {
+    for member in recorded("restore/waiting") {
+        let folders = [unpack(&member), unpack(&member)];
+        let waiting = folders[0].path().join("data/paddock.waiting");
+        fs::remove_file(&waiting).expect("the released server was waiting");
+        launch(&folders)[0].await_condition("the wait for server 3", || {
+            fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("member 3 has newer writes"))
+        });
+    }
+}
+
+/// The line is reworded in both files, so the loss can only come from `paddock.waiting-loss`.
+#[test]
+fn give_up_shows_the_recorded_loss() {
+    for member in recorded("restore/waiting") {
+        let folder = unpack(&member);
+        let record = read_json(member.join("data/paddock.waiting-loss"));
+        let mut reworded = record.clone();
+        reworded["line"] = "reworded".into();
+        let config = "dataDir=data\nclientPort=1\ninitLimit=10\nsyncLimit=5\n\
+                      server.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\nserver.3=127.0.0.1:6:7\n";
+        let files = [("zoo.cfg", config), ("data/paddock.waiting", "reworded\n"), ("data/paddock.waiting-loss", &reworded.to_string())];
+        for (name, text) in files {
+            fs::write(folder.path().join(name), text).expect("the folder can be written");
+        }
+        let output = run_in(folder.path(), &["repair", "--config", "zoo.cfg", "--give-up", "--json"]);
+        for part in ["problem", "loss"] {
+            assert!(String::from_utf8_lossy(&output.stdout).contains(&record[part].to_string()), "{part}: {output:?}");
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::fs::{self, File};
 
-use super::data::{assert_sessions, assert_znodes, open, unpack};
+use super::data::{assert_sessions, assert_znodes, open};
 use super::program::{free_port, run_in};
+use super::records::{read_json, recorded, unpack};
 use super::repaired::{empty_member, launch, start};
-use super::{read_json, recorded};
 
 const CHECKPOINT_OFFSETS: [usize; 2] = [0, 8192];
 const LIVE_SLOT_OFFSET: usize = 4096;

@@ -16,9 +16,8 @@ use paddock::{bench, config, migrate, server};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::data::unpack;
 use super::program::{Server, await_serving, free_port, http, run, run_in};
-use super::{read_json, releases};
+use super::records::{read_json, releases, unpack};
 
 /// Some metrics appear only after an election or a first request.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(30);

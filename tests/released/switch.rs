@@ -8,9 +8,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::data::unpack;
 use super::program::{PADDOCK, run_in};
-use super::recorded;
+use super::records::{recorded, unpack};
 
 fn entries(folder: &Path) -> Vec<PathBuf> {
     fs::read_dir(folder).expect("the folder exists").map(|entry| entry.expect("readable").path()).collect()

@@ -1,0 +1,83 @@
+//! Reads the archives in which `make` has recorded the releases.
+//!
+//! A path here starts with a version, and continues inside that version's archive, as in `0.8.0/standalone/listing.json`.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{Cursor, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{LazyLock, OnceLock};
+
+use flate2::read::GzDecoder;
+use serde_json::Value;
+use tar::{Archive, Entry};
+use tempfile::TempDir;
+
+const FOLDER: &str = "tests/released";
+
+/// Each version's decompressed archive, once a test has needed it. The logs' preallocated zeros are stored as holes.
+static ARCHIVES: LazyLock<BTreeMap<String, OnceLock<Vec<u8>>>> = LazyLock::new(|| {
+    let names = fs::read_dir(FOLDER).expect("the folder exists").map(|entry| entry.expect("readable").file_name());
+    names.filter_map(|name| Some((name.to_str()?.strip_suffix(".tar.gz")?.to_owned(), OnceLock::new()))).collect()
+});
+
+/// Calls `visit` for each entry at or below `path`, with the entry's path relative to it.
+fn visit_below(path: &Path, mut visit: impl FnMut(&Path, &mut Entry<'_, Cursor<&Vec<u8>>>)) {
+    let version = path.iter().next().and_then(|version| version.to_str()).expect("a version");
+    let bytes = ARCHIVES[version].get_or_init(|| {
+        let file = File::open(format!("{FOLDER}/{version}.tar.gz")).expect("readable");
+        let mut bytes = Vec::new();
+        GzDecoder::new(file).read_to_end(&mut bytes).expect("a gzip file");
+        bytes
+    });
+    for entry in Archive::new(Cursor::new(bytes)).entries_with_seek().expect("a tar file") {
+        let mut entry = entry.expect("a tar file");
+        if let Ok(relative) = Path::new(version).join(entry.path().expect("a path")).strip_prefix(path) {
+            visit(relative, &mut entry);
+        }
+    }
+}
+
+/// The top folder of each release.
+pub fn releases() -> Vec<PathBuf> {
+    assert!(!ARCHIVES.is_empty(), "at least one release is recorded");
+    ARCHIVES.keys().map(PathBuf::from).collect()
+}
+
+/// The file or folder with this name, of each release that has it.
+pub fn recorded(name: &str) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = releases().into_iter().map(|release| release.join(name)).collect();
+    paths.retain(|path| {
+        let mut exists = false;
+        visit_below(path, |_, _| exists = true);
+        exists
+    });
+    assert!(!paths.is_empty(), "at least one release has recorded {name}");
+    paths
+}
+
+pub fn read_json(file: PathBuf) -> Value {
+    let mut text = String::new();
+    visit_below(&file, |_, entry| _ = entry.read_to_string(&mut text).expect("text"));
+    serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// Unpacks the content of a recorded folder into a new folder. The files get the present time.
+pub fn extract(recorded: &Path) -> TempDir {
+    extract_as(recorded, "")
+}
+
+/// Unpacks a recorded data directory into the folder `data` of a new folder.
+pub fn unpack(recorded: &Path) -> TempDir {
+    extract_as(&recorded.join("data"), "data")
+}
+
+fn extract_as(recorded: &Path, name: &str) -> TempDir {
+    let folder = TempDir::new().expect("a temporary folder");
+    visit_below(recorded, |relative, entry| {
+        entry.set_preserve_mtime(false);
+        entry.unpack(folder.path().join(name).join(relative)).expect("the folder can be written");
+    });
+    assert!(folder.path().read_dir().expect("readable").next().is_some(), "{} was not recorded", recorded.display());
+    folder
+}
