@@ -13,6 +13,7 @@ use super::connection::state_lock::assert_not_locked;
 use super::connection_throttle::{ConnectionThrottle, ThrottleSettings};
 use super::limits::Limits;
 use super::memory_use::{LargeRequests, MemoryUse};
+use super::read_ahead_waiters::ReadAheadWaiters;
 use super::slow_requests::SlowRequests;
 use super::stats::ServerStats;
 use super::table::ConnectionTable;
@@ -137,7 +138,10 @@ pub struct Context {
     pub(super) large: LargeRequests,
     /// The memory reserved for large frames that are being received.
     pub(super) frames: MemoryUse,
-    /// The earliest time for the next search for stalled connections.
+    /// The memory of requests that were read ahead. It is part of the input memory.
+    pub(super) backlogs: MemoryUse,
+    pub(super) read_ahead_waiters: parking_lot::Mutex<ReadAheadWaiters>,
+    /// The earliest time for the next search for stalled connections on behalf of a request.
     pub(super) stall_search_ms: parking_lot::Mutex<i64>,
     /// When a silent client last counted toward the finding `session-expired`.
     pub(super) last_expiry_ms: AtomicI64,
@@ -182,6 +186,8 @@ impl Context {
             throttle: parking_lot::Mutex::default(),
             large: LargeRequests::default(),
             frames: MemoryUse::default(),
+            backlogs: MemoryUse::default(),
+            read_ahead_waiters: parking_lot::Mutex::default(),
             stall_search_ms: i64::MIN.into(),
             last_expiry_ms: i64::MIN.into(),
             slow_requests: SlowRequests::default(),

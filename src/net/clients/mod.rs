@@ -13,6 +13,7 @@ mod limits;
 mod memory_use;
 mod namespaces;
 mod newest_first;
+mod read_ahead_waiters;
 mod slow_requests;
 mod stats;
 mod table;

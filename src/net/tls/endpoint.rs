@@ -114,3 +114,16 @@ impl TlsEndpoint {
         true
     }
 }
+
+#[cfg(test)]
+impl TlsEndpoint {
+    /// An endpoint that has a certificate for `localhost`, and trusts it.
+    pub(in crate::net) fn for_localhost() -> Self {
+        let store = Some(paddock_tls::Store {
+            path: concat!(env!("CARGO_MANIFEST_DIR"), "/crates/tls/fixtures/openssl/good.pem").into(),
+            ..paddock_tls::Store::default()
+        });
+        let options = paddock_tls::Options { key_store: store.clone(), trust_store: store, ..paddock_tls::Options::new("ssl.") };
+        Self { stores: Arc::new(Tls::load(options).expect("loads")), detection_timeout: Duration::ZERO, verifies_connecting_host: false }
+    }
+}

@@ -1,5 +1,7 @@
 //! Memory accounting and backpressure for client connections. Each connection adds its buffers to server-wide counters. When memory is low,
 //! large requests and replies wait, and connections that hold memory for too long are closed so that they cannot block other clients.
+//!
+//! Reading ahead is optional, so a client that keeps reading must never be closed for the memory that it takes.
 
 use super::requests::{Cut, Wait, cut};
 use super::{Connection, Phase, State};
@@ -7,6 +9,7 @@ use crate::findings::Code;
 use crate::ids::ConnectionId;
 use crate::net::clients::context::Context;
 use crate::net::clients::memory_use::{FREE_BYTES, Share};
+use crate::net::clients::read_ahead_waiters::SEARCH_INTERVAL_MS;
 use crate::proto::limits::{OUTPUT_BYTES_MAX, OUTPUT_BYTES_PAUSE, READ_BUFFER_BYTES};
 
 /// Number of copies of a write that can be in memory at once: the frame, the request, the txn and the log record.
@@ -17,13 +20,12 @@ const REPLY_COPIES: usize = 5;
 const REPLY_BYTES_MIN: usize = 4 << 20;
 /// How long a connection may hold a partial frame or unsent replies before it can be closed to free memory for waiting clients.
 const STALL_MS: i64 = 2000;
-/// Minimum interval between two searches for stalled connections.
-pub(super) const SEARCH_INTERVAL_MS: i64 = 100;
 
 /// One connection's shares of the server-wide memory counters.
 #[derive(Debug, Default)]
 pub(super) struct MemoryShares {
     input: Share,
+    backlog: Share,
     output: Share,
     requests: Share,
     /// The memory reserved for the large frame being received. `frame_number` is the connection's request count at the time of the
@@ -36,8 +38,7 @@ pub(super) struct MemoryShares {
     waiting_since_ms: Option<i64>,
     /// When the connection's unsent output grew beyond [`FREE_BYTES`].
     output_since_ms: i64,
-    /// Since when the socket has been full. A client that reads its replies keeps restarting this time.
-    pub(super) blocked_since_ms: Option<i64>,
+    pub(super) progress: ReadProgress,
     /// The size of the last reply that was added to a short output queue. It is exempt from the connection's output limit, because a single
     /// reply may have any size.
     exempt_bytes: usize,
@@ -45,7 +46,38 @@ pub(super) struct MemoryShares {
 
 impl MemoryShares {
     pub(super) fn is_empty(&self) -> bool {
-        [&self.input, &self.output, &self.requests, &self.frame].iter().all(|share| share.is_zero())
+        [&self.input, &self.backlog, &self.output, &self.requests, &self.frame].iter().all(|share| share.is_zero())
+    }
+}
+
+/// What the writes to a full socket show about whether its client reads.
+#[derive(Debug, Default)]
+pub(super) struct ReadProgress {
+    first_full_ms: Option<i64>,
+    /// The first and the latest of the writes that the socket has refused since the last progress. Only the time between them
+    /// counts against the client, because the server itself may have been paused since.
+    pub(super) refused_ms: Option<(i64, i64)>,
+    /// The unacknowledged bytes in the socket at the latest of those writes.
+    unacknowledged_bytes: Option<u32>,
+    pub(super) has_read: bool,
+}
+
+impl ReadProgress {
+    pub(super) fn note_refusal(&mut self, now_ms: i64) {
+        self.first_full_ms.get_or_insert(now_ms);
+        self.refused_ms.get_or_insert((now_ms, now_ms)).1 = now_ms;
+    }
+
+    /// Records the socket's unacknowledged bytes after a refused write, and returns whether they have fallen. A full socket accepts bytes
+    /// only once up to 64 KiB are acknowledged, which can take many seconds on a congested link.
+    pub(super) fn has_drained(&mut self, bytes: Option<u32>) -> bool {
+        std::mem::replace(&mut self.unacknowledged_bytes, bytes).zip(bytes).is_some_and(|(before, now)| now < before)
+    }
+
+    /// Records that the client's host has taken bytes. At first this proves nothing, because the client's kernel accepts replies by itself.
+    pub(super) fn note_progress(&mut self, now_ms: i64) {
+        self.refused_ms = None;
+        self.has_read |= self.first_full_ms.is_some_and(|first_ms| now_ms - first_ms >= STALL_MS);
     }
 }
 
@@ -55,6 +87,14 @@ pub(super) struct Shortage {
     used: usize,
     limit: usize,
     key: &'static str,
+}
+
+/// The limit for which a large request or reply has to wait.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MemoryWait {
+    shortage: Shortage,
+    /// The allocation would fit if no connection had read ahead.
+    is_due_to_read_ahead: bool,
 }
 
 /// Why a connection reads ahead. Each variant may use more of the server's memory than the one before it.
@@ -76,11 +116,24 @@ struct Stall {
     bytes: usize,
     /// For how long the client has not read or has not completed a frame. `None` if the client is only slow to read.
     idle_ms: Option<i64>,
+    is_receiving: bool,
+    has_read: bool,
+    timeout_ms: i64,
+}
+
+impl Stall {
+    /// Whether the client has stopped reading, as judged for a waiting client with this session timeout.
+    fn has_stopped_reading(&self, waiting_timeout_ms: i64) -> bool {
+        // A congested link can deliver nothing for many seconds, but a client disconnects by itself after two thirds of its timeout without
+        // a reply. A client that has never read must also be closed before the waiting client disconnects.
+        let timeout_ms = if self.has_read || self.is_receiving { self.timeout_ms } else { self.timeout_ms.min(waiting_timeout_ms) };
+        self.idle_ms >= Some(timeout_ms * 2 / 3)
+    }
 }
 
 /// Why the rest of a large frame cannot be read now.
 enum FrameRefusal {
-    Later(Shortage),
+    Later(MemoryWait),
     TooLarge(Shortage),
 }
 
@@ -94,15 +147,20 @@ fn release_spare(buffered: &mut Vec<u8>) {
 impl Context {
     /// Returns the limit that allocating another `bytes` would exceed, if any. Checks `kind`, the limit for this kind of buffer, and then
     /// the overall memory limit, against which the bytes count `copies` times. An eighth of the memory available to clients is reserved for
-    /// allocations that cannot wait.
-    fn shortage(&self, kind: Shortage, bytes: usize, copies: usize) -> Option<Shortage> {
+    /// allocations that cannot wait. `kind_backlog_bytes` is the part of `kind` that was read ahead.
+    fn shortage(&self, kind: Shortage, kind_backlog_bytes: usize, bytes: usize, copies: usize) -> Option<MemoryWait> {
         let all = Shortage { used: self.stats.buffer_bytes(), limit: self.stats.budget.room() / 8 * 7, key: "paddock.memory" };
-        [(kind, bytes), (all, bytes * copies)].into_iter().find(|(of, more)| of.used + more > of.limit).map(|(of, _)| of)
+        // Input counts twice against the memory limit, because it also lowers the measured room.
+        let limits = [(kind, bytes, kind_backlog_bytes), (all, bytes * copies, 2 * self.backlogs.bytes())];
+        let (shortage, ..) = *limits.iter().find(|(of, more, _)| of.used + more > of.limit)?;
+        let is_due_to_read_ahead =
+            limits.iter().all(|&(of, more, backlog_bytes)| (of.used + more).saturating_sub(backlog_bytes) <= of.limit);
+        Some(MemoryWait { shortage, is_due_to_read_ahead })
     }
 
-    fn input_shortage(&self, bytes: usize) -> Option<Shortage> {
+    fn input_shortage(&self, bytes: usize) -> Option<MemoryWait> {
         let input = Shortage { used: self.stats.input.bytes(), limit: self.limits.input_bytes_max.get(), key: "paddock.maxInputBytes" };
-        self.shortage(input, bytes, WRITE_COPIES)
+        self.shortage(input, self.backlogs.bytes(), bytes, WRITE_COPIES)
     }
 
     fn output_limit(&self) -> Shortage {
@@ -181,28 +239,33 @@ impl Context {
     }
 
     /// Frees memory for a waiting request by closing connections that have held buffers for at least [`STALL_MS`], largest first.
-    /// Clients that still read are closed last. The caller must hold no lock.
+    /// Clients that still read are closed last, and not at all if reading ahead has taken the memory: the backlogs then shrink, because
+    /// reading ahead has a lower limit. A client that has never read gets no more time. The caller must hold no lock.
     #[cold]
-    pub(super) fn close_stalled(&self, shortage: Shortage) {
-        self.close_by_rank(shortage, |_, stall| Some((stall.idle_ms.is_some(), stall.bytes)));
+    pub(super) fn close_stalled(&self, MemoryWait { shortage, is_due_to_read_ahead }: MemoryWait) {
+        let now_ms = self.now_ms();
+        let Some(mut due_ms) = self.stall_search_ms.try_lock().filter(|due_ms| now_ms >= **due_ms) else { return };
+        *due_ms = now_ms + SEARCH_INTERVAL_MS;
+        let may_close = |stall: Stall| !is_due_to_read_ahead || stall.is_receiving || stall.has_stopped_reading(0);
+        self.close_by_rank(shortage, |_, stall| may_close(stall).then_some((stall.idle_ms.is_some(), stall.bytes)));
     }
 
-    /// Frees memory for the connection `waiting` to read ahead, by closing clients that do not read. The client that has been idle longest
-    /// is closed first, because the others may be blocked in a write, as this one is. The caller must hold no lock.
+    /// Frees memory for the connection `waiting` to read ahead, by closing clients that have stopped reading. The client that has been idle
+    /// longest is closed first, because the others may be blocked in a write, as this one is. The caller must hold no lock.
     #[cold]
-    pub(super) fn close_idle(&self, shortage: Shortage, waiting: &Connection, reader: ReadAhead) {
-        let idle_ms_min = match reader {
-            ReadAhead::Starting | ReadAhead::Reading => STALL_MS,
-            ReadAhead::Blocked | ReadAhead::Throttled => waiting.idle_ms_to_displace(),
-        };
-        self.close_by_rank(shortage, |id, stall| stall.idle_ms.filter(|&ms| id != waiting.id() && ms >= idle_ms_min));
+    pub(super) fn close_idle(&self, shortage: Shortage, waiting: &Connection) {
+        let timeout_ms = waiting.state.lock().timeout_ms();
+        let Some(mut pending) = self.read_ahead_waiters.try_lock() else { return };
+        let Some(waiters) = pending.add(waiting.id(), timeout_ms, self.now_ms()) else { return };
+        self.close_by_rank(shortage, |id, stall| {
+            let waiting_timeout_ms = waiters.shortest_timeout_ms_beside(id)?;
+            stall.idle_ms.filter(|_| stall.has_stopped_reading(waiting_timeout_ms))
+        });
     }
 
     /// Closes stalled connections, the highest `rank` first. A connection without a rank stays open.
     fn close_by_rank<R: Ord + Copy>(&self, Shortage { used, limit, key }: Shortage, rank: impl Fn(ConnectionId, Stall) -> Option<R>) {
         let now_ms = self.now_ms();
-        let Some(mut due_ms) = self.stall_search_ms.try_lock().filter(|due_ms| now_ms >= **due_ms) else { return };
-        *due_ms = now_ms + SEARCH_INTERVAL_MS;
         self.stats.measure_memory(&self.table);
         let stalls = self.table.all().into_iter().filter_map(|connection| Some((connection.stall(now_ms)?, connection)));
         let mut stalled: Vec<_> = stalls.filter_map(|(stall, of)| Some((rank(of.id(), stall)?, stall.bytes, of))).collect();
@@ -223,6 +286,12 @@ impl Context {
     }
 }
 
+impl State {
+    fn timeout_ms(&self) -> i64 {
+        self.session.as_ref().map_or(0, |session| i64::from(session.timeout_ms()))
+    }
+}
+
 impl Connection {
     /// Updates the memory counters after the output queue or the pending requests changed.
     #[inline]
@@ -230,7 +299,8 @@ impl Connection {
         let stats = &self.context.stats;
         state.output.seal();
         if state.phase == Phase::Closed {
-            let MemoryShares { input, output, requests, frame, .. } = &mut state.held;
+            let MemoryShares { input, backlog, output, requests, frame, .. } = &mut state.held;
+            backlog.set(&self.context.backlogs, 0);
             let shares = [(input, &stats.input), (output, &stats.output), (requests, &stats.requests), (frame, &self.context.frames)];
             return shares.into_iter().for_each(|(share, total)| share.set(total, 0));
         }
@@ -261,10 +331,11 @@ impl Connection {
         held.receiving_since_ms.take_if(|_| !is_receiving || held.frame.is_zero());
         let refusal = if is_receiving && held.frame.is_zero() { self.reserve_frame(held, buffered).err() } else { None };
         held.input.set(&context.stats.input, backlog_bytes + buffered.capacity());
+        held.backlog.set(&context.backlogs, backlog_bytes);
         drop(state);
         match refusal {
             None => return next,
-            Some(FrameRefusal::Later(shortage)) => context.close_stalled(shortage),
+            Some(FrameRefusal::Later(wait)) => context.close_stalled(wait),
             Some(FrameRefusal::TooLarge(Shortage { used, limit, key })) => {
                 self.close_for_memory(used, limit, key, "its request needs more memory than is left");
             }
@@ -285,12 +356,12 @@ impl Connection {
         let is_too_large = alone.used > alone.limit;
         let beside_others = context.input_shortage(length.saturating_sub(buffered.capacity())).filter(|_| context.frames.bytes() > 0);
         let now_ms = context.now_ms();
-        if let Some(shortage) = beside_others.or(is_too_large.then_some(alone)) {
+        if let Some(wait) = beside_others.or(is_too_large.then_some(MemoryWait { shortage: alone, is_due_to_read_ahead: false })) {
             release_spare(buffered);
             let is_idle = context.frames.bytes() + context.stats.requests.bytes() == 0;
             held.waiting_since_ms = (is_too_large && is_idle).then(|| held.waiting_since_ms.unwrap_or(now_ms));
             let is_hopeless = held.waiting_since_ms.is_some_and(|since_ms| now_ms - since_ms >= 2 * STALL_MS);
-            return Err(if is_hopeless { FrameRefusal::TooLarge(alone) } else { FrameRefusal::Later(shortage) });
+            return Err(if is_hopeless { FrameRefusal::TooLarge(alone) } else { FrameRefusal::Later(wait) });
         }
         // Reserve one extra read buffer, because the final read may include the start of the next frame.
         buffered.reserve_exact(length + READ_BUFFER_BYTES - buffered.len());
@@ -302,9 +373,9 @@ impl Connection {
     /// Returns the memory limit that a reply of `bytes` would exceed, if any. The read must then wait, and the caller calls
     /// [`Context::close_stalled`].
     #[inline]
-    pub(super) fn output_shortage(&self, state: &State, bytes: usize) -> Option<Shortage> {
+    pub(super) fn output_shortage(&self, state: &State, bytes: usize) -> Option<MemoryWait> {
         let is_limited = state.output.len() + bytes > FREE_BYTES && self.context.holds_much_output();
-        is_limited.then(|| self.context.shortage(self.context.output_limit(), bytes, REPLY_COPIES))?
+        is_limited.then(|| self.context.shortage(self.context.output_limit(), 0, bytes, REPLY_COPIES))?
     }
 
     /// Enforces the output limits after a reply or event was added to a queue of `before` bytes. A short queue accepts one reply of any
@@ -369,22 +440,35 @@ impl Connection {
         self.context.reclaim_dead_watches(bytes)
     }
 
-    /// Returns how long another client must have been idle to be closed for this one, which does not read either. Clients that pause at
-    /// the same time must not displace each other, so the other client must have stalled earlier, or have missed a whole ping interval.
-    fn idle_ms_to_displace(&self) -> i64 {
+    fn stall(&self, now_ms: i64) -> Option<Stall> {
         let state = self.state.lock();
-        let blocked_ms = state.held.blocked_since_ms.map_or(0, |since_ms| self.context.now_ms() - since_ms);
-        let ping_interval_ms = state.session.as_ref().map_or(0, |session| i64::from(session.timeout_ms()) / 3);
-        (blocked_ms + STALL_MS).min(ping_interval_ms)
+        let held = &state.held;
+        let lasts = |duration_ms: &i64| *duration_ms >= STALL_MS;
+        let blocked_ms = held.progress.refused_ms.map(|(first_ms, latest_ms)| latest_ms - first_ms).filter(lasts);
+        let receiving_ms = held.receiving_since_ms.map(|since_ms| now_ms - since_ms).filter(lasts);
+        let idle_ms = blocked_ms.max(receiving_ms);
+        let input_bytes = idle_ms.map_or(0, |_| held.input.bytes());
+        let output_bytes = if lasts(&(now_ms - held.output_since_ms)) { held.output.bytes() } else { 0 };
+        let stall = Stall {
+            bytes: input_bytes + output_bytes,
+            idle_ms,
+            is_receiving: receiving_ms.is_some(),
+            has_read: held.progress.has_read,
+            timeout_ms: state.timeout_ms(),
+        };
+        (stall.bytes > 0).then_some(stall)
     }
 
-    fn stall(&self, now_ms: i64) -> Option<Stall> {
-        let held = &self.state.lock().held;
-        let age = |since_ms: Option<i64>| since_ms.map(|since_ms| now_ms - since_ms).filter(|&ms| ms >= STALL_MS);
-        let idle_ms = age(held.blocked_since_ms).max(age(held.receiving_since_ms));
-        let input_bytes = idle_ms.map_or(0, |_| held.input.bytes());
-        let output_bytes = age(Some(held.output_since_ms)).map_or(0, |_| held.output.bytes());
-        Some(Stall { bytes: input_bytes + output_bytes, idle_ms }).filter(|stall| stall.bytes > 0)
+    /// Writes to a full socket without waiting until it is writable, and returns whether it has made progress. Linux reports a socket as
+    /// writable only once a third of its buffer is free, which can take a reading client longer than its session timeout.
+    pub(super) fn probe_full_socket(&self) -> bool {
+        let mut state = self.state.lock();
+        state.output.unblock();
+        let next = state.output.begin_write();
+        drop(state);
+        let has_accepted = self.socket.write_any(&self.state.0, next, |state| self.written(state));
+        let unacknowledged_bytes = self.socket.unacknowledged_bytes();
+        self.state.lock().held.progress.has_drained(unacknowledged_bytes) || has_accepted
     }
 
     /// Closes the connection because of a memory limit, and frees its output and watches. The caller must hold no lock.

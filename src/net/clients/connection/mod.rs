@@ -19,6 +19,7 @@ pub(super) mod state_lock;
 pub(super) mod task;
 #[cfg(test)]
 mod tests;
+mod unacknowledged;
 pub(super) mod wake;
 
 use std::collections::VecDeque;

@@ -4,7 +4,7 @@
 //! | the task waits for | `Wait` | `Pause` | woken by |
 //! |---|---|---|---|
 //! | bytes from the client | `Input` | | the event loop |
-//! | space in its socket | `Writable` | any | the event loop; a thread that finds the socket full tells the task first (`written`) |
+//! | space in its socket | `Writable` | any | the event loop or its own timer; a thread that finds the socket full tells the task (`written`) |
 //! | memory to read ahead while its socket is full | `Writable` | any | its own timer |
 //! | other tasks to run | `Turn` | | nothing: the task is already in the run queue |
 //! | memory, a leader, a lease, the end of a disk store write stall | `Retry` | | its own timer |

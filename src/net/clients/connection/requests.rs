@@ -10,7 +10,7 @@ use jute::{Decode, Reader};
 use parking_lot::RwLockReadGuard;
 
 use super::handshake::FirstMessage;
-use super::memory::Shortage;
+use super::memory::MemoryWait;
 use super::pause::Pause;
 use super::{Connection, Pending, Phase, State};
 use crate::admin::load::Work;
@@ -129,7 +129,7 @@ struct Turn<'a> {
     /// The estimated size of the current request's reply, or 0 if no estimate was needed.
     reply_bytes: usize,
     /// The memory limit that blocks the next read, if any.
-    shortage: Option<Shortage>,
+    shortage: Option<MemoryWait>,
     inputs: Vec<Input>,
     received: u64,
     done: Done,

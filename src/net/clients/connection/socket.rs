@@ -1,5 +1,6 @@
 //! A client's non-blocking socket. TLS is applied transparently, so callers see only plaintext.
 
+use std::cell::Cell;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::fd::{AsRawFd, RawFd};
@@ -21,6 +22,22 @@ use crate::net::tls::{Decrypter, RecordWriter, Session};
 /// Flags of send(2), the same on every architecture of Linux.
 const MSG_NOSIGNAL: i32 = 0x4000;
 const MSG_MORE: i32 = 0x8000;
+
+/// Records whether a write has succeeded.
+struct ObservedWriter<'a> {
+    stream: &'a TcpStream,
+    has_accepted: &'a Cell<bool>,
+}
+
+impl Write for ObservedWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.stream.write(bytes).inspect(|_| self.has_accepted.set(true))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// A client socket that any thread may write to. It has no stream until [`Self::attach`], because the TLS handshake owns the stream first.
 #[derive(Debug, Default)]
@@ -56,6 +73,26 @@ impl ClientSocket {
             _ => self.stream()?.write(bytes),
         };
         write_queue(try_write, state, next, written);
+    }
+
+    /// Like [`Self::write`], but returns whether the kernel has accepted any byte. With TLS, the output queue does not show this, because
+    /// it advances only by whole batches of records.
+    pub(super) fn write_any<S: AsMut<OutputQueue>>(&self, state: &Mutex<S>, next: Option<Bytes>, written: impl FnMut(&mut S)) -> bool {
+        let has_accepted = Cell::new(false);
+        let try_write = |bytes: &[u8]| {
+            let mut writer = ObservedWriter { stream: self.stream()?, has_accepted: &has_accepted };
+            match self.0.get() {
+                Some((_, Some(session))) => session.try_write(&mut writer, bytes),
+                _ => writer.write(bytes),
+            }
+        };
+        write_queue(try_write, state, next, written);
+        has_accepted.get()
+    }
+
+    /// The bytes in the socket that the client's host has not acknowledged, if the kernel tells.
+    pub(super) fn unacknowledged_bytes(&self) -> Option<u32> {
+        super::unacknowledged::bytes(self.stream().ok()?)
     }
 
     /// Reads with one system call at most, and updates `ready`. A result of zero bytes means the end of the stream.
@@ -118,5 +155,43 @@ impl ClientSocket {
             session.end_output(&mut RecordWriter(stream));
         }
         let _ = stream.shutdown(Shutdown::Write);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use super::*;
+    use crate::net::tls::TlsEndpoint;
+
+    #[tokio::test]
+    async fn a_write_with_tls_shows_progress_within_a_batch_of_records() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("the loopback has a free port");
+        let client = tokio::net::TcpSocket::new_v4().expect("a socket");
+        client.set_recv_buffer_size(4096).expect("an option");
+        let client = client.connect(listener.local_addr().expect("it is bound")).await.expect("it listens");
+        let (stream, _) = listener.accept().await.expect("it is there");
+        SockRef::from(&stream).set_send_buffer_size(4096).expect("an option");
+        let endpoint = TlsEndpoint::for_localhost();
+        let (decrypter, _) = tokio::try_join!(endpoint.accept(&stream), endpoint.connect(&client, "localhost")).expect("a handshake");
+        let socket = ClientSocket::default();
+        socket.attach(stream.into_std().expect("it is open"), Some(&decrypter));
+        let output = Mutex::new(OutputQueue::default());
+        output.lock().queue().extend(u32::to_be_bytes(1 << 20).into_iter().chain(std::iter::repeat_n(0, 1 << 20)));
+        let probe = || {
+            output.lock().unblock();
+            let next = output.lock().begin_write();
+            socket.write_any(&output, next, |_| {})
+        };
+        while probe() {}
+        let queued_bytes = output.lock().len();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !probe() {
+            assert!(Instant::now() < deadline, "the socket accepts more");
+            let _ = client.try_read(&mut [0; 1024]);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        assert_eq!(output.lock().len(), queued_bytes, "the first batch is still incomplete");
     }
 }

@@ -15,7 +15,7 @@ use paddock_event_loop::{Handler, Next, Ready};
 
 use super::handshake::SlowWord;
 use super::input::InputBuffer;
-use super::memory::{ReadAhead, SEARCH_INTERVAL_MS, Shortage};
+use super::memory::{ReadAhead, Shortage};
 use super::pause::Pause;
 use super::requests::Wait;
 use super::wake::TaskWaker;
@@ -24,6 +24,7 @@ use crate::config::read_ahead_bytes_max;
 use crate::findings::{self, Code};
 use crate::net::clients::context::Context;
 use crate::net::clients::memory_use::FREE_BYTES;
+use crate::net::clients::read_ahead_waiters::SEARCH_INTERVAL_MS;
 use crate::net::clients::tenants::lanes::{Lane, Task};
 use crate::net::tls::Decrypter;
 use crate::proto::limits::READ_BUFFER_BYTES;
@@ -40,6 +41,9 @@ thread_local! {
 
 /// How long a connection waits before retrying a request that could not run, for example because memory was low.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// How often the task writes to a full socket, to find out whether the client reads.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// If replies can no longer be sent, a backlog above this size is dropped. A shorter one is executed, because it may end with closeSession.
 const ABANDONED_INPUT_BYTES_MAX: usize = 1 << 20;
@@ -88,8 +92,8 @@ struct ConnectionTask {
     deadline: Option<Instant>,
     /// When to retry a request that was postponed ([`Wait::Retry`]) or throttled ([`Wait::Held`]), or to retry reading ahead.
     retry_at: Option<Instant>,
-    /// Whether the task has asked the event loop to report when the socket becomes writable.
-    awaits_writable: bool,
+    /// When to write to the full socket again. It is set while the task has asked the event loop to report that the socket is writable.
+    probe_at: Option<Instant>,
     /// Whether the client has read replies while the server was reading ahead.
     has_read_between_writes: bool,
     /// The input ended while the task was reading ahead. The client may have closed its sending side only.
@@ -106,7 +110,7 @@ impl Task for ConnectionTask {
     type Socket = RawFd;
 
     fn lane(&self) -> Option<Lane> {
-        self.lane.filter(|_| !self.awaits_writable)
+        self.lane.filter(|_| self.probe_at.is_none())
     }
 
     fn context(&self) -> &Context {
@@ -153,7 +157,7 @@ impl ConnectionTask {
             wait: Wait::Input,
             phase: Phase::AwaitingConnect,
             retry_at: None,
-            awaits_writable: false,
+            probe_at: None,
             has_read_between_writes: false,
             is_input_over: false,
             lane: None,
@@ -180,16 +184,36 @@ impl ConnectionTask {
                 }
             }
             Wait::Writable if self.ready.is_writable => {
-                self.awaits_writable = false;
-                self.has_read_between_writes |= self.input.len() >= READING_EVIDENCE_BYTES;
-                let mut state = self.connection.state.lock();
-                state.output.unblock();
-                state.held.blocked_since_ms = None;
-                state.heard(self.connection.context.now_ms());
+                self.connection.state.lock().output.unblock();
+                self.note_progress();
+            }
+            Wait::Writable if has_passed(self.probe_at) => {
+                // A write that fails for another reason also ends the wait.
+                if !self.connection.probe_full_socket() && self.connection.is_blocked() {
+                    self.note_refusal();
+                    return Poll::Pending;
+                }
+                self.note_progress();
             }
             Wait::Writable => ready!(self.read_while_blocked()),
         }
         Poll::Ready(Some(self.input.handle(&self.connection)))
+    }
+
+    /// Ends the wait for a full socket. Its progress counts as a sign of life, because the client's pings may be unread.
+    fn note_progress(&mut self) {
+        self.probe_at = None;
+        let now_ms = self.connection.context.now_ms();
+        let mut state = self.connection.state.lock();
+        state.held.progress.note_progress(now_ms);
+        state.heard(now_ms);
+        let has_read = self.ready.is_writable || state.held.progress.has_read;
+        self.has_read_between_writes |= has_read && self.input.len() >= READING_EVIDENCE_BYTES;
+    }
+
+    fn note_refusal(&mut self) {
+        self.probe_at = Some(Instant::now() + PROBE_INTERVAL);
+        self.connection.state.lock().held.progress.note_refusal(self.connection.context.now_ms());
     }
 
     /// Reads once and handles the bytes.
@@ -254,14 +278,14 @@ impl ConnectionTask {
         })
     }
 
-    /// Reads ahead while the socket is full. If memory is short, closes clients that do not read, and tries again later.
+    /// Reads ahead while the socket is full. If memory is short, closes clients that have stopped reading, and tries again later.
     fn read_while_blocked(&mut self) -> Poll<()> {
         self.retry_at = None;
         if !self.wants_to_read_ahead() {
             return Poll::Pending;
         }
         let Some(shortage) = self.read_ahead_shortage() else { return self.read_ahead() };
-        self.connection.context.close_idle(shortage, &self.connection, self.reader());
+        self.connection.context.close_idle(shortage, &self.connection);
         self.retry_at = Some(Instant::now() + Duration::from_millis(SEARCH_INTERVAL_MS.unsigned_abs()));
         Poll::Pending
     }
@@ -313,7 +337,7 @@ impl ConnectionTask {
             Wait::Held => self.begin_hold(),
             Wait::Input | Wait::Writable | Wait::Turn | Wait::Wake => {}
         }
-        wait != Wait::Writable || self.awaits_writable || self.await_writable().is_ok()
+        wait != Wait::Writable || self.probe_at.is_some() || self.await_writable().is_ok()
     }
 
     /// Keeps the session alive while the client's pings are not being read.
@@ -340,9 +364,8 @@ impl ConnectionTask {
     }
 
     fn await_writable(&mut self) -> io::Result<()> {
-        self.awaits_writable = true;
         self.ready.is_writable = false;
-        self.connection.state.lock().held.blocked_since_ms = Some(self.connection.context.now_ms());
+        self.note_refusal();
         self.connection.wake.await_writable(self.connection.socket.descriptor()?)
     }
 
@@ -355,7 +378,12 @@ impl ConnectionTask {
             Wait::Held => self.is_throttled && self.may_read_ahead(),
             Wait::Retry | Wait::Permit | Wait::Wake => false,
         };
-        if is_due || self.ready.is_woken { Next::Again } else { Next::Wait(self.deadline.into_iter().chain(self.retry_at).min()) }
+        let probe_at = self.probe_at.filter(|_| self.wait == Wait::Writable);
+        if is_due || self.ready.is_woken {
+            Next::Again
+        } else {
+            Next::Wait([self.deadline, self.retry_at, probe_at].into_iter().flatten().min())
+        }
     }
 
     /// Whether the current phase has timed out. Counts a handshake timeout in the metrics.
