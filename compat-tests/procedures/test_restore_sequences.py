@@ -1,5 +1,7 @@
 """Which data an ensemble serves after a complete or partial restore, also with ZooKeeper and earlier releases."""
+import re
 import shutil
+import socket
 import time
 
 import pytest
@@ -108,6 +110,32 @@ def test_two_seeded_members_do_not_wait_for_an_absent_member(site, intact_is):
         site.start([intact])
         site.expect(site.state, keeps_sessions=True, may_diverge=[intact])
         site.expect_finding("data-loss", [intact], before)
+
+
+@pytest.mark.parametrize("choice", ["keep", "rollback", "close"])
+def test_two_seeded_members_wait_for_a_port_that_accepts_connections(site, choice):
+    """The listener acts like a proxy for the stopped member."""
+    backup, intact, seeded = seed(site, 2)
+    before = site.state
+    site.kill([intact])
+    with socket.create_server(("127.0.0.1", intact.ports[1]), backlog=1000):
+        site.start(seeded)
+        cluster.expect_no_service(*seeded, seconds=8)
+        wait_for(lambda: all(f"a vote from member {intact.sid}" in cluster.waiting_line(machine) for machine in seeded), "advice", SECONDS)
+        if choice == "rollback":
+            options = re.search("`(.*)`", cluster.waiting_line(seeded[0]))[1].split()
+            site.restore(seeded, backup._replace(options=tuple(options)))
+            site.start(seeded)
+            site.await_service()
+        if choice == "keep":
+            site.repair(seeded[0], "--give-up")
+            cluster.expect_no_service(*seeded, seconds=6)
+            site.kill(seeded)
+    if choice == "keep":
+        site.start([intact])
+        wait_for(lambda: findings(intact, "no-quorum"), "the intact member", SECONDS)
+        site.start(seeded)
+    site.expect(before if choice == "keep" else backup.state, keeps_sessions=False)
 
 
 @pytest.mark.parametrize("intact_is", ["running", "later", "gone"])

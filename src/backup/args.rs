@@ -137,7 +137,7 @@ pub struct RestoreArguments {
     #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
     pub keep_sessions: bool,
     /// Lets a majority of restored members discard the newer writes of the other members. A point before the source's last transaction
-    /// implies this. Otherwise restored members wait if they reach a voter with newer writes.
+    /// implies this. Otherwise restored members wait if they reach a voter that may have newer writes.
     #[arg(long, conflicts_with_all = ["keep_sessions", "path"])]
     pub rollback: bool,
     /// Prints the result as JSON.

@@ -242,6 +242,11 @@ impl Replica {
         self.common.zab.set_timing(timing);
     }
 
+    /// Records whether a member's election port accepted the last connection.
+    pub(crate) fn note_election_port(&mut self, sid: ServerId, is_open: bool) {
+        self.common.zab.note_election_port(sid, is_open);
+    }
+
     /// Changes the settings for automatic leadership transfers.
     pub fn set_placement(&mut self, placement: crate::zab::Placement) {
         self.common.zab.set_placement(placement);

@@ -130,6 +130,8 @@ pub(super) struct Core {
     pub(super) vote_round: i64,
     pub(super) state: ServerState,
     pub(super) unreachable: BTreeSet<ServerId>,
+    /// Members whose election port accepted the last connection. Such a member is also `unreachable` if no votes can be exchanged.
+    pub(super) open_ports: BTreeSet<ServerId>,
     /// Members that ran Paddock when they last connected to this server. Empty at startup.
     known_paddock: BTreeSet<ServerId>,
     /// Members whose last vote had the ZooKeeper 3.4 format. Every member sends a vote to all voters at startup, so none is missed.
@@ -187,6 +189,7 @@ impl Core {
             vote_round: 0,
             state: ServerState::Looking,
             unreachable: BTreeSet::new(),
+            open_ports: BTreeSet::new(),
             known_paddock: BTreeSet::new(),
             members_of_34: BTreeSet::new(),
             vote_delay: VoteDelay::new(),
@@ -390,6 +393,7 @@ impl Core {
             membership: &self.membership,
             timing: &self.timing,
             unreachable: &self.unreachable,
+            open_ports: &self.open_ports,
             delaying: self.health.delaying_voters(),
             eligibility: &self.eligibility,
             accepted_epoch: self.accepted_epoch,

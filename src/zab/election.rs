@@ -51,6 +51,7 @@ pub(super) struct ElectionContext<'a> {
     pub(super) membership: &'a Membership,
     pub(super) timing: &'a Timing,
     pub(super) unreachable: &'a BTreeSet<ServerId>,
+    pub(super) open_ports: &'a BTreeSet<ServerId>,
     /// Peers that have announced that they delay their vote because they are unhealthy. The election does not wait for them.
     pub(super) delaying: BTreeSet<ServerId>,
     pub(super) eligibility: &'a VoteEligibility,
@@ -163,6 +164,8 @@ pub(super) struct Election {
     pub(super) is_best: bool,
     /// The voter that was found to have the most recent data may still lack acknowledged txns.
     pub(super) may_lose_txns: bool,
+    /// The voters that keep this restored server from voting, because they accept connections but have not voted.
+    pub(super) silent_voters: Vec<ServerId>,
     round_began_ms: i64,
     pub(super) started_ms: i64,
     interval_ms: i64,

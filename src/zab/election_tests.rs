@@ -34,6 +34,7 @@ impl Voter {
             membership: &self.membership,
             timing: &self.timing,
             unreachable: &self.unreachable,
+            open_ports: const { &BTreeSet::new() },
             delaying: BTreeSet::new(),
             eligibility: &self.eligibility,
             accepted_epoch: Epoch(2),

@@ -24,8 +24,6 @@ pub(super) enum DelayReason {
     FirstStart,
     /// A voter that is recovering from corruption has more recent data than the candidate, and will soon vote with that data.
     BetterReplica,
-    /// Restored members are about to elect a leader, while a reachable voter that may have later txns has not voted.
-    UnheardVoter,
     /// Two elections in a row have failed, so wait the full time for a better vote. Otherwise the vote of a server that only a proposed
     /// configuration lists could arrive just too late in every election.
     FailedElections,
@@ -38,7 +36,7 @@ impl DelayReason {
             Self::Retry => timing.connect_retry_ms,
             Self::Rejected => timing.sync_limit_ms(),
             Self::ObserverJitter => timing.observer_delay_max_ms,
-            Self::SuspectTree | Self::BetterReplica | Self::UnheardVoter => restart_ms,
+            Self::SuspectTree | Self::BetterReplica => restart_ms,
             Self::Unhealthy => 2 * timing.pulse_ms,
             Self::FailedElections => timing.finalize_wait_ms,
             Self::FirstStart => restart_ms / 2,

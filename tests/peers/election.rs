@@ -46,6 +46,24 @@ async fn a_lost_connection_is_reported_and_a_new_one_begins_with_the_last_vote()
     first.reachable(2).await;
 }
 
+/// The listeners act like a proxy for an absent server. Server 1 is dialed, and server 3 is asked to connect back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_port_counts_as_open_while_it_accepts_connections() {
+    let members = members(1..=3);
+    let server = start(2, &members).await;
+    for sid in [ServerId(1), ServerId(3)] {
+        let reports = || server.inbox.ports.lock().iter().filter(|(of, _)| *of == sid).map(|&(_, is_open)| is_open).collect::<Vec<_>>();
+        server.inbox.until("the port is closed", |_| (reports() == [false]).then_some(())).await;
+        let listener = TcpListener::bind(("127.0.0.1", members[&sid][0].election_port)).await.expect("the port is free");
+        for _ in 0..2 {
+            drop(listener.accept().await.expect("the server dials"));
+        }
+        assert_eq!(reports(), [false, true]);
+        drop(listener);
+        server.inbox.until("the port is closed again", |_| (reports() == [false, true, false]).then_some(())).await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_newest_vote_is_kept_for_an_unreachable_peer() {
     let members = members(1..=2);

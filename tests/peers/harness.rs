@@ -37,6 +37,8 @@ pub struct Inbox {
     inputs: Mutex<Vec<Input>>,
     news: Notify,
     pub is_full: AtomicBool,
+    /// The reports on whether an election port accepts connections.
+    pub ports: Mutex<Vec<(ServerId, bool)>>,
     /// Whether to record `Input::LinkBusy`. Off by default, because its occurrence depends on the machine's speed.
     pub keeps_busy: AtomicBool,
     /// A learner's non-blocking socket, and whether it was open when the end of a link was reported.
@@ -52,6 +54,11 @@ impl PeerInbox for Inbox {
         }
         inputs.retain(|input| self.keeps_busy.load(SeqCst) || !matches!(input, Input::LinkBusy(_)));
         self.inputs.lock().append(&mut inputs);
+        self.news.notify_waiters();
+    }
+
+    fn note_election_port(&self, sid: ServerId, is_open: bool) {
+        self.ports.lock().push((sid, is_open));
         self.news.notify_waiters();
     }
 

@@ -216,6 +216,11 @@ fn a_restored_quorum_waits_for_consent_beside_a_voter_with_later_txns() {
 }
 
 #[test]
+fn a_restored_quorum_waits_for_a_silent_voter_while_its_port_is_open() {
+    check_seed_count(30, world::survivor::restores::run_beside_a_silent_voter);
+}
+
+#[test]
 fn neither_a_late_restore_nor_its_epoch_gap_is_reported_as_a_loss() {
     check_seed_count(30, world::survivor::restores::run_late_restores);
 }

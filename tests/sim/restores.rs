@@ -30,6 +30,10 @@ pub fn run_with_least_consent(seed: u64, trace: bool) -> (u64, usize, usize) {
 
 /// A quorum is restored from an old backup without consent to a rollback, while the other servers keep running.
 pub fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_seeding(seed, trace, World::play_seeding)
+}
+
+fn run_seeding(seed: u64, trace: bool, play: fn(&mut World, usize, &[usize], &[State])) -> (u64, usize, usize) {
     let mut world = World::with_survivors(seed, trace);
     world.network.keeps_order = true;
     let all: Vec<usize> = (0..world.nodes.len()).collect();
@@ -42,9 +46,14 @@ pub fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
     let survivor = world.random.pick(&survivors).expect("there is a voter");
     let seeded: Vec<usize> = all.iter().copied().filter(|&node| node != survivor).collect();
     if world.is_quorum(&seeded) {
-        world.play_seeding(survivor, &seeded, &backups);
+        play(&mut world, survivor, &seeded, &backups);
     }
     world.finish_restores(&all)
+}
+
+/// A quorum is restored from an old backup without consent to a rollback. The remaining voter's port is open, but no vote arrives.
+pub fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_seeding(seed, trace, World::play_silence)
 }
 
 /// All servers return to a backup, but one is restored only after the others have started. Its high epoch leaves a gap for another server,
@@ -159,6 +168,70 @@ impl World {
         self.restart(survivor);
         self.await_service(&all);
         self.await_writes();
+    }
+
+    fn play_silence(&mut self, silent: usize, seeded: &[usize], backups: &[State]) {
+        let all: Vec<usize> = (0..self.nodes.len()).collect();
+        let actions: Vec<Action> = all.iter().map(|&node| if node == silent { Action::Keep } else { Action::Restore(0) }).collect();
+        self.change_disks(&actions, backups, false);
+        self.crash(silent, true);
+        let history = self.nodes[silent].disk.readable();
+        // Either the voter runs but does not connect back, or each connection to its port fails after it was accepted.
+        let is_running = self.random.chance(50);
+        if is_running {
+            self.network.cut_paths(&[silent], seeded);
+            self.network.cut_paths(seeded, &[silent]);
+            self.restart(silent);
+        }
+        for _ in 0..2 {
+            seeded.iter().for_each(|&node| self.crash(node, true));
+            seeded.iter().for_each(|&node| self.restart(node));
+            self.report_port(silent, seeded, true);
+            self.expect_no_service(&all, 20_000);
+        }
+        for &node in seeded.iter().filter(|&&node| self.may_lead(node)) {
+            assert_eq!(self.nodes[node].zab.as_ref().expect("it runs").silent_voters(), [self.nodes[silent].id]);
+        }
+        let outcome = self.random.between(0, 2);
+        if let Some(first) = self.random.pick(seeded).filter(|&first| outcome == 1 && !self.is_quorum(&[first])) {
+            // The consent of a minority is not enough.
+            self.crash(first, true);
+            self.nodes[first].disk.restore.iter_mut().for_each(|record| record.is_rollback = true);
+            self.restart(first);
+            self.expect_no_service(&all, 20_000);
+        }
+        if outcome == 0 {
+            // Forcing a recovery keeps the most recent data, so it is no consent to a rollback.
+            self.checkers.forget_all_but(&[history]);
+            self.give_up_on_one_of(seeded);
+            self.expect_no_service(&all, 20_000);
+            faults::heal(self);
+        } else {
+            self.checkers.restore(&backups[0]);
+            if outcome == 1 {
+                self.change_disks(&actions, backups, true);
+                seeded.iter().for_each(|&node| self.restart(node));
+                self.report_port(silent, seeded, true);
+            } else {
+                self.crash(silent, true);
+                // A vote that is still in flight must not arrive.
+                self.run_until(self.now + 300);
+                faults::heal(self);
+                self.report_port(silent, seeded, false);
+            }
+            self.await_service(seeded);
+            self.crash(silent, true);
+            self.nodes[silent].disk.wipe();
+            faults::heal(self);
+        }
+        self.restart(silent);
+        self.await_service(&all);
+        self.await_writes();
+    }
+
+    fn report_port(&mut self, of: usize, to: &[usize], is_open: bool) {
+        let sid = self.nodes[of].id;
+        to.iter().for_each(|&node| self.nodes[node].zab.as_mut().expect("it runs").note_election_port(sid, is_open));
     }
 
     fn give_up_on_one_of(&mut self, nodes: &[usize]) {

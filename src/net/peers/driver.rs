@@ -2,6 +2,7 @@
 
 use std::io;
 
+use crate::ids::ServerId;
 use crate::ids::Zxid;
 use crate::storage::Received;
 use crate::zab::Input;
@@ -20,6 +21,11 @@ pub trait PeerInbox: Send + Sync {
     fn make_room_for_leader(&self) -> bool {
         true
     }
+
+    /// Reports whether a member's election port accepted the last connection, even if the handshake then failed. Like [`Self::submit`],
+    /// this may run the replica.
+    #[doc(hidden)]
+    fn note_election_port(&self, _sid: ServerId, _is_open: bool) {}
 }
 
 /// Serializes a point-in-time view of the database into the bytes that follow a SNAP packet.

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::driver::PeerInbox;
-use crate::ids::Zxid;
+use crate::ids::{ServerId, Zxid};
 use crate::net::fetcher::{Fetcher, Priority};
 use crate::proto::txn::Txn;
 use crate::replica::forwarded_request;
@@ -209,6 +209,10 @@ impl PeerInbox for FetchingInbox {
 
     fn is_full(&self) -> bool {
         self.inbox.is_full() || self.links.lock().values().any(|queue| queue.bytes > WAITING_BYTES_MAX || queue.fetches.len() > FETCHES_MAX)
+    }
+
+    fn note_election_port(&self, sid: ServerId, is_open: bool) {
+        self.inbox.note_election_port(sid, is_open);
     }
 
     fn make_room_for_leader(&self) -> bool {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use crate::ids::ServerId;
 use crate::net::Inbox;
 use crate::net::peers::{PeerInbox, QueueingInbox};
 use crate::replica::Input;
@@ -57,6 +58,10 @@ impl PeerInbox for BufferedInbox {
 
     fn is_full(&self) -> bool {
         self.node.is_log_full() || self.node.inbox_count() > INBOX_INPUTS_MAX
+    }
+
+    fn note_election_port(&self, sid: ServerId, is_open: bool) {
+        self.node.with_replica(|replica| replica.note_election_port(sid, is_open));
     }
 
     fn make_room_for_leader(&self) -> bool {

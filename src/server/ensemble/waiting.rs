@@ -35,6 +35,9 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     if let Some(newer) = newer_voter(replica) {
         return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up)));
     }
+    if let silent @ [_, ..] = replica.ordering().silent_voters() {
+        return Some(("lost", silent_voter_advice(silent, stake.own)));
+    }
     let (reason, why) = match replica.ordering().doubt_cause()? {
         DoubtCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
         DoubtCause::Restored => {
@@ -108,6 +111,23 @@ fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up
     WaitingNote::new(text, Some(loss))
 }
 
+/// Names both ways forward for a member that was restored to `restored`, and waits for voters that accept connections but have not voted.
+fn silent_voter_advice(silent: &[ServerId], restored: Zxid) -> WaitingNote {
+    let members = name_members(silent);
+    let text = format!(
+        "this member has no vote: it was restored to transaction {restored}, and waits for a vote from {members}, whose election port \
+         accepts connections and which may have newer writes. To keep those writes, check DNS, firewalls and TLS in both directions. Stop \
+         the restored members before you restart {members}, because a closed port ends the wait. If only a proxy answers, or to discard \
+         the newer writes, stop each restored member, move its data aside, and repeat its restore with `--to-zxid {restored} --rollback`."
+    );
+    WaitingNote::new(text, None)
+}
+
+fn name_members(sids: &[ServerId]) -> String {
+    let ids = sids.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
+    if sids.len() == 1 { format!("member {ids}") } else { format!("members {ids}") }
+}
+
 fn forced_loss(stake: &Stake) -> String {
     let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
     format!("any write after transaction {last}, the last on the most up-to-date replica ({best})")
@@ -117,8 +137,7 @@ fn forced_loss(stake: &Stake) -> String {
 fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str) -> (String, Option<String>) {
     let loss = forced_loss(stake);
     if !awaited.is_empty() {
-        let ids = awaited.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
-        let members = if awaited.len() == 1 { format!("member {ids}") } else { format!("members {ids}") };
+        let members = name_members(awaited);
         let advice = format!(
             "It waits for {members}, which may have acknowledged writes. The wait ends when all voters run, or a quorum that has its data. \
              If they cannot be recovered, run {give_up}."

@@ -57,7 +57,7 @@ impl Election {
         context: &mut ElectionContext<'_>,
         outputs: &mut Vec<Output>,
     ) -> Option<Elected> {
-        if self.withholds_restore(now_ms, context) {
+        if self.withholds_restore(&matching, now_ms, context, outputs) {
             return None;
         }
         if self.initial.zxid == UNINITIALIZED {

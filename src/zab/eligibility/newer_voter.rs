@@ -4,13 +4,18 @@
 //! An operator who repairs two failed disks from a backup performs the same steps as one who rolls the ensemble back. Unless the restore
 //! recorded that intent, a member that has met a *newer voter* therefore casts no vote for its restore. Each member decides this alone, so
 //! a rollback needs a quorum of members that either have the consent or have met no such voter.
+//!
+//! A *silent voter* accepts connections but has not voted, so it may be a newer voter. The member waits for it without a time limit,
+//! because a timeout is not consent.
 
 use super::super::eligibility::{Candidacy, HOLDS_COPY, UNINITIALIZED};
 use super::super::output::Output;
-use super::super::vote_delay::DelayReason;
 use super::{Ballot, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::notification::{ServerState, Vote};
+
+/// How long a voter's vote may be outstanding before the voter is asked for it, and reported to the operator.
+const SILENT_AFTER_MS: i64 = 1000;
 
 impl Election {
     /// The voter whose later txns keep this server from voting for its restore.
@@ -36,11 +41,32 @@ impl Election {
         is_intact.then_some(Candidacy::Vote(Vote { leader: sid, zxid: Zxid(i64::MAX), ..ballot.vote }))
     }
 
-    /// Whether this server must not vote for its restore, because a voter has later txns or may still report them.
-    pub(super) fn withholds_restore(&self, now_ms: i64, context: &ElectionContext<'_>) -> bool {
-        let is_awaited = |sid: ServerId| sid != context.own && self.may_still_answer(sid, now_ms, context);
-        context.eligibility.unconfirmed_restore().is_some()
-            && (context.membership.participants().into_iter().any(is_awaited) || self.newer_voter(context).is_some())
+    /// Whether this server must not vote for its restore, because a voter has later txns or may still report them. `matching` are the
+    /// voters that share the restore.
+    pub(super) fn withholds_restore(
+        &mut self,
+        matching: &[(ServerId, Ballot)],
+        now_ms: i64,
+        context: &mut ElectionContext<'_>,
+        outputs: &mut Vec<Output>,
+    ) -> bool {
+        // A history that has already started from the restore is not a new rollback.
+        let has_started = matching.iter().any(|(sid, ballot)| ballot.has_history() && !context.unreachable.contains(sid));
+        if has_started || context.eligibility.unconfirmed_restore().is_none() {
+            return false;
+        }
+        let mut awaited = context.membership.participants();
+        awaited.retain(|&sid| sid != context.own && self.may_still_answer(sid, now_ms, context));
+        if self.newer_voter(context).is_some() {
+            return true;
+        }
+        if now_ms - self.started_ms >= SILENT_AFTER_MS {
+            self.silent_voters = awaited.iter().copied().filter(|sid| context.open_ports.contains(sid)).collect();
+        }
+        if !self.silent_voters.is_empty() {
+            self.request_votes(now_ms, context, outputs);
+        }
+        !awaited.is_empty()
     }
 
     /// Whether the ranking must wait for the newer voter. Even a forced recovery waits, because the operator forces it to keep that
@@ -48,20 +74,27 @@ impl Election {
     pub(super) fn waits_for_newer_voter(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> bool {
         let newer = context.eligibility.unconfirmed_restore().and_then(|record| record.newer_voter);
         let is_awaited = newer.is_some_and(|sid| self.missing_voters(context.own, context.membership, context.unreachable).contains(&sid));
-        if is_awaited && context.eligibility.yields_restore() && self.initial.zxid == UNINITIALIZED {
-            // An intact voter does not answer a vote with `UNINITIALIZED`, and may repeat its own vote only once a minute.
-            self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
-            self.begin_round(*context.round + 1, self.initial, now_ms, context, outputs);
+        if is_awaited && context.eligibility.yields_restore() {
+            self.request_votes(now_ms, context, outputs);
         }
         is_awaited
     }
 
+    /// An intact voter does not answer a vote with `UNINITIALIZED`, and may repeat its own vote only once a minute.
+    fn request_votes(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) {
+        if self.initial.zxid == UNINITIALIZED {
+            self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
+            self.begin_round(*context.round + 1, self.initial, now_ms, context, outputs);
+        }
+    }
+
     fn may_still_answer(&self, sid: ServerId, now_ms: i64, context: &ElectionContext<'_>) -> bool {
-        // A voter also counts as unreachable for a moment if both sides connect at once.
-        let limit_ms = match context.unreachable.contains(&sid) {
-            true => context.timing.finalize_wait_ms,
-            false => DelayReason::UnheardVoter.limit_ms(context.timing),
-        };
-        !self.heard.contains_key(&sid) && now_ms - self.started_ms < limit_ms
+        let is_unheard = !self.heard.contains_key(&sid);
+        if !context.unreachable.contains(&sid) {
+            return is_unheard;
+        }
+        // The vote of an unreachable voter does not count, so it must be repeated. A voter also counts as unreachable for a moment if both
+        // sides connect at once.
+        context.open_ports.contains(&sid) || (is_unheard && now_ms - self.started_ms < context.timing.finalize_wait_ms)
     }
 }

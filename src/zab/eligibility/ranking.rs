@@ -138,6 +138,7 @@ impl Election {
     }
 
     pub(super) fn rank_replicas(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        self.silent_voters.clear();
         if let Some(matching) = self.matching_quorum(context) {
             return self.vote_for_restore(matching, now_ms, context, outputs);
         }

@@ -137,6 +137,24 @@ impl Zab {
         self.core.eligibility.is_pending()
     }
 
+    /// Records whether a member's election port accepted the last connection, even if the handshake then failed. A driver must report an
+    /// open port before the `Input::PeerUnreachable` of the same attempt. The change takes effect with the next input.
+    #[doc(hidden)]
+    pub fn note_election_port(&mut self, sid: ServerId, is_open: bool) {
+        if is_open {
+            self.core.open_ports.insert(sid);
+        } else {
+            self.core.open_ports.remove(&sid);
+        }
+    }
+
+    /// The voters that keep this restored member from voting, because they accept connections but have not voted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn silent_voters(&self) -> &[ServerId] {
+        if let ZabRole::Looking(election) = &self.role { &election.silent_voters } else { &[] }
+    }
+
     /// The voters that were found to have a conflicting history since this server last synchronized.
     pub(crate) fn conflicting_voters(&self) -> &BTreeSet<ServerId> {
         &self.core.eligibility.diverged_peers

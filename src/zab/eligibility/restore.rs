@@ -114,7 +114,9 @@ impl VoteEligibility {
             Candidacy::Copy(report) => (report.holding.last > record.data.zxid.max(Zxid(1))).then_some(*sid),
         };
         let is_disproved = |voter: &ServerId| claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
-        record.newer_voter.into_iter().chain(claims.iter().filter_map(holder)).find(|voter| !is_disproved(voter))
+        // A vote may name a candidate that has lost its data since. Such a vote hides the sender's own txns, which may be later too.
+        let holders = claims.iter().filter_map(|claim| Some([holder(claim)?, claim.0])).flatten();
+        record.newer_voter.into_iter().chain(holders).find(|voter| !is_disproved(voter))
     }
 
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
@@ -203,5 +205,28 @@ impl Core {
         if takes_effect {
             self.eligibility.enter(Eligibility::Eligible);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{DataReport, EMPTY, Holding};
+    use super::*;
+    use crate::zab::Recovered;
+
+    /// Voter 5 had the newest txns and was replaced by an empty server. Voter 4 still proposes voter 5.
+    #[test]
+    fn a_vote_for_a_lost_newer_voter_makes_its_sender_the_newer_voter() {
+        let record = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0);
+        let mut eligibility = VoteEligibility::new(&Recovered::default());
+        eligibility.note_restore(RestoreRecord { newer_voter: Some(ServerId(5)), ..record }, 0);
+        eligibility.enter(Eligibility::Pending);
+        let holding = Holding { last: EMPTY, hidden: Zxid::ZERO, has_given_up: false };
+        let empty = (ServerId(5), Candidacy::Copy(DataReport { holding, current_epoch: Epoch(0) }));
+        let vote = |leader, zxid| (ServerId(4), Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) }));
+        assert_eq!(eligibility.newer_voter(&[vote(5, 20)]), Some(ServerId(5)));
+        assert_eq!(eligibility.newer_voter(&[vote(5, 20), empty]), Some(ServerId(4)));
+        assert_eq!(eligibility.newer_voter(&[vote(4, 20), empty]), Some(ServerId(4)));
+        assert_eq!(eligibility.newer_voter(&[vote(4, 9), empty]), None);
     }
 }

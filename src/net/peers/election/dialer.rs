@@ -15,7 +15,7 @@ use super::links::ElectionLinks;
 use super::peer::Peer;
 use crate::net::peers::diagnosis::explain;
 use crate::net::peers::limits::{CALL_BACK_WAIT, DIAL_PAUSE, DIAL_SPACING};
-use crate::net::peers::transport::endpoints::dial;
+use crate::net::peers::transport::endpoints::{dial, was_accepted};
 use crate::net::peers::transport::sasl::Channel;
 use crate::net::peers::transport::tls;
 use crate::net::socket::Socket;
@@ -68,7 +68,7 @@ impl Schedule {
 pub(super) async fn run(election: Arc<ElectionLinks>, peer: Arc<Peer>) {
     let mut schedule = Schedule::new(Instant::now());
     loop {
-        if wait(&peer, &mut schedule).await.is_break() {
+        if wait(&election, &peer, &mut schedule).await.is_break() {
             break;
         }
         let outcome = attempt(&election, &peer).await;
@@ -86,7 +86,7 @@ pub(super) async fn run(election: Arc<ElectionLinks>, peer: Arc<Peer>) {
 }
 
 /// Waits until it is time for an attempt. `Break` when the peer was removed.
-async fn wait(peer: &Peer, schedule: &mut Schedule) -> ControlFlow<()> {
+async fn wait(election: &ElectionLinks, peer: &Peer, schedule: &mut Schedule) -> ControlFlow<()> {
     loop {
         let due = {
             let mut state = peer.state.lock();
@@ -106,7 +106,10 @@ async fn wait(peer: &Peer, schedule: &mut Schedule) -> ControlFlow<()> {
             }
         };
         match due {
-            None => peer.wake.notified().await,
+            None => {
+                report_port(election, peer, true);
+                peer.wake.notified().await;
+            }
             Some(due) if due <= Instant::now() => return ControlFlow::Continue(()),
             Some(due) => {
                 tokio::select! {
@@ -115,6 +118,16 @@ async fn wait(peer: &Peer, schedule: &mut Schedule) -> ControlFlow<()> {
                 }
             }
         }
+    }
+}
+
+/// Informs the replica whether a member's election port accepts connections, if that has changed. Restored members wait for such a voter.
+fn report_port(election: &ElectionLinks, peer: &Peer, is_open: bool) {
+    let mut state = peer.state.lock();
+    let is_news = state.is_member() && state.is_port_open.replace(is_open) != Some(is_open);
+    drop(state);
+    if is_news {
+        election.inbox.note_election_port(peer.sid, is_open);
     }
 }
 
@@ -148,8 +161,9 @@ async fn attempt(election: &Arc<ElectionLinks>, peer: &Arc<Peer>) -> Outcome {
 async fn try_dial(election: &Arc<ElectionLinks>, peer: &Arc<Peer>, addresses: &[crate::config::HostPort]) -> io::Result<Outcome> {
     let limit = election.settings.connect_timeout();
     let began = Instant::now();
-    let connected = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await?;
-    let (socket, mut reader) = Socket::new(connected, &election.event_loop)?;
+    let connected = dial(&election.names, addresses, election.settings.outgoing_tls(), limit).await;
+    report_port(election, peer, connected.as_ref().err().is_none_or(was_accepted));
+    let (socket, mut reader) = Socket::new(connected?, &election.event_loop)?;
     // The peer may have connected to this server meanwhile. Sending the handshake now would make the peer close that connection.
     if peer.state.lock().link.is_some() {
         return Ok(Outcome::Linked);

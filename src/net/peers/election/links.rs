@@ -41,7 +41,7 @@ pub(in crate::net::peers) struct ElectionLinks {
     pub(in crate::net::peers) inquiries: Inquiries,
     /// A random number that identifies this process in replies to check connections.
     pub(in crate::net::peers) check_token: u64,
-    inbox: Arc<dyn PeerInbox>,
+    pub(super) inbox: Arc<dyn PeerInbox>,
     runtime: Handle,
     /// Runs the tasks of all established connections, including quorum connections.
     pub(in crate::net::peers) event_loop: Arc<EventLoop>,

@@ -71,6 +71,8 @@ pub(in crate::net::peers) struct PeerState {
     /// The latest vote, whether sent or not. It is sent again on every new connection.
     pub(in crate::net::peers) last: Option<Bytes>,
     pub(super) reported: Reported,
+    /// Whether the peer's election port accepts connections, as last reported to the replica.
+    pub(super) is_port_open: Option<bool>,
     pub(super) inquiry_support: InquirySupport,
     /// The connection was closed because the peer was silent, and no vote or control message (such as a heartbeat) has arrived since.
     pub(super) is_silent: bool,
@@ -102,6 +104,7 @@ impl Peer {
             link: None,
             writer: Weak::new(),
             heartbeat: None,
+            is_port_open: None,
             pending: None,
             last: None,
             reported: Reported::Nothing,

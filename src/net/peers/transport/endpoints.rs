@@ -132,7 +132,10 @@ impl DialAttempts {
     /// Returns `None` if no address was tried.
     fn into_error(self) -> Option<io::Error> {
         // An unfinished handshake shows that the port is open, so another address's refusal would be misleading.
-        if !self.handshakes.is_empty() || (self.rejection.is_none() && !self.silent.is_empty()) {
+        if !self.handshakes.is_empty() {
+            return Some(io::Error::new(io::ErrorKind::TimedOut, HandshakeFailure("the TLS handshake timed out".to_owned())));
+        }
+        if self.rejection.is_none() && !self.silent.is_empty() {
             return Some(io::ErrorKind::TimedOut.into());
         }
         self.rejection.map(|(_, error)| error).or(self.other_failure)
@@ -157,8 +160,19 @@ async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
+/// The cause of a failed [`dial`] whose TCP connection was accepted.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct HandshakeFailure(String);
+
+/// Whether the port accepted a connection, although [`dial`] failed with `error`.
+pub(in crate::net::peers) fn was_accepted(error: &io::Error) -> bool {
+    matches!(error.get_ref(), Some(cause) if cause.is::<HandshakeFailure>())
+}
+
 async fn shake_hands(stream: TcpStream, address: SocketAddr, host: String, endpoint: Arc<TlsEndpoint>) -> io::Result<Connected> {
-    let decrypter = endpoint.connect(&stream, &host).await.map_err(|error| io::Error::other(endpoint.describe(address, &error)))?;
+    let decrypter =
+        endpoint.connect(&stream, &host).await.map_err(|error| io::Error::other(HandshakeFailure(endpoint.describe(address, &error))))?;
     Ok((stream, Some(decrypter)))
 }
 
@@ -250,6 +264,21 @@ mod tests {
     }
 
     const LIMIT: Duration = Duration::from_secs(10);
+
+    #[tokio::test]
+    async fn a_failed_or_unanswered_handshake_shows_that_the_port_is_open() {
+        let tls = Arc::new(TlsEndpoint::for_localhost());
+        let is_open =
+            async |port, limit| was_accepted(&dial(&names(), &[at("127.0.0.1", port)], Some(&tls), limit).await.expect_err("it fails"));
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
+        let port = listener.local_addr().expect("bound").port();
+        assert!(tokio::join!(is_open(port, LIMIT), async { drop(listener.accept().await) }).0);
+        assert!(is_open(port, Duration::from_secs(2)).await);
+        let port = paddock_test_ports::free_port();
+        assert!(!is_open(port, LIMIT).await);
+        let _dead = paddock_test_ports::dead_address(([127, 0, 0, 1], port).into());
+        assert!(!is_open(port, Duration::from_millis(100)).await);
+    }
 
     #[tokio::test]
     async fn the_first_address_that_accepts_is_used() {
