@@ -2,8 +2,7 @@
 
 use std::io;
 
-use crate::ids::ServerId;
-use crate::ids::Zxid;
+use crate::ids::{ServerId, Zxid};
 use crate::storage::Received;
 use crate::zab::Input;
 
