@@ -114,12 +114,12 @@ impl World {
         HistoryReader::new(Arc::new(RealFileSystem), dir.path(), dir.path(), settings).read(after).is_some()
     }
 
-    /// A master resets the connection of a learner that has timed out, or closes it in the middle of a snapshot. Both discard unsent data.
+    /// A master does not wait for a slow link when it disconnects a learner, or steps down in the middle of a snapshot.
     pub(super) fn discard_unsent(&mut self, stream: usize, reason: Option<CloseReason>) {
         self.bandwidth.snapshot_streams_closed.extend(self.bandwidth.snapshot_stream.take_if(|last| *last == stream).map(|_| self.now));
         let queue = &self.network.streams[stream].queues[0];
         let has_snapshot = queue.iter().any(|(_, message)| matches!(message, Message::Snapshot(_)));
-        if self.costs_of(stream).is_some() && (has_snapshot || reason == Some(CloseReason::Silent)) {
+        if self.costs_of(stream).is_some() && (has_snapshot || matches!(reason, Some(CloseReason::Silent | CloseReason::Throttled))) {
             self.network.streams[stream].queues[0].clear();
             self.bandwidth.idle_at.remove(&stream);
         }
