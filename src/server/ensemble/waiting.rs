@@ -14,7 +14,7 @@ use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WA
 use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, DoubtCause, ReadableCopy, Stake};
+use crate::zab::{self, DoubtCause, ReadableCopy, ServerState, Stake};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -33,6 +33,10 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
     if let Some(newer) = newer_voter(replica) {
+        if replica.ordering().state() == ServerState::Following {
+            let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
+            return Some(("lost", WaitingNote::new(text.to_owned(), None)));
+        }
         return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up)));
     }
     if let silent @ [_, ..] = replica.ordering().silent_voters() {
