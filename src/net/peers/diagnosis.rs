@@ -24,27 +24,65 @@ pub(super) struct JoinAttempt {
     is_connected: bool,
     /// The last error in the current step, which is connecting or synchronizing.
     error: Option<String>,
+    /// Whether the leader has begun to send its history on the current connection.
+    is_transferring: bool,
+    /// Why the last transfer failed. The leader then postpones this server by closing its connections, which must not hide that cause.
+    transfer_error: Option<String>,
     updated: Instant,
+}
+
+impl JoinAttempt {
+    fn new(leader: ServerId, addresses: String) -> Self {
+        Self { leader, addresses, is_connected: false, error: None, is_transferring: false, transfer_error: None, updated: Instant::now() }
+    }
+
+    /// An error stays until a retry reaches another step.
+    fn update(&mut self, is_connected: bool, error: Option<&io::Error>) {
+        let earlier = self.error.take().filter(|_| self.is_connected == is_connected);
+        self.error = error.map(explain).or(earlier);
+        if std::mem::take(&mut self.is_transferring) && error.is_some() {
+            self.transfer_error.clone_from(&self.error);
+        }
+        self.is_connected = is_connected;
+        self.updated = Instant::now();
+    }
+
+    fn describe(&self) -> String {
+        let Self { leader, addresses, .. } = self;
+        if self.is_transferring {
+            let earlier = self.transfer_error.as_ref().map_or(String::new(), |error| format!(". The previous attempt failed: {error}"));
+            return format!(
+                "this server is not serving yet, because the leader, server {leader} at {addresses}, is synchronizing it or another voter. \
+                 Do not restart a server, which would repeat the transfer. If the transfer times out, check the MTU{earlier}"
+            );
+        }
+        let step = if self.is_connected { "synchronize with" } else { "connect to" };
+        let error = match self.transfer_error.as_ref().filter(|_| self.is_connected).or(self.error.as_ref()) {
+            Some(error) => error.clone(),
+            None if self.is_connected => "the leader has sent no data yet. Check its findings".to_owned(),
+            None => explain(&io::ErrorKind::TimedOut.into()),
+        };
+        format!("this server is not serving, because it cannot {step} the leader, server {leader} at {addresses}: {error}")
+    }
 }
 
 impl QuorumLinks {
     pub(super) fn begin_join(&self, leader: ServerId, addresses: &[HostPort]) {
         let mut attempt = self.join_attempt.lock();
-        let updated = Instant::now();
         *attempt = Some(match attempt.take().filter(|earlier| earlier.leader == leader) {
-            Some(earlier) => JoinAttempt { updated, ..earlier },
-            None => JoinAttempt { leader, addresses: self.election.names.describe(addresses), is_connected: false, error: None, updated },
+            Some(earlier) => JoinAttempt { updated: Instant::now(), is_transferring: false, ..earlier },
+            None => JoinAttempt::new(leader, self.election.names.describe(addresses)),
         });
     }
 
-    /// Records how far the current attempt has come. An error stays until a retry reaches another step.
+    /// Records how far the current attempt has come.
     pub(super) fn update_join(&self, is_connected: bool, error: Option<&io::Error>) {
-        if let Some(attempt) = self.join_attempt.lock().as_mut() {
-            let earlier = attempt.error.take().filter(|_| attempt.is_connected == is_connected);
-            attempt.error = error.map(explain).or(earlier);
-            attempt.is_connected = is_connected;
-            attempt.updated = Instant::now();
-        }
+        self.join_attempt.lock().iter_mut().for_each(|attempt| attempt.update(is_connected, error));
+    }
+
+    /// Records that the leader has begun to send its history.
+    pub(super) fn begin_transfer(&self) {
+        self.join_attempt.lock().iter_mut().for_each(|attempt| attempt.is_transferring = true);
     }
 }
 
@@ -92,19 +130,9 @@ impl Peers {
     pub(crate) fn join_failure(&self) -> Option<String> {
         let is_linked = self.quorum.leader().is_some();
         let attempt = self.quorum.join_attempt.lock();
-        let JoinAttempt { leader, addresses, is_connected, error, updated } = attempt.as_ref()?;
-        if self.election.is_unreachable(*leader) || (!is_linked && updated.elapsed() > ATTEMPT_RELEVANT) {
-            return None;
-        }
-        let step = if *is_connected { "synchronize with" } else { "connect to" };
-        let error = match error {
-            Some(error) => error.clone(),
-            None if *is_connected => {
-                "the transfer has not finished. Do not restart either server while it advances. If it times out, check the MTU".to_owned()
-            }
-            None => explain(&io::ErrorKind::TimedOut.into()),
-        };
-        Some(format!("this server is not serving, because it cannot {step} the leader, server {leader} at {addresses}: {error}"))
+        let attempt = attempt.as_ref()?;
+        let is_outdated = self.election.is_unreachable(attempt.leader) || (!is_linked && attempt.updated.elapsed() > ATTEMPT_RELEVANT);
+        (!is_outdated).then(|| attempt.describe())
     }
 
     /// Why this server itself broke the last connection of the learner `sid`, if it did.
@@ -189,6 +217,22 @@ fn voters(members: &Members) -> BTreeSet<ServerId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_cause_of_a_failed_transfer_outlasts_the_refusals_that_follow_it() {
+        let mut attempt = JoinAttempt::new(ServerId(3), "zk3:2888".to_owned());
+        attempt.update(true, None);
+        attempt.is_transferring = true;
+        attempt.update(true, Some(&io::Error::other("No space left on device")));
+        attempt.update(true, None);
+        attempt.update(true, Some(&io::ErrorKind::UnexpectedEof.into()));
+        assert!(attempt.describe().ends_with("zk3:2888: No space left on device"), "{}", attempt.describe());
+        attempt.update(true, None);
+        attempt.is_transferring = true;
+        assert!(attempt.describe().contains("Do not restart") && attempt.describe().ends_with("failed: No space left on device"));
+        attempt.update(false, Some(&io::ErrorKind::ConnectionRefused.into()));
+        assert!(attempt.describe().contains("cannot connect to the leader, server 3 at zk3:2888: connection refused"));
+    }
 
     #[test]
     fn only_differences_that_change_the_quorum_are_reported() {

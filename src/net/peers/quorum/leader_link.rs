@@ -87,12 +87,21 @@ async fn serve(quorum: Arc<QuorumLinks>, link: Arc<Link>, leader: ServerId, mut 
     quorum.lost_leader(link.id);
 }
 
+fn begins_history(input: &Input) -> bool {
+    matches!(input, Input::LeaderPacket(_, Packet::Diff { .. } | Packet::Trunc { .. } | Packet::Snap { .. }))
+}
+
 async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader) -> io::Result<()> {
     let mut steps = HistorySteps::default();
+    let mut has_begun = false;
     loop {
         loop {
             let mut inputs = reading.inputs(link, |packet| Input::LeaderPacket(link.id, packet))?;
             steps.add_commit(&mut inputs);
+            if !has_begun && inputs.iter().any(begins_history) {
+                has_begun = true;
+                quorum.begin_transfer();
+            }
             let Some(last) = inputs.last() else { break };
             let snapshot = if let Input::LeaderPacket(_, Packet::Snap { zxid }) = last { Some(*zxid) } else { None };
             quorum.inbox.submit(inputs);
