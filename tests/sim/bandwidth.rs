@@ -94,7 +94,7 @@ impl World {
             _ if !is_optional => true,
             Some(costs) => self.is_log_cheaper(node, after, costs),
             // Skip some optional reads, as a server does when the log is too long.
-            None => after.counter() % 4 > 0,
+            None => !after.counter().is_multiple_of(4),
         };
         let count = if self.bandwidth.costs.is_some() { 4 * count } else { count };
         let slice = self.nodes[node].disk.read_history(after, if is_read { count } else { 0 });
