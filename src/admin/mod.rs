@@ -24,6 +24,7 @@ mod own_metrics;
 pub(crate) mod process;
 pub mod prometheus;
 mod quantile_window;
+pub(crate) mod reached_limit;
 pub(crate) mod sessions;
 pub mod stats;
 pub mod summary;

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::admin_request;
 use super::top::printable;
+use crate::admin::reached_limit::ReachedLimit;
 use crate::admin::tolerance::{self, CheckOutcome, CheckReport, CheckedPair};
 use crate::admin::top::printable_json;
 use crate::client::connect_args::ConnectArguments;
@@ -41,6 +42,8 @@ const THREATS: [Code; 5] = [Code::ListenFailed, Code::DuplicateMyid, Code::Membe
 struct MemberStates {
     server_id: i64,
     leader_id: Option<i64>,
+    /// How long a learner has not heard from its leader or observer master. Releases up to 0.8.0 do not report it.
+    leader_silence_ms: Option<i64>,
     client_port: u16,
     tick_time: i64,
     /// The `server`, `group` and `weight` lines. `None` on a standalone server.
@@ -77,6 +80,8 @@ struct EnsembleTable {
     tolerated_failures: usize,
     /// The tolerance if all voters and connections worked.
     configured_failures: usize,
+    /// The limit for which the leader rejects writes that add data.
+    reached_limit: Option<ReachedLimit>,
     checks: Vec<CheckedPair>,
     members: Vec<Row>,
 }
@@ -88,7 +93,8 @@ pub(super) struct EnsembleOptions {
     /// member's host.
     ///
     /// Exit codes with this option: 0 all members are serving, 1 refused or no response, 2 wrong arguments, 3 there is a quorum but some
-    /// member is not known to be serving, the tolerance is reduced or a finding threatens the quorum, 4 no quorum.
+    /// member is not known to be serving, the tolerance is reduced, a finding threatens the quorum or the leader rejects writes that add
+    /// data, 4 no quorum.
     #[arg(id = "ensemble", long = "ensemble", conflicts_with_all = ["live", "no_version"])]
     pub(super) is_on: bool,
     /// The AdminServers for --ensemble, of which the first reachable one is used. Defaults to PADDOCK_ADMIN_SERVER, or 127.0.0.1:8080.
@@ -163,11 +169,13 @@ impl MemberStates {
         let counted = rows.iter().filter(|row| self.is_counted(row)).map(|row| ServerId(row.id)).collect();
         let tolerance = tolerance::assess(&verifier, &counted, &reports);
         let tolerated_failures = if has_quorum { tolerance.failures } else { 0 };
+        let leader = rows.iter().find(|row| row.leads() && self.is_counted(row)).and_then(|row| self.states.get(&row.id));
         Some(EnsembleTable {
             reported_by: self.server_id,
             has_quorum,
             tolerated_failures,
             configured_failures: tolerance.configured,
+            reached_limit: leader.and_then(|state| ReachedLimit::deserialize(&state["growthLimit"]).ok()),
             checks: tolerance.checks,
             members: rows,
         })
@@ -179,9 +187,18 @@ impl MemberStates {
         leaders.find(|(id, _)| self.leader_id.is_none_or(|leader| leader == **id)).map(|(_, state)| state)
     }
 
-    /// The leader and observer masters ping their learners twice a tick, but list a silent learner until `syncLimit`.
+    /// The leader and observer masters ping their learners twice a tick, but both ends keep a silent connection until `syncLimit`.
+    fn is_short(&self, silence_ms: i64) -> bool {
+        silence_ms / 2 <= self.tick_time
+    }
+
     fn is_recent(&self, learner: &Value) -> bool {
-        learner["silenceMs"].as_i64().is_some_and(|ms| ms / 2 <= self.tick_time)
+        learner["silenceMs"].as_i64().is_some_and(|ms| self.is_short(ms))
+    }
+
+    /// Whether the reporting server has recently heard from its leader, which has not reported its `state`.
+    fn hears_leader(&self, state: &Value) -> bool {
+        self.leader_silence_ms.map_or(state["silence"] != "unreachable", |ms| self.is_short(ms))
     }
 
     /// Whether the leader can count this member's acknowledgements. A follower may not yet know that the leader has dropped it.
@@ -206,8 +223,9 @@ impl MemberStates {
             (.., Some(learner)) if learner["isSynced"] != true => "synchronizing",
             (.., Some(_)) if is_voter => "follower",
             (.., Some(_)) => "observer",
-            _ if self.leader_id == Some(id) => "leader",
+            _ if self.leader_id == Some(id) && self.hears_leader(state) => "leader",
             (_, Some("unreachable"), _) => "unreachable",
+            _ if self.leader_id == Some(id) => "unresponsive",
             _ if has_leader_view && is_voter => "disconnected",
             _ => UNKNOWN,
         };
@@ -287,7 +305,9 @@ impl Row {
 
 impl EnsembleTable {
     fn is_healthy(&self) -> bool {
-        self.tolerated_failures >= self.configured_failures && self.members.iter().all(|row| row.serves() && !self.threatens_quorum(row))
+        self.reached_limit.is_none()
+            && self.tolerated_failures >= self.configured_failures
+            && self.members.iter().all(|row| row.serves() && !self.threatens_quorum(row))
     }
 
     fn threatens_quorum(&self, row: &Row) -> bool {
@@ -322,6 +342,9 @@ impl EnsembleTable {
             1 => format!("\nQuorum: {serving}. The ensemble can tolerate 1 more failure.\n"),
             count => format!("\nQuorum: {serving}. The ensemble can tolerate {count} more failures.\n"),
         };
+        if let Some(limit) = self.reached_limit {
+            text += &format!("{limit}\n");
+        }
         text += &self.check_lines();
         for row in &self.members {
             let id = row.id;
@@ -380,8 +403,16 @@ mod tests {
             (3, json!({"mode": "follower"})),
         ]);
         let configuration = Some(lines.to_owned());
-        let report =
-            MemberStates { server_id: 1, leader_id: Some(2), client_port: 0, tick_time: 2000, configuration, states, checked_by: vec![1] };
+        let report = MemberStates {
+            server_id: 1,
+            leader_id: Some(2),
+            leader_silence_ms: Some(0),
+            client_port: 0,
+            tick_time: 2000,
+            configuration,
+            states,
+            checked_by: vec![1],
+        };
         report.summarize().expect("a valid configuration")
     }
 
@@ -418,6 +449,7 @@ mod tests {
             let report = MemberStates {
                 server_id: 1,
                 leader_id: Some(leader),
+                leader_silence_ms: Some(0),
                 client_port: 0,
                 tick_time: 2000,
                 configuration,
@@ -433,5 +465,29 @@ mod tests {
         assert_eq!(summary(2, json!({"mode": "follower"})), ("follower leader unknown".to_owned(), 0));
         assert_eq!(summary(1, leader(900)), ("leader follower follower".to_owned(), 1));
         assert_eq!(summary(1, leader(9000)), ("leader follower disconnected".to_owned(), 0));
+    }
+
+    #[test]
+    fn a_leader_without_a_report_counts_only_if_it_was_heard_recently() {
+        for (silence, leader_silence_ms, role) in [
+            ("unsupported", Some(900), "leader"),
+            ("unreachable", Some(900), "leader"),
+            ("unsupported", None, "leader"),
+            ("unsupported", Some(9000), "unresponsive"),
+            ("unreachable", Some(9000), "unreachable"),
+            ("unreachable", None, "unreachable"),
+        ] {
+            let report = json!({
+                "server_id": 1,
+                "leader_id": 2,
+                "leader_silence_ms": leader_silence_ms,
+                "client_port": 0,
+                "tick_time": 2000,
+                "configuration": "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\nversion=0",
+                "states": {"1": {"mode": "follower"}, "2": {"silence": silence}, "3": {"silence": silence}},
+            });
+            let table = MemberStates::deserialize(&report).expect("a valid response").summarize().expect("a valid configuration");
+            assert_eq!((table.members[1].role.as_str(), table.has_quorum), (role, role == "leader"), "{report}");
+        }
     }
 }

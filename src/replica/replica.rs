@@ -230,6 +230,11 @@ impl Replica {
         self.common.zab.set_volume_limit(limit);
     }
 
+    /// Returns the largest tree that a quorum can store, if this server leads and a tree of `tree_bytes` is larger.
+    pub(crate) fn exceeded_volume_limit(&self, tree_bytes: i64) -> Option<i64> {
+        self.common.zab.exceeded_volume_limit(tree_bytes)
+    }
+
     /// Returns the server with the lowest memory limit for the tree, and that limit in bytes. Considers this server and the voters that
     /// keep their tree on disk (if `on_disk`) or in memory (otherwise).
     #[must_use]
@@ -408,6 +413,11 @@ impl Replica {
     #[must_use]
     pub fn learner_master(&self) -> Option<ServerId> {
         self.common.zab.learner_master()
+    }
+
+    /// When this learner last heard from its leader or observer master. `None` on other servers.
+    pub(crate) fn master_heard_ms(&self) -> Option<i64> {
+        self.common.zab.master_heard_ms()
     }
 
     /// The observers of this follower; `None` unless it serves observers.

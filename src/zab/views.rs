@@ -183,6 +183,14 @@ impl Zab {
         }
     }
 
+    /// When this learner last heard from its leader or observer master. `None` on other servers.
+    pub(crate) fn master_heard_ms(&self) -> Option<i64> {
+        match &self.role {
+            ZabRole::Learning(learner) => Some(learner.heard_ms),
+            _ => None,
+        }
+    }
+
     /// Whether observers are configured to observe through followers.
     pub(crate) fn has_observer_masters(&self) -> bool {
         self.core.has_observer_masters

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use paddock::client::servers::Host;
 use paddock::client::session::{Options, Session};
-use paddock::proto::create_mode::{EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT};
+use paddock::proto::create_mode::{EPHEMERAL, EPHEMERAL_SEQUENTIAL, PERSISTENT, PERSISTENT_SEQUENTIAL};
 use paddock_test_ports::free_port;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -132,6 +132,35 @@ fn the_table_follows_an_ensemble_from_health_to_the_loss_of_its_quorum() {
     members[0].awaits("status --ensemble", 4, "looking");
     members[0].says("sessions", 0, "may be stale");
     members[0].says(&format!("expire-session {}", client.id()), 1, "no quorum");
+}
+
+#[test]
+fn the_status_is_3_while_the_leader_rejects_growth() {
+    let members = ensemble("paddock.maxTreeBytes=4194304\n");
+    let mut client = members[0].client();
+    create(&mut client, "/busy", PERSISTENT);
+    let mut writer = members[1].client();
+    let (running, stopped) = std::sync::mpsc::channel::<()>();
+    let writing = std::thread::spawn(move || {
+        while stopped.recv_timeout(Duration::from_millis(2)).is_err_and(|error| error == std::sync::mpsc::RecvTimeoutError::Timeout) {
+            writer.set("/busy", None, -1).expect("a write that adds no data");
+        }
+    });
+    let value = vec![0; 200_000];
+    let mut add = || client.create("/large", Some(&value), &open_to_all(), PERSISTENT_SEQUENTIAL).ok();
+    let mut paths = Vec::from_iter(std::iter::from_fn(&mut add).take(17));
+    members[0].awaits("status --ensemble", 0, "tree-memory");
+    paths.extend(std::iter::from_fn(add).take(10));
+    assert!(paths.len() < 27, "no create was rejected");
+    for member in &members {
+        member.awaits("status --ensemble", 3, "the tree has reached its memory limit");
+        member.says("status", 0, "Mode: ");
+    }
+    members[0].awaits("status --ensemble --json", 3, r#""resource": "memory""#);
+    paths[..5].iter().for_each(|path| client.delete(path, -1).expect("deleted"));
+    members[0].awaits("status --ensemble", 0, "3 of 3 voters");
+    drop(running);
+    writing.join().expect("all writes have succeeded");
 }
 
 #[test]

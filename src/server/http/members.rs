@@ -12,6 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Services, authorization};
 use crate::admin::ServerView;
+use crate::admin::reached_limit::{ReachedLimit, Resource};
 use crate::admin::sessions::parse_id;
 use crate::admin::tolerance::CheckReport;
 use crate::admin::top::{self, Query};
@@ -19,13 +20,19 @@ use crate::config::HostPort;
 use crate::findings::{self, Code};
 use crate::ids::SessionId;
 use crate::net::peers::NoAnswer;
+use crate::replica::Replica;
 use crate::server::ensemble::Ensemble;
 use crate::server::ensemble::checks::{self, CheckQuery};
+use crate::server::node::Node;
 
 /// Interval between checks for new connections to other servers.
 const GREETING_PERIOD: Duration = Duration::from_secs(2);
 /// Minimum pause after answering another server's query, so that answers cannot crowd out the heartbeats on the same connection.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// A limit is reported as reached once a znode of the default maximum size does not fit. Rejected writes leave the tree below its limit.
+const LARGE_WRITE_BYTES: i64 = 1 << 20;
+/// Under a memory limit of a few MiB, a large write is the limit divided by this value, so that a nearly empty tree is not reported.
+const SMALL_LIMIT_DIVISOR: i64 = 10;
 
 /// Answers queries from other servers. `port` is the address of this server's AdminServer, if it has one.
 pub(super) async fn serve(services: Arc<Services>, port: Option<SocketAddr>) {
@@ -67,6 +74,9 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
             let report = checks::report(&services.node);
             state["findingCodes"] = finding_codes(report.as_ref()).into();
             state["checks"] = json!(report);
+            if matches!(state["mode"].as_str(), Some("leader" | "standalone")) {
+                state["growthLimit"] = json!(reached_growth_limit(&services.node));
+            }
             state
         }
         Some("state") => state(services, port),
@@ -91,6 +101,20 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
         }
         _ => Value::Null,
     }
+}
+
+/// The limit for which this leader rejects writes that add data, if any.
+fn reached_growth_limit(node: &Node) -> Option<ReachedLimit> {
+    let tree_use = node.tree_use();
+    let memory_bytes = tree_use.ceiling.and_then(|(_, limit)| {
+        let free_bytes = limit - tree_use.bytes;
+        (free_bytes < LARGE_WRITE_BYTES.min(limit / SMALL_LIMIT_DIVISOR)).then_some(free_bytes)
+    });
+    let stored_bytes = node.shared.tree.read().snapshot_bytes() as i64;
+    let volume_limit = node.view_replica(|replica| replica.exceeded_volume_limit(stored_bytes + LARGE_WRITE_BYTES));
+    let limits = [(Resource::Memory, memory_bytes), (Resource::Disk, volume_limit.map(|limit| limit - stored_bytes))];
+    let reached = limits.into_iter().filter_map(|(resource, bytes)| Some(ReachedLimit { resource, free_bytes: bytes?.max(0) }));
+    reached.min_by_key(|limit| limit.free_bytes)
 }
 
 fn finding_codes(report: Option<&CheckReport>) -> Vec<&'static str> {
@@ -144,9 +168,11 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
         (id.to_string(), state)
     });
     let leader = node.ensemble.as_ref().map(Ensemble::status).and_then(|status| status.serving.and(status.leader));
+    let heard_ms = node.view_replica(Replica::master_heard_ms);
     Ok(json!({
         "server_id": settings.ensemble.server_id,
         "leader_id": leader.map(|id| id.0),
+        "leader_silence_ms": heard_ms.map(|heard_ms| node.clock.monotonic().now_ms() - heard_ms),
         "client_port": if settings.network.has_client_port { settings.network.client_port } else { 0 },
         "tick_time": settings.session.tick_time_ms,
         "configuration": node.ensemble.as_ref().map(|ensemble| ensemble.members.current().text(0)),
