@@ -11,7 +11,6 @@ use crate::asn1::now;
 use crate::certificate::{Certificate, Role};
 use crate::configs::Builder;
 use crate::files::Files;
-use crate::key::OwnKey;
 use crate::options::{Error, Options, Store};
 use crate::renewable::{Refresh, Renewable};
 use crate::stores::{Expiry, User};
@@ -48,18 +47,12 @@ impl ClientState {
         let builders = self.builders.iter().zip(files).map(|(old, files)| build(&old.options, files, &old.stores.trust));
         let builders = builders.collect::<Result<Vec<_>, _>>()?;
         // Open connections would hide that the servers reject the new certificate.
-        if let (Some(old), Some(new), Some(file)) = (issued_by_ca(&self.builders[0]), issued_by_ca(&builders[0]), &files[0].key_store) {
-            let error = |problem: &str| file.error(&builders[0].options, &format!("the certificate \"{}\" {problem}", new.subject.text));
-            if old.is_for_role(Role::Client) && !new.is_for_role(Role::Client) {
-                return Err(error("lacks the key usage clientAuth; get one that has it"));
-            }
-            // A CA rotation in the wrong order. The servers may trust other CAs than this client, so the rejection ends when the old
-            // certificate expires.
-            let trust = &builders[0].stores.trust;
-            if old.check_time(now()).is_ok() && names_issuer(trust, &self.builders[0]) && !names_issuer(trust, &builders[0]) {
-                let problem = "is from a CA that the trust store lacks; add that CA to the servers' trust stores, and then to this one";
-                return Err(error(problem).temporary());
-            }
+        if let (Some(old), Some(new), Some(file)) = (issued_by_ca(&self.builders[0]), issued_by_ca(&builders[0]), &files[0].key_store)
+            && old.is_for_role(Role::Client)
+            && !new.is_for_role(Role::Client)
+        {
+            let text = format!("the certificate \"{}\" lacks the key usage clientAuth; get one that has it", new.subject.text);
+            return Err(file.error(&builders[0].options, &text));
         }
         Self::new(builders, aliases)
     }
@@ -155,11 +148,4 @@ fn build(options: &Options, files: &Files, previous: &Trust) -> Result<Builder, 
 fn issued_by_ca(Builder { stores, .. }: &Builder) -> Option<Certificate<'_>> {
     let own = stores.keys.best(Role::Client, &[])?.chain().into_iter().next()?;
     (!own.is_self_issued() && stores.trust.entry(own.encoded).is_none()).then_some(own)
-}
-
-/// Whether `trust` has a certificate with the name of an issuer in the client's chain.
-fn names_issuer(trust: &Trust, client: &Builder) -> bool {
-    let chain = client.stores.keys.best(Role::Client, &[]).map(OwnKey::chain).unwrap_or_default();
-    let mut trusted = trust.entries.iter().filter_map(|entry| Certificate::parse(&entry.der));
-    trusted.any(|ca| chain.iter().any(|certificate| certificate.issuer.parts == ca.subject.parts))
 }

@@ -71,7 +71,7 @@ impl Downloads {
                 Err(failure) => failure,
             };
             if refusal != Refusal::Pending {
-                refusal = Refusal::UnknownStatus(format!("cannot be checked without the revocation list at {url}: {failure}"));
+                refusal = Refusal::DownloadFailed(format!("cannot be checked without the revocation list at {url}: {failure}"));
             }
         }
         Err(refusal)

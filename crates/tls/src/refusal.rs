@@ -23,6 +23,9 @@ pub enum Refusal {
     /// There is no usable revocation list.
     #[error("{0}")]
     UnknownStatus(String),
+    /// This machine cannot get a usable revocation list from the distribution point.
+    #[error("{0}")]
+    DownloadFailed(String),
     /// A revocation list is being downloaded.
     #[error("cannot be checked until its revocation list is downloaded; try again")]
     Pending,

@@ -68,8 +68,8 @@ impl Current {
     }
 
     fn check_certificates(&self, new: &Builders) -> Result<(), Error> {
-        let verdict = Verdict::of(new, Waiting::Blocking);
-        verdict.worse_than(&Verdict::of(&self.builders, Waiting::Never)).cloned().map_or(Ok(()), Err)
+        let verdict = Verdict::certain(new, Waiting::Blocking);
+        verdict.worse_than(&Verdict::certain(&self.builders, Waiting::Never)).cloned().map_or(Ok(()), Err)
     }
 }
 

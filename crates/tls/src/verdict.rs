@@ -32,13 +32,22 @@ impl Verdict {
     }
 
     pub(crate) fn of(builders: &Builders, waiting: Waiting) -> Self {
+        Self::within(Scope::All, builders, waiting)
+    }
+
+    /// Only the findings that may prevent a renewal.
+    pub(crate) fn certain(builders: &Builders, waiting: Waiting) -> Self {
+        Self::within(Scope::Certain, builders, waiting)
+    }
+
+    fn within(scope: Scope, builders: &Builders, waiting: Waiting) -> Self {
         let mut verdict = Self::default();
         for &role in builders.user().roles() {
             let builder = builders.presenting(role);
             let peer = builders.verifying(role);
             let Some(key) = builder.stores.key_for(role, &peer.stores.trust) else { continue };
             let Some(own) = key.chain().into_iter().next() else { continue };
-            let mut trial = Trial { builder, peer, key, own, waiting, verdict: &mut verdict };
+            let mut trial = Trial { builder, peer, key, own, waiting, scope, verdict: &mut verdict };
             match &builder.user {
                 User::Member(_) if role == Role::Client && builder.options.client_auth == ClientAuth::None => continue,
                 User::Member(hosts) => trial.as_member(role, hosts),
@@ -75,6 +84,14 @@ impl Verdict {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// What a peer with the same configuration would enforce on any machine.
+    Certain,
+    /// Also what depends on the peer's network: the source address that it sees, and the distribution points that it can reach.
+    All,
+}
+
 /// Validates one of this server's keys for one role.
 struct Trial<'a> {
     builder: &'a Builder,
@@ -83,6 +100,7 @@ struct Trial<'a> {
     key: &'a OwnKey,
     own: Certificate<'a>,
     waiting: Waiting,
+    scope: Scope,
     verdict: &'a mut Verdict,
 }
 
@@ -105,7 +123,7 @@ impl Trial<'_> {
     fn as_member(&mut self, role: Role, hosts: &[String]) {
         // A member may use the wildcard address as its own host, which the certificate need not match.
         let hosts: Vec<_> = hosts.iter().filter(|host| !parse_address(host).is_some_and(|address| address.is_unspecified())).collect();
-        if role == Role::Client {
+        if role == Role::Client && self.scope == Scope::All {
             self.check_source(&hosts);
         }
         let mut names = hosts.iter().filter(|_| role == Role::Server && self.builder.options.verify_server_name);
@@ -114,6 +132,7 @@ impl Trial<'_> {
             let subject = &self.own.subject.text;
             match refusal {
                 Refusal::Pending => {}
+                Refusal::DownloadFailed(_) if self.scope == Scope::Certain => {}
                 Refusal::Standard(CertificateError::UnknownIssuer | CertificateError::BadSignature) if self.may_be_trusted_elsewhere() => {
                     let text =
                         format!("the certificate \"{subject}\" is not in this member's trust store; the other members need it in theirs");

@@ -31,17 +31,26 @@ fn a_new_certificate_and_a_new_ca_are_used() {
 }
 
 #[test]
+fn a_certificate_from_a_ca_that_only_the_servers_trust_is_used() {
+    let (folder, stores) = client();
+    folder.issue("server", leaf("server"), Role::Server, "old");
+    let server = load(&folder.options("server", "new")).server();
+    folder.issue("own", leaf("second"), Role::Client, "new");
+    assert_eq!((stores.refresh(), stores.problems()), (Refresh::Renewed, Vec::new()));
+    assert_outcome("a new client CA", handshake_of(server, stores.config()), "accepted");
+}
+
+#[test]
 fn unusable_renewals_are_reported_and_not_used() {
     let (folder, stores) = client();
     let server = server_of(&folder, "old");
     let good = folder.read("own");
-    let breakages: [(&dyn Fn(), &str); 6] = [
+    let breakages: [(&dyn Fn(), &str); 5] = [
         (&|| folder.write("own", &good[..good.len() - 40]), "damaged or truncated"),
         (&|| fs::remove_file(folder.path("own")).expect("is removed"), "cannot read"),
         (&|| folder.issue("own", leaf("early").valid(1, 9), Role::Client, "old"), "CN=early"),
         (&|| folder.issue("own", leaf("late").valid(-9, -1), Role::Client, "old"), "CN=late"),
         (&|| folder.issue("own", leaf("server"), Role::Server, "old"), "lacks the key usage clientAuth"),
-        (&|| folder.issue("own", leaf("premature"), Role::Client, "new"), "a CA that the trust store lacks"),
     ];
     for (breakage, expected) in breakages {
         breakage();

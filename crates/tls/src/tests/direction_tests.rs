@@ -77,7 +77,7 @@ fn both_directions_are_renewed_unless_members_would_refuse_the_result() {
 }
 
 #[test]
-fn a_renewed_client_certificate_for_another_host_is_refused_if_members_check_the_name() {
+fn a_renewed_client_certificate_for_another_host_causes_only_a_warning() {
     let folder = Folder::new();
     for verify_client_name in [true, false] {
         folder.join("live", &["good.pem"]);
@@ -86,9 +86,10 @@ fn a_renewed_client_certificate_for_another_host_is_refused_if_members_check_the
         let tls = load_member(&options).expect("loads");
         assert_eq!(tls.verdict(), Verdict::default());
         folder.join("live", &["common.pem"]);
-        let is_refused = matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("is not for localhost"));
-        assert_eq!(is_refused, verify_client_name);
-        let restarted = load_member(&options).expect("loads").verdict();
-        assert_eq!((restarted.faults.len(), restarted.doubts.len()), (0, usize::from(verify_client_name)));
+        assert_eq!(tls.refresh(), Refresh::Renewed);
+        let verdict = tls.verdict();
+        assert_eq!((verdict.faults.len(), verdict.doubts.len()), (0, usize::from(verify_client_name)));
+        folder.join("live", &["old-localhost.pem"]);
+        assert!(matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("expired")));
     }
 }

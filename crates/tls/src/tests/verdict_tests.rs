@@ -3,6 +3,9 @@
 use super::issuing::{ca, leaf, private_key, revocation_list};
 use super::*;
 
+/// The last arc of the extension's OID.
+const DISTRIBUTION_POINTS: u8 = 31;
+
 fn member(options: Options) -> Tls {
     Tls::load_for_member(options, vec!["localhost".to_owned(), "0.0.0.0".to_owned()]).expect("loads")
 }
@@ -70,6 +73,24 @@ fn a_renewed_certificate_that_members_would_reject_is_not_loaded() {
         folder.join("trusted", step);
         assert_eq!(tls.refresh(), Refresh::Renewed, "{step:?}");
     }
+}
+
+#[test]
+fn a_renewal_is_loaded_although_this_machine_cannot_download_its_revocation_list() {
+    let folder = Folder::new();
+    folder.add_cas(&["next"]);
+    folder.join("live", &["good.pem"]);
+    folder.join("trusted", &["ca.crt", "next"]);
+    let tls = member(Options { require_crl: true, crl_file: Some(folder.path("gone.crl")), ..folder.options("live", "trusted") });
+    assert_eq!(worst(&tls), "none");
+    let draft = || leaf("new").with(issuing::ALT_NAMES, false, &issuing::nested(&[asn1::SEQUENCE, 0x82], b"localhost"));
+    folder.write_pem("live", Some("new"), &[draft().by("next")]);
+    assert!(matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("names no distribution point")));
+    let url = format!("file:{}", folder.path("absent").display());
+    let points = issuing::nested(&[asn1::SEQUENCE, asn1::SEQUENCE, 0xa0, 0xa0, 0x86], url.as_bytes());
+    folder.write_pem("live", Some("new"), &[draft().with(DISTRIBUTION_POINTS, false, &points).by("next")]);
+    assert_eq!(tls.refresh(), Refresh::Renewed);
+    assert!(worst(&tls).contains("without the revocation list at"), "{}", worst(&tls));
 }
 
 #[test]
