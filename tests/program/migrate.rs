@@ -1,15 +1,19 @@
-//! Runs `paddock migrate` against a standalone server, and checks its verdicts, exit statuses, and text and JSON output.
+//! Runs `paddock migrate` against Paddock servers, and checks its verdicts, exit statuses, and text and JSON output.
 //! `compat-tests/migration` covers ensembles with ZooKeeper members.
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 use std::{io, thread};
 
+use paddock::client::session::Session;
+use paddock::proto::create_mode::{PERSISTENT, PERSISTENT_SEQUENTIAL};
 use serde_json::Value;
 
 use crate::launcher::{Server, TIMEOUT, paddock};
+use crate::operator::{self, Member};
+use crate::session::open_to_all;
 
 fn migrate(arguments: &[&str]) -> Output {
     paddock(&[&["migrate"], arguments].concat())
@@ -85,17 +89,83 @@ fn a_flag_that_paddocks_script_also_sets_causes_no_warning() {
     }
 }
 
+#[test]
+fn the_check_warns_if_it_cannot_see_the_servers_flags() {
+    let server = Server::standalone("4lw.commands.whitelist=*\n");
+    std::fs::copy(server.path("zoo.cfg"), server.path("copy.cfg")).expect("writable");
+    for (name, warns) in [("zoo.cfg", false), ("copy.cfg", true)] {
+        let output = migrate(&["check", &server.address(), "--config", server.path(name).to_str().expect("a path of text")]);
+        assert_ends(&output, 0, &[]);
+        assert_eq!(String::from_utf8_lossy(&output.stdout).contains("warn  JVM flags: not checked"), warns, "{name}");
+    }
+}
+
+fn forward(from: &TcpStream, to: &TcpStream) {
+    let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a descriptor"));
+    thread::spawn(move || {
+        let _ = io::copy(&mut from, &mut to);
+        let _ = to.shutdown(Shutdown::Write);
+    });
+}
+
+/// Returns the address of a proxy that calls `write` before each `srvr`, so that no two answers have the same zxid. It hides `missing`
+/// znodes in the answer.
+fn busy_proxy(member: &Member, missing: u64, write: fn(&mut Session)) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let port = member.client_port;
+    let mut session = member.client();
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut word = [0; 4];
+            client.read_exact(&mut word).expect("a request");
+            if &word == b"srvr" {
+                write(&mut session);
+            }
+            let mut server = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
+            server.write_all(&word).expect("sent");
+            if &word == b"srvr" {
+                let text = io::read_to_string(server).expect("an answer");
+                let count: u64 = text.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok()).expect("a count");
+                let text = text.replace(&format!("Node count: {count}"), &format!("Node count: {}", count - missing));
+                client.write_all(text.as_bytes()).expect("sent");
+            } else {
+                forward(&client, &server);
+                forward(&server, &client);
+            }
+        }
+    });
+    address
+}
+
+#[test]
+fn verify_compares_znode_counts_under_writes_or_says_that_it_cannot() {
+    let members = operator::ensemble("");
+    members[0].client().create("/busy", None, &open_to_all(), PERSISTENT).expect("created");
+    let set: fn(&mut Session) = |session| {
+        session.set("/busy", None, -1).expect("set");
+    };
+    let create: fn(&mut Session) = |session| {
+        session.create("/busy/", None, &open_to_all(), PERSISTENT_SEQUENTIAL).expect("created");
+    };
+    for (missing, write, code, line) in [
+        (0, set, 0, "has 6 znodes in every sample, the leader has 6"),
+        (2, set, 1, "has 4 znodes in every sample, the leader has 6"),
+        (2, create, 0, "not checked: whether it has as many znodes as the leader"),
+    ] {
+        // Server 4 is an observer, and so never the leader.
+        let proxy = |(index, member)| busy_proxy(member, if index == 3 { missing } else { 0 }, write);
+        let addresses = Vec::from_iter(members.iter().enumerate().map(proxy)).join(",");
+        let timeout = if code == 0 { TIMEOUT.as_secs() } else { 2 };
+        let output = migrate(&["verify", &addresses, "--member", "4", "--timeout", &timeout.to_string()]);
+        assert_ends(&output, code, &[line, "Add hash to 4lw.commands.whitelist"]);
+    }
+}
+
 /// Returns the address of a proxy that drops its first connection, like a server that is still starting.
 fn late_proxy(target: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
-    let forward = |from: &TcpStream, to: &TcpStream| {
-        let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a descriptor"));
-        thread::spawn(move || {
-            let _ = io::copy(&mut from, &mut to);
-            let _ = to.shutdown(Shutdown::Write);
-        });
-    };
     thread::spawn(move || {
         for client in listener.incoming().skip(1).flatten() {
             let server = TcpStream::connect(&target).expect("the server listens");

@@ -21,9 +21,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The user `super` with the password `secret`.
 pub(crate) const SUPER_USER: &str = "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=\n";
 
-struct Member {
+pub(crate) struct Member {
     server: Server,
-    client_port: u16,
+    pub(crate) client_port: u16,
     admin_port: u16,
 }
 
@@ -45,7 +45,7 @@ fn server_lines() -> String {
     [1, 2, 3, 4].map(line).concat() + "initLimit=30\nsyncLimit=15\n"
 }
 
-fn ensemble(more: &str) -> Vec<Member> {
+pub(crate) fn ensemble(more: &str) -> Vec<Member> {
     let lines = server_lines() + more;
     let members: Vec<_> = (1..=4).map(|id| Member::start(id, &lines)).collect();
     for member in &members {
@@ -92,7 +92,7 @@ impl Member {
         eventually(|| self.run_as("ip", line, status, part))
     }
 
-    fn client(&self) -> Session {
+    pub(crate) fn client(&self) -> Session {
         let hosts = [Host { name: "127.0.0.1".to_owned(), port: self.client_port }];
         eventually(|| Session::open(&hosts, Options::default()).map_err(|error| error.to_string()))
     }

@@ -162,6 +162,13 @@ pub fn has_jvm_option(environment: &[(String, String)], name: &str) -> bool {
     SERVER_VARIABLES.into_iter().filter_map(read).flat_map(|reading| reading.options).any(|option| option.starts_with(name))
 }
 
+/// Explains why Paddock ignores this JVM flag, if an operator may rely on the flag.
+#[doc(hidden)]
+#[must_use]
+pub fn why_flag_is_ignored(flag: &str) -> Option<&'static str> {
+    WITHOUT_EFFECT.iter().find(|(beginning, _)| flag.starts_with(beginning)).map(|(_, why)| *why)
+}
+
 /// All system properties in the variables that the server reads, by their full names.
 #[must_use]
 pub fn jvm_properties(environment: &[(String, String)]) -> BTreeMap<String, String> {

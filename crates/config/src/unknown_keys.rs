@@ -7,6 +7,8 @@ use super::zoo_cfg::Loaded;
 
 const SECURITY_PREFIXES: [&str; 2] = ["admin.", "audit."];
 const SECURITY_WORDS: [&str; 8] = ["ssl", "tls", "x509", "sasl", "kerberos", "auth", "acl", "secur"];
+/// Kafka's client spells its stores in lower case, which no server reads. These keys stay unknown, so that a typo gets a suggestion.
+const KAFKA_STORE_PREFIXES: [&str; 2] = ["ssl.keystore.", "ssl.truststore."];
 
 /// Whether Paddock recognizes this `zoo.cfg` key, even if the key has no effect.
 #[must_use]
@@ -17,7 +19,7 @@ pub fn is_known_key(key: &str) -> bool {
 /// Whether this key is unknown, and its name suggests a security setting.
 #[must_use]
 pub fn is_unknown_security_key(key: &str) -> bool {
-    is_security_key(key) && !keys::is_known(key)
+    is_security_key(key) && !keys::is_known(key) && !KAFKA_STORE_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Whether the name of this key suggests a security setting.
@@ -60,6 +62,14 @@ mod tests {
         for key in ["client.secure", "clientCnxnSocket", "sasl.client.canonicalize.hostname", "hostProvider.dnsSrvRefreshIntervalSeconds"] {
             assert!(is_known_key(key), "{key}");
         }
+    }
+
+    #[test]
+    fn keys_from_vendors_manuals_and_of_kafkas_client_are_harmless() {
+        for key in ["quorum.auth.learner.loginContext", "quorum.auth.server.loginContext", "ssl.client.enable", "set.acl"] {
+            assert!(is_known_key(key), "{key}");
+        }
+        assert!(!is_unknown_security_key("ssl.truststore.location") && is_unknown_security_key("ssl.trustStore.future"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use paddock_client::transport::Transport;
 use paddock_config::{Examined, MemoryPlan, Settings};
 
 use super::finding::{Level, Report};
+use super::health::ALLOW_MNTR;
 use super::member::Member;
 
 const ABOUT: &str = "memory";
@@ -68,7 +69,7 @@ pub fn compare_through(examined: &Examined, own: Host, transport: &Transport) ->
     let members: Vec<Member> =
         std::iter::from_fn(|| answers.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()).collect();
     let mut report = Report::default();
-    judge(&members, &examined.settings, &mut report);
+    judge_limits(&members, &examined.settings, &mut report);
     let told = report.findings.iter().filter(|finding| finding.level >= Level::Caution);
     let refused = members.iter().find(|member| member.silence_cause.is_some_and(ConnectionCause::is_tls_refusal));
     let refusal = refused.and_then(|member| member.silence.as_ref());
@@ -92,8 +93,19 @@ fn hosts(examined: &Examined, own: Host, is_tls: bool) -> Vec<Host> {
     std::iter::once(own).chain(others).filter(|host| host.port != 0).collect()
 }
 
-/// Compares the highest usage of any member with the limits. The limits derive from this process's memory, unless `paddock.memory` is set.
+/// Reports on the limits, and on the usage that could not be compared with them.
 pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report) {
+    let findings = report.findings.len();
+    judge_limits(members, settings, report);
+    if members.iter().all(|member| member.numbers.is_none()) {
+        report.add(Level::Caution, ABOUT, format!("not checked: whether the values and watches fit within the limits. {ALLOW_MNTR}"));
+    } else if report.findings.len() == findings && members.iter().any(Member::serves) {
+        report.add(Level::Good, ABOUT, "data, watches and connections are well within the limits of this member");
+    }
+}
+
+/// Compares the highest usage of any member with the limits. The limits derive from this process's memory, unless `paddock.memory` is set.
+fn judge_limits(members: &[Member], settings: &Settings, report: &mut Report) {
     if !members.iter().any(Member::serves) {
         return;
     }
@@ -118,7 +130,6 @@ pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report
         (sessions, Some(plan.sessions_max.into()), "sessions", "paddock.maxSessions"),
         (connections, settings.network.max_cnxns.map(u64::from), "connections to one member", "maxCnxns"),
     ];
-    let findings = report.findings.len();
     for (used, limit, what, key) in limits {
         let Some(limit) = limit.filter(|&limit| used > 0 && used.saturating_mul(100) / limit.max(1) >= WARNING_PERCENT) else { continue };
         let percent = used.saturating_mul(100) / limit.max(1);
@@ -126,11 +137,6 @@ pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report
         // Do not count the connection that made this query.
         let is_above = used > limit + u64::from(key == "maxCnxns");
         report.add(if is_above { Level::Stop } else { Level::Caution }, ABOUT, format!("{text}: raise that limit, or reduce usage"));
-    }
-    if members.iter().all(|member| member.numbers.is_none()) {
-        report.add(Level::Fact, ABOUT, "the sizes of values and the watches are not compared with the limits: no member allows mntr");
-    } else if report.findings.len() == findings {
-        report.add(Level::Good, ABOUT, "data, watches and connections are well within the limits of this member");
     }
 }
 

@@ -40,7 +40,9 @@ pub fn judge_files(found: &DigestCharset, report: &mut Report) {
         DigestCharset::Undecided(why) => {
             (Level::Caution, format!("some znode names are not ASCII, and {why}. Make sure that ZooKeeper runs with -Dfile.encoding=UTF-8"))
         }
-        DigestCharset::Unchecked(why) => (Level::Fact, format!("not checked: {why}")),
+        DigestCharset::Unchecked(why) => {
+            (Level::Caution, format!("not checked: {why}. Run the check on the member's host, as the server's user"))
+        }
     };
     report.add(level, ABOUT, text);
 }

@@ -9,6 +9,7 @@ use super::health;
 use super::member::Member;
 use super::release::{Kind, Release};
 use super::survey::Survey;
+use super::verify::CHECK_CREDENTIALS;
 use super::way::Way;
 
 const BYTES_PER_MB: i64 = 1_000_000;
@@ -167,8 +168,8 @@ fn judge_features(survey: &Survey, target: Target, report: &mut Report) {
             report.add(Level::Fact, &member.name(), text);
         }
     }
-    if let Some(problem) = survey.config_problem.as_ref().filter(|_| survey.membership.is_some() && survey.acl_schemes.is_empty()) {
-        report.add(Level::Caution, "acl", format!("not checked: {problem}"));
+    if survey.acl_schemes.is_empty() && survey.members.iter().any(Member::serves) {
+        report.add(Level::Caution, "acl", format!("not checked: the ACLs near the root could not be read. {CHECK_CREDENTIALS}"));
     }
     if survey.acl_schemes.contains("sasl") {
         report.add(Level::Caution, "acl", "znodes near the root belong to SASL users: Paddock needs the same JAAS file and JVM flags");

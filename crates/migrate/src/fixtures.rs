@@ -50,7 +50,7 @@ pub fn survey() -> Survey {
         config_problem: None,
         acl_schemes: ["world".to_owned()].into(),
         pace: Some(pace),
-        twins: None,
+        counts: None,
     }
 }
 

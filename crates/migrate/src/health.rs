@@ -1,6 +1,7 @@
 //! Health of the ensemble: members, leader, lag of the followers, equal trees, and whether one member can be stopped.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 
 use paddock_client::cause::ConnectionCause;
 use paddock_proto::ids::{ServerId, Zxid};
@@ -8,9 +9,11 @@ use paddock_proto::ids::{ServerId, Zxid};
 use super::charset;
 use super::finding::{Level, Report};
 use super::member::Member;
+use super::release::Release;
 use super::survey::{Lag, Pace, Survey};
 
 const ABOUT: &str = "ensemble";
+pub const ALLOW_MNTR: &str = "Add mntr to 4lw.commands.whitelist";
 /// The remedy for a member whose tree is not the leader's, on either kind of server.
 pub const REFETCH: &str = "If most members agree with the leader, stop this member, run `paddock repair --refetch --config` with its \
      zoo.cfg, and start it: it gets the leader's tree. Otherwise the leader's tree may be the corrupt one";
@@ -25,6 +28,7 @@ pub fn judge(survey: &Survey, report: &mut Report) {
     }
     judge_followers(survey, report);
     judge_trees(survey, report);
+    report_uncompared_trees(survey, report);
     judge_redundancy(survey, report);
 }
 
@@ -128,7 +132,7 @@ fn judge_pace(survey: &Survey, pace: &Pace, report: &mut Report) {
 fn judge_followers(survey: &Survey, report: &mut Report) {
     let Some(leader) = survey.leader().filter(|leader| leader.mode() == Some("leader")) else { return };
     let Some(synced) = leader.number("synced_followers") else {
-        return report.add(Level::Fact, &leader.name(), "does not report how many followers are in sync: it gave no answer to mntr");
+        return report.add(Level::Caution, &leader.name(), format!("not checked: how many followers are in sync. {ALLOW_MNTR}"));
     };
     let wanted = voter_count(survey).saturating_sub(1);
     let advice = match synced.cmp(&(wanted as i64)) {
@@ -153,6 +157,38 @@ fn judge_trees(survey: &Survey, report: &mut Report) {
             judge_mismatches(member, count, agrees_now, report);
         }
     }
+}
+
+/// Names the members for which `judge_trees` lacks a digest or a mismatch count, in one warning for each remedy.
+fn report_uncompared_trees(survey: &Survey, report: &mut Report) {
+    let serving = || survey.members.iter().filter(|member| member.serves());
+    let mut by_remedy: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    if let Some(leader) = survey.leader() {
+        for member in serving().filter(|member| !member.leads() && !has_common_digest(member, leader)) {
+            by_remedy.entry(remedy_for_digests([member, leader])).or_default().push(member.name());
+        }
+    }
+    for (remedy, names) in by_remedy {
+        report.add(Level::Caution, "data", format!("not checked: the digests of {} against the leader's. {remedy}", names.join(", ")));
+    }
+    let names = Vec::from_iter(serving().filter(|member| member.numbers.is_none()).map(Member::name)).join(", ");
+    if !names.is_empty() {
+        report.add(Level::Caution, "data", format!("not checked: the digest mismatches and local sessions of {names}. {ALLOW_MNTR}"));
+    }
+}
+
+fn remedy_for_digests(pair: [&Member; 2]) -> &'static str {
+    if pair.iter().any(|member| member.release().is_some_and(Release::lacks_digests)) {
+        "ZooKeeper before 3.6 has no digests, so only `migrate verify` compares the data, by its znode counts"
+    } else if pair.iter().any(|member| member.refused.contains(&"hash")) {
+        "Add hash to 4lw.commands.whitelist on every member"
+    } else {
+        "Make sure that digest.enabled is not false, and check again after 128 more writes"
+    }
+}
+
+pub fn has_common_digest(member: &Member, other: &Member) -> bool {
+    Twin::of(member, other).is_some()
 }
 
 /// The digests of two members at the newest zxid for which both have one. Older digests are ignored: after loading a snapshot, a ZooKeeper
@@ -396,5 +432,26 @@ mod tests {
         assert!(report.to_string().contains(REFETCH), "{report}");
         fixtures::replace(&mut survey.members[0]);
         assert_stops(&survey, &["--refetch"]);
+    }
+
+    #[test]
+    fn each_skipped_comparison_is_a_warning_with_its_remedy() {
+        type Change = fn(&mut Member);
+        let cases: [(Change, &str); 4] = [
+            (|member| member.refused.push("hash"), "Add hash to"),
+            (|member| fixtures::status(member).version = "3.5.9-1".to_owned(), "before 3.6 has no digests"),
+            (|_| {}, "after 128 more writes"),
+            (|member| member.numbers = None, "local sessions of server 1 (zk1:2181). Add mntr to"),
+        ];
+        for (change, remedy) in cases {
+            let mut survey = fixtures::survey();
+            survey.members[0].digests.clear();
+            change(&mut survey.members[0]);
+            let mut report = Report::default();
+            judge(&survey, &mut report);
+            let text = report.to_string();
+            assert!(text.contains("warn  data: not checked: the digests of server 1 (zk1:2181) against"), "{text}");
+            assert!(report.is_go() && text.contains(remedy), "{text}");
+        }
     }
 }

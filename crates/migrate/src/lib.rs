@@ -12,6 +12,7 @@ mod args;
 mod capacity;
 mod charset;
 mod check;
+mod counts;
 mod facts;
 mod finding;
 mod health;
@@ -43,6 +44,7 @@ pub use args::{Action, Arguments, EXAMPLES, Target};
 use args::{Common, Plan};
 pub use capacity::{Comparison, compare_through, compare_with_running};
 pub use charset::DigestCharset;
+use counts::Counts;
 use finding::{Level, Report};
 use member::Member;
 use membership::Membership;
@@ -101,7 +103,7 @@ fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCh
     let examined = common.config.as_ref().and_then(|file| paddock_config::examine(file, &paddock_config::environment()).ok());
     check::judge_admin_commands(&survey, plan, examined.as_ref().map(|examined| &examined.settings.http), &mut report);
     if let Some(file) = &common.config {
-        settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);
+        settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), plan.target, &mut report);
     } else {
         let also = if plan.target == Target::Paddock { "the character set" } else { "syntax that the release lacks" };
         let text = format!("not checked: security settings, JVM flags, and {also}. To check them, add --config on each member");
@@ -137,6 +139,8 @@ fn judge_member(survey: &Survey, plan: &Plan, file: &Path, examined: &Examined, 
     if let Some(jvm) = RunningJvm::find(file) {
         running_jvm::judge(&jvm, file, &environment, plan, report);
         charset::judge_jvm(&jvm, &survey.members, report);
+    } else if RunningJvm::find_paddock(file).is_none() {
+        running_jvm::report_invisible(file, report);
     }
     sources::judge(file, &environment, report);
 }
@@ -153,7 +157,7 @@ fn judge_rollback(survey: &Survey, plan: &Plan, member: Option<(&Path, &Examined
         running_jvm::compare(&process, file, &environment, plan, report);
         running = paddock_config::examine(file, &process.variables).ok();
     } else if RunningJvm::find(file).is_none() {
-        report.add(Level::Caution, "JVM flags", "not checked: no server with this file is visible; run the check as the server's user");
+        running_jvm::report_invisible(file, report);
     }
     // The settings of this command and those of the running server both count, and mostly yield the same findings.
     let mut found = Report::default();
@@ -172,8 +176,9 @@ fn judge_rollback(survey: &Survey, plan: &Plan, member: Option<(&Path, &Examined
 fn verify_one(plan: &Plan, common: &Common, name: &str) -> Result<Report, String> {
     let deadline = Instant::now() + plan.timeout;
     let mut denials = 0;
+    let mut counts = None;
     loop {
-        let (report, is_denied) = look_at(plan, common, name, deadline.saturating_duration_since(Instant::now()))?;
+        let (report, is_denied) = look_at(plan, common, name, deadline.saturating_duration_since(Instant::now()), &mut counts)?;
         denials = if is_denied { denials + 1 } else { 0 };
         if report.is_go() || denials == DENIALS_MAX || Instant::now() >= deadline {
             return Ok(report);
@@ -182,8 +187,9 @@ fn verify_one(plan: &Plan, common: &Common, name: &str) -> Result<Report, String
     }
 }
 
-/// Checks the member once. Also returns whether it has refused this command's credentials.
-fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration) -> Result<(Report, bool), String> {
+/// Checks the member once. Also returns whether it has refused this command's credentials. `counts` passes the znode counts
+/// from one attempt to the next.
+fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration, counts: &mut Option<Counts>) -> Result<(Report, bool), String> {
     let mut survey = take_survey(plan, common, timeout);
     let mut report = Report::default();
     let Some(index) = find(&survey.members, name)? else {
@@ -198,9 +204,11 @@ fn look_at(plan: &Plan, common: &Common, name: &str, timeout: Duration) -> Resul
     };
     let problem = survey::try_out(&plan.hosts[index], &plan.transport, timeout).err();
     survey.compare(&plan.hosts, &plan.transport, index);
+    survey.counts = survey.counts.map(|new| new.or_difference_of(*counts));
+    *counts = survey.counts;
     verify::judge(&survey, index, problem.as_ref(), plan.target, &mut report);
     if let Some(file) = &common.config {
-        settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), &mut report);
+        settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), plan.target, &mut report);
     }
     if report.is_go() {
         report.next = steps::next(&survey, plan);

@@ -38,16 +38,35 @@ const WEAKENING: [(&str, &str); 5] = [
     ("ssl.quorum.clientHostnameVerification", "false"),
 ];
 
+/// Warns that the flags cannot be compared, because no visible server process runs with `file`.
+pub fn report_invisible(file: &Path, report: &mut Report) {
+    let text = format!(
+        "not checked: no visible server runs with {}, so a protection that only a flag enables may be lost. Run the check as the \
+         server's user, on its host or in its container, with the file that the server was started with",
+        file.display()
+    );
+    report.add(Level::Caution, ABOUT, text);
+}
+
 /// Reports each setting of the JVM that Paddock would not get from the configuration `file` or from `environment`.
 pub fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
     if !examined.values.contains_key(MEMORY) && !examined.notices.iter().any(|notice| notice.key == MEMORY) {
         judge_heap(file, &jvm.arguments, report);
     }
-    for flag in jvm.arguments.iter().filter_map(|argument| argument.split('=').next()) {
-        if flag.starts_with("-javaagent:") && !config::has_jvm_option(environment, flag) {
-            report.add(Level::Caution, ABOUT, format!("ZooKeeper runs with {flag}; Paddock runs no Java agent, and has its own /metrics"));
+    // `settings` reports the flags that `environment` has too.
+    let given = config::jvm_properties(environment);
+    let options = jvm.arguments.iter().filter(|argument| !argument.starts_with("-D")).filter_map(|argument| argument.split('=').next());
+    let options = options.filter(|option| !config::has_jvm_option(environment, option)).map(str::to_owned);
+    let properties = jvm.properties.keys().filter(|name| !given.contains_key(*name)).map(|name| format!("-D{name}"));
+    for flag in options.chain(properties) {
+        if let Some(why) = config::why_flag_is_ignored(&flag) {
+            report.add(Level::Caution, ABOUT, format!("ZooKeeper runs with {flag}, which Paddock ignores: {why}"));
         }
+    }
+    if jvm.variables.is_empty() {
+        let text = "not checked: flags in the environment of ZooKeeper's process, such as JAVA_TOOL_OPTIONS. Run the check as its user";
+        report.add(Level::Caution, ABOUT, text);
     }
     compare(jvm, file, environment, plan, report);
 }
@@ -261,5 +280,22 @@ mod tests {
                 assert!(!report.to_string().contains("hidden"), "{report}");
             }
         }
+    }
+
+    #[test]
+    fn flags_that_paddock_ignores_and_an_unreadable_environment_are_named() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let flags = ["-Djava.security.properties=/hidden", "-Djdk.tls.server.protocols=TLSv1.3", "-Duser.dir=/"];
+        let warnings = |environ: &[String], environment: &[(String, String)]| {
+            let jvm = RunningJvm::new(flags.map(str::to_owned).into(), environ, Path::new("/"));
+            let mut report = Report::default();
+            judge(&jvm, file.path(), environment, &fixtures::plan(Target::Paddock), &mut report);
+            report.to_string()
+        };
+        let report = warnings(&[], &[]);
+        for part in ["-Djava.security.properties, which", "-Djdk.tls.server.protocols, which", "JAVA_TOOL_OPTIONS", "warnings: 3"] {
+            assert!(report.contains(part), "{report}");
+        }
+        assert_eq!(warnings(&["LANG=C".to_owned()], &[("JVMFLAGS".to_owned(), flags.join(" "))]), "go\n");
     }
 }

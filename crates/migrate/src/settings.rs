@@ -7,6 +7,7 @@ use paddock_config::{self as config, Examined, Notice, Problem, Reason};
 use paddock_sasl::trial::{self, Verdict};
 use paddock_tls::{Options, Tls};
 
+use super::args::Target;
 use super::finding::{Level, Report};
 use super::membership::Membership;
 
@@ -17,10 +18,11 @@ const STOPS: [(&str, &str); 2] = [("secureClientPort", ""), ("localSessionsEnabl
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Reads the file as the server would, and reports on each setting. `environment` holds the variables of the process.
-pub fn judge(file: &Path, environment: &[(String, String)], membership: Option<&Membership>, report: &mut Report) {
+pub fn judge(file: &Path, environment: &[(String, String)], membership: Option<&Membership>, target: Target, report: &mut Report) {
     match config::examine(file, environment) {
         Ok(examined) => {
             judge_examined(&examined, environment, membership, report);
+            judge_admin_address(&examined, target, report);
             judge_stores(&examined, report);
             judge_metrics_stores(&examined, report);
             judge_logins(&examined, report);
@@ -41,17 +43,28 @@ fn judge_examined(examined: &Examined, environment: &[(String, String)], members
         let texts = [&examined.members, &membership.members].map(|members| members.text(0).replace('\n', " "));
         report.add(Level::Caution, ABOUT, format!("lists different members than /zookeeper/config: {} versus {}", texts[0], texts[1]));
     }
-    if examined.settings.http.enabled && examined.settings.http.address.is_none() {
-        let text = "the AdminServer will listen on loopback only; admin.serverAddress=0.0.0.0 makes it reachable, but its web UI then \
-                    shows znodes to other hosts, as far as the ACLs allow (admin.page.enabled)";
-        report.add(Level::Fact, ABOUT, text);
-    }
     let logs = &examined.settings.logs;
     if let Some(file) = logs.audit_path(&examined.settings.storage.data_dir).filter(|_| logs.audit_enabled && logs.audit_file.is_none()) {
         let remedy = "to keep the file from Java's logging configuration, set paddock.audit.file";
         report.add(Level::Caution, ABOUT, format!("the audit log will move to {}; {remedy}", file.display()));
     } else if examined.problems.is_empty() && examined.notices.is_empty() {
         report.add(Level::Good, ABOUT, "every setting is supported by Paddock");
+    }
+}
+
+/// Without `admin.serverAddress`, ZooKeeper listens on all addresses, and Paddock on loopback.
+fn judge_admin_address(examined: &Examined, target: Target, report: &mut Report) {
+    let text = match target {
+        Target::Paddock => {
+            "the AdminServer will listen on loopback only, so other hosts cannot poll it. admin.serverAddress=0.0.0.0 makes it reachable, \
+             but its web UI then shows znodes to other hosts, as far as the ACLs allow (admin.page.enabled)"
+        }
+        Target::Java => {
+            "ZooKeeper's AdminServer, if it runs, will listen on all addresses. To prevent that, set admin.serverAddress=127.0.0.1"
+        }
+    };
+    if examined.settings.http.enabled && examined.settings.http.address.is_none() {
+        report.add(Level::Caution, ABOUT, text);
     }
 }
 
@@ -150,7 +163,7 @@ mod tests {
         let file = folder.path().join("zoo.cfg");
         std::fs::write(&file, format!("{FILE}{more}")).expect("writable");
         let mut report = Report::default();
-        judge(&file, &[], membership.and_then(Membership::parse).as_ref(), &mut report);
+        judge(&file, &[], membership.and_then(Membership::parse).as_ref(), Target::Paddock, &mut report);
         report
     }
 
@@ -210,7 +223,7 @@ mod tests {
         let other = judged("", Some("server.1=a:1:2:participant\nversion=0"));
         assert!(other.to_string().contains("warn  zoo.cfg: lists different members"), "{other}");
         let mut report = Report::default();
-        judge(Path::new("/nowhere/zoo.cfg"), &[], None, &mut report);
+        judge(Path::new("/nowhere/zoo.cfg"), &[], None, Target::Paddock, &mut report);
         assert!(!report.is_go());
     }
 
@@ -218,5 +231,19 @@ mod tests {
     fn an_audit_log_that_moves_gets_a_warning() {
         let warns = |lines| judged(lines, None).to_string().contains("the audit log will move to");
         assert_eq!(["audit.enable=true", "audit.enable=true\npaddock.audit.file=/a", ""].map(warns), [true, false, false]);
+    }
+
+    #[test]
+    fn the_warning_about_the_admin_servers_address_depends_on_the_direction() {
+        for (lines, target, expected) in [
+            ("", Target::Paddock, "warn  zoo.cfg: the AdminServer will listen on loopback only"),
+            ("", Target::Java, "warn  zoo.cfg: ZooKeeper's AdminServer, if it runs, will listen on all addresses"),
+            ("admin.serverAddress=0.0.0.0", Target::Paddock, "go\n"),
+            ("admin.enableServer=false", Target::Java, "go\n"),
+        ] {
+            let mut report = Report::default();
+            judge_admin_address(&crate::fixtures::examined(lines), target, &mut report);
+            assert!(report.to_string().starts_with(expected), "{report}");
+        }
     }
 }

@@ -10,6 +10,7 @@ use paddock_client::transport::Transport;
 use paddock_client::words::{self, Answer};
 use paddock_proto::ids::{ServerId, SessionId, Zxid};
 
+use super::counts::{Counts, Outcome, Sample};
 use super::facts::{Status, digests};
 use super::member::{Member, WORDS};
 use super::membership::Membership;
@@ -19,7 +20,7 @@ use super::queries;
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 /// How many times to try to observe the leader and a member at the same zxid.
-const TWIN_TRIES: u32 = 10;
+const SAMPLES_MAX: usize = 10;
 
 /// Lag of a member behind the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,17 +42,6 @@ pub struct Pace {
     pub lags: Vec<Lag>,
 }
 
-/// Sizes of two trees at the same zxid.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Twins {
-    /// The zxid.
-    pub zxid: Zxid,
-    /// Znodes of the leader.
-    pub leader_nodes: u64,
-    /// Znodes of the member.
-    pub member_nodes: u64,
-}
-
 /// Facts about the ensemble.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Survey {
@@ -65,8 +55,8 @@ pub struct Survey {
     pub acl_schemes: BTreeSet<String>,
     /// The lags behind the leader, if there is one.
     pub pace: Option<Pace>,
-    /// The znode counts of the leader and the verified member, if both were observed at the same zxid.
-    pub twins: Option<Twins>,
+    /// The comparison of znode counts. Only `verify` makes it, and only if there is a leader and another member.
+    pub counts: Option<Counts>,
 }
 
 /// Queries all servers, and waits up to `timeout` for them to reach the leader's zxid.
@@ -183,9 +173,11 @@ impl Survey {
         }
     }
 
-    /// Compares the trees of the leader and of this member: digests, and sizes at the same zxid.
+    /// Compares the digests and znode counts of the leader and this member. If the member leads, another member takes its place.
     pub fn compare(&mut self, hosts: &[Host], transport: &Transport, index: usize) {
-        let Some(leader) = self.pace.as_ref().map(|pace| pace.leader).filter(|leader| *leader != index) else { return };
+        let Some(leader) = self.pace.as_ref().map(|pace| pace.leader) else { return };
+        let other = || self.members.iter().position(|member| member.serves() && !member.leads());
+        let Some(index) = Some(index).filter(|index| *index != leader).or_else(other) else { return };
         for each in [leader, index] {
             if self.members[each].knows("hash")
                 && let Answer::Text(text) = words::ask_host(&hosts[each], transport, "hash")
@@ -193,13 +185,8 @@ impl Survey {
                 self.members[each].digests = digests(&text);
             }
         }
-        for _ in 0..TWIN_TRIES {
-            self.twins = twins(&hosts[leader], &hosts[index], transport);
-            if self.twins.is_some() {
-                return;
-            }
-            thread::sleep(POLL);
-        }
+        let samples = sample_counts(&hosts[leader], &hosts[index], transport).unwrap_or_default();
+        self.counts = Some(Counts { index, outcome: Outcome::of(&samples) });
     }
 
     /// The leader or the standalone server.
@@ -209,14 +196,19 @@ impl Survey {
     }
 }
 
-/// Returns the znode counts of `leader` and `member`, if both were read at the same zxid.
-fn twins(leader: &Host, member: &Host, transport: &Transport) -> Option<Twins> {
-    let before = status(leader, transport)?;
-    let own = status(member, transport)?;
-    let after = status(leader, transport)?;
-    let is_quiet = before.zxid == own.zxid && own.zxid == after.zxid && before.node_count == after.node_count;
-    let twins = Twins { zxid: own.zxid?, leader_nodes: before.node_count?, member_nodes: own.node_count? };
-    is_quiet.then_some(twins)
+/// Reads the znode counts until both servers are at one zxid. Returns `None` if too few readings succeed.
+fn sample_counts(leader: &Host, member: &Host, transport: &Transport) -> Option<Vec<Sample>> {
+    let read = |host| status(host, transport).and_then(|status| status.zxid.zip(status.node_count));
+    let take = || Some(Sample { leader_before: read(leader)?, member: read(member)?, leader_after: read(leader)? });
+    let mut samples = Vec::new();
+    for _ in 0..SAMPLES_MAX {
+        samples.extend(take());
+        if samples.last().is_some_and(Sample::is_at_one_zxid) {
+            return Some(samples);
+        }
+        thread::sleep(POLL);
+    }
+    (samples.len() == SAMPLES_MAX).then_some(samples)
 }
 
 /// Reads the configuration and the ACL schemes. Skips the configuration on ZooKeeper 3.4, where the znode is either missing or an outdated

@@ -4,6 +4,7 @@ use paddock_client::session::SessionError;
 
 use super::args::Target;
 use super::check::{describe, is};
+use super::counts::{Counts, Outcome};
 use super::finding::{Level, Report};
 use super::health;
 use super::member::Member;
@@ -32,15 +33,8 @@ pub fn judge(survey: &Survey, index: usize, problem: Option<&SessionError>, targ
         }
         Some(problem) => report.add(Level::Stop, &name, format!("does not serve a client: {problem}. Verify again, or roll back")),
     }
-    if let Some(twins) = survey.twins {
-        let text = format!("has {} znodes at zxid {}, the leader has {}", twins.member_nodes, twins.zxid, twins.leader_nodes);
-        // ZooKeeper 3.4 has /zookeeper/config only if it received a snapshot from Paddock.
-        let slack = u64::from(member.is_before_35() || survey.leader().is_some_and(Member::is_before_35));
-        match twins.member_nodes.abs_diff(twins.leader_nodes) {
-            0 => report.add(Level::Good, &name, text),
-            more if more <= slack => report.add(Level::Good, &name, text + ": ZooKeeper 3.4 lacks /zookeeper/config"),
-            _ => report.add(Level::Stop, &name, format!("{text}. {}", health::REFETCH)),
-        }
+    if let Some(counts) = survey.counts {
+        judge_counts(survey, counts, report);
     }
     if let Some(count) = member.number("num_alive_connections").filter(|count| *count > 0) {
         report.add(Level::Fact, &name, format!("{count} clients are connected, this command among them"));
@@ -48,10 +42,33 @@ pub fn judge(survey: &Survey, index: usize, problem: Option<&SessionError>, targ
     health::judge(survey, report);
 }
 
+fn judge_counts(survey: &Survey, Counts { index, outcome }: Counts, report: &mut Report) {
+    let compared = &survey.members[index];
+    let name = compared.name();
+    let (when, leader, member) = match outcome {
+        Outcome::AtZxid { zxid, leader, member } => (format!("at zxid {zxid}"), leader, member),
+        Outcome::Constant { leader, member } => ("in every sample".to_owned(), leader, member),
+        // Digests cover the number of znodes.
+        Outcome::Unknown if survey.leader().is_some_and(|leader| health::has_common_digest(compared, leader)) => return,
+        Outcome::Unknown => {
+            let text = "not checked: whether it has as many znodes as the leader. Verify again while no znodes are created or deleted, \
+                        with srvr in 4lw.commands.whitelist";
+            return report.add(Level::Caution, &name, text);
+        }
+    };
+    let text = format!("has {member} znodes {when}, the leader has {leader}");
+    // ZooKeeper 3.4 has /zookeeper/config only if it received a snapshot from Paddock.
+    let slack = u64::from(compared.is_before_35() || survey.leader().is_some_and(Member::is_before_35));
+    match member.abs_diff(leader) {
+        0 => report.add(Level::Good, &name, text),
+        more if more <= slack => report.add(Level::Good, &name, text + ": ZooKeeper 3.4 lacks /zookeeper/config"),
+        _ => report.add(Level::Stop, &name, format!("{text}. {}", health::REFETCH)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::super::fixtures;
-    use super::super::survey::Twins;
     use super::*;
     use paddock_proto::error_code::ErrorCode;
     use paddock_proto::ids::Zxid;
@@ -84,12 +101,12 @@ mod tests {
     #[test]
     fn different_znode_counts_block_the_migration() {
         let mut survey = fixtures::survey();
-        survey.twins = Some(Twins { zxid: Zxid(7), leader_nodes: 9, member_nodes: 8 });
+        survey.counts = Some(Counts { index: 0, outcome: Outcome::AtZxid { zxid: Zxid(7), leader: 9, member: 8 } });
         let report = judged(&survey, None, Target::Java);
         assert!(report.to_string().contains("stop  server 1 (zk1:2181): has 8 znodes at zxid 0x7, the leader has 9. If most"), "{report}");
         fixtures::status(&mut survey.members[0]).version = "3.4.6-1".to_owned();
         assert!(judged(&survey, None, Target::Java).is_go());
-        survey.twins = Some(Twins { zxid: Zxid(7), leader_nodes: 9, member_nodes: 7 });
+        survey.counts = Some(Counts { index: 0, outcome: Outcome::AtZxid { zxid: Zxid(7), leader: 9, member: 7 } });
         assert!(!judged(&survey, None, Target::Java).is_go());
     }
 }
