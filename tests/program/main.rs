@@ -1,6 +1,7 @@
 //! Tests that run the `paddock` binary as a child process. They share one test binary to save link time.
 
 mod bench;
+mod copied_queues;
 mod dev;
 mod findings;
 mod host;

@@ -11,6 +11,7 @@
 
 mod acl_text;
 mod copy;
+mod counters;
 mod diff;
 mod du;
 mod edit;

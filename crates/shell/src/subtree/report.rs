@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use paddock_console as console;
 use serde_json::json;
 
-use super::target::{Existing, WriteCounts};
-use super::transfer::Rules;
+use super::target::Existing;
+use super::transfer::{Rules, Transferred};
 use crate::command::{Flag, flag};
 use crate::context::Context;
 use crate::failure::Failure;
@@ -82,13 +82,13 @@ impl Reporter {
 /// # Errors
 /// When the transfer has failed.
 pub(super) fn finish(
-    outcome: Result<WriteCounts, String>,
+    outcome: Result<Transferred, String>,
     target: &str,
     ephemerals: Option<u64>,
     rules: Rules,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let tally = outcome.map_err(Failure::Message)?;
+    let Transferred { tally, warnings } = outcome.map_err(Failure::Message)?;
     if rules.dry_run {
         output.note("dry run: everything can be written; nothing was changed");
     } else {
@@ -105,12 +105,16 @@ pub(super) fn finish(
         }
         output.note(text);
     }
+    warnings.iter().for_each(|warning| output.note(format!("warning: {warning}")));
     output.json(|| {
         let mut result = json!({
             "path": target, "created": tally.created, "overwritten": tally.changed, "unchanged": tally.unchanged, "kept": tally.kept,
         });
         if let Some(ephemerals) = ephemerals {
             result["ephemerals"] = ephemerals.into();
+        }
+        if !warnings.is_empty() {
+            result["warnings"] = json!(warnings);
         }
         result
     })

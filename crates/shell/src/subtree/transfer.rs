@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use paddock_client::session::{Session, SessionError};
 
+use super::counters::NeededCounters;
 use super::record::ZnodeRecord;
 use super::report::Reporter;
 use super::survey::SubtreeCheck;
@@ -40,6 +41,13 @@ pub(super) struct Rules {
     pub(super) dry_run: bool,
 }
 
+/// The result of a transfer.
+#[derive(Default)]
+pub(super) struct Transferred {
+    pub(super) tally: WriteCounts,
+    pub(super) warnings: Vec<String>,
+}
+
 /// Checks all znodes of the source, then writes them below `path`, a full path.
 ///
 /// # Errors
@@ -50,7 +58,7 @@ pub(super) fn run(
     path: &str,
     rules: Rules,
     reporter: &mut Reporter,
-) -> Result<WriteCounts, String> {
+) -> Result<Transferred, String> {
     let mut survey = SubtreeCheck::default();
     let mut bytes = 0;
     source.read(&mut |record| {
@@ -73,18 +81,21 @@ pub(super) fn run(
     let all = survey.count;
     drop(survey);
     if rules.dry_run {
-        return Ok(WriteCounts::default());
+        return Ok(Transferred::default());
     }
+    let mut counters = NeededCounters::default();
     let written = in_batches(source, &mut |batch| {
         check_interrupt(reporter)?;
         write(&mut target, session, &batch, reporter)?;
+        batch.iter().for_each(|record| counters.add(path, &record.path));
         reporter.progress(target.done(), Some(all));
         Ok(())
     });
-    written.map(|()| target.tally).map_err(|why| {
+    written.map_err(|why| {
         let bound = if target.has_lost_replies { "at least " } else { "" };
         format!("{why}\n{bound}{} of {all} znodes are written to {path}; run the same command again to resume", target.done())
-    })
+    })?;
+    Ok(Transferred { tally: target.tally, warnings: counters.raise(session) })
 }
 
 /// Writes a batch, and retries after a connection loss.

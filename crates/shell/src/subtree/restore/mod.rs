@@ -6,7 +6,7 @@
 
 mod denied;
 mod missing;
-mod plan;
+pub(super) mod plan;
 pub(super) mod trial;
 pub(super) mod write;
 

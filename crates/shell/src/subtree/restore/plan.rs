@@ -71,12 +71,18 @@ fn is_ephemeral(znode: &Znode) -> bool {
 }
 
 /// The number of the next sequential child. The visible cversion counts creates and deletes.
-pub(super) fn counter_of(stat: &Stat) -> u32 {
+pub(in crate::subtree) fn counter_of(stat: &Stat) -> u32 {
     stat.cversion.wrapping_add(stat.num_children) as u32 / 2
 }
 
 fn is_sequential(path: &str) -> bool {
     path.bytes().rev().take_while(u8::is_ascii_digit).count() >= SEQUENCE_DIGITS
+}
+
+/// The number at the end of a sequential name, if a server's counter can exceed that number.
+pub(in crate::subtree) fn sequence_number(path: &str) -> Option<u32> {
+    let digits = is_sequential(path).then(|| &path[path.len() - SEQUENCE_DIGITS..])?;
+    digits.parse().ok().filter(|number| *number < i32::MAX.unsigned_abs())
 }
 
 fn read(session: &mut Session, base: &str) -> Result<BTreeMap<String, Znode>, String> {

@@ -88,6 +88,34 @@ pub(super) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usiz
     Ok(failed.map(|(index, code)| (index.min(parts.len() - 1), code)))
 }
 
+/// Packs groups of operations into requests. Each setACL gets its own request, because a multi cannot contain one.
+fn pack(groups: impl Iterator<Item = Vec<Part>>) -> impl Iterator<Item = Vec<Part>> {
+    let mut groups = groups.peekable();
+    let size = |parts: &[Part]| parts.iter().map(|part| PART_HEADER_BYTES + part.record.len()).sum::<usize>();
+    std::iter::from_fn(move || {
+        let mut parts = groups.next()?;
+        let mut bytes = size(&parts);
+        while let Some(group) = groups.next_if(|group| {
+            let has_acl = parts[0].op == OpCode::SET_ACL || group[0].op == OpCode::SET_ACL;
+            !has_acl && bytes + size(group) <= MULTI_BYTES_MAX && parts.len() + group.len() <= PARTS_MAX
+        }) {
+            bytes += size(&group);
+            parts.extend(group);
+        }
+        Some(parts)
+    })
+}
+
+/// Raises the sequence counter of `parent` by `count`. Returns the error code if the server refuses.
+pub(in crate::subtree) fn fill(session: &mut Session, parent: &str, count: u32) -> Result<Option<ErrorCode>, SessionError> {
+    for parts in pack((0..count).map(|_| filler(parent))) {
+        if let Some((_, code)) = send(session, &parts)? {
+            return Ok(Some(code));
+        }
+    }
+    Ok(None)
+}
+
 impl Plan {
     /// Converts the writes to groups of operations. A group must not be split across requests.
     fn groups(&self) -> impl Iterator<Item = Vec<Part>> {
@@ -106,22 +134,8 @@ impl Plan {
         })
     }
 
-    /// Packs the operations into requests. Each setACL gets its own request, because a multi cannot contain one.
     pub(super) fn requests(&self) -> impl Iterator<Item = Vec<Part>> {
-        let mut groups = self.groups().peekable();
-        let size = |parts: &[Part]| parts.iter().map(|part| PART_HEADER_BYTES + part.record.len()).sum::<usize>();
-        std::iter::from_fn(move || {
-            let mut parts = groups.next()?;
-            let mut bytes = size(&parts);
-            while let Some(group) = groups.next_if(|group| {
-                let has_acl = parts[0].op == OpCode::SET_ACL || group[0].op == OpCode::SET_ACL;
-                !has_acl && bytes + size(group) <= MULTI_BYTES_MAX && parts.len() + group.len() <= PARTS_MAX
-            }) {
-                bytes += size(&group);
-                parts.extend(group);
-            }
-            Some(parts)
-        })
+        pack(self.groups())
     }
 
     /// Whether all writes fit in a single request.
