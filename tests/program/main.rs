@@ -16,4 +16,5 @@ mod process;
 #[expect(dead_code, reason = "only one release's data directories are needed here")]
 mod records;
 mod session;
+mod shell_exit;
 mod switch;

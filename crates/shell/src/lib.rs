@@ -103,7 +103,7 @@ impl Shell {
                 self.code = 1;
                 let mut output = Output::new(self.context.format, self.context.interrupted.clone());
                 let _ = output.finish(&Err(Failure::Message(error.to_string())));
-                return Flow::Continue;
+                return if line.split_whitespace().next().is_some_and(ends_input) { Flow::Quit } else { Flow::Continue };
             }
         };
         self.context.remember(line);
@@ -142,8 +142,8 @@ impl Shell {
         }
         let written = output.finish(&outcome);
         self.context.print_events();
-        let is_quit = outcome.is_ok() && ["quit", "exit"].contains(&words[0].as_str());
-        if !is_quit {
+        let is_quit = ends_input(&words[0]);
+        if !is_quit || outcome.is_err() {
             self.code = outcome.as_ref().err().map_or(0, Failure::exit_code);
         }
         let has_reader = written.is_ok() || self.context.interrupted.load(Ordering::Relaxed);
@@ -196,6 +196,11 @@ impl Shell {
         self.code = 1;
         console::message(why);
     }
+}
+
+/// Whether a command ends the shell. It does so even if its arguments are invalid, because the following lines were not meant to run.
+fn ends_input(name: &str) -> bool {
+    ["quit", "exit"].contains(&name)
 }
 
 /// Finds the command in the table and runs it.

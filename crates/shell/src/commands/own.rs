@@ -82,27 +82,10 @@ fn quit(_: &Context, _: &Call, _: &mut Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn exit(_: &Context, call: &Call, _: &mut Output) -> Result<(), Failure> {
-    reject_arguments(call)
-}
-
 /// In other shells, `exit 3` sets the exit status, so ignoring the argument would report a failure as a success.
-fn reject_arguments(call: &Call) -> Result<(), Failure> {
-    if call.arguments().is_empty() {
-        Ok(())
-    } else {
-        Err(Failure::Message("exit takes no argument: the last command determines the exit status".to_owned()))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn exit_takes_no_status() {
-        let call = |words: &[String]| Call::parse(command::find("exit").expect("a command"), words).expect("parsed");
-        assert!(reject_arguments(&call(&[])).is_ok());
-        assert!(reject_arguments(&call(&["3".to_owned()])).is_err_and(|failure| failure.exit_code() == 1));
+fn exit(_: &Context, call: &Call, _: &mut Output) -> Result<(), Failure> {
+    match call.argument(0) {
+        None | Some("0") => Ok(()),
+        Some(_) => Err(Failure::Message("exit cannot set an exit status, so the status is 1".to_owned())),
     }
 }
