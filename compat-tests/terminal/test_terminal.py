@@ -105,7 +105,8 @@ def test_tab_completes_commands_and_paths_among_many_children(terminal):
     terminal.wait_prompt()
     terminal.type("get /man")
     terminal.key("Tab")
-    terminal.wait(r"\] get /many/")
+    terminal.wait(r"\] get /many")
+    terminal.type("/")
     # The first one puts in what all names begin with.
     terminal.key("Tab")
     terminal.wait(r"\] get /many/node-0")

@@ -178,7 +178,7 @@ fn flag_names(command: &Command) -> Vec<String> {
     command.flags.iter().chain(COMMON).map(|flag| format!("{}{}", dashes(flag.name), flag.name)).collect()
 }
 
-/// Completes the last component of a path. A unique match gets a trailing slash if it has children, and otherwise ends the word.
+/// Completes the last component of a path. A unique match is a valid path as it stands, and ends the word unless it has children.
 fn paths(typed: &str, quote: Option<char>, znodes: &mut Znodes) -> Vec<Candidate> {
     let Some(slash) = typed.rfind('/').filter(|_| typed.starts_with('/')) else {
         // The paths of another server are not looked up.
@@ -192,8 +192,8 @@ fn paths(typed: &str, quote: Option<char>, znodes: &mut Znodes) -> Vec<Candidate
     let open = quote.map_or_else(String::new, String::from);
     if let [only] = &names[..] {
         let path = format!("{above}{only}");
-        let end = if znodes.children(&path, "").is_empty() { format!("{open} ") } else { "/".to_owned() };
-        return vec![Candidate { text: format!("{open}{path}{end}"), shown: only.clone() }];
+        let end = if znodes.children(&path, "").is_empty() { " " } else { "" };
+        return vec![Candidate { text: format!("{open}{path}{open}{end}"), shown: only.clone() }];
     }
     names.into_iter().map(|name| Candidate { text: format!("{open}{above}{name}"), shown: name }).collect()
 }
@@ -240,7 +240,8 @@ mod tests {
         assert_eq!(texts("get /b", TREE), (4, vec!["\"/b c\" ".to_owned()]));
         assert_eq!(texts("ls /apple", TREE), (3, vec!["/apple ".to_owned()]));
         assert_eq!(texts("get \"/b c", TREE), (4, vec!["\"/b c\" ".to_owned()]));
-        assert_eq!(texts("ls /d", TREE), (3, vec!["/d/".to_owned()]), "it has children");
+        assert_eq!(texts("ls /d", TREE), (3, vec!["/d".to_owned()]), "it has children");
+        assert_eq!(texts("ls /b", &[("/", &["b c"]), ("/b c", &["x"])]).1, ["\"/b c\""]);
         assert_eq!(texts("get /app /", TREE).1, [""; 0], "get takes one path");
     }
 }
