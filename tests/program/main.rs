@@ -18,3 +18,4 @@ mod records;
 mod session;
 mod shell_exit;
 mod switch;
+mod watch;

@@ -7,17 +7,20 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use jute::{Decode, Reader};
 use paddock_client::event::{Change, Event};
+use paddock_client::frames::Reply;
 use paddock_client::session::SessionError;
 use paddock_console::notation::add_data;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
 use paddock_proto::path::is_within;
-use paddock_proto::records::client::AddWatchRequest;
+use paddock_proto::records::client::{AddWatchRequest, ExistsResponse, GetDataResponse};
 use paddock_proto::records::data::Stat;
 use serde_json::{Map, json};
 
 use super::place::RemoteSubtree;
+use super::read_op::ReadOp;
 use super::walk::{Extent, Walk, WalkStep};
 use crate::command::{Command, Kind, flag, flag_with, required};
 use crate::context::Context;
@@ -27,6 +30,8 @@ use crate::output::{Output, printable};
 
 /// How often the command checks for Ctrl-C.
 const POLL: Duration = Duration::from_millis(200);
+/// The events whose znodes are read in one round trip. This bounds the memory for their values.
+const EVENTS_PER_STEP: usize = 100;
 /// Mode of a persistent recursive watch.
 const RECURSIVE: i32 = 1;
 /// The change that has no value to print.
@@ -48,6 +53,24 @@ struct Known {
     version: (i64, i64),
     /// The number of the last full scan that found this znode.
     look: u32,
+}
+
+/// A znode's stat and data, or `None` if it does not exist or was not read.
+type Found = Result<Option<(Stat, Option<Vec<u8>>)>, ErrorCode>;
+
+/// Adds a reply to what was read of a znode. If only the data is unreadable, the change is still reported.
+fn add_reply(found: &mut Found, op: ReadOp, reply: &Reply<'_>) {
+    let mut reader = Reader::new(reply.body);
+    let decoded = match (op, reply.err) {
+        (ReadOp::Data, ErrorCode::OK) => GetDataResponse::decode(&mut reader).map(|read| (read.stat, read.data.map(|data| data.to_vec()))),
+        (_, ErrorCode::OK) => ExistsResponse::decode(&mut reader).map(|read| (read.stat, None)),
+        (ReadOp::Data, _) | (_, ErrorCode::NO_NODE) => return,
+        (_, code) => {
+            *found = Err(code);
+            return;
+        }
+    };
+    *found = decoded.map(Some).map_err(|_| ErrorCode::MARSHALLING_ERROR);
 }
 
 struct Follower<'a> {
@@ -91,7 +114,7 @@ fn run(context: &Context, call: &Call, output: &mut Output) -> Result<(), Failur
 }
 
 impl Follower<'_> {
-    /// Waits for an event and prints the changes that it is about.
+    /// Waits for an event, and prints the changes of all events that have arrived.
     fn step(&mut self) -> Result<(), Failure> {
         if self.is_stale {
             self.set_watch()?;
@@ -101,14 +124,18 @@ impl Follower<'_> {
             self.look()?;
             self.is_stale = false;
         }
-        match self.place.session.wait(POLL)? {
-            None => Ok(()),
-            Some(Event::Missed) => {
-                self.is_stale = true;
-                Ok(())
+        let first = self.place.session.wait(POLL)?;
+        let mut events = Vec::new();
+        for event in first.into_iter().chain(std::iter::from_fn(|| self.place.session.next_event())).take(EVENTS_PER_STEP) {
+            match event {
+                Event::Missed => self.is_stale = true,
+                Event::Changed { change: change @ (Change::Created | Change::Data | Change::Deleted), path } => events.push((change, path)),
+                Event::Changed { .. } => {}
             }
-            Some(Event::Changed { change, path }) => self.look_at(change, path),
         }
+        events.retain(|(_, path)| is_within(path, &self.place.path));
+        // The next scan reports these changes.
+        if self.is_stale { Ok(()) } else { self.look_at(events) }
     }
 
     /// Handles a connection loss by reporting it once and scheduling a new scan.
@@ -164,23 +191,32 @@ impl Follower<'_> {
         Ok(())
     }
 
-    /// Reads the znode that an event refers to, and prints the change.
-    fn look_at(&mut self, change: Change, path: String) -> Result<(), Failure> {
-        if !is_within(&path, &self.place.path) || !matches!(change, Change::Created | Change::Data | Change::Deleted) {
-            return Ok(());
+    /// Reads the znodes that the events refer to with pipelined requests, and prints the changes in the order of the events.
+    fn look_at(&mut self, events: Vec<(Change, String)>) -> Result<(), Failure> {
+        let ops: &[ReadOp] = if self.with_values { &[ReadOp::Exists, ReadOp::Data] } else { &[ReadOp::Exists] };
+        let existing = events.iter().enumerate().filter(|(_, (change, _))| *change != Change::Deleted);
+        let reads: Vec<_> = existing.flat_map(|(index, _)| ops.iter().map(move |op| (index, *op))).collect();
+        let paths: Vec<_> = events.iter().map(|(_, path)| self.place.session.full_path(path)).collect();
+        let mut found: Vec<Found> = vec![Ok(None); events.len()];
+        let encode = |number: u64, out: &mut Vec<u8>, xid| {
+            let (index, op) = reads[number as usize];
+            op.encode(out, xid, &paths[index]);
+        };
+        self.place.session.pipeline(reads.len() as u64, encode, |number, reply| {
+            let (index, op) = reads[number as usize];
+            add_reply(&mut found[index], op, reply);
+        })?;
+        for ((change, path), found) in events.into_iter().zip(found) {
+            match found {
+                Err(code) => return Err(Failure::Refused { code, path }),
+                Ok(Some((stat, data))) => self.see(path, &stat, data.as_deref())?,
+                Ok(None) if change == Change::Deleted => self.known.remove(&path).map_or(Ok(()), |_| self.print(DELETED, &path, None))?,
+                // The znode has already been deleted, which a later event reports.
+                Ok(None) if self.known.contains_key(&path) => {}
+                Ok(None) => self.see(path, &Stat::default(), None)?,
+            }
         }
-        if change == Change::Deleted {
-            return if self.known.remove(&path).is_some() { self.print(DELETED, &path, None) } else { Ok(()) };
-        }
-        let stat = self.place.session.exists(&path, false)?;
-        let data = if self.with_values && stat.is_some() { self.place.session.get(&path, false).ok() } else { None };
-        match (data, stat) {
-            (Some((data, stat)), _) => self.see(path, &stat, data.as_deref()),
-            (None, Some(stat)) => self.see(path, &stat, None),
-            // The znode has already been deleted, which a later event reports.
-            (None, None) if self.known.contains_key(&path) => Ok(()),
-            (None, None) => self.see(path, &Stat::default(), None),
-        }
+        Ok(())
     }
 
     /// Compares a znode with what is known of it.
