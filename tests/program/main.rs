@@ -3,6 +3,7 @@
 mod bench;
 mod copied_queues;
 mod dev;
+mod failed_login;
 mod findings;
 mod host;
 mod inventory;

@@ -38,7 +38,10 @@ impl Connection {
             return;
         };
         let (code, token) = match self.context.sasl.as_ref().map(|sasl| (sasl, step(sasl, state, &token))) {
-            None => (ErrorCode::OK, None),
+            None => {
+                self.login_failed(state, "sasl", None, "this server has no JAAS section Server. Add one, or disable SASL in the client");
+                (ErrorCode::OK, None)
+            }
             Some((_, Ok(token))) => (ErrorCode::OK, token),
             Some((sasl, Err(error))) => (self.sasl_failed(sasl, state, &error), None),
         };
