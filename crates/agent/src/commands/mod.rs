@@ -248,5 +248,5 @@ fn open_database(file: &Path, name: &str, author: Option<User>) -> Result<Databa
 
 /// Reads only the run directory from the configuration. No credential file is opened, so unprivileged users can run `may-serve`.
 fn run_dir(file: &Path) -> Result<PathBuf, String> {
-    config::run_dir(&Section::recover(file, &config::read_text(file)?))
+    config::run_dir(&Section::recover(file, &config::read_toml(file)?))
 }

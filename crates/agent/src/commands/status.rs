@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Returns the output of `paddock agent status`. Syntax errors in the configuration file are tolerated, because the command must be able to
 /// show that a reload of that file failed.
 pub(super) fn run(file: &Path, is_json: bool, is_verbose: bool) -> Result<String, Failure> {
-    let text = config::read_text(file).map_err(Failure::Invalid)?;
+    let text = config::read_toml(file).map_err(Failure::Invalid)?;
     let top = Section::recover(file, &text);
     let ensemble = config::ensemble(&top).map_err(Failure::Invalid)?;
     let root = config::root(&top).map_err(Failure::Invalid)?;

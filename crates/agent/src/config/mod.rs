@@ -126,15 +126,20 @@ pub fn read_text(file: &Path) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
+/// Reads a TOML file. The parser keeps CRLF in multi-line strings, where a shell would take the CR as part of each line's last word.
+pub(crate) fn read_toml(file: &Path) -> Result<String, String> {
+    read_text(file).map(|text| text.replace("\r\n", "\n"))
+}
+
 /// The key `dir` of a file that is otherwise invalid, or its default if the file is not TOML.
 pub(crate) fn dir_despite_errors(file: &Path) -> PathBuf {
-    read_text(file).and_then(|text| Section::parse(file, &text)?.path("dir")).ok().flatten().unwrap_or(DEFAULT_DIR.into())
+    read_toml(file).and_then(|text| Section::parse(file, &text)?.path("dir")).ok().flatten().unwrap_or(DEFAULT_DIR.into())
 }
 
 impl Config {
     /// Reads and checks a file.
     pub fn load(file: &Path) -> Result<Self, String> {
-        let text = read_text(file)?;
+        let text = read_toml(file)?;
         let top = Section::parse(file, &text)?;
         top.allow(KEYS)?;
         let ensemble = ensemble(&top)?;
@@ -323,4 +328,18 @@ pub(crate) fn service_check(section: &Section<'_>) -> Result<Option<ServiceCheck
         fall: count("check_fall")?,
         rise: count("check_rise")?,
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn windows_line_ends_do_not_reach_a_multi_line_hook() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("agent.toml");
+        let text = "servers = 'zk'\nname = 'a'\n[role.r.hooks]\ndemote = \"a\\r\"\npromote = '''\nb\nc\n'''\n";
+        std::fs::write(&file, text.replace('\n', "\r\n")).unwrap();
+        assert_eq!(Config::load(&file).unwrap().text, text);
+    }
 }

@@ -120,7 +120,7 @@ pub(crate) fn run(file: &Path, role: &str, id: u32) -> Result<(), String> {
 /// Implements `paddock agent fence`, which stops each managed service when its lease expires, unless a new agent renews the lease first.
 pub(crate) fn run_once(file: &Path) -> Result<(), String> {
     // Prefer the saved configuration, because an error in the current file may be the reason why the agent is down.
-    let text = config::read_text(file).unwrap_or_default();
+    let text = config::read_toml(file).unwrap_or_default();
     let run_dir = config::run_dir(&Section::recover(file, &text))?;
     let copy = run_dir.join(CONFIG_COPY);
     let (text, origin) = match SharedFile::read_with_author(&copy) {
@@ -128,7 +128,7 @@ pub(crate) fn run_once(file: &Path) -> Result<(), String> {
         Some((text, None)) => (text, SharedFile::read_with_author::<PathBuf>(&run_dir.join(CONFIG_ORIGIN))),
         None => match trust::restrict_to_author(file) {
             Some(author) => return Err(trust::restart_as(author, file)),
-            None => (config::read_text(file)?, None),
+            None => (config::read_toml(file)?, None),
         },
     };
     let file = if let Some((origin, None)) = &origin { origin } else { file };
