@@ -124,19 +124,19 @@ impl Objects {
     }
 
     /// Passes the pages of a listing to `visit`, until it returns false.
-    fn pages(&self, prefix: &str, mut options: PaginatedListOptions, visit: &mut dyn FnMut(ListResult) -> bool) -> Result<(), Error> {
-        let prefix = format!("{}{prefix}", self.prefix);
+    fn pages(&self, start: &str, mut options: PaginatedListOptions, visit: &mut dyn FnMut(ListResult) -> bool) -> Result<(), Error> {
+        let prefix = format!("{}{start}", self.prefix);
         // The token of the last page whose number is a power of two. A listing that runs in a cycle eventually returns it again.
         let mut earlier_token = None;
         for number in 1_u64.. {
             let request = self.cloud.pages().list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options.clone());
-            let page = self.run(request).map_err(|failure| self.error("list", "", &failure))?;
+            let page = self.run(request).map_err(|failure| self.error("list", start, &failure))?;
             options.page_token = page.page_token.filter(|next| !next.is_empty());
             if !visit(page.result) || options.page_token.is_none() {
                 break;
             }
             if options.page_token == earlier_token {
-                return Err(Error::Unavailable(format!("cannot list {}: the listing repeats a page", self.origin)));
+                return Err(Error::Unavailable(format!("cannot list {}/{prefix}: the listing repeats a page", self.origin)));
             }
             if number.is_power_of_two() {
                 earlier_token.clone_from(&options.page_token);

@@ -141,6 +141,13 @@ fn without_conditional_writes_existence_is_checked_first() {
 }
 
 #[test]
+fn a_refused_listing_names_the_prefix_of_its_request() {
+    let server = Mock::new(vec![error(403, "AccessDenied")]);
+    let text = server.s3(&[]).folders("line-").expect_err("refused").to_string();
+    assert!(text.contains("cannot list s3://bucket/a b+/line-"), "{text}");
+}
+
+#[test]
 fn a_failure_names_its_cause_and_no_secret() {
     let cases = [
         (error(403, "SignatureDoesNotMatch"), "Check the access key", false),
