@@ -1,9 +1,9 @@
 //! The archiver's main loop, which reads the change feed and writes log segments. Base snapshots and retention run on separate threads so
 //! that they never delay the log. All state needed to resume after a crash must be in the archive itself.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::sync::{Arc, Once};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use super::catalog::{self, ArchiveLine, Base, LineId, MARKER};
 use super::feed::{self, FeedCursor, MemberCopy};
 use super::metrics::{ArchiveMetrics, ArchiveTask, TASK_NAMES};
 use super::owner::{self, Succession};
-use super::retention::RetentionLimits;
+use super::retention::{Pruned, RetentionLimits};
 use super::steady_clock::SteadyClock;
 use super::store::ObjectStore;
 use super::tail::LineTail;
@@ -453,7 +453,17 @@ fn prune(store: &ObjectStore, wanted: Option<Duration>, clock: SteadyClock) -> R
     let noted = if is_new { retention::record(store, keep) } else { Ok(()) };
     let keep_ms = keep.as_millis() as i64;
     let limits = RetentionLimits { from_ms: now_ms() - keep_ms, steady_from_ms: clock.now_ms().saturating_sub(keep_ms), now_ms: now_ms() };
-    let removed = retention::prune(store, limits)?;
+    let Pruned { removed, has_overdue } = retention::prune(store, limits)?;
+    if has_overdue {
+        static ONCE: Once = Once::new();
+        ONCE.call_once(|| {
+            log::warn(format_args!(
+                "{store} keeps history that is more than twice as old as its retention of {}, because only the time during which an \
+                 archiver runs counts. Run the archiver continuously, or shorten --keep. If it does run continuously, check the clock",
+                retention::words(keep)
+            ));
+        });
+    }
     if removed > 0 {
         log::info(format_args!("removed {removed} old objects"));
     }

@@ -72,7 +72,8 @@ impl ArchiveArguments {
 #[derive(Args)]
 struct KeepOption {
     /// Retention period, such as 30d, or `forever`. Older snapshots and logs are permanently deleted, so earlier points in time can no
-    /// longer be restored. The archive stores this setting, so the default applies only to a new archive.
+    /// longer be restored. The archive stores this setting, so the default applies only to a new archive. Only the time during
+    /// which an archiver runs counts, so short runs from cron delete almost nothing.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = retention)]
     keep: Duration,
 }

@@ -39,6 +39,20 @@ impl RetentionLimits {
     fn has_expired(self, end: LineEnd) -> bool {
         end.complete_ms < self.from_ms && end.steady_ms.unwrap_or(end.complete_ms) < self.steady_from_ms
     }
+
+    /// Whether a wall time lies before twice the retention period. Ordinary downtime does not keep an object for that long.
+    fn is_overdue(self, time_ms: i64) -> bool {
+        time_ms < self.from_ms.saturating_sub(self.now_ms.saturating_sub(self.from_ms))
+    }
+}
+
+/// The result of [`prune`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pruned {
+    /// The number of removed objects.
+    pub(super) removed: usize,
+    /// Whether the steady clock keeps history beyond twice the retention period.
+    pub(super) has_overdue: bool,
 }
 
 pub(super) fn recorded(store: &ObjectStore) -> Result<Option<Duration>> {
@@ -70,9 +84,9 @@ pub(super) fn words(keep: Duration) -> String {
     }
 }
 
-/// Keeps what a restore within the period needs, the newest base, and the last state before each possible loss of writes. Returns the
-/// number of removed objects. A failure in one timeline is reported after the other timelines were pruned.
-pub(super) fn prune(store: &ObjectStore, limits: RetentionLimits) -> Result<usize> {
+/// Keeps what a restore within the period needs, the newest base, and the last state before each possible loss of writes. A failure
+/// in one timeline is reported after the other timelines were pruned.
+pub(super) fn prune(store: &ObjectStore, limits: RetentionLimits) -> Result<Pruned> {
     // Nothing can have expired in the timelines after one that ended within the period.
     let is_recent = |line: &ArchiveLine, end: LineEnd| !line.bases.is_empty() && end.steady_ms > Some(limits.steady_from_ms);
     let (lines, unreadable) = catalog::timelines(store, is_recent)?;
@@ -80,6 +94,7 @@ pub(super) fn prune(store: &ObjectStore, limits: RetentionLimits) -> Result<usiz
     let mut failure = unreadable.values().next().map(BackupError::new);
     let mut has_older = false;
     let mut removed = 0;
+    let mut has_overdue = false;
     for (index, (line, end)) in lines.iter().enumerate() {
         // Timelines that were written at the same time belong to different ensembles.
         let is_replaced = newest.is_some_and(|(newest, its_end)| newest.id > line.id && !end.overlaps(*its_end))
@@ -87,12 +102,20 @@ pub(super) fn prune(store: &ObjectStore, limits: RetentionLimits) -> Result<usiz
             && !catalog::may_have_lost_writes(&lines, index);
         let is_obsolete = is_replaced && limits.has_expired(*end) && !has_older;
         let mut remove = |name: String| store.remove(&name).map(|()| removed += 1);
-        let result = if is_obsolete { remove_line(store, line, &mut remove) } else { remove_expired(store, line, limits, &mut remove) };
+        let result = if is_obsolete {
+            remove_line(store, line, &mut remove).map(|()| &[][..])
+        } else {
+            remove_expired(store, line, limits, &mut remove)
+        };
+        // The first base is needed until the second has expired.
+        has_overdue |= result.as_ref().is_ok_and(|kept| kept.iter().skip(1).any(|base| limits.is_overdue(base.from_ms)));
+        let has_successor = newest.is_some_and(|(newest, _)| newest.id > line.id);
+        has_overdue |= has_successor && is_recent(line, *end) && limits.is_overdue(end.complete_ms);
         has_older |= is_replaced && (!is_obsolete || result.is_err());
         failure = failure.or(result.err());
     }
     store.tidy()?;
-    failure.map_or(Ok(removed), Err)
+    failure.map_or(Ok(Pruned { removed, has_overdue }), Err)
 }
 
 type ObjectRemover<'a> = dyn FnMut(String) -> Result<()> + 'a;
@@ -131,7 +154,13 @@ fn first_needed(store: &ObjectStore, line: &ArchiveLine, limits: RetentionLimits
     Ok(first)
 }
 
-fn remove_expired(store: &ObjectStore, line: &ArchiveLine, limits: RetentionLimits, remove: &mut ObjectRemover<'_>) -> Result<()> {
+/// Returns the bases that remain.
+fn remove_expired<'a>(
+    store: &ObjectStore,
+    line: &'a ArchiveLine,
+    limits: RetentionLimits,
+    remove: &mut ObjectRemover<'_>,
+) -> Result<&'a [Base]> {
     let id = line.id;
     let (old, kept) = line.bases.split_at(first_needed(store, line, limits)?);
     old.iter().try_for_each(|base| remove(id.manifest(base)))?;
@@ -150,7 +179,7 @@ fn remove_expired(store: &ObjectStore, line: &ArchiveLine, limits: RetentionLimi
     let mut unneeded = parts.into_iter().filter(|part| !is_of(kept, part.0) && (is_of(old, part.0) || is_abandoned(part.0)));
     unneeded.try_for_each(|(snapshot, index, _)| remove(id.part(snapshot, index)))?;
     match line.find_segment(store, first, first)?.filter(|needed| *needed > Zxid::ZERO) {
-        Some(needed) => remove_log(store, line, Zxid(needed.0 - 1), remove),
-        None => Ok(()),
+        Some(needed) => remove_log(store, line, Zxid(needed.0 - 1), remove).map(|()| kept),
+        None => Ok(kept),
     }
 }

@@ -149,7 +149,7 @@ impl Written {
 
 /// Prunes while both clocks agree that the retention period starts at `from_ms`.
 fn prune(store: &ObjectStore, from_ms: i64) -> Result<usize, BackupError> {
-    retention::prune(store, RetentionLimits { from_ms, steady_from_ms: from_ms, now_ms: from_ms })
+    retention::prune(store, RetentionLimits { from_ms, steady_from_ms: from_ms, now_ms: from_ms }).map(|pruned| pruned.removed)
 }
 
 const SECOND_EPOCH: i64 = 2 << 32;
@@ -594,6 +594,26 @@ fn a_wrong_clock_deletes_no_earlier_timeline_and_no_upload_in_progress() {
     assert_eq!((written.prune_at(12), written.prune_at(40)), (vec![0, 7], vec![7]));
     let parts = LineId(2).parts(&written.store, Zxid::ZERO, ZXID_MAX).expect("readable");
     assert_eq!(parts.iter().map(|part| part.0.zxid.0).collect::<Vec<_>>(), [7, 9, 10]);
+}
+
+#[test]
+fn history_that_short_runs_keep_for_twice_the_period_is_reported() {
+    for (hours_per_run, starts_timelines) in [(24, false), (1, false), (24, true), (1, true)] {
+        let mut written = Written::new().steady(0);
+        for day in 1..=6 {
+            let steady_hours = day * hours_per_run;
+            written = written.steady(steady_hours).shift(24 * HOUR_MS);
+            written = if starts_timelines {
+                written.new_line(day as usize - 1, Zxid(day - 1)).steady(steady_hours).segment(day, day)
+            } else {
+                written.segment(day, day).base(Zxid(day))
+            };
+            let now_ms = written.time_ms;
+            let limits = RetentionLimits { from_ms: now_ms - 25 * HOUR_MS, steady_from_ms: (steady_hours - 25) * HOUR_MS, now_ms };
+            let has_overdue = retention::prune(&written.store, limits).expect("removable").has_overdue;
+            assert_eq!(has_overdue, hours_per_run == 1 && day >= 4, "{hours_per_run} {starts_timelines} {day}");
+        }
+    }
 }
 
 #[test]
