@@ -73,6 +73,8 @@ impl LineId {
 
     /// The recorded steps of the leader's clock.
     pub(super) fn clock_steps(self, store: &ObjectStore) -> Result<Vec<ClockStep>> {
+        // An earlier listing could lack a step within the period that `progress.json` has since reported as complete.
+        store.forget_listing(&self.to_string());
         self.sorted(store, "clock", (Zxid::ZERO, ZXID_MAX), |zxid, rest, _| match *rest {
             [from, to, "json"] => Some(ClockStep { from: TxnStamp { zxid, time_ms: from.parse().ok()? }, to_ms: to.parse().ok()? }),
             _ => None,

@@ -48,10 +48,18 @@ pub(in crate::backup) struct ArchivePoint {
 impl Archive {
     /// Opens an archive for reading. Returns `None` if `location` is a directory without an archive.
     pub(in crate::backup) fn open(location: &Path) -> Result<Option<Self>> {
-        let store = ObjectStore::new(location)?;
+        Self::open_store(ObjectStore::new(location)?)
+    }
+
+    /// Like `open`, for a command that may read the log of many bases. It keeps the file names of a directory in memory.
+    pub(in crate::backup) fn open_for_history(location: &Path) -> Result<Option<Self>> {
+        Self::open_store(ObjectStore::new(location)?.reusing_listings())
+    }
+
+    fn open_store(store: ObjectStore) -> Result<Option<Self>> {
         match (catalog::is_archive(&store)?, &store) {
             (true, _) => {}
-            (false, ObjectStore::Folder(_)) => return Ok(None),
+            (false, ObjectStore::Folder(..)) => return Ok(None),
             (false, ObjectStore::Bucket(..)) => return Err(Self::not_an_archive(&store)),
         }
         let (lines, unreadable) = catalog::timelines(&store, |_, _| false)?;
@@ -61,7 +69,7 @@ impl Archive {
     /// The permission bits that a copy of the archived data must not have.
     pub(in crate::backup) fn umask_for_copy(&self) -> u32 {
         match &self.store {
-            ObjectStore::Folder(root) => umask_for_copy(&root.join(catalog::MARKER)),
+            ObjectStore::Folder(root, _) => umask_for_copy(&root.join(catalog::MARKER)),
             ObjectStore::Bucket(..) => 0o077,
         }
     }

@@ -1,5 +1,7 @@
 //! Stores an archive's objects in a directory or an object store. An object appears under its name only when it is complete and durable.
 
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -9,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use paddock_objects::{FORMS, Limits, Objects};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::backup::{BackupError, Result};
@@ -29,8 +32,12 @@ const READER_RETRY_TIME: Duration = Duration::from_secs(180);
 /// How long the archiver retries a request. This is short, because its main loop also retries, and must read the feed and count failures.
 const ARCHIVER_RETRY_TIME: Duration = Duration::from_secs(2);
 
+/// The sorted file names of each timeline that has been listed.
+type Listings = Mutex<BTreeMap<String, Vec<String>>>;
+
 pub(super) enum ObjectStore {
-    Folder(PathBuf),
+    /// A directory, and its listings if they are reused.
+    Folder(PathBuf, Option<Listings>),
     Bucket(String, Box<Objects>),
 }
 
@@ -53,7 +60,7 @@ impl From<paddock_objects::Error> for BackupError {
 impl fmt::Display for ObjectStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Folder(path) => path.display().fmt(f),
+            Self::Folder(path, _) => path.display().fmt(f),
             Self::Bucket(location, _) => f.write_str(location),
         }
     }
@@ -84,14 +91,29 @@ impl ObjectStore {
         if ["s3:", "gs:", "az:"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme)) {
             return Err(BackupError::Arguments(format!("the location must be a directory, {FORMS}")));
         }
-        Ok(Self::Folder(location.to_path_buf()))
+        Ok(Self::Folder(location.to_path_buf(), None))
+    }
+
+    /// Makes a directory store list each timeline only once. Unlike a bucket, a directory must be read entirely for any range of names.
+    pub(super) fn reusing_listings(self) -> Self {
+        match self {
+            Self::Folder(root, _) => Self::Folder(root, Some(Listings::default())),
+            bucket @ Self::Bucket(..) => bucket,
+        }
+    }
+
+    /// Makes the next listing of a timeline's folder include the objects that were written since the last one.
+    pub(super) fn forget_listing(&self, folder: &str) {
+        if let Self::Folder(_, Some(listings)) = self {
+            listings.lock().remove(folder);
+        }
     }
 
     /// Whether the store lacks an atomic create-if-absent. For a bucket, this is known only after the first `create`.
     pub(super) fn lacks_conditions(&self) -> bool {
         match self {
             Self::Bucket(_, objects) => objects.lacks_conditions(),
-            Self::Folder(root) => temporary_file(root).is_ok_and(|file| {
+            Self::Folder(root, _) => temporary_file(root).is_ok_and(|file| {
                 let path = file.path().with_added_extension("probe");
                 new_file::rename_exclusively(file.path(), &path).map(|()| guarded::remove_file(&path)).is_err()
             }),
@@ -100,8 +122,8 @@ impl ObjectStore {
 
     /// Passes the name and size of each object in `range` to `visit`, in any order.
     pub(super) fn list(&self, range: &NameRange<'_>, visit: &mut dyn FnMut(&str, u64)) -> Result<()> {
-        let root = match self {
-            Self::Folder(root) => root,
+        let (root, listings) = match self {
+            Self::Folder(root, listings) => (root, listings),
             Self::Bucket(_, objects) => {
                 let mut visit = |name: &str, bytes| (name < range.before).then(|| visit(name, bytes)).is_some();
                 return Ok(objects.visit(range.prefix, range.after, &mut visit)?);
@@ -112,14 +134,30 @@ impl ObjectStore {
             let is_in_range = |name: String| range.after < name.as_str() && name.as_str() < range.before;
             file.starts_with(prefix) && is_in_range(format!("{folder}/{file}"))
         };
-        visit_entries(&root.join(folder), &is_wanted, &mut |file, data| visit(&format!("{folder}/{file}"), data.len()))
+        let dir = root.join(folder);
+        let mut visit = |file: String, data: fs::Metadata| visit(&format!("{folder}/{file}"), data.len());
+        let Some(listings) = listings else { return visit_entries(&dir, &is_wanted, &mut visit) };
+        let mut listings = listings.lock();
+        if !listings.contains_key(folder) {
+            let mut files = Vec::new();
+            visit_names(&dir, &mut |file| {
+                files.extend(file.into_string().ok());
+                Ok(())
+            })?;
+            files.sort_unstable();
+            listings.insert(folder.to_owned(), files);
+        }
+        let files = &listings[folder];
+        let up_to = |limit: &str| files.partition_point(|file| format!("{folder}/{file}").as_str() <= limit);
+        let candidates = files[..up_to(range.before)].iter().skip(up_to(range.after));
+        candidates.filter(|file| is_wanted(file)).try_for_each(|file| visit_entry(&dir, OsStr::new(file), &mut visit))
     }
 
     /// The names of the timelines' folders, which may be empty.
     pub(super) fn line_folders(&self) -> Result<Vec<String>> {
         let prefix = super::catalog::LINE_PREFIX;
         match self {
-            Self::Folder(root) => Ok(entries(root)?
+            Self::Folder(root, _) => Ok(entries(root)?
                 .into_iter()
                 .filter(|(name, data)| name.starts_with(prefix) && data.is_dir())
                 .map(|(name, _)| name)
@@ -132,7 +170,7 @@ impl ObjectStore {
     pub(super) fn any_name(&self, folder: &str) -> Result<Option<String>> {
         let mut found = None;
         match self {
-            Self::Folder(root) => visit_entries(&root.join(folder), &|name| !is_ignored(name), &mut |name, _| found = Some(name))?,
+            Self::Folder(root, _) => visit_entries(&root.join(folder), &|name| !is_ignored(name), &mut |name, _| found = Some(name))?,
             Self::Bucket(_, objects) => objects.visit(folder, "", &mut |name, _| {
                 found = Some(name.to_owned());
                 false
@@ -144,7 +182,7 @@ impl ObjectStore {
     /// `None` if there is no such object.
     pub(super) fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let path = match self {
-            Self::Folder(root) => root.join(name),
+            Self::Folder(root, _) => root.join(name),
             Self::Bucket(_, objects) => return Ok(objects.get(name)?),
         };
         let mut content = Vec::new();
@@ -163,21 +201,21 @@ impl ObjectStore {
     /// Writes an object unless it exists, and returns whether it was written. Concurrent archivers rely on this to detect each other.
     pub(super) fn create(&self, name: &str, content: &[u8]) -> Result<bool> {
         match self {
-            Self::Folder(root) => write(root, name, content, false),
+            Self::Folder(root, _) => write(root, name, content, false),
             Self::Bucket(_, objects) => Ok(objects.create(name, content)?),
         }
     }
 
     pub(super) fn replace(&self, name: &str, content: &[u8]) -> Result<()> {
         match self {
-            Self::Folder(root) => write(root, name, content, true).map(drop),
+            Self::Folder(root, _) => write(root, name, content, true).map(drop),
             Self::Bucket(_, objects) => Ok(objects.replace(name, content)?),
         }
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
         let path = match self {
-            Self::Folder(root) => root.join(name),
+            Self::Folder(root, _) => root.join(name),
             Self::Bucket(_, objects) => return Ok(objects.remove(name)?),
         };
         match guarded::remove_file(&path) {
@@ -188,7 +226,7 @@ impl ObjectStore {
 
     /// Removes temporary files left by killed processes, and the directories of empty timelines.
     pub(super) fn tidy(&self) -> Result<()> {
-        let Self::Folder(root) = self else { return Ok(()) };
+        let Self::Folder(root, _) = self else { return Ok(()) };
         let found = entries(root)?;
         let is_timeline = |name: &&String| name.starts_with(super::catalog::LINE_PREFIX);
         // Another archiver may have just created the newest directory, and be about to write its first object.
@@ -226,8 +264,12 @@ fn entries(dir: &Path) -> Result<Vec<(String, fs::Metadata)>> {
     visit_entries(dir, &|_| true, &mut |name, data| found.push((name, data))).map(|()| found)
 }
 
-/// Lists a directory, skipping entries that are removed concurrently. Skipping an unreadable entry could hide the newest timeline.
 fn visit_entries(dir: &Path, is_wanted: &dyn Fn(&str) -> bool, visit: &mut dyn FnMut(String, fs::Metadata)) -> Result<()> {
+    visit_names(dir, &mut |name| if is_wanted(&name.to_string_lossy()) { visit_entry(dir, &name, visit) } else { Ok(()) })
+}
+
+/// Lists a directory, which counts as empty if it is missing.
+fn visit_names(dir: &Path, visit: &mut dyn FnMut(OsString) -> Result<()>) -> Result<()> {
     let failed = |error| BackupError::io("list", dir, &error);
     let listing = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -238,14 +280,20 @@ fn visit_entries(dir: &Path, is_wanted: &dyn Fn(&str) -> bool, visit: &mut dyn F
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             entry => entry.map_err(failed)?,
         };
-        let name = entry.file_name().to_string_lossy().into_owned();
-        match is_wanted(&name).then(|| fs::metadata(entry.path())) {
-            None => {}
-            Some(Ok(data)) => visit(name, data),
-            Some(Err(error)) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle) => {}
-            Some(Err(_)) if is_ignored(&name) => {}
-            Some(Err(error)) => return Err(BackupError::io("read", &entry.path(), &error)),
-        }
+        visit(entry.file_name())?;
+    }
+    Ok(())
+}
+
+/// Skips an entry that was removed concurrently. Skipping an unreadable entry could hide the newest timeline.
+fn visit_entry(dir: &Path, name: &OsStr, visit: &mut dyn FnMut(String, fs::Metadata)) -> Result<()> {
+    let path = dir.join(name);
+    let name = name.to_string_lossy().into_owned();
+    match fs::metadata(&path) {
+        Ok(data) => visit(name, data),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::StaleNetworkFileHandle) => {}
+        Err(_) if is_ignored(&name) => {}
+        Err(error) => return Err(BackupError::io("read", &path, &error)),
     }
     Ok(())
 }
@@ -306,14 +354,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let timelines = ["line-000001", "line-000002"].map(|name| dir.path().join(name));
         timelines.iter().try_for_each(fs::create_dir).expect("writable");
-        ObjectStore::Folder(dir.path().to_owned()).tidy().expect("it can be listed");
+        ObjectStore::Folder(dir.path().to_owned(), None).tidy().expect("it can be listed");
         assert_eq!(timelines.map(|path| path.exists()), [false, true]);
     }
 
     #[test]
     fn a_new_timeline_is_written_while_another_archiver_cleans_up() {
         let dir = tempfile::tempdir().expect("a directory");
-        let store = ObjectStore::Folder(dir.path().join("archive"));
+        let store = ObjectStore::Folder(dir.path().join("archive"), None);
         let name = |line: u32| format!("{}{line:06}/start.json", super::super::catalog::LINE_PREFIX);
         thread::scope(|scope| {
             let writer = scope.spawn(|| (0..50).map(|line| store.create(&name(line), b"{}").map_err(|error| error.to_string())).collect());

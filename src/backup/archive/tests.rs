@@ -375,6 +375,29 @@ fn segments_that_the_listing_missed_are_restored() {
 }
 
 #[test]
+fn history_lists_a_timeline_once() {
+    use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
+
+    let written = (1..=8).fold(Written::new(), |written, zxid| written.segment(zxid, zxid).base(Zxid(zxid)));
+    let watcher = inotify::init(CreateFlags::NONBLOCK).expect("inotify");
+    // The kernel merges equal successive events, so the closes must separate the opens.
+    let folder = written.dir.path().join(LineId(1).to_string());
+    inotify::add_watch(&watcher, folder, WatchFlags::OPEN | WatchFlags::CLOSE_NOWRITE).expect("a watch");
+    let mut archive = Archive::open_for_history(written.dir.path()).expect("readable").expect("an archive");
+    let mut replayed = Vec::new();
+    archive.replay(None, &mut |payload| replayed.push(payload.to_vec())).expect("intact");
+    assert_eq!(replayed, written.payloads);
+    assert_eq!(archive.state_at(Moment::Before(Zxid(5))).expect("intact").0.summary().znodes - PREDEFINED, 4);
+    let mut buffer = [std::mem::MaybeUninit::uninit(); 4096];
+    let mut events = inotify::Reader::new(&watcher, &mut buffer);
+    let mut listings = 0;
+    while let Ok(event) = events.next() {
+        listings += usize::from(event.file_name().is_none() && event.events().contains(ReadFlags::OPEN));
+    }
+    assert_eq!(listings, 1);
+}
+
+#[test]
 fn a_replay_starts_at_the_last_base_before_its_time_and_reports_gaps() {
     let written = Written::new().segment(1, 2).base(Zxid(2)).segment(3, 4).new_line(4, Zxid(6)).segment(7, 7);
     let all = [1, 2, 3, 4, 7];
@@ -413,7 +436,7 @@ fn only_an_exact_snapshot_becomes_a_base() {
     assert_refused(fetch(snapshot(4, false)), "parts of later transactions");
     assert_refused(fetch(snapshot(3, true)), "digest does not match");
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let unwritable = ObjectStore::Folder(file.path().to_owned());
+    let unwritable = ObjectStore::Folder(file.path().to_owned(), None);
     assert_refused(fetch(snapshot(3, false)).expect("exact").upload(&unwritable, LineId(1)), "cannot write");
     assert_refused(unwritable.line_folders(), "cannot list");
 }

@@ -133,7 +133,7 @@ impl Past {
         if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
             return Ok(Self::Member(named_address(url, session)?));
         }
-        if let Some(archive) = Archive::open(place)? {
+        if let Some(archive) = Archive::open_for_history(place)? {
             return Ok(Self::Local { source: Box::new(archive), data_dir: None });
         }
         if place.is_file() {
