@@ -179,6 +179,11 @@ fn serve(arguments: &[String]) -> ExitCode {
     }
     let loaded = match load(arguments) {
         Ok(loaded) => loaded,
+        Err(error) if server::logs_to_journal() => {
+            tracing::error!("invalid configuration\n{error}");
+            server::finish_log();
+            return ExitCode::from(INVALID_INVOCATION);
+        }
         Err(error) => {
             server::finish_log();
             return console::fail(format_args!("invalid configuration\n{error}"), INVALID_INVOCATION);
@@ -205,7 +210,7 @@ fn start_log() -> Option<server::WrongLevel> {
     let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
     tracing_subscriber::registry()
         .with(server::reloadable(filter))
-        .with(log.with_writer(|| server::LogOutput).log_internal_errors(false))
+        .with(log.with_writer(server::WithPriority::new(|| server::LogOutput)).log_internal_errors(false))
         .init();
     wrong
 }
@@ -214,7 +219,8 @@ fn start_log() -> Option<server::WrongLevel> {
 fn start_direct_log() {
     let (filter, wrong) = server::log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
     let log = tracing_subscriber::fmt::layer().with_ansi(std::io::stderr().is_terminal());
-    tracing_subscriber::registry().with(filter).with(log.with_writer(std::io::stderr).log_internal_errors(false)).init();
+    let log = log.with_writer(server::WithPriority::new(std::io::stderr));
+    tracing_subscriber::registry().with(filter).with(log.log_internal_errors(false)).init();
     if let Some(wrong) = wrong {
         tracing::warn!("{wrong}");
     }

@@ -7,6 +7,7 @@ mod failed_login;
 mod findings;
 mod host;
 mod inventory;
+mod journal;
 mod launcher;
 mod migrate;
 mod offline;

@@ -9,7 +9,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::console::characters::replaced;
-use crate::server::log_filter;
+use crate::server::{WithPriority, log_filter};
 
 const TARGET: &str = "paddock::archive";
 
@@ -17,7 +17,8 @@ pub(super) fn start() {
     let (levels, wrong) = log_filter(std::env::var_os("RUST_LOG").map(|value| value.to_string_lossy().into_owned()).as_deref());
     // The object store and HTTP libraries log request URLs, which can contain credentials.
     let own_lines = filter_fn(|line| line.target() == TARGET);
-    let output = tracing_subscriber::fmt::layer().with_ansi(io::stderr().is_terminal()).with_writer(io::stderr).log_internal_errors(false);
+    let writer = WithPriority::new(io::stderr);
+    let output = tracing_subscriber::fmt::layer().with_ansi(io::stderr().is_terminal()).with_writer(writer).log_internal_errors(false);
     // An application that embeds the archiver may have installed its own subscriber.
     let _ = tracing_subscriber::registry().with(levels).with(own_lines).with(output).try_init();
     if let Some(wrong) = wrong {
