@@ -473,7 +473,8 @@ fn hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => ". The server's user must be able to read and write its data directories and all files in them",
         io::ErrorKind::ReadOnlyFilesystem => ". The file system is read-only: find the cause, and remount it read-write",
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ". Free disk space, then start the server again",
+        // Do not advise a restart, because a member waits for space and then rejoins by itself.
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ". Free disk space, or enlarge the volume",
         _ => "",
     }
 }
@@ -487,5 +488,16 @@ pub(crate) trait IoContext<T> {
 impl<T> IoContext<T> for io::Result<T> {
     fn context(self, operation: &'static str, path: &Path) -> Result<T, StorageError> {
         self.map_err(|e| StorageError::io(operation, path, e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_full_disk_also_fits_a_member_that_rejoins_by_itself() {
+        let text = StorageError::io("write", Path::new("log.1"), io::ErrorKind::StorageFull.into()).to_string();
+        assert!(text.contains("Free disk space") && !text.contains("start"), "{text}");
     }
 }

@@ -73,6 +73,7 @@ pub(crate) fn failure_advice(error: &EngineError, fs: &dyn FileSystem, snap_dir:
             "Keep the store, and check the disk and the kernel log. Each start reads the store again, and uses it if it is intact"
                 .to_owned()
         }
+        EngineError::Io(_) if error.is_full() => "Keep the store. Free disk space, or enlarge the volume".to_owned(),
         EngineError::Io(_) => {
             "Keep the store. Check the disk and its free space, the owner of the files and the limit on open files, then start again"
                 .to_owned()
