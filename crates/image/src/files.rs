@@ -30,6 +30,16 @@ pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
     written.map_err(|error| Stop::system(format!("cannot write {}: {error}", path.display())))
 }
 
+/// The configuration that a server reads: the existing one, or the file that [`configure`] writes.
+pub fn server_file(container: &Container, plan: &Plan) -> PathBuf {
+    let usual = Some(plan.style.file(container)).filter(|file| file.parent().is_some_and(is_writable));
+    plan.existing.clone().or(usual).unwrap_or_else(|| volume_folder(container).join("zoo.cfg"))
+}
+
+fn volume_folder(container: &Container) -> PathBuf {
+    official::folder(container, "ZOO_DATA_DIR").join("conf")
+}
+
 /// Writes the configuration unless it exists, and returns its path. Returns `None` if the directory is read-only and the command is not a
 /// server.
 pub fn configure(container: &Container, plan: &Plan, is_server: bool) -> Result<Option<PathBuf>, Stop> {
@@ -82,7 +92,7 @@ fn write_logins(file: &Path, translation: &Translation) -> Result<(), Stop> {
 /// Writes the configuration to the data volume, for a read-only root file system. `zkEnv.sh` also looks there. The file outlives the
 /// container and reconfigurations rewrite it, so it is replaced only when the variables have changed.
 fn configure_in_volume(container: &Container, translation: &Translation) -> Result<PathBuf, Stop> {
-    let folder = official::folder(container, "ZOO_DATA_DIR").join("conf");
+    let folder = volume_folder(container);
     guarded::create_dir_all(&folder).map_err(|error| Stop::data(format!("cannot create {}: {error}", folder.display())))?;
     let file = folder.join("zoo.cfg");
     let generated = folder.join("zoo.cfg.generated");

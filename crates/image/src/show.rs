@@ -66,9 +66,9 @@ fn id(plan: &Plan) -> String {
 }
 
 /// Formats the plan as a `zoo.cfg` with secrets hidden. Information that has no key appears in comments.
-fn describe(container: &Container, plan: &Plan) -> String {
+pub(crate) fn describe(container: &Container, plan: &Plan) -> String {
     let (user, group) = user::choose(container, plan);
-    let file = plan.existing.clone().unwrap_or_else(|| plan.style.file(container));
+    let file = files::server_file(container, plan);
     let mut text = format!("# {plan}\n# file: {}\n# myid: {}\n# user, if started as root: {user}:{group}\n", file.display(), id(plan));
     if plan.translation.jaas.is_some() {
         text += &format!("# logins: {}\n", file.with_file_name("zoo_jaas.conf").display());

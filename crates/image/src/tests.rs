@@ -120,6 +120,19 @@ fn unsatisfiable_settings_prevent_startup() {
     }
 }
 
+/// A missing `/conf` stands for a read-only one, because root can write to any directory.
+#[test]
+fn config_names_the_file_that_the_server_reads() {
+    for (present, expected) in [("data/other", "data/conf/zoo.cfg"), ("conf/other", "conf/zoo.cfg")] {
+        let scene = Scene::new("", &[present]);
+        let plan = scene.plan().expect("it starts");
+        let text = crate::show::describe(&scene.container, &plan);
+        let file = scene.root.path().join(expected);
+        assert!(text.contains(&format!("# file: {}\n", file.display())), "{text}");
+        assert_eq!(files::configure(&scene.container, &plan, true).map_err(|stop| stop.why), Ok(Some(file)));
+    }
+}
+
 #[test]
 fn a_mounted_file_with_the_requested_features_is_accepted() {
     let files = [
