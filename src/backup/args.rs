@@ -15,6 +15,7 @@ use crate::client::connect_args::{ConnectArguments, SessionArguments};
 use crate::client::servers;
 use crate::client::target::{self, Usage};
 use crate::client::transport::Transport;
+use crate::history::records::quoted;
 use crate::history::{Moment, parse_zxid};
 use crate::locate::{ADMIN_VARIABLE, client_port, first_reachable, named_address};
 use crate::storage::RecoveryOptions;
@@ -320,10 +321,20 @@ impl Arguments {
                 BackupSource::Ensemble(LeaderSearch::Clients(hosts), to_clients, to_leader)
             }
             _ => {
-                return Err(BackupError::Arguments("give a source: --config, --data-dir, --server, --quorum or --admin-server".to_owned()));
+                return Err(missing_source("give a source: --config, --data-dir, --server, --quorum or --admin-server"));
             }
         })
     }
+}
+
+/// The error for a command without a source. It names the zoo.cfg of the container image or the package, but does not use that file,
+/// because a backup of another server than the intended one would look like a success.
+pub(super) fn missing_source(message: &str) -> BackupError {
+    let folder = |name| std::env::var_os(name).map(PathBuf::from);
+    let folders = [folder("ZOOCFGDIR"), folder("ZOO_DATA_DIR").map(|data| data.join("conf")), Some("/etc/paddock".into())];
+    let file = folders.into_iter().flatten().map(|folder| folder.join("zoo.cfg")).find(|file| file.is_file());
+    let hint = file.map(|file| format!(". For the server on this host, add --config {}", quoted(&file.to_string_lossy())));
+    BackupError::Arguments(format!("{message}{}", hint.unwrap_or_default()))
 }
 
 impl RestoreArguments {

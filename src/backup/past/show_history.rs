@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::{Past, place_of};
-use crate::backup::args::{DataPaths, time_option, znode_path};
-use crate::backup::{BackupError, BackupReport, Result};
+use crate::backup::args::{DataPaths, missing_source, time_option, znode_path};
+use crate::backup::{BackupReport, Result};
 use crate::client::target;
 use crate::client::tls_args::TlsArguments;
 use crate::console;
@@ -167,7 +167,7 @@ pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupRepo
             let place = match (&arguments.from, &arguments.admin_server) {
                 (Some(place), _) => place.clone(),
                 (None, Some(urls)) => place_of(urls, &session)?,
-                (None, None) => return Err(BackupError::Arguments("give --config, --admin-server or --from".to_owned())),
+                (None, None) => return Err(missing_source("give --config, --admin-server or --from")),
             };
             (Past::open(&place, &session)?, format!("--from {} --server HOSTS", quoted(&place.to_string_lossy())))
         }

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::go_back::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
 use super::lost_acls::LostAcl;
 use super::{Past, place_of};
-use crate::backup::args::{DataPaths, znode_path};
+use crate::backup::args::{DataPaths, missing_source, znode_path};
 use crate::backup::{BackupError, BackupReport, Result, printable};
 use crate::client::connect_args::SessionArguments;
 use crate::console;
@@ -203,7 +203,7 @@ fn open(arguments: &UndoArguments) -> Result<(Past, Servers)> {
         (None, Some(urls), _) => Past::open(&place_of(urls, session)?, session)?,
         (None, None, Some(paths)) => Past::of_server(paths)?,
         (None, None, None) => {
-            return Err(BackupError::Arguments("give the source of the history: --config, --admin-server or --from".to_owned()));
+            return Err(missing_source("give the source of the history: --config, --admin-server or --from"));
         }
     };
     if let Past::Member(source) = &past
