@@ -1,6 +1,7 @@
 """Tarball, Debian package and unit, without installing them."""
 import os
 import pathlib
+import re
 import socket
 
 import pytest
@@ -36,6 +37,14 @@ def test_contents_and_checksums_are_right(folder):
         assert (folder / "deb/usr" / name).stat().st_size
     assert run(folder / "deb/usr/bin/paddock", "version", "--features", env={}) == "disk-store\n"
     assert "libstdc++6" in (folder / "deb/DEBIAN/control").read_text() and (folder / "deb/usr/share/doc/paddock/LICENSE.rocksdb").exists()
+
+
+def test_the_manual_comes_with_the_files_that_it_links_to(folder):
+    manual = folder / "deb/usr/share/doc/paddock"
+    pattern = r"\]\(((?:\.\./)+(?:packaging/|examples/|CHANGELOG)[^)#]*)"
+    linked = [page.parent / link for page in manual.glob("docs/**/*.md") for link in re.findall(pattern, page.read_text())]
+    assert linked and [file for file in linked if not file.exists()] == []
+    assert os.access(manual / "examples/agent/postgresql/hook", os.X_OK)
 
 
 def test_other_systems_are_refused(tmp_path):
