@@ -55,6 +55,11 @@ def test_other_systems_are_refused(tmp_path):
     assert "packages" in run("make", "help", cwd=stage.ROOT, env={"PATH": os.environ["PATH"]})
 
 
+def test_a_directory_is_not_mistaken_for_a_program(tmp_path):
+    said = run("env", f"DISK_STORE={tmp_path}", stage.ROOT / "packaging/build", stage.plain_binary(), tmp_path, "tarball", code=2)
+    assert f"{tmp_path} is a directory" in said
+
+
 def test_tarball_serves(folder, port):
     root = next(folder.glob("paddock-*/"))
     environment = {"PATH": "/usr/bin:/bin"}
