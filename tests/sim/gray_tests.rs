@@ -499,8 +499,9 @@ fn a_leader_is_judged_by_its_distance_only_after_a_synchronization() {
         assert!(scene.voters().into_iter().all(|node| scene.ailments(node).is_empty()));
         scene.expect_same_leader_for(15_000);
         assert!(scene.world.is_serving());
-        scene.expect_move(Sickness::Far(100), MoveCause::Distance, 45_000);
+        // Some seeds force a snapshot for every synchronization, so the count is final only until leadership moves.
         assert_eq!(scene.world.bandwidth.snapshots.len(), 1);
+        scene.expect_move(Sickness::Far(100), MoveCause::Distance, 45_000);
     });
 }
 
