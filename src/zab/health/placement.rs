@@ -3,7 +3,7 @@
 //! A server's cost is the latency that it would add to a write as the leader: the round trip to its nearest quorum, plus one CPU wait each
 //! for the request and the ACK. Costs are only compared with each other, so a uniformly slow ensemble keeps its leader.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::MoveCause;
 use crate::ids::{Epoch, ServerId};
@@ -14,8 +14,8 @@ use crate::zab::wire::pulse::Pulse;
 /// saves at least 1/[`GAIN_PART`] of the health report interval (one second).
 const COST_PART: i64 = 3;
 const GAIN_PART: i64 = 20;
-/// Leadership is transferred when a counter reaches this value. The counter rises each second in which a follower would be a much faster
-/// leader, and falls otherwise. Because the measurements also lag, the transfer comes after about 30 seconds.
+/// Leadership is transferred when a follower's counter reaches this value. The counter rises each second in which that follower would be
+/// a much faster leader, and falls otherwise. Because the measurements also lag, the transfer comes after about 30 seconds.
 const OUTDONE_PULSES: u32 = 22;
 /// A server with a higher priority takes over only after it has been a healthy follower for this many health report intervals (seconds).
 pub(in crate::zab) const STEADY_PULSES: i64 = 60;
@@ -45,7 +45,23 @@ pub(in crate::zab) struct MoveHistory {
     /// Set if an operator requested the last transfer. Holds the old leader's epoch, and the write latency that this server expected to
     /// have as the leader at the time of the transfer.
     chosen: Option<(Epoch, i64)>,
-    outdone_pulses: u32,
+    /// One counter for each follower, because a shared one would add up the chance results of equally slow followers.
+    outdone_pulses: BTreeMap<ServerId, u32>,
+}
+
+impl MoveHistory {
+    /// Counts one second in which the `cheaper` followers would be much faster leaders. Returns whether one has been so for long enough.
+    fn count_cheaper(&mut self, cheaper: &[ServerId]) -> bool {
+        for (_, pulses) in self.outdone_pulses.iter_mut().filter(|(sid, _)| !cheaper.contains(sid)) {
+            *pulses -= 1;
+        }
+        self.outdone_pulses.retain(|_, pulses| *pulses > 0);
+        for &sid in cheaper {
+            let pulses = self.outdone_pulses.entry(sid).or_default();
+            *pulses = OUTDONE_PULSES.min(*pulses + 1);
+        }
+        self.outdone_pulses.values().any(|&pulses| pulses == OUTDONE_PULSES)
+    }
 }
 
 impl Pulse {
@@ -68,7 +84,7 @@ impl Core {
     pub(in crate::zab) fn end_leadership(&mut self, epoch: Epoch, cause: Option<MoveCause>, now_ms: i64) {
         let cost_ms = self.own_pulse(now_ms).cost_ms().unwrap_or(i64::from(u16::MAX));
         let moves = &mut self.health.moves;
-        moves.outdone_pulses = 0;
+        moves.outdone_pulses.clear();
         moves.chosen = (cause == Some(MoveCause::Operator)).then_some((epoch, cost_ms));
         if matches!(cause, Some(MoveCause::Cpu | MoveCause::Distance | MoveCause::Priority)) {
             moves.moved_ms = Some(now_ms);
@@ -98,7 +114,8 @@ impl Core {
         // A leader that an operator chose stays until its estimated write latency is much higher than when it was chosen.
         let chosen_ms = self.health.moves.chosen.filter(|(epoch, _)| Some(*epoch) == named_in).map(|(_, cost_ms)| cost_ms);
         let is_open = chosen_ms.is_none_or(|chosen_ms| self.is_much_lower(chosen_ms, own_ms));
-        let cheaper = targets.iter().find(|&&(_, cost_ms, ..)| is_open && self.is_much_lower(cost_ms, own_ms));
+        let is_cheaper = |cost_ms| is_open && self.is_much_lower(cost_ms, own_ms);
+        let cheaper: Vec<_> = targets.iter().filter(|&&(_, cost_ms, ..)| is_cheaper(cost_ms)).map(|&(sid, ..)| sid).collect();
         let preferred = targets.iter().find(|&&(sid, _, priority, fit_since_ms)| {
             chosen_ms.is_none() && priority > own.priority && steady.contains(&sid) && now_ms - fit_since_ms >= STEADY_PULSES * pulse_ms
         });
@@ -107,10 +124,9 @@ impl Core {
         let cause = if self.lacks_cpu(own) || self.is_much_lower(0, mean_wait_ms) { MoveCause::Cpu } else { MoveCause::Distance };
         let may_move = self.health.placement.is_on && self.is_replaceable(now_ms);
         let moves = &mut self.health.moves;
-        moves.outdone_pulses =
-            if cheaper.is_some() { OUTDONE_PULSES.min(moves.outdone_pulses + 1) } else { moves.outdone_pulses.saturating_sub(1) };
+        let is_outdone = moves.count_cheaper(&cheaper);
         let has_rested = moves.moved_ms.is_none_or(|moved_ms| now_ms - moved_ms >= REST_PULSES * pulse_ms);
-        let cheaper = cheaper.filter(|_| moves.outdone_pulses == OUTDONE_PULSES).map(|&(sid, ..)| (sid, cause));
+        let cheaper = cheaper.first().filter(|_| is_outdone).map(|&sid| (sid, cause));
         cheaper.or(preferred.map(|&(sid, ..)| (sid, MoveCause::Priority))).filter(|_| may_move && has_rested)
     }
 }
@@ -121,5 +137,19 @@ impl Core {
         let heard = self.heard_members(now_ms).filter(|(sid, ..)| members.contains(sid));
         let rank = |pulse: Pulse| (pulse.is_barred, std::cmp::Reverse(pulse.priority), pulse.cost_ms().unwrap_or(i64::MAX));
         heard.min_by_key(|(_, _, pulse)| rank(*pulse)).map(|(sid, ..)| sid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn followers_that_are_faster_in_turn_do_not_outdo_the_leader() {
+        let mut moves = MoveHistory::default();
+        assert!((0..600).all(|second| !moves.count_cheaper(&[ServerId(second / 15 % 2)])));
+        let mut moves = MoveHistory::default();
+        let seconds = (1..600).find(|second| moves.count_cheaper(&[ServerId(2), ServerId(second % 2)]));
+        assert_eq!(seconds, Some(OUTDONE_PULSES.into()));
     }
 }
