@@ -191,6 +191,15 @@ fn leftovers_of_a_crash_are_removed() {
     assert_repaired("standalone", false, |dir| fs::write(dir.path().join("version-2/paddock-snapshot.9.tmp"), "ZK").expect("writable"));
 }
 
+/// Any repair step would make `--force-new-ensemble` refuse the survivor.
+#[test]
+fn a_leader_that_was_killed_during_a_synchronization_needs_no_repair() {
+    let dir = server("standalone");
+    fs::write(dir.path().join("version-2/paddock-log-needed.9.tmp"), "").expect("writable");
+    let (code, report) = repair(&dir, &[]);
+    assert_eq!((code, &report["steps"][0]), (Some(0), &Value::Null), "{report:#}");
+}
+
 #[test]
 fn a_missing_log_file_is_reported_as_data_loss() {
     assert_repaired("standalone", true, |dir| fs::remove_file(newest(dir, "log.")).expect("writable"));

@@ -95,8 +95,8 @@ table! {
 
     NEW_SNAPSHOT = "paddock-snapshot" "*.tmp", [Snapshots, Logs], Temporary, [StartupDeletes, RepairReports], HARMLESS,
         "Unfinished snapshot, snapshot request or free space test";
-    NEW_LOG = "paddock-log" "*.tmp", [Logs], Temporary, [StartupDeletes, RepairReports], HARMLESS,
-        "Unfinished log file, or the log position that a learner needs";
+    NEW_LOG = "paddock-log" ".*.tmp", [Logs], Temporary, [StartupDeletes, RepairReports], HARMLESS, "Unfinished log file";
+    "paddock-log-needed.*.tmp", [Logs], Temporary, [StartupDeletes], HARMLESS, "Log position that a learner needs";
     "snapshot.*.tmp", [Snapshots], Temporary, [StartupDeletes], HARMLESS, "ZooKeeper's unfinished snapshot";
     "acceptedEpoch.tmp", [Snapshots], Temporary, [StartupDeletes], HARMLESS, "Unfinished epoch file";
     TRUNCATE = "paddock-truncate" ".*", [Snapshots], Temporary, [RepairReports], HARMLESS, "Truncation that startup completes";
