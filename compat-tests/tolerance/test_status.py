@@ -2,6 +2,7 @@
 import concurrent.futures
 import contextlib
 import json
+import shutil
 import threading
 
 from testkit import Ensemble, Writer, eventually, run_paddock, wait_for, zk
@@ -11,6 +12,8 @@ from .network import SECONDS, Network
 from .test_checks import STABLE, with_admin_servers
 
 VOLUME_MIB = 100
+# A member without any free block leaves the ensemble, which is a different state.
+FREE_BYTES = 2 << 20
 
 
 def status(server, code):
@@ -75,9 +78,7 @@ def test_the_status_is_3_while_no_quorum_has_disk_space(tmp_path):
     with Writer([leader], lambda client: client.set_data("/", b"")):
         eventually(lambda: status(follower, 0), SECONDS)
         for ballast in ballasts:
-            with ballast.open("wb", buffering=0) as file, contextlib.suppress(OSError):
-                while True:
-                    file.write(bytes(1 << 20))
+            ballast.write_bytes(bytes(shutil.disk_usage(ballast.parent).free - FREE_BYTES))
         wait_for(is_rejected, "a rejected create", SECONDS, 0.5)
 
         def check_summary():
