@@ -279,7 +279,7 @@ disk-store-long: build build-disk-store ## the disk store under 300 kills, flipp
 	compat-tests/pytest compat-tests/disk-store --long --ignore compat-tests/disk-store/test_full_volume.py -k 'not four_times_the_memory'
 
 BUILD_RELEASED = PYTHONPATH=compat-tests/lib python3 -c 'import testkit; print(testkit.released.program())' | tail -n 1
-full-volumes: build build-disk-store ## three members on small volumes under a znode leak and a full disk
+full-volumes: build build-disk-store ## small volumes under a znode leak, a steady queue and a full disk
 	RELEASED="$(or $(RELEASED),$$($(BUILD_RELEASED)))" compat-tests/pytest compat-tests/disk-store/test_full_volume.py --long
 
 .PHONY: large-recovery

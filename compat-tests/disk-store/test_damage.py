@@ -176,7 +176,7 @@ def test_member_repairs_its_store(tmp_path, options):
 
 
 def fill(folder, options, key):
-    dice, server = random.Random(options.seed), stores.standalone(folder, {key: folder / "small" / "files"})
+    dice, server = random.Random(options.seed), stores.standalone(folder, {key: folder / "small" / "files", "paddock.volumeLimit": "false"})
     disk = small_disk(server, folder / "small", 200)
     # So many names that a table outgrows the free space, whatever a compaction frees.
     ledger = Ledger(server.start(), options.seed, names=10_000)

@@ -3,10 +3,12 @@ import contextlib
 import os
 import random
 import shutil
+import signal
 import subprocess
+import time
 
 import pytest
-from testkit import Writer, memory_limit, stage, sync, wait_for, zk
+from testkit import Writer, memory_limit, servers, stage, sync, wait_for, zk
 from testkit.small_disk import small_disk
 
 from . import stores
@@ -44,6 +46,16 @@ def on_small_volumes(folder, store, settings=None, small="dataDir", kinds="paddo
 
 def connect(members, sid):
     return members.client(sid, timeout_ms=10_000, seconds=stores.SECONDS)
+
+
+@contextlib.contextmanager
+def ordinary_writes(running, value_bytes):
+    """Overwrites a znode throughout the block. A rejection fails the test."""
+    running = list(running)
+    with zk.Client(running[0].host, running[0].port) as client:
+        client.create("/state", bytes(value_bytes))
+    with Writer(running, lambda client: client.set_data("/state", random.randbytes(value_bytes)), pause=0.002) as writer:
+        yield writer
 
 
 def refusal(client, path):
@@ -90,11 +102,15 @@ def fill(volume, left=0):
 )
 def test_a_leak_is_rejected_and_can_be_deleted(tmp_path, store, small, error):
     with on_small_volumes(tmp_path, store, {"paddock.limitError": error}, small) as (members, _):
-        with connect(members, members.followers()[0]) as client:
+        with ordinary_writes(members.servers.values(), VALUE_BYTES) as writer, connect(members, members.followers()[0]) as client:
             for path in ("/leak", "/locks", "/config"):
                 client.create(path)
             for _ in range(2):
                 leak(client, QUOTA_EXCEEDED if error == "quota" else BAD_ARGUMENTS)
+                goal = len(writer.acknowledged) + (VOLUME_MIB << 20) // VALUE_BYTES
+                while len(writer.acknowledged) < goal:
+                    writer.wait_for_writes(100)
+                    refusal(client, "/leak/n-")
                 names = client.children("/leak")
                 assert len(names) * VALUE_BYTES > (VOLUME_MIB << 20) // 12
                 client.delete(client.create("/locks/l-", b"owner", flags=zk.EPHEMERAL_SEQUENTIAL))
@@ -132,15 +148,75 @@ def test_writes_are_rejected_only_while_no_quorum_has_space(tmp_path, kinds):
         # A leader before 0.8.0 would enforce no limit.
         wait_for(lambda: members.leader() != 3 or not members.servers[3].restart(), "a leader other than the third member", stores.SECONDS)
         members.wait_all_serving()
-        fill(volumes[1], left=8 << 20)
-        fill(volumes[2], left=8 << 20)
-        wait_for(lambda: not is_accepted(members, 3), "a rejection", stores.SECONDS)
-        (volumes[2] / "ballast").unlink()
-        wait_for(lambda: is_accepted(members, 3), "writes to resume", stores.SECONDS)
-        members.servers[3].stop()
-        members.wait_all_serving()
-        wait_for(lambda: not is_accepted(members, 2), "a rejection, because the quorum needs the full member", stores.SECONDS)
-        members.servers[3].start()
+        with ordinary_writes(members.servers.values(), 20):
+            fill(volumes[1], left=2 << 20)
+            fill(volumes[2], left=2 << 20)
+            wait_for(lambda: not is_accepted(members, 3), "a rejection", stores.SECONDS)
+            (volumes[2] / "ballast").unlink()
+            wait_for(lambda: is_accepted(members, 3), "writes to resume", stores.SECONDS)
+            members.servers[3].stop()
+            members.wait_all_serving()
+            wait_for(lambda: not is_accepted(members, 2), "a rejection, because the quorum needs the full member", stores.SECONDS)
+            members.servers[3].start()
+
+
+@pytest.mark.parametrize(("kind", "store"), [("java", None), ("paddock", "memory"), ("paddock", "disk")])
+def test_a_steady_queue_is_never_rejected(tmp_path, kind, store):
+    """ZooKeeper needs a tuned schedule and an external purge for this volume. Paddock runs with its defaults."""
+    tuned = {"snapSizeLimitInKb": "8192", "preAllocSize": "1024"}
+    settings = {"paddock.store": store, "autopurge.purgeInterval": "1"} if store else tuned
+    server = servers.Server(kind, tmp_path, settings | {"dataDir": tmp_path / "volume"})
+    small_disk(server, tmp_path / "volume", VOLUME_MIB)
+    with ordinary_writes([server.start()], 1000), zk.Client(server.host, server.port) as client:
+        assert not any(refusal(client, "/n-") for _ in range((VOLUME_MIB << 20) // 8 // VALUE_BYTES))
+        for count in range(2 * (VOLUME_MIB << 20) // 100_000):
+            client.delete(client.create("/item-", random.randbytes(100_000), flags=zk.SEQUENTIAL))
+            time.sleep(0.005)
+            if kind == "java" and count % 20 == 0:
+                assert not run_beside(server, "purge", "-n", "3").returncode
+
+
+def run_beside(server, *arguments):
+    command = [*server.prefix, stage.paddock_binary(), *arguments, "--config", server.config_path]
+    return subprocess.run(command, capture_output=True, text=True, timeout=stores.SECONDS)
+
+
+def test_the_host_check_agrees_with_the_server_and_a_key_ends_the_rejections(tmp_path):
+    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "paddock.store": "memory", "autopurge.purgeInterval": "1"})
+    volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
+
+    def is_approved():
+        server.stop()
+        checked = subprocess.run([*server.prefix, stage.paddock_binary(), "config", "--strict-host", server.config_path], check=False)
+        server.start()
+        return not checked.returncode
+
+    with zk.Client(server.start().host, server.port) as client:
+        assert not any(refusal(client, "/n-") for _ in range(400))
+    fill(volume, left=24 << 20)
+    assert not is_approved()
+    with zk.Client(server.host, server.port) as client:
+        wait_for(lambda: refusal(client, "/n-"), "a rejection", stores.SECONDS)
+        wait_for(lambda: "unless paddock.volumeLimit=false" in server.log_text(), "the finding", stores.SECONDS)
+        with open(server.config_path, "a") as config:
+            config.write("paddock.volumeLimit=false\n")
+        os.kill(server.pid, signal.SIGHUP)
+        wait_for(lambda: not refusal(client, "/n-"), "writes to resume", stores.SECONDS)
+    (volume / "ballast").unlink()
+    assert is_approved()
+
+
+def test_snapshot_take_does_not_displace_the_only_base_unasked(tmp_path):
+    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "autopurge.purgeInterval": "1", "paddock.historyBytes": "10MiB"})
+    volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
+    with zk.Client(server.start().host, server.port) as client:
+        assert not any(refusal(client, "/n-") for _ in range(300))
+        assert not run_beside(server, "snapshot", "take", "--discard-history").returncode
+        client.delete("/" + next(name for name in client.children("/") if name.startswith("n-")))
+        before = set(volume.glob("version-2/snapshot.*"))
+        refused = run_beside(server, "snapshot", "take")
+        assert refused.returncode and "--discard-history" in refused.stderr and set(volume.glob("version-2/snapshot.*")) <= before, refused
+        assert not run_beside(server, "snapshot", "take", "--discard-history").returncode
 
 
 def test_a_snapshot_that_cannot_fit_is_not_started(tmp_path):
@@ -149,8 +225,7 @@ def test_a_snapshot_that_cannot_fit_is_not_started(tmp_path):
     with zk.Client(server.start().host, server.port) as client:
         assert not any(refusal(client, "/n-") for _ in range(300))
     fill(volume, left=4 << 20)
-    command = [*server.prefix, stage.paddock_binary(), "snapshot", "take", "--config", server.config_path]
-    taken = subprocess.run(command, capture_output=True, text=True, timeout=stores.SECONDS)
+    taken = run_beside(server, "snapshot", "take")
     assert taken.returncode and "MiB are free" in taken.stderr and "No space left" not in server.log_text(), taken
     assert server.serves() and shutil.disk_usage(volume).free > 0
 
@@ -160,8 +235,7 @@ def test_a_full_volume_displaces_a_snapshot_whose_log_file_is_in_use(tmp_path):
     volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
     with zk.Client(server.start().host, server.port) as client:
         assert not any(refusal(client, "/n-") for _ in range(300))
-        take = [*server.prefix, stage.paddock_binary(), "snapshot", "take", "--config", server.config_path]
-        subprocess.run(take, check=True, timeout=stores.SECONDS)
+        assert not run_beside(server, "snapshot", "take").returncode
     snapshot = max(volume.glob("version-2/snapshot.*"), key=lambda path: path.stat().st_size)
     fill(volume, left=4 << 20)
     wait_for(lambda: not snapshot.exists(), "the removal of the snapshot", 30)

@@ -151,6 +151,9 @@ pub struct SnapshotTake {
     /// The server's zoo.cfg, for its directories and its snapshot format.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Take the snapshot even if the server must delete the only snapshot that `paddock undo` can start from.
+    #[arg(long)]
+    pub discard_history: bool,
     /// Print a JSON object.
     #[arg(long)]
     pub json: bool,

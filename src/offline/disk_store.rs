@@ -13,8 +13,8 @@ use crate::config;
 use crate::database::{DatabaseSettings, Extent, inspect_either, write_tree};
 use crate::ids::Zxid;
 use crate::storage::directory::{log_dir_of_last_run, open_one, require_latest_log};
-use crate::storage::kept_history::DiskSpace;
 use crate::storage::snapshot_request::{RequestError, SNAPSHOTS};
+use crate::storage::space::DiskSpace;
 use crate::storage::{
     Compression, FileSystem, FilesLock, IoContext, RealFileSystem, RecoveryOptions, STORE_LINK_NAME, StorageError, StoreLink,
     list_snapshots,
@@ -34,7 +34,8 @@ pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut 
     let options = RecoveryOptions::new(&data_dir, &data_log_dir, false);
     let store = store_dir(fs, &options)?;
     let none = |reason: &str| StorageError::store(&store, "the server took no snapshot", reason);
-    let zxid = match SNAPSHOTS.ask(fs, &data_dir, &[], Duration::MAX) {
+    let question: &[u8] = if arguments.discard_history { b"discard-history" } else { &[] };
+    let zxid = match SNAPSHOTS.ask(fs, &data_dir, question, Duration::MAX) {
         Ok(answer) => answer.parse().map(Zxid).map_err(|_| none(&answer))?,
         Err(RequestError::NotRunning) => {
             let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
@@ -72,7 +73,7 @@ fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: 
         return Ok(found.report.snapshot.unwrap_or_default());
     };
     let bytes = found.tree.snapshot_bytes();
-    let free_bytes = DiskSpace::of(&[&options.snap_dir]).free_bytes;
+    let free_bytes = DiskSpace::of(&options.snap_dir).free_bytes;
     if settings.compression == Compression::None && bytes > free_bytes {
         return Err(StorageError::snapshot_does_not_fit(&options.snap_dir, bytes, free_bytes));
     }

@@ -14,7 +14,19 @@ use crate::tree::acl::AclList;
 use crate::tree::footprint::{Footprint, ZNODE_BYTES, pinned_bytes};
 use crate::tree::stat::OwnerKind;
 
+/// A rejection is logged too, so rejecting a write with no more data than this would save little disk space.
+const LOGGED_BYTES_SMALL: usize = 256;
+
 impl Prepare<'_> {
+    /// Rejects a write of `data_len` bytes if the volumes are so full that it would take the log space that deletions need.
+    #[inline]
+    pub(super) fn admit_logged(&mut self, path: &str, data_len: usize) -> Result<(), ErrorCode> {
+        match (data_len > LOGGED_BYTES_SMALL).then(|| self.readers.exceeded_volume_limit(0)).flatten() {
+            Some(limit) => Err(self.refuse(path, GrowthLimit::Volume(limit))),
+            None => Ok(()),
+        }
+    }
+
     /// The memory of a znode without its ACL and its ancestors. `parent_len` is the length of its parent's path.
     pub(super) fn footprint_of(&self, path: &str, parent_len: usize, znode: &Record) -> Footprint {
         let whole = ZNODE_BYTES + (path.len() - parent_len + znode.data_len) as i64 - 1;
@@ -170,7 +182,8 @@ impl Prepare<'_> {
                 session = %self.session,
                 path = ?logged_path,
                 bytes = self.tree.snapshot_bytes(),
-                limit,
+                limit = limit.max(0),
+                key = "paddock.volumeLimit",
                 "a write is refused: no quorum has the disk space for it; delete znodes, free space, or enlarge the volumes"
             ),
         }

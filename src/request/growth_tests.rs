@@ -302,3 +302,14 @@ fn a_tiny_tree_on_a_full_volume_has_a_bounded_reserve_for_locks() {
     leader.volume_limit = 1 << 30;
     assert!(leader.write(create("/data", 1000, 0)));
 }
+
+#[test]
+fn only_an_exhausted_volume_rejects_large_overwrites() {
+    let mut leader = Leader::new(Footprint::UNLIMITED);
+    assert!(leader.write(create("/big", 10_000, 0)) && leader.write(create("/locks", 100, 0)));
+    leader.volume_limit = 0;
+    assert!(leader.write(set("/big", 10_000)));
+    leader.volume_limit = -1;
+    assert!(!leader.write(set("/big", 10_000)) && !leader.write(create("/locks/large", 1000, LOCK)));
+    assert!(leader.write(set("/locks", 100)) && leader.write(create("/locks/l", 20, LOCK)) && leader.write(delete("/big")));
+}

@@ -179,6 +179,7 @@ impl Prepare<'_> {
         let growth = Growth { znodes: 1, bytes: data.as_deref().map_or(0, <[u8]>::len) as i64 };
         self.check_quota(&path, growth)?;
         let node = self.new_record(&path, data.as_deref(), &acl, owner);
+        self.admit_logged(&path, node.data_len)?;
         let memory = self.admit_create(&path, parent_len, &parent, &node)?;
         let parent_c_version = self.note_created(&path[..parent_len], parent, &path, node);
         self.overlay.count_growth(memory);
@@ -311,6 +312,7 @@ impl Prepare<'_> {
         let growth = Growth { znodes: 0, bytes: data_len as i64 - node.data_len as i64 };
         self.check_quota(&path, growth)?;
         let version = next_version(node.stat.version, version)?;
+        self.admit_logged(&path, data_len)?;
         let memory = if growth.bytes == 0 { None } else { Some(self.admit_data(&path, &node, growth.bytes)?) };
         let stat = StatFields { version, mzxid: self.zxid.0, mtime: self.time_ms, ..node.stat };
         let replaced = Replaced::from(&node);

@@ -1,5 +1,6 @@
 //! Opens the disk store (`paddock.store=disk`), and runs the thread that flushes it and starts its snapshots and quota counts.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -7,16 +8,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use paddock_engine::{Budget, EngineError};
 
+use super::disk::budget::purge_full_disk;
 use super::disk::full::stop_after;
-use super::disk::history_base::BaseKeeper;
 use super::disk::listing_cache::ListingCache;
-use super::disk::purge::make_room;
 use super::disk::snapshots::Snapshots;
 use super::node::Node;
 use super::process::fatal::fatal;
 use super::repair::recover::Data;
 use super::repair::{self, Repairs};
-use crate::config::{MemoryPlan, Settings, StorageSettings};
+use crate::config::{MemoryPlan, Settings};
 use crate::database::{
     DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
     note_read_error,
@@ -24,8 +24,9 @@ use crate::database::{
 use crate::replica::{Input, Replica};
 use crate::storage::scrub::is_gone;
 use crate::storage::snapshot_request::SNAPSHOTS;
+use crate::storage::space::has_snapshot_schedule;
 use crate::storage::{ForbidFileCalls, RealFileSystem, StorageError};
-use crate::zab;
+use crate::{time_limit, zab};
 
 const FLUSH_BYTES: u64 = 64 << 20;
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
@@ -33,8 +34,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Interval between checks for engine errors and for scheduled or requested snapshots.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between checks whether `paddock history` needs a snapshot. Each flush also triggers a check.
-const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a store that has met a full disk waits for a purge before the process ends.
+const PURGE_TIME_MAX: Duration = Duration::from_secs(2);
 /// The shortest pause between two attempts to read a store that was unreadable at startup.
 const REREAD_PAUSE: Duration = Duration::from_secs(5);
 
@@ -56,7 +57,8 @@ pub(super) fn restore(
     let Data { fs, directories, settings: database, .. } = data;
     // Opening the engine writes files, so check for disk space first.
     if how != StoreStart::StandIn {
-        directories.check_room(fs.as_ref()).or_else(|error| make_room(error, fs.as_ref(), directories, &settings.storage))?;
+        let check = || directories.check_room(fs.as_ref());
+        check().or_else(|error| if purge_full_disk(&error, fs.as_ref(), directories, &settings.storage) { check() } else { Err(error) })?;
     }
     let (store, engines) = parts(data, settings);
     DiskStore::start(how, fs, directories, database, store, engines, seed)
@@ -72,17 +74,13 @@ pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn
         cache_bytes: budget.znode_cache,
         flush_bytes: FLUSH_BYTES,
         fetch_threads: REPLAY_THREADS,
-        has_schedule: has_schedule(storage),
+        has_schedule: has_snapshot_schedule(storage),
     };
     let failed = store.clone();
     let snap_dir = data.directories.snap_dir().to_path_buf();
     let repairs = Arc::clone(&data.repairs);
     let on_failure = Arc::new(move |error: &EngineError| fail(error, &snap_dir, &failed, &repairs));
     (store, Arc::new(RealEngines::of_server(budget, on_failure)))
-}
-
-pub(super) fn has_schedule(storage: &StorageSettings) -> bool {
-    storage.snap_count.is_some() || storage.store.snapshot_interval_ms.is_some()
 }
 
 /// Exits or restarts after an engine failure. Corruption and read errors are recorded on disk for the next startup.
@@ -95,7 +93,12 @@ fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &R
         repairs.restart(&failure);
     }
     if error.is_full() {
-        repairs.restart_for_space(&failure);
+        if let Some(purge) = repairs.on_full_store.get().cloned() {
+            let full = StorageError::io("write", &store.dir, ErrorKind::StorageFull.into());
+            // The limit is needed because this thread may hold the lock on the data files.
+            time_limit::run(PURGE_TIME_MAX, move || purge(&full));
+        }
+        repairs.restart_for_space(&failure, &store.dir);
     }
     if error.is_device_error() && note_read_error(&RealFileSystem, &store.dir, error).is_ok() {
         repairs.restart_to_check(&failure);
@@ -134,15 +137,13 @@ pub(super) fn watch_unreadable(store: &Arc<DiskStore>, repairs: &Arc<Repairs>) -
 /// Starts the thread that flushes the disk store and starts its snapshots and quota counts. The thread runs until the process ends.
 pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots, settings: &Settings) -> std::io::Result<()> {
     let interval = settings.storage.store.snapshot_interval_ms.map(Duration::from_millis);
+    let purging = snapshots.clone();
+    node.repairs.on_full_store.get_or_init(|| Arc::new(move |error| _ = purging.purge_after(error)));
     let mut flushed = Instant::now();
     let mut checked = Instant::now();
     let mut scheduled = None::<Instant>;
     let mut counting = None;
     let mut answering = None;
-    let mut looked = None::<Instant>;
-    let mut base_keeper = BaseKeeper::default();
-    let history_age = Duration::from_millis(settings.storage.history_age_ms);
-    let has_schedule = has_schedule(&settings.storage);
     let mut logged = store.last_logged();
     let has_requests = ListingCache::default();
     let run = move || loop {
@@ -156,7 +157,6 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
         if store.take_flush_due() || flushed.elapsed() >= FLUSH_INTERVAL {
             flushed = Instant::now();
             flush(&store, &node, &snapshots);
-            looked = None;
         }
         if node.shared.tree.read().disk_figures().is_some_and(|figures| figures.uncounted_quotas > 0) {
             let node = Arc::clone(&node);
@@ -173,10 +173,6 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
             scheduled = Some(Instant::now());
             snapshots.start(&node);
         }
-        if !has_schedule && looked.is_none_or(|at| at.elapsed() >= HISTORY_INTERVAL) {
-            looked = Some(Instant::now());
-            base_keeper.check(&node, &snapshots, history_age);
-        }
         let dir = snapshots.directories.snap_dir();
         let list = || SNAPSHOTS.waiting(snapshots.fs.as_ref(), dir).ok().map(|ids| !ids.is_empty());
         if has_requests.get(&[dir], SystemTime::now(), list) == Some(true) {
@@ -189,11 +185,8 @@ pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots
 }
 
 fn flush(store: &DiskStore, node: &Node, snapshots: &Snapshots) {
-    // A recovering server must not purge: its files may be the only copy of some txns.
-    let purger = snapshots.purger.as_ref().filter(|_| node.view_replica(Replica::waiting).is_none());
-    purger.iter().for_each(|purger| purger.purge_if_low_on_space());
     match snapshots.retry_if_full(|| store.flush()) {
-        Ok(()) => purger.iter().for_each(|purger| purger.purge_if_low_on_space()),
+        Ok(()) => snapshots.budget.measure_soon(),
         // Data files were deleted. The log thread detects the deletion too, rewrites the files, and flushes the store again.
         Err(error) if is_gone(&error) => tracing::warn!(%error, "cannot flush the disk store: data files were deleted"),
         Err(error) => stop_after(&error, &node.repairs),
@@ -224,10 +217,17 @@ fn is_snapshot_due(node: &Node, snapshots: &Snapshots, interval: Duration) -> bo
 }
 
 fn answer_request(node: &Node, snapshots: &Snapshots) {
-    let take = || match snapshots.take(node) {
-        Ok(Some((zxid, _))) => zxid.0.to_string(),
-        Ok(None) => "It is not in sync with a leader; try again, or stop it first".to_owned(),
-        Err(error) => error.to_string(),
+    let take = |may_discard_history: bool| {
+        if !may_discard_history && snapshots.request(node).1 {
+            return "A new snapshot would displace the only one that `paddock undo` can start from. Undo any mistaken deletion first, \
+                    enlarge the volume, or repeat this command with --discard-history"
+                .to_owned();
+        }
+        match snapshots.take(node) {
+            Ok(Some((zxid, _))) => zxid.0.to_string(),
+            Ok(None) => "It is not in sync with a leader; try again, or stop it first".to_owned(),
+            Err(error) => error.to_string(),
+        }
     };
     if let Err(error) = SNAPSHOTS.answer(snapshots.fs.as_ref(), snapshots.directories.snap_dir(), &take) {
         tracing::warn!(%error, "cannot answer a request for a snapshot");

@@ -44,6 +44,7 @@ const CASES: &[(&[&str], &str, Effect)] = &[
     (&["largeRequestMaxBytes"], "7777777", Copied),
     (&["paddock.maxTreeBytes"], "7MiB", Copied),
     (&["paddock.limitError"], "compatible", Copied),
+    (&["paddock.volumeLimit"], "false", ReadOnUse),
     (&["paddock.maxSessions"], "7", Copied),
     (&["paddock.maxWatches"], "7", Copied),
     (&["paddock.maxWatchBytes"], "7MiB", Copied),

@@ -16,10 +16,9 @@ use tokio::sync::watch;
 
 use super::clock::Clock;
 use super::disk::log_thread::{self, LogThread};
-use super::disk::purge;
 use super::disk::snapshots::Snapshots;
 use super::disk::watch::Probe;
-use super::disk::{background_sync, full, volume_limit};
+use super::disk::{background_sync, full, volumes};
 use super::ensemble::drain::drain;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::{self, ReceivedSnapshots};
@@ -144,8 +143,8 @@ fn load(data: Data, settings: &Config, runtime: &Handle, started: Instant) -> Re
     full::await_space(settings, data.directories.snap_dir(), &repairs);
     let recovered = recover(&data, settings, started).map_err(StartError::from);
     recovered.and_then(|recovered| assemble(data, recovered, settings, runtime, started)).inspect_err(|error| {
-        if matches!(error, StartError::Storage(error) if error.is_full()) {
-            repairs.restart_for_space(error);
+        if let StartError::Storage(error) = error {
+            full::restart_if_full(error, &repairs);
         }
     })
 }
@@ -159,9 +158,8 @@ fn assemble(
 ) -> Result<Server, StartError> {
     let report = database.report.clone();
     let is_missing = member.as_ref().is_some_and(|member| member.is_uninitialized);
-    let mut snapshots = Snapshots::new(Arc::clone(&data.fs), Arc::clone(&data.directories), Arc::clone(&data.settings));
+    let mut snapshots = Snapshots::new(Arc::clone(&data.fs), Arc::clone(&data.directories), Arc::clone(&data.settings), &settings.storage);
     snapshots.store.clone_from(&store);
-    snapshots.purger = purge::Purger::new(&data.fs, &data.directories, &settings.storage);
     let ensemble = member.is_some().then(|| {
         let history = join::history_reader(&data.fs, &data.directories, settings);
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
@@ -188,7 +186,10 @@ fn assemble(
     let received_snapshots = node.ensemble.as_ref().map(|_| {
         let fs = received_snapshots::reporting_progress(&data.fs, &node);
         let field_bytes_max = u32::try_from(peers::data_bytes_max(&settings.limits)).unwrap_or(u32::MAX);
-        Arc::new(ReceivedSnapshots::new(fs, Arc::clone(&data.directories), data.settings.compression, field_bytes_max))
+        let mut received = ReceivedSnapshots::new(fs, Arc::clone(&data.directories), data.settings.compression, field_bytes_max);
+        let snapshots = snapshots.clone();
+        received.on_full_disk = Arc::new(move |error| snapshots.note_unreceived(error));
+        Arc::new(received)
     });
     let config_files = config_files(&data.fs, settings);
     config_files.iter().for_each(ConfigFiles::forget_proposed);
@@ -204,7 +205,7 @@ fn assemble(
     })?;
     let probe = (node.ensemble.is_some() && data.settings.log.force_sync).then(|| Probe::new(data.directories.log_dir()));
     background_sync::start(Arc::clone(&node), &data.fs, probe)?;
-    volume_limit::start(&node, &snapshots)?;
+    volumes::start(&node, &snapshots)?;
     scrub::start(&node, &snapshots, settings.storage.scrub_interval_hours)?;
     Ok(Server { node, data, snapshots, log_thread, received_snapshots })
 }
@@ -262,8 +263,7 @@ fn take_first_snapshot(
     let is_later = is_member || node.shared.tree.read().snapshot_bytes() > QUICK_SNAPSHOT_BYTES;
     let needs_snapshot = report.needs_snapshot(is_later || on_disk) && !is_missing;
     if needs_snapshot || report.txn_count > 0 {
-        let write = || if needs_snapshot { snapshots.write(node).map(drop) } else { data.directories.check_room(fs) };
-        write().or_else(|error| purge::make_room(error, fs, &data.directories, &settings.storage).and_then(|()| write()))?;
+        snapshots.retry_if_full(|| if needs_snapshot { snapshots.write(node).map(drop) } else { data.directories.check_room(fs) })?;
     }
     if !is_member {
         // Every txn that a standalone server has applied is committed.
@@ -350,26 +350,16 @@ async fn serve(
     tokio::spawn(super::ensemble::election_lock::follow_role(Arc::clone(node), data.directories.snap_dir().to_path_buf()));
     tokio::spawn(reload_on(hangup, reloader));
     Arc::clone(view).watch_history();
-    start_timers(node, data, settings, fetcher);
+    start_timers(node, settings, fetcher);
     ports.accept(settings, context, certificates.client(), moves, started)?;
     notify::notify("READY=1");
     std::future::pending().await
 }
 
-fn start_timers(node: &Arc<Node>, data: &Data, settings: &Settings, fetcher: Option<Arc<Fetcher>>) {
+fn start_timers(node: &Arc<Node>, settings: &Settings, fetcher: Option<Arc<Fetcher>>) {
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
     tokio::spawn(memory::watch(Arc::clone(node)));
     tokio::spawn(sweep::run(Arc::clone(node), settings.tree.clone(), fetcher));
-    if let Some((period, purger)) =
-        settings.storage.purge_interval().zip(purge::Purger::new(&data.fs, &data.directories, &settings.storage))
-    {
-        let purges = purge::run(purger, period);
-        let node = Arc::clone(node);
-        tokio::spawn(async move {
-            waiting::ended(&node).await;
-            purges.await;
-        });
-    }
 }
 
 impl Server {

@@ -61,7 +61,7 @@ impl TestNode {
         let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &sessions, clock.now());
         // Copy as little as possible per step, so that even a snapshot of the four built-in znodes takes several steps.
         let database = DatabaseSettings { slice_bytes: 1, ..settings::database(&settings) };
-        let snapshots = Snapshots::new(Arc::clone(&fs), Arc::clone(&directories), Arc::new(database));
+        let snapshots = Snapshots::new(Arc::clone(&fs), Arc::clone(&directories), Arc::new(database), &settings.storage);
         let ensemble = runtime.map(|runtime| {
             let history = join::history_reader(&fs, &directories, &settings);
             Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())

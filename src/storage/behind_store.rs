@@ -6,17 +6,21 @@ use std::path::{Path, PathBuf};
 use super::error::{IoContext, StorageError};
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
-use super::kept_history::DiskSpace;
 use super::log::reader::{LogEntry, LogReader, last_txn};
-use super::names::{SnapshotName, list_logs, list_snapshots, parse_temporary_snapshot_name};
+use super::names::{
+    SnapshotName, TEMPORARY_PREFIX, TEMPORARY_SUFFIX, list_logs, list_snapshots, parse_temporary_snapshot_name, remove_files,
+};
 use super::paced_removal::remove_paced;
+use super::purge::Retention;
 use super::recovery::replay::{CleanUp, replay, replay_to};
 use super::recovery::{RecoveryOptions, RecoveryReport, Restore, prepare};
 use super::replacement::truncate::{Truncation, decide};
 use super::replacement::{self, Replacement};
 use super::snapshot::Nothing;
+use super::space::DiskSpace;
 use super::store_identity::StoreIdentity;
 use super::store_link::{Anchor, StoreLink};
+use crate::console::guarded;
 use crate::ids::Zxid;
 
 /// Cap on the bytes of old log that a purge keeps for synchronizing learners. The configured number of files is kept even if it exceeds
@@ -86,6 +90,22 @@ pub(crate) fn complete_replacement(fs: &dyn FileSystem, options: &RecoveryOption
     prepare(fs, options)
 }
 
+/// Removes temporary snapshots, and any store that was being loaded from one. Recovery does that too, but needs free space first.
+pub(crate) fn remove_unfinished(fs: &dyn FileSystem, snap_dir: &Path, store_dir: &Path) -> Result<(), StorageError> {
+    let names = fs.list(snap_dir).context("list", snap_dir)?;
+    let temporary = names.iter().filter(|name| name.starts_with(TEMPORARY_PREFIX) && name.ends_with(TEMPORARY_SUFFIX));
+    remove_files(fs, snap_dir, temporary.map(|name| snap_dir.join(name)))?;
+    // Any disagreement between the link and the store is for recovery to judge.
+    let Some(link) = StoreLink::in_use(fs, snap_dir)?.filter(|link| link.store_dir(snap_dir) == store_dir) else { return Ok(()) };
+    if has_store(fs, snap_dir, &link)? {
+        let is_newer = |name: &String| name.strip_prefix("generation.").and_then(|number| number.parse().ok()) > Some(link.generation);
+        for folder in fs.list(store_dir).context("list", store_dir)?.into_iter().filter(is_newer).map(|name| store_dir.join(name)) {
+            guarded::remove_dir_all(&folder).context("remove", &folder)?;
+        }
+    }
+    Ok(())
+}
+
 /// Performs the crash recovery of the log and snapshot files, without opening the disk store.
 pub(crate) fn repair_files(fs: &dyn FileSystem, options: &RecoveryOptions, base: Zxid) -> Result<(), StorageError> {
     complete_replacement(fs, options)?;
@@ -114,33 +134,23 @@ pub(crate) fn is_log_kept_after(fs: &dyn FileSystem, options: &RecoveryOptions, 
 /// Purges old log files, and the snapshots that depend on them, for a disk store that takes no scheduled snapshots.
 ///
 /// The oldest log file that the store depends on (its [`Anchor`]) is always kept. A server started without the store then finds txns but no
-/// snapshot, and refuses to start instead of serving an empty tree. To synchronize learners, `retain` earlier files are also kept, or more
-/// if they total less than a snapshot and leave `wanted_bytes` free. The snapshot `base` and everything after it are kept too. Earlier
-/// snapshots normally go with their log, but go at once if less than `wanted_bytes` is free.
+/// snapshot, and refuses to start instead of serving an empty tree. To synchronize learners, as many earlier files as snapshots are also
+/// kept unless the volume is short, or more if they total less than a snapshot. Snapshots normally go with their log.
 pub(super) fn purge(
     fs: &dyn FileSystem,
     snap_dir: &Path,
     log_dir: &Path,
-    retain: usize,
-    base: Option<Zxid>,
-    wanted_bytes: u64,
+    retention: Retention,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
     if StoreLink::in_use(fs, snap_dir)?.is_none() {
         return Ok(Vec::new());
     }
-    remove_paced(fs, files, &mut || removable_files(fs, snap_dir, log_dir, retain, base, wanted_bytes))
+    remove_paced(fs, files, &mut || removable_files(fs, snap_dir, log_dir, retention))
 }
 
 /// Returns the files that [`purge`] may remove, in removal order. The caller must hold the [`FilesLock`].
-fn removable_files(
-    fs: &dyn FileSystem,
-    snap_dir: &Path,
-    log_dir: &Path,
-    retain: usize,
-    base: Option<Zxid>,
-    wanted_bytes: u64,
-) -> Result<Vec<PathBuf>, StorageError> {
+fn removable_files(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retention: Retention) -> Result<Vec<PathBuf>, StorageError> {
     let link = StoreLink::read(fs, snap_dir)?.unwrap_or_default();
     let Some(Anchor::Log(anchor, _)) = link.anchor.filter(|_| !link.has_schedule) else { return Ok(Vec::new()) };
     let snapshots = list_snapshots(fs, snap_dir)?;
@@ -154,7 +164,9 @@ fn removable_files(
     let first_needed = logs.iter().rposition(|(name, _)| *name <= needed).unwrap_or(0);
     let mut first_kept = first_needed;
     let mut bytes = 0;
-    let spare_bytes = DiskSpace::of(&[log_dir]).free_bytes.saturating_sub(wanted_bytes);
+    let base = retention.base;
+    let retain = if retention.spare_log_bytes.is_some() { 0 } else { retention.snapshots };
+    let spare_bytes = retention.spare_log_bytes.unwrap_or_else(|| DiskSpace::of(log_dir).free_bytes);
     let bytes_max = link.snapshot_bytes.min(KEPT_BYTES_MAX).min(spare_bytes / KEPT_FREE_DIVISOR);
     while first_kept > 0 {
         let path = log_dir.join(&logs[first_kept - 1].1);
@@ -167,7 +179,7 @@ fn removable_files(
     let first_of_history = base.map_or(first_kept, |base| logs.iter().rposition(|(name, _)| *name <= base).unwrap_or(0));
     let first_kept = first_kept.min(first_of_history);
     let mut order = order_of_removal(fs, snap_dir, log_dir, snapshots.clone(), &logs[..=first_kept])?;
-    if wanted_bytes > 0 && spare_bytes == 0 {
+    if retention.displaces_snapshots {
         let before_base = snapshots.iter().rev().filter(|snapshot| base.is_none_or(|base| snapshot.zxid < base));
         for snapshot in before_base {
             let path = snap_dir.join(&snapshot.name);

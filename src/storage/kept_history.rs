@@ -1,5 +1,4 @@
-//! The retention policy for the old snapshots and log files that `paddock history` and `paddock undo` read. It decides which files a purge
-//! keeps, given the retention period and the available disk space.
+//! The sizes and ages of a server's snapshots and log files, from which `paddock history` and `paddock undo` rebuild earlier states.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -11,54 +10,30 @@ use super::fs::FileSystem;
 use super::names::{list_logs, list_snapshots};
 use crate::ids::Zxid;
 
-/// Disk space that retained history must leave free. On a small disk, the reserve is a quarter of the disk instead.
-const RESERVE_BYTES: u64 = 1 << 30;
 /// If this many snapshots fit in the space allowed for history, it has room for two snapshots and the same amount of log.
-pub(crate) const SNAPSHOTS_PER_BUDGET: u64 = 4;
+pub(crate) const SNAPSHOTS_PER_BUDGET: i64 = 4;
 /// A snapshot is worth writing only if it will serve a log of at least its own size divided by this number.
-const SNAPSHOT_BYTES_PER_LOG_BYTE: u64 = 8;
+pub(super) const SNAPSHOT_BYTES_PER_LOG_BYTE: i64 = 8;
 
 /// A snapshot or a log file.
 #[derive(Clone, Copy)]
-struct HistoryFile {
+pub(super) struct HistoryFile {
     /// The zxid in the file's name.
-    zxid: Zxid,
-    bytes: u64,
-    written: SystemTime,
+    pub(super) zxid: Zxid,
+    pub(super) bytes: i64,
+    pub(super) written: SystemTime,
 }
 
 /// A server's snapshots and log files, each sorted oldest first.
+#[derive(Clone, Default)]
 pub(crate) struct KeptHistory {
-    snapshots: Vec<HistoryFile>,
-    logs: Vec<HistoryFile>,
-}
-
-/// The total and free space of a disk.
-#[derive(Clone, Copy)]
-pub(crate) struct DiskSpace {
-    pub(crate) bytes: u64,
-    pub(crate) free_bytes: u64,
-}
-
-impl DiskSpace {
-    /// Returns the smallest total and free space among the file systems of `dirs`. A file system that reports no size counts as unlimited.
-    pub(crate) fn of(dirs: &[&Path]) -> Self {
-        let known = dirs.iter().filter_map(|dir| rustix::fs::statvfs(*dir).ok()).filter(|space| space.f_blocks > 0);
-        known.fold(Self { bytes: u64::MAX, free_bytes: u64::MAX }, |least, space| Self {
-            bytes: least.bytes.min(space.f_blocks.saturating_mul(space.f_frsize)),
-            free_bytes: least.free_bytes.min(space.f_bavail.saturating_mul(space.f_frsize)),
-        })
-    }
-
-    /// The free space that history must leave, which is at least `needed_bytes`.
-    pub(crate) fn reserve_bytes(self, needed_bytes: u64) -> u64 {
-        RESERVE_BYTES.min(self.bytes / 4).max(needed_bytes)
-    }
+    pub(super) snapshots: Vec<HistoryFile>,
+    pub(super) logs: Vec<HistoryFile>,
 }
 
 fn file(zxid: Zxid, metadata: &Metadata) -> Option<HistoryFile> {
     // Count only allocated blocks, because the preallocated end of a log file may be sparse.
-    Some(HistoryFile { zxid, bytes: metadata.len().min(metadata.blocks().saturating_mul(512)), written: metadata.modified().ok()? })
+    Some(HistoryFile { zxid, bytes: metadata.len().min(metadata.blocks().saturating_mul(512)) as i64, written: metadata.modified().ok()? })
 }
 
 impl KeptHistory {
@@ -85,47 +60,61 @@ impl KeptHistory {
         Ok(written.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok()).map(|since| since.as_millis() as i64))
     }
 
-    /// Returns the disk space used by the snapshot `base`, all later snapshots, and the log after `base`.
-    fn bytes_from(&self, base: Zxid) -> u64 {
-        let logs = &self.logs[self.logs.partition_point(|log| log.zxid <= base).saturating_sub(1)..];
-        self.snapshots.iter().filter(|snapshot| snapshot.zxid >= base).chain(logs).map(|file| file.bytes).sum()
+    /// The disk space of the snapshots at `zxid` and later.
+    pub(super) fn snapshot_bytes_from(&self, zxid: Zxid) -> i64 {
+        self.snapshots.iter().filter(|snapshot| snapshot.zxid >= zxid).map(|snapshot| snapshot.bytes).sum()
     }
 
-    pub(crate) fn largest_base_bytes(&self) -> u64 {
+    /// The disk space of the log files that a purge keeps for the txns after `zxid`.
+    pub(super) fn log_bytes_from(&self, zxid: Zxid) -> i64 {
+        self.logs[self.logs.partition_point(|log| log.zxid <= zxid).saturating_sub(1)..].iter().map(|log| log.bytes).sum()
+    }
+
+    /// The log files that began after the newest snapshot, oldest first.
+    fn logs_since_snapshot(&self) -> &[HistoryFile] {
+        &self.logs[self.logs.partition_point(|log| self.snapshots.last().is_some_and(|newest| log.zxid <= newest.zxid))..]
+    }
+
+    pub(super) fn closed_log_bytes_since_snapshot(&self) -> i64 {
+        self.logs_since_snapshot().iter().rev().skip(1).map(|log| log.bytes).sum()
+    }
+
+    pub(crate) fn newest_snapshot_bytes(&self) -> i64 {
+        self.snapshots.last().map_or(0, |newest| newest.bytes)
+    }
+
+    /// The newest snapshot with its log, which bound the size of the tree unless the snapshot is compressed.
+    pub(crate) fn newest_state_bytes(&self) -> i64 {
+        self.newest_snapshot_bytes() + self.log_bytes_from(self.snapshots.last().map_or(Zxid::ZERO, |newest| newest.zxid))
+    }
+
+    pub(crate) fn has_base(&self) -> bool {
+        self.bases().next().is_some()
+    }
+
+    pub(super) fn largest_base_bytes(&self) -> i64 {
         self.bases().map(|base| base.bytes).max().unwrap_or(0)
     }
 
-    /// Returns how many bytes old snapshots and logs may occupy: `limit`, or by default a quarter of the disk. The result is capped at half
-    /// of the space that is free or already used by these files, not counting a reserve that must stay free.
-    ///
-    /// `base_bytes` is the size of a snapshot that a disk store writes only for the history, and otherwise 0. Two such snapshots count
-    /// neither against the quarter nor against the half, because a single one can take a third of the disk.
-    pub(crate) fn room(&self, limit: Option<u64>, disk: DiskSpace, base_bytes: u64, needed_bytes: u64) -> u64 {
-        let shared = disk.free_bytes.saturating_add(self.bytes_from(Zxid::ZERO)).saturating_sub(disk.reserve_bytes(needed_bytes));
-        limit.unwrap_or(disk.bytes / 4 + 2 * base_bytes).min(shared / 2 + base_bytes).min(shared)
-    }
-
     /// Whether `room` suffices for a snapshot of `bytes` and a useful amount of log.
-    pub(crate) fn can_hold(room: u64, bytes: u64) -> bool {
+    pub(crate) fn can_hold(room: i64, bytes: i64) -> bool {
         bytes + bytes / SNAPSHOT_BYTES_PER_LOG_BYTE <= room
     }
 
-    /// Returns the oldest snapshot that a purge must keep. This is the newest snapshot at least `age` old, or the oldest if none is that
-    /// old. If the files from there on exceed `room` bytes, returns the first later snapshot that fits.
-    pub(crate) fn base(&self, now: SystemTime, age: Duration, room: u64) -> Option<Zxid> {
+    /// The snapshots that a history of `age` needs, oldest first. They start with the newest snapshot that is at least that old.
+    pub(super) fn bases_within(&self, now: SystemTime, age: Duration) -> Vec<Zxid> {
         let bases: Vec<_> = self.bases().collect();
-        let wanted = &bases[newest_expired(&bases, now, age).unwrap_or(0)..];
-        wanted.get(wanted.partition_point(|base| self.bytes_from(base.zxid) > room)).map(|base| base.zxid)
+        bases[newest_expired(&bases, now, age).unwrap_or(0)..].iter().map(|base| base.zxid).collect()
     }
 
     /// Whether a server with the disk store, which needs no snapshots for recovery, should write a snapshot for `paddock history` to start
     /// from. `snapshot_bytes` is the expected snapshot size, and `room` is the disk space allowed for old snapshots and logs.
-    pub(crate) fn wants_snapshot(&self, now: SystemTime, age: Duration, room: u64, applied: Zxid, snapshot_bytes: u64) -> bool {
+    pub(super) fn wants_snapshot(&self, now: SystemTime, age: Duration, room: i64, applied: Zxid, snapshot_bytes: i64) -> bool {
         // The log that each of two snapshots can keep.
-        let share = (room.saturating_sub(2 * snapshot_bytes) / 2).min(room / SNAPSHOTS_PER_BUDGET);
+        let share = ((room - 2 * snapshot_bytes).max(0) / 2).min(room / SNAPSHOTS_PER_BUDGET);
         let is_outdated = |newest: &HistoryFile| {
             // A new snapshot would not free the log file that is being written, so a file that began before `newest` does not count.
-            let log_bytes: u64 = self.logs.iter().filter(|log| log.zxid > newest.zxid).map(|log| log.bytes).sum();
+            let log_bytes: i64 = self.logs_since_snapshot().iter().map(|log| log.bytes).sum();
             let is_old = distance(newest.written, now) >= age;
             if share >= snapshot_bytes / SNAPSHOT_BYTES_PER_LOG_BYTE {
                 return is_old || log_bytes > share;
@@ -163,7 +152,6 @@ mod tests {
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3600);
-    const GIB: u64 = 1 << 30;
 
     fn at(hour: u32) -> SystemTime {
         SystemTime::UNIX_EPOCH + HOUR * hour
@@ -178,18 +166,18 @@ mod tests {
     }
 
     #[test]
-    fn the_base_snapshot_respects_retention_period_and_space_budget() {
+    fn the_history_starts_with_the_newest_snapshot_that_is_old_enough() {
         let history = history(&[1, 2, 3, 4, 5]);
-        let base = |hours, room| history.base(at(6), HOUR * hours, room).map(|zxid| zxid.0);
-        assert_eq!([base(3, 1000), base(24, 1000), base(1, 1000)], [Some(200), Some(100), Some(400)]);
-        assert_eq!([base(24, 43), base(24, 42), base(24, 20)], [Some(300), Some(400), None]);
-        assert_eq!(history.base(at(0), HOUR, 1000), Some(Zxid(100)), "a clock that was set back removes nothing");
+        let base = |now, hours| history.bases_within(at(now), HOUR * hours)[0].0;
+        assert_eq!([base(6, 3), base(6, 24), base(6, 1)], [200, 100, 400]);
+        assert_eq!(base(0, 1), 100, "a clock that was set back removes nothing");
+        assert_eq!([history.snapshot_bytes_from(Zxid(300)), history.log_bytes_from(Zxid(300))], [3, 40]);
     }
 
     #[test]
     fn a_wrong_clock_neither_shortens_the_history_nor_postpones_a_snapshot() {
         let mut history = history(&[101, 102, 103, 104, 105]);
-        let base = |history: &KeptHistory, now| history.base(at(now), HOUR * 3, 1000).map(|zxid| zxid.0 / 100);
+        let base = |history: &KeptHistory, now| history.bases_within(at(now), HOUR * 3).first().map(|zxid| zxid.0 / 100);
         assert_eq!(base(&history, 9000), Some(102), "the clock is ahead");
         history.snapshots[4].written = at(1);
         assert_eq!(base(&history, 106), Some(101), "the clock was behind");
@@ -201,17 +189,7 @@ mod tests {
     fn a_snapshot_without_its_log_cannot_be_the_base() {
         let mut history = history(&[1, 2, 3]);
         history.logs.remove(0);
-        assert_eq!(history.base(at(4), HOUR * 24, 1000), Some(Zxid(200)));
-    }
-
-    #[test]
-    fn the_history_budget_shrinks_with_the_free_disk_space() {
-        let room = |limit, gib: u64, free_bytes| history(&[]).room(limit, DiskSpace { bytes: gib * GIB, free_bytes }, 0, 0);
-        assert_eq!(
-            [room(None, 100, 90 * GIB), room(Some(GIB), 100, 90 * GIB), room(Some(500 * GIB), 100, 91 * GIB)],
-            [25 * GIB, GIB, 45 * GIB]
-        );
-        assert_eq!([room(None, 100, 3 * GIB), room(None, 100, GIB), room(None, 1, GIB)], [GIB, 0, GIB / 4]);
+        assert_eq!(history.bases_within(at(4), HOUR * 24), [Zxid(200), Zxid(300)]);
     }
 
     #[test]
@@ -221,33 +199,5 @@ mod tests {
         assert!(!wants(&[1], 24, 1000, 150), "the last one will do");
         assert!(!wants(&[1], 25, 1000, 100), "nothing was written");
         assert!(!wants(&[], 2, 4, 150), "it does not fit");
-    }
-
-    /// Writes 100 GiB of log, a GiB per hour, beside a store and snapshots of 16 GiB. Returns the hours that can be undone after each hour.
-    fn undoable_hours(disk_gib: u64) -> Vec<i64> {
-        const STORE: u64 = 16 * GIB;
-        let mut kept = history(&[]);
-        let hours = (1..=100).map(|hour| {
-            let zxid = Zxid(i64::from(hour) * 100);
-            let used = |kept: &KeptHistory| STORE + kept.bytes_from(Zxid::ZERO);
-            kept.logs.push(HistoryFile { zxid: Zxid(zxid.0 - 99), bytes: GIB, written: at(hour) });
-            let room = kept.room(None, DiskSpace { bytes: disk_gib * GIB, free_bytes: disk_gib * GIB - used(&kept) }, STORE, STORE / 3);
-            let is_wanted = kept.wants_snapshot(at(hour), HOUR * 24, room, zxid, STORE);
-            let base = kept.base(at(hour), HOUR * 24, room - if is_wanted { STORE } else { 0 }).unwrap_or(zxid);
-            kept.snapshots.retain(|snapshot| snapshot.zxid >= base);
-            kept.logs.retain(|log| log.zxid > base);
-            kept.snapshots.extend(is_wanted.then_some(HistoryFile { zxid, bytes: STORE, written: at(hour) }));
-            assert!(used(&kept) + STORE / 3 <= disk_gib * GIB, "compaction has room in hour {hour}");
-            (zxid.0 - kept.bases().next().expect("a base").zxid.0) / 100
-        });
-        hours.collect()
-    }
-
-    #[test]
-    fn three_times_the_store_and_the_log_suffice_for_a_history() {
-        let tight = undoable_hours(3 * 16 + 2);
-        assert!(tight.iter().max() >= Some(&10) && tight.iter().filter(|hours| **hours == 0).count() < 10, "{tight:?}");
-        let ample = undoable_hours(3 * 16 + 200);
-        assert!(ample[24..].iter().all(|hours| *hours >= 24), "{ample:?}");
     }
 }

@@ -4,7 +4,6 @@
 use std::path::{Path, PathBuf};
 
 use super::behind_store;
-use super::directory::Directories;
 use super::error::StorageError;
 use super::files_lock::FilesLock;
 use super::fs::FileSystem;
@@ -24,44 +23,43 @@ use crate::ids::Zxid;
 /// # Errors
 /// When a directory cannot be listed, a snapshot not read, or a file not removed.
 pub fn purge(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize, files: &FilesLock) -> Result<Vec<PathBuf>, StorageError> {
-    purge_before(fs, snap_dir, log_dir, retain, None, files)
+    purge_keeping(fs, snap_dir, log_dir, Retention::of_snapshots(retain), files)
 }
 
-/// Removes old snapshots and log files, and returns their paths. Keeps the newest `retain` intact snapshots with the log that they need,
-/// and also the snapshot `base` with all later files.
-pub(crate) fn purge_before(
+/// What a purge keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Retention {
+    /// This many intact snapshots stay, with the log that they need.
+    pub(crate) snapshots: usize,
+    /// This snapshot and all later files stay, for the history.
+    pub(crate) base: Option<Zxid>,
+    /// Whether the log stays that a synchronizing learner needs.
+    pub(crate) keeps_learner_log: bool,
+    /// On a short volume, the free space from which a disk store may keep older log files for lagging learners.
+    pub(crate) spare_log_bytes: Option<u64>,
+    /// Whether a disk store's snapshots before `base` go even if their log stays.
+    pub(crate) displaces_snapshots: bool,
+}
+
+impl Retention {
+    pub(super) fn of_snapshots(snapshots: usize) -> Self {
+        Self { snapshots, base: None, keeps_learner_log: true, spare_log_bytes: None, displaces_snapshots: false }
+    }
+}
+
+/// Like [`purge`], but keeps what `retention` says.
+pub(crate) fn purge_keeping(
     fs: &dyn FileSystem,
     snap_dir: &Path,
     log_dir: &Path,
-    retain: usize,
-    base: Option<Zxid>,
+    mut retention: Retention,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    let base = lower_base(fs, log_dir, base)?;
-    let mut removed = purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?;
-    removed.extend(behind_store::purge(fs, snap_dir, log_dir, retain, base, 0, files)?);
-    Ok(removed)
-}
-
-/// Removes old snapshots and log files when disk space is low, keeping `retain` intact snapshots and all files from the snapshot `base` on.
-/// With a disk store, log files are kept for learners only if they leave `wanted_bytes` free. Snapshots are verified only if there is
-/// something to remove. With `u64::MAX`, which requests all possible space, even a synchronizing learner loses the log that it needs.
-pub(crate) fn purge_for_room(
-    fs: &dyn FileSystem,
-    directories: &Directories,
-    retain: usize,
-    base: Option<Zxid>,
-    wanted_bytes: u64,
-) -> Result<Vec<PathBuf>, StorageError> {
-    let snap_dir = directories.snap_dir();
-    let log_dir = directories.log_dir();
-    let files = directories.files();
-    let base = if wanted_bytes == u64::MAX { base } else { lower_base(fs, log_dir, base)? };
-    let mut removed = behind_store::purge(fs, snap_dir, log_dir, 0, base, wanted_bytes, files)?;
-    let snapshots = list_snapshots(fs, snap_dir)?;
-    if snapshots.len() >= retain && !older_than(fs, snap_dir, log_dir, &snapshots[..retain], base)?.is_empty() {
-        removed.extend(purge_by_snapshots(fs, snap_dir, log_dir, retain, base, files)?);
+    if retention.keeps_learner_log {
+        retention.base = lower_base(fs, log_dir, retention.base)?;
     }
+    let mut removed = behind_store::purge(fs, snap_dir, log_dir, retention, files)?;
+    removed.extend(purge_by_snapshots(fs, snap_dir, log_dir, retention.snapshots, retention.base, files)?);
     Ok(removed)
 }
 
@@ -73,10 +71,12 @@ fn purge_by_snapshots(
     base: Option<Zxid>,
     files: &FilesLock,
 ) -> Result<Vec<PathBuf>, StorageError> {
-    if list_snapshots(fs, snap_dir)?.len() < retain {
+    let snapshots = list_snapshots(fs, snap_dir)?;
+    // Verifying the snapshots is worthwhile only if there is something to remove.
+    if snapshots.len() < retain || older_than(fs, snap_dir, log_dir, &snapshots[..retain], base)?.is_empty() {
         return Ok(Vec::new());
     }
-    let kept = newest_intact(fs, snap_dir, &list_snapshots(fs, snap_dir)?, retain)?;
+    let kept = newest_intact(fs, snap_dir, &snapshots, retain)?;
     if kept.len() < retain {
         return Ok(Vec::new());
     }

@@ -1,7 +1,8 @@
 //! File-based requests from `paddock snapshot take`, `paddock scrub` and `paddock history` to a running server. The files are in the
 //! snapshot directory, so write access to that directory is the only authorization needed.
 //!
-//! For a snapshot, the command creates the empty file `paddock-snapshot-request.<id>.tmp`. The server renames it to
+//! For a snapshot, the command creates the file `paddock-snapshot-request.<id>.tmp`, which is empty unless the snapshot may
+//! displace the history. The server renames it to
 //! `paddock-snapshot-answer.<id>.tmp`, takes the snapshot, and writes the zxid or an error message into the file. Startup removes leftover
 //! files.
 
@@ -94,14 +95,22 @@ impl Requests {
         Ok(())
     }
 
-    /// Answers all waiting requests with one call of `work`. The answer files stay empty while `work` runs.
-    pub(crate) fn answer(self, fs: &dyn FileSystem, dir: &Path, work: &dyn Fn() -> String) -> Result<(), StorageError> {
+    /// Answers all waiting requests with one call of `work`. `work` learns whether any request has content. The answer files stay
+    /// empty while it runs.
+    pub(crate) fn answer(self, fs: &dyn FileSystem, dir: &Path, work: &dyn Fn(bool) -> String) -> Result<(), StorageError> {
         let paths: Vec<_> = self.waiting(fs, dir)?.into_iter().map(|id| self.paths(dir, id)).collect();
         if paths.is_empty() {
             return Ok(());
         }
-        paths.iter().try_for_each(|[request, answer]| fs.rename(request, answer).context("create", answer))?;
-        let text = work();
+        let mut has_content = false;
+        for [request, answer] in &paths {
+            if fs.len(request).context("stat", request)? > 0 {
+                has_content = true;
+                whole_file::write(fs, request, &[])?;
+            }
+            fs.rename(request, answer).context("create", answer)?;
+        }
+        let text = work(has_content);
         paths.iter().try_for_each(|[_, answer]| whole_file::write(fs, answer, text.as_bytes()).or_else(|_| remove_files(fs, dir, [answer])))
     }
 

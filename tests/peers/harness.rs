@@ -126,6 +126,9 @@ impl SnapshotSink for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<Received> {
         let consumed = bytes.len().min(self.length - self.got.len());
         self.got.extend_from_slice(&bytes[..consumed]);
+        if self.got.first() == Some(&TOO_LARGE) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         if self.got.first() == Some(&BAD) {
             return Err(io::ErrorKind::InvalidData.into());
         }
@@ -139,6 +142,8 @@ impl SnapshotSink for Sink {
 
 /// A snapshot that begins with this byte is refused.
 pub const BAD: u8 = 0xbb;
+/// A snapshot that begins with this byte does not fit on the disk.
+pub const TOO_LARGE: u8 = 0xbc;
 
 /// Creates sinks that take the counter of the snapshot's zxid as its length in bytes.
 pub struct Factory(pub Arc<Shelf>);

@@ -100,6 +100,24 @@ async fn a_bad_snapshot_ends_the_link() {
     leader.inbox.expect(Input::LearnerDisconnected(link)).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_pauses_for_longer_after_each_snapshot_that_does_not_fit() {
+    let members = members(1..=2);
+    let (learner, leader) = (start(1, &members).await, start(2, &members).await);
+    leader.peers.carry_out(&NetworkOp::OpenQuorumPort);
+    let began = std::time::Instant::now();
+    for _ in 0..3 {
+        learner.inbox.clear();
+        leader.inbox.clear();
+        let link = join(&learner, &leader, 2).await;
+        leader.send_to_learner(link, snap(1000));
+        leader.peers.stream_snapshot(link, Box::new(Slices { bytes: vec![crate::harness::TOO_LARGE; 1000], at: 0 }));
+        learner.inbox.expect(Input::LeaderDisconnected(LINK)).await;
+        leader.inbox.expect(Input::LearnerDisconnected(link)).await;
+    }
+    assert!(began.elapsed().as_secs() >= 1 + 2);
+}
+
 /// The leader queues more history for a learner only while that learner's output queue is short.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queue_space_is_reported_once_the_learner_has_read() {

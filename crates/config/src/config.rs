@@ -22,6 +22,9 @@ pub struct Config {
     pub multi_read_bytes_max: Option<u64>,
     /// `paddock.metrics.totalSuffix`.
     pub counters_end_in_total: bool,
+    /// `paddock.volumeLimit`.
+    #[default(true)]
+    pub has_volume_limit: bool,
     /// The `ssl.*` stores that apply to one direction.
     pub client_stores: DirectedStores,
     /// The `ssl.quorum.*` stores that apply to one direction.

@@ -1,6 +1,10 @@
 //! How the memory of a disk store is divided.
 
 const MIB: u64 = 1 << 20;
+/// The number of memtables. With more than three, RocksDB would throttle writes itself, which is the job of `rocks/pace.rs`.
+pub(crate) const WRITE_BUFFERS: usize = 3;
+/// The size of one compaction, in tables. It covers a table and those that it overlaps in the next level, which is ten times as large.
+pub(crate) const COMPACTION_TABLES: u64 = 13;
 
 /// Bytes for each use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +28,18 @@ impl Budget {
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         Self { znode_cache: size(znode_cache), block_cache: size(block_cache), write_buffers: size(write_buffers) }
     }
+
+    /// The disk space that compactions fill before they delete their inputs. One compaction may rewrite all of a small store. The tenth is
+    /// for the concurrent compactions of a large store.
+    #[must_use]
+    pub fn compaction_bytes(self, store_bytes: u64) -> u64 {
+        store_bytes.min(COMPACTION_TABLES * table_bytes(self.write_buffers / WRITE_BUFFERS) + store_bytes / 10)
+    }
+}
+
+/// The size of a table file, given the size of one write buffer.
+pub(crate) fn table_bytes(buffer: usize) -> u64 {
+    (2 * buffer as u64).clamp(16 * MIB, 64 * MIB)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::backup::print_notes;
 use crate::console::guarded;
 use crate::console::identity::{as_caller, assumed_user};
 use crate::storage::inventory;
-use crate::storage::kept_history::DiskSpace;
+use crate::storage::space::DiskSpace;
 
 /// The first part of the name of a temporary store's directory.
 pub(in crate::backup) const PREFIX: &str = inventory::REPLAY;
@@ -48,7 +48,7 @@ pub(in crate::backup) fn on_disk<T>(near: Option<&Path>, create: impl Fn(&Path) 
 }
 
 fn has_room(dir: &Path) -> bool {
-    let disk = DiskSpace::of(&[dir]);
+    let disk = DiskSpace::of(dir);
     disk.free_bytes >= RESERVE_BYTES.min(disk.bytes / 20)
 }
 

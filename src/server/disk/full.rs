@@ -1,73 +1,78 @@
 //! Takes a member whose disk is full out of service, and lets it rejoin once it has space.
 //!
 //! The volume limit follows a quorum, so one member's disk can still fill up. That member must acknowledge nothing more, and must not retry
-//! a failed fsync. It therefore re-executes its binary, which needs no supervisor, and waits before it recovers as after a crash.
+//! a failed fsync. It therefore re-executes its binary, which needs no supervisor, and pauses before it recovers as after a crash.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::volumes::margin_bytes;
+use super::budget::plan_after_failure;
 use crate::config::Settings;
 use crate::findings::{self, Code};
 use crate::server::process::fatal::fatal;
 use crate::server::process::log_output::finish_log;
 use crate::server::repair::Repairs;
-use crate::storage::kept_history::DiskSpace;
-use crate::storage::{RealFileSystem, StorageError, StoreLink, directory};
+use crate::storage::space::{Measurement, ONLY_DELETIONS};
+use crate::storage::{RealFileSystem, StorageError, behind_store};
 
-/// Tells the re-executed binary that its predecessor met a full disk.
+/// Tells the re-executed binary that its predecessor met a full disk. The value is the pause in seconds, a colon, and the directory.
 pub(in crate::server) const WAIT_VARIABLE: &str = "PADDOCK_DISK_WAS_FULL";
-const POLL: Duration = Duration::from_secs(1);
-/// With little space, a member tries again after this time, because its compactions may need less than is assumed.
-const RETRY_AFTER: Duration = Duration::from_secs(30);
+const PAUSE_SECONDS_MAX: u64 = 30;
+/// A member that has run for this long starts again with the shortest pause.
+const FORGET_AFTER: Duration = Duration::from_secs(600);
+
+static STARTED: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Ends this process after a disk failure. A member whose disk is full restarts and waits for space.
 pub(in crate::server) fn stop_after(error: &StorageError, repairs: &Repairs) -> ! {
-    if error.is_full() {
-        repairs.restart_for_space(error);
-    }
+    restart_if_full(error, repairs);
     fatal(error)
 }
 
-/// Waits for free space if the previous process met a full disk. Exits on a stop signal.
-pub(in crate::server) fn await_space(settings: &Settings, snap_dir: &Path, repairs: &Repairs) {
-    if std::env::var_os(WAIT_VARIABLE).is_none() {
-        return;
+pub(in crate::server) fn restart_if_full(error: &StorageError, repairs: &Repairs) {
+    if let StorageError::Io { path, .. } = error
+        && error.is_full()
+    {
+        repairs.restart_for_space(error, path);
     }
-    let storage = &settings.storage;
-    let store_dir = storage.store_dir();
-    let link = StoreLink::in_use(&RealFileSystem, snap_dir).ok().flatten().filter(|_| storage.store.on_disk);
-    let folder = link.map(|link| store_dir.join(format!("generation.{}", link.generation)));
-    let store_bytes = folder.and_then(|folder| directory::size_bytes(&RealFileSystem, &folder).ok()).unwrap_or(0);
-    let began = Instant::now();
-    loop {
-        // Pause first. A quota or a lack of inodes does not show in the free space, and must not cause a tight loop of restarts.
-        thread::sleep(POLL);
+}
+
+fn earlier_failure() -> Option<(u64, PathBuf)> {
+    let value = std::env::var(WAIT_VARIABLE).ok()?;
+    let (seconds, path) = value.split_once(':').unwrap_or((&value, ""));
+    Some((seconds.parse().unwrap_or(1).clamp(1, PAUSE_SECONDS_MAX), path.into()))
+}
+
+/// Makes the next process pause twice as long as this one did, because each attempt loads all data and may fill the volume again.
+pub(in crate::server) fn hand_over<'a>(command: &'a mut Command, path: &Path) -> &'a mut Command {
+    let seconds = earlier_failure().filter(|_| STARTED.elapsed() < FORGET_AFTER).map_or(1, |(seconds, _)| 2 * seconds);
+    command.env(WAIT_VARIABLE, format!("{seconds}:{}", path.display()))
+}
+
+/// Pauses if the previous process met a full disk, and for longer while a volume is exhausted. Exits on a stop signal.
+pub(in crate::server) fn await_space(settings: &Settings, snap_dir: &Path, repairs: &Repairs) {
+    LazyLock::force(&STARTED);
+    let Some((seconds, path)) = earlier_failure() else { return };
+    if let Err(error) = behind_store::remove_unfinished(&RealFileSystem, snap_dir, &settings.storage.store_dir()) {
+        tracing::warn!(%error, "cannot remove the temporary files of the previous attempt");
+    }
+    findings::replace(&[Code::DiskSpaceLow], &plan_after_failure(&RealFileSystem, &settings.storage, &path).shortages);
+    for waited in 1..=PAUSE_SECONDS_MAX {
+        thread::sleep(Duration::from_secs(1));
         if repairs.is_stopping() {
             finish_log();
             std::process::exit(0);
         }
-        let compaction_bytes = if began.elapsed() < RETRY_AFTER { store_bytes } else { 0 };
-        let dirs = [(&storage.data_dir, 0), (&storage.data_log_dir, 0), (&store_dir, compaction_bytes)];
-        let shortage = dirs.iter().find_map(|(dir, work_bytes)| shortage(dir, DiskSpace::of(&[dir]), *work_bytes));
-        let has_space = shortage.is_none();
-        findings::set(Code::DiskSpaceLow, "waiting", shortage);
+        let mut measured = Measurement::of_volumes(&settings.storage);
+        let is_exhausted = measured.list_files(&RealFileSystem).is_ok() && measured.plan().tree_limit == Some(ONLY_DELETIONS);
         findings::tick();
         findings::file::update();
-        if has_space {
-            return tracing::info!("the disk has space again: starting");
+        if waited >= seconds && !is_exhausted {
+            break;
         }
     }
-}
-
-fn shortage(dir: &Path, space: DiskSpace, work_bytes: u64) -> Option<String> {
-    (space.free_bytes < margin_bytes(space) / 2 + work_bytes).then(|| {
-        format!(
-            "the volume of {} is full, with {} MiB free. This member is out of service, and rejoins by itself once it has space. Free \
-             space, or enlarge the volume",
-            dir.display(),
-            space.free_bytes >> 20
-        )
-    })
+    tracing::info!("trying to start again after a full disk");
 }

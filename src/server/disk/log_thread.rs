@@ -38,10 +38,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A logged batch with at least this many txns is applied on the client event loop, so that the log thread can write the next batch.
 const LARGE_BATCH: usize = 32;
 
-/// Bytes logged between checks of the free disk space. Also the smallest size at which low space causes a log roll.
+/// Bytes logged between checks of the memory and the free disk space.
 const SPACE_STEP_BYTES: usize = 256 << 10;
-/// With purging, a log file is limited to the free disk space divided by this number, because a purge retains several log files.
-const FREE_SPACE_DIVISOR: u64 = 8;
 
 pub(in crate::server) struct LogThread {
     pub(in crate::server) node: Arc<Node>,
@@ -107,9 +105,8 @@ pub(in crate::server) fn write_claimed(node: &Node, may_block: bool) {
 
 impl LogThread {
     fn begin(&mut self) {
-        if let Some(purger) = self.snapshots.purger.clone() {
-            self.journal.on_full_disk(Arc::new(move |error| purger.purge_full_disk(error)));
-        }
+        let snapshots = self.snapshots.clone();
+        self.journal.on_full_disk(Arc::new(move |error| _ = snapshots.purge_after(error)));
         self.journal.note_files();
     }
 
@@ -271,23 +268,19 @@ impl LogThread {
         if self.repair_state.unapplied.take_added(SPACE_STEP_BYTES) {
             self.node.regulate_memory();
             self.repair_state.unapplied.forget_before(self.node.shared.tree.read().last_zxid());
-            self.snapshots.measure_volumes_soon();
-            self.limit_log_file()?;
+            self.snapshots.budget.measure_soon();
         }
-        Ok(())
+        self.limit_log_file()
     }
 
-    /// Begins a new log file early on a small volume, so that a purge can keep up with the writes.
+    /// Begins a new log file when the plan for disk space says so, and takes the snapshot that a purge of the old file depends on.
     fn limit_log_file(&mut self) -> Result<(), StorageError> {
-        let Some(purger) = &self.snapshots.purger else { return Ok(()) };
-        let bytes = (purger.free_bytes() / FREE_SPACE_DIVISOR).max(SPACE_STEP_BYTES as u64);
-        if self.snapshots.store.is_some() {
-            return self.journal.roll_beyond(bytes).map(drop);
-        }
-        // Snapshots must not write more than the log does.
-        let bytes = bytes.max(self.node.shared.tree.read().snapshot_bytes());
-        if self.snapshots.is_idle() && self.journal.roll_beyond(bytes)? {
-            self.snapshots.start(&self.node);
+        let bytes = &self.snapshots.budget.log_file_bytes;
+        if self.journal.roll_beyond(bytes.load(Relaxed).unsigned_abs())? && self.snapshots.are_needed() {
+            bytes.store(i64::MAX, Relaxed);
+            if self.snapshots.is_idle() {
+                self.snapshots.start(&self.node);
+            }
         }
         Ok(())
     }
@@ -363,7 +356,7 @@ impl LogThread {
         if self.snapshots.store.is_none() {
             self.snapshots.start(&self.node);
         }
-        self.snapshots.measure_volumes_soon();
+        self.snapshots.budget.measure_soon();
         self.fetch_for_held_txns();
         self.tell(answer);
         Ok(())

@@ -2,18 +2,16 @@
 
 pub(super) mod background_drop;
 pub(super) mod background_sync;
+pub(super) mod budget;
 pub(super) mod command;
 pub(super) mod full;
 mod group_commit;
-pub(super) mod history_base;
 pub(super) mod listing_cache;
 pub(super) mod log_thread;
-pub(super) mod purge;
 pub(super) mod request_bell;
 pub(super) mod restore;
 pub(super) mod restore_job;
 pub(super) mod snapshots;
 pub(super) mod unapplied;
-pub(super) mod volume_limit;
-mod volumes;
+pub(super) mod volumes;
 pub(super) mod watch;

@@ -1,22 +1,22 @@
 //! Writes snapshots in the background. A snapshot may start only while all applied txns are committed, and never during a truncation.
 
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
-use std::thread::{self, Thread};
+use std::sync::Arc;
+use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::history_base::CompressedSizes;
+use super::budget::DiskBudget;
 use super::listing_cache::ListingCache;
-use super::purge::Purger;
 use super::request_bell::RequestBell;
+use crate::config::StorageSettings;
 use crate::database::{DatabaseSettings, DiskStore, SnapshotJob};
 use crate::findings::{self, Code};
 use crate::ids::Zxid;
 use crate::server::node::Node;
 use crate::server::repair::scrub::Questions;
-use crate::storage::kept_history::DiskSpace;
+use crate::storage::space::DiskSpace;
 use crate::storage::{Compression, Directories, FileSystem, StorageError, list_snapshots, page_cache};
 
 /// Interval between checks whether the disk store's engine has received all txns that the snapshot contains.
@@ -32,6 +32,8 @@ struct SnapshotWork {
     is_wanted: bool,
     /// Whether snapshots are paused because the txn log is being truncated or replaced.
     is_paused: bool,
+    /// When the last snapshot failed after it had begun.
+    failed: Option<Instant>,
 }
 
 /// A shared handle that starts, pauses and cancels the snapshot thread.
@@ -42,14 +44,10 @@ pub(in crate::server) struct Snapshots {
     pub(in crate::server) settings: Arc<DatabaseSettings>,
     /// `None` with the memory store.
     pub(in crate::server) store: Option<Arc<DiskStore>>,
-    /// `None` without autopurge.
-    pub(in crate::server) purger: Option<Arc<Purger>>,
+    pub(in crate::server) budget: Arc<DiskBudget>,
     /// Requests from the scrub (the background integrity check) to the log thread.
     pub(in crate::server) questions: Arc<Questions>,
     pub(in crate::server) request_bell: Arc<RequestBell>,
-    /// The thread that measures the free space.
-    pub(super) volume_thread: Arc<OnceLock<Thread>>,
-    pub(super) compressed: Arc<CompressedSizes>,
     newest: Arc<ListingCache<Option<(Zxid, String)>>>,
     work: Arc<Mutex<SnapshotWork>>,
     ended: Arc<Condvar>,
@@ -66,18 +64,21 @@ impl Drop for Paused {
 
 impl Snapshots {
     /// Creates a handle that starts no snapshot until [`Self::allow`] is called.
-    pub(in crate::server) fn new(fs: Arc<dyn FileSystem>, directories: Arc<Directories>, settings: Arc<DatabaseSettings>) -> Self {
+    pub(in crate::server) fn new(
+        fs: Arc<dyn FileSystem>,
+        directories: Arc<Directories>,
+        settings: Arc<DatabaseSettings>,
+        storage: &StorageSettings,
+    ) -> Self {
         let (questions, request_bell) = Default::default();
         Self {
             fs,
             directories,
             settings,
             store: None,
-            purger: None,
+            budget: Arc::new(DiskBudget::new(storage)),
             questions,
             request_bell,
-            volume_thread: Arc::default(),
-            compressed: Arc::default(),
             newest: Arc::default(),
             work: Arc::default(),
             ended: Arc::default(),
@@ -135,7 +136,7 @@ impl Snapshots {
         let node = Arc::clone(node);
         let snapshots = self.clone();
         let work = move || {
-            let _logged = snapshots.run(&node);
+            let _logged = snapshots.run(&node, None);
             snapshots.end();
         };
         if let Err(error) = thread::Builder::new().name("snapshot".to_owned()).spawn(work) {
@@ -154,7 +155,7 @@ impl Snapshots {
             }
             work.is_running = true;
         }
-        let written = self.run(node);
+        let written = self.run(node, Some(self.request(node).0));
         self.end();
         written
     }
@@ -168,48 +169,52 @@ impl Snapshots {
         Some((zxid, modified.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64))
     }
 
-    /// A handle whose snapshots are compressed, even if `snapshot.compression.method` is not set.
-    pub(super) fn compressing(&self) -> Self {
-        let compression = Some(self.settings.compression).filter(|set| *set != Compression::None).unwrap_or(Compression::Snappy);
-        Self { settings: Arc::new(DatabaseSettings { compression, ..DatabaseSettings::clone(&self.settings) }), ..self.clone() }
+    /// Whether the log can be purged only after a snapshot.
+    pub(super) fn are_needed(&self) -> bool {
+        self.store.as_ref().is_none_or(|store| store.settings().has_schedule)
     }
 
-    /// The expected size of a file whose uncompressed size is `plain_bytes`.
-    pub(super) fn expected_bytes(&self, plain_bytes: u64) -> u64 {
-        let Some(store) = self.store.as_ref().filter(|_| self.settings.compression != Compression::None) else { return plain_bytes };
-        let figures = store.engine().figures();
-        self.compressed.expected(plain_bytes, figures.disk_bytes + figures.write_buffer_bytes)
+    pub(super) fn has_failed_within(&self, time: Duration) -> bool {
+        self.work.lock().failed.is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Returns whether a requested snapshot is compressed, and whether it would displace the whole history. A disk store compresses a
+    /// snapshot that would take half of the free space, because its volume is sized for the store.
+    pub(in crate::server) fn request(&self, node: &Node) -> (bool, bool) {
+        let mut measured = self.measure(node, true);
+        let is_large = self.store.is_some() && measured.tree_bytes as u64 > DiskSpace::of(self.directories.snap_dir()).free_bytes / 2;
+        let compresses = is_large || self.settings.compression != Compression::None;
+        measured.requested_bytes = if compresses { measured.compressed_bytes } else { measured.tree_bytes };
+        (compresses, measured.plan().displaces_history)
     }
 
     fn end(&self) {
         self.work.lock().is_running = false;
         self.ended.notify_all();
+        self.budget.measure_soon();
     }
 
-    /// Writes a snapshot. A disk store compresses one that would take half of the free space, because its volume is sized for the store.
-    fn run(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
-        let plain_bytes = node.shared.tree.read().snapshot_bytes();
-        let is_large = self.store.is_some() && plain_bytes > DiskSpace::of(&[self.directories.snap_dir()]).free_bytes / 2;
-        let writer = if is_large { self.compressing() } else { self.clone() };
-        if let Some(purger) = self.purger.as_ref().filter(|_| is_large) {
-            purger.make_room_for_requested(writer.expected_bytes(plain_bytes));
-        }
-        let written = writer.run_as_set(node);
-        match &written {
-            _ if writer.settings.compression == Compression::None => {}
-            Ok(Some((_, path))) => self.fs.len(path).into_iter().for_each(|bytes| self.compressed.note_written(plain_bytes, bytes)),
-            Ok(None) => {}
-            Err(_) => self.compressed.note_failure(),
-        }
-        written
-    }
-
-    fn run_as_set(&self, node: &Node) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
+    /// Writes a snapshot. Without `compresses`, the plan for disk space decides whether the snapshot is compressed.
+    fn run(&self, node: &Node, compresses: Option<bool>) -> Result<Option<(Zxid, PathBuf)>, StorageError> {
         let started = Instant::now();
         page_cache::release_old_files(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir());
-        let written = self.make_space(node).and_then(|()| self.retry_if_full(|| self.write(node)));
+        let mut measured = self.measure(node, false);
+        let compresses = compresses.unwrap_or_else(|| measured.plan().compresses);
+        measured.requested_bytes = if compresses { measured.compressed_bytes } else { measured.tree_bytes };
+        let mut writer = self.clone();
+        if compresses && self.settings.compression == Compression::None {
+            Arc::make_mut(&mut writer.settings).compression = Compression::Snappy;
+        }
+        let written = self.make_room(node, &measured).and_then(|()| {
+            let written = self.retry_if_full(|| writer.write(node));
+            self.work.lock().failed = written.is_err().then(Instant::now);
+            written
+        });
         match &written {
             Ok(Some((zxid, path))) => {
+                if let Some(bytes) = self.fs.len(path).ok().filter(|_| compresses || self.store.is_none()) {
+                    *self.budget.compressed.lock() = Some((measured.tree_bytes, bytes as i64));
+                }
                 let took_ms = started.elapsed().as_millis() as u64;
                 node.stats.add_snapshot(took_ms);
                 findings::set(Code::SnapshotFailed, "", None);
@@ -222,36 +227,13 @@ impl Snapshots {
                 tracing::error!(%error, "snapshot failed: the server continues, but its next start replays a longer log");
             }
         }
-        self.purger.iter().for_each(|purger| purger.purge_if_low_on_space());
         written
-    }
-
-    pub(super) fn measure_volumes_soon(&self) {
-        self.volume_thread.get().into_iter().for_each(Thread::unpark);
-    }
-
-    /// Fails if a snapshot would not fit even after a purge. The history is purged only for a snapshot that the server depends on.
-    fn make_space(&self, node: &Node) -> Result<(), StorageError> {
-        let bytes = node.shared.tree.read().snapshot_bytes();
-        if let Some(purger) = self.purger.as_ref().filter(|_| self.check_fit(bytes).is_err()) {
-            purger.purge_with_history_kept();
-            if self.are_needed() && self.check_fit(bytes).is_err() {
-                purger.purge_history();
-            }
-        }
-        self.check_fit(bytes)
     }
 
     /// Runs `work`, and retries it after a purge if the disk was full. Each attempt must create its files anew. The caller must not hold
     /// the lock on the data files, which the purge needs.
     pub(in crate::server) fn retry_if_full<T>(&self, mut work: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
-        match (work(), &self.purger) {
-            (Err(error), Some(purger)) if error.is_full() => {
-                purger.purge_full_disk(&error);
-                work()
-            }
-            (result, _) => result,
-        }
+        work().or_else(|error| if self.purge_after(&error) { work() } else { Err(error) })
     }
 
     pub(in crate::server) fn begin_job(&self, node: &Node) -> Result<SnapshotJob, StorageError> {

@@ -1,200 +1,228 @@
-//! Compares the free space of the server's volumes with the space that it needs to keep running.
-//!
-//! A server must always be able to log deletions, and to free their space by a compaction or a snapshot. The needs depend on the data and
-//! not on the volume's size, so that a large volume that other programs mostly fill causes no rejections.
+//! The `volumes` thread measures the disk space, and follows the plan: it sets the volume limit and the findings, and starts purges,
+//! compactions and the snapshots that undo needs. Those run on other threads, because the limit must not wait for them.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
+use super::budget::purge_files;
+use super::listing_cache::listing_interval;
 use super::snapshots::Snapshots;
-use crate::proto::limits::reserve_bytes;
-use crate::replica::Shared;
-use crate::storage::directory::size_bytes;
-use crate::storage::kept_history::DiskSpace;
-use crate::storage::{Compression, StorageError, list_snapshots, parse_temporary_snapshot_name};
+use crate::findings::{self, Code};
+use crate::ids::Zxid;
+use crate::server::clock::until_next;
+use crate::server::node::Node;
+use crate::storage::Retention;
+use crate::storage::kept_history::KeptHistory;
+use crate::storage::space::{Measurement, ONLY_DELETIONS, SpacePlan};
 
-/// Space for the txn log that must stay free on every volume. On a small volume, an eighth of the volume is used instead.
-const MARGIN_BYTES: u64 = 32 << 20;
-/// A byte that the tree gains takes at most this many bytes of free space: in the log, in the store or a snapshot, and in their needs.
-const BYTES_PER_TREE_BYTE: i64 = 4;
+/// The interval between measurements on an idle server. The log thread asks for more of them while it writes.
+const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// The interval between checks whether a disk store on an ample volume needs a snapshot for the history.
+const BASE_INTERVAL: Duration = Duration::from_secs(10);
+/// The pause after such a snapshot has failed. Each attempt reads the whole store.
+const BASE_FAILURE_PAUSE: Duration = Duration::from_secs(600);
+/// A measurement, or a purge that removes nothing, is followed by a pause of this many times its duration.
+const REST_FACTOR: u32 = 10;
+/// Each change of the limit costs a message, so it changes only by this amount, or by a sixteenth of its distance from the tree's size.
+const STEP_BYTES_MIN: i64 = 64 << 10;
+/// Less unused data than this is not worth a compaction.
+const GARBAGE_BYTES_MIN: i64 = 1 << 20;
 
-pub(super) fn margin_bytes(space: DiskSpace) -> u64 {
-    MARGIN_BYTES.min(space.bytes / 8)
+/// Estimates whether a compaction of the whole disk store would free space.
+#[derive(Default)]
+struct Garbage {
+    /// The tree's largest size since the last compaction.
+    peak_bytes: i64,
+    /// The store's size after the last compaction; 0 before the first, because the garbage of the previous process is unknown.
+    compacted_bytes: i64,
+    /// When the tree last shrank, and its size since.
+    shrunk: Option<(Instant, i64)>,
 }
 
-/// The space that a compaction or a snapshot needs in a directory.
-#[derive(Clone, Copy, Debug, Default)]
-struct WorkSpace {
-    bytes: u64,
-    /// The part of `bytes` that unfinished files already occupy.
-    used_bytes: u64,
-}
-
-/// The free and the needed space of one volume.
-pub(super) struct Headroom {
-    pub(super) dir: PathBuf,
-    space: DiskSpace,
-    work: WorkSpace,
-}
-
-impl Headroom {
-    /// The free space, with the space that a running compaction or snapshot has taken from it.
-    pub(super) fn free_bytes(&self) -> u64 {
-        self.space.free_bytes.saturating_add(self.work.used_bytes)
-    }
-
-    /// The free space below which writes that add data are rejected. It covers the reserve for locks.
-    pub(super) fn needed_bytes(&self) -> u64 {
-        margin_bytes(self.space) + self.work.bytes + 3 * reserve_bytes(self.work.bytes)
-    }
-
-    /// How much the tree may grow. The value is negative if the volume is too full already.
-    pub(super) fn growth_bytes(&self) -> i64 {
-        (self.free_bytes().min(1 << 60) as i64 - self.needed_bytes() as i64) / BYTES_PER_TREE_BYTE
-    }
-
-    /// Whether the server warns and frees space, because rejections are near.
-    pub(super) fn is_low(&self) -> bool {
-        self.free_bytes() < self.low_bytes()
-    }
-
-    pub(super) fn low_bytes(&self) -> u64 {
-        self.needed_bytes() / 4 * 5
+impl Garbage {
+    /// Waits for the end of a mass deletion, so that one compaction covers all of it.
+    fn is_worth_compacting(&mut self, now: Instant, tree_bytes: i64, store_bytes: i64, is_near_limit: bool) -> bool {
+        self.peak_bytes = self.peak_bytes.max(tree_bytes);
+        let (at, bytes) = self.shrunk.get_or_insert((now, tree_bytes));
+        *bytes = tree_bytes.max(*bytes);
+        if tree_bytes + (*bytes / 64).max(GARBAGE_BYTES_MIN / 16) < *bytes {
+            *at = now;
+            *bytes = tree_bytes;
+        }
+        let was_deleted = self.peak_bytes - tree_bytes > (self.peak_bytes / 16).max(GARBAGE_BYTES_MIN) && now - *at >= INTERVAL;
+        was_deleted || (is_near_limit && store_bytes > self.compacted_bytes / 4 * 5 + GARBAGE_BYTES_MIN)
     }
 }
 
-/// Adds up the work of the directories that share a volume, and returns each volume once.
-fn by_volume(dirs: &[(&Path, WorkSpace)]) -> Vec<Headroom> {
-    let mut volumes: Vec<(u64, Headroom)> = Vec::new();
-    for &(dir, work) in dirs {
-        let Ok(device) = dir.metadata().map(|metadata| metadata.dev()) else { continue };
-        match volumes.iter_mut().find(|(other, _)| *other == device) {
-            Some((_, volume)) => {
-                volume.work.bytes += work.bytes;
-                volume.work.used_bytes += work.used_bytes;
+struct Keeper {
+    node: Arc<Node>,
+    snapshots: Snapshots,
+    limit: Option<i64>,
+    /// When the last periodic purge began.
+    purged: Option<Instant>,
+    /// The zxid and time of the last check for a history base. An idle server checks rarely, because a check visits every old file.
+    base_checked: Option<(Zxid, Instant)>,
+    garbage: Garbage,
+    purge: Option<JoinHandle<()>>,
+    compaction: Option<JoinHandle<i64>>,
+}
+
+pub(in crate::server) fn start(node: &Arc<Node>, snapshots: &Snapshots) -> std::io::Result<()> {
+    let interval = snapshots.budget.storage.purge_interval().map_or(INTERVAL, |period| period.clamp(INTERVAL_MIN, INTERVAL));
+    let mut keeper = Keeper {
+        node: Arc::clone(node),
+        snapshots: snapshots.clone(),
+        limit: None,
+        purged: None,
+        base_checked: None,
+        garbage: Garbage::default(),
+        purge: None,
+        compaction: None,
+    };
+    let run = move || {
+        while !keeper.node.is_stopping() {
+            let began = Instant::now();
+            keeper.follow_plan();
+            let rest = Instant::now() + (began.elapsed() * REST_FACTOR).clamp(INTERVAL_MIN, INTERVAL);
+            thread::park_timeout(until_next(interval));
+            thread::sleep(rest.saturating_duration_since(Instant::now()));
+        }
+    };
+    let thread = thread::Builder::new().name("volumes".to_owned()).spawn(run)?;
+    snapshots.budget.thread.get_or_init(|| thread.thread().clone());
+    Ok(())
+}
+
+impl Keeper {
+    fn follow_plan(&mut self) {
+        let snapshots = self.snapshots.clone();
+        let budget = &snapshots.budget;
+        let reloads = self.node.reload_count.load(SeqCst);
+        let was_idle = snapshots.is_idle();
+        let may_purge = !budget.is_recovering.load(Relaxed) && self.purge.as_ref().is_none_or(JoinHandle::is_finished);
+        let is_purge_due =
+            may_purge && budget.storage.purge_interval().is_some_and(|period| self.purged.is_none_or(|at| at.elapsed() >= period));
+        let checks_base = was_idle && self.is_base_check_due();
+        let measured = snapshots.measure(&self.node, is_purge_due || checks_base);
+        let plan = measured.plan();
+        self.set_limit(plan.tree_limit, measured.tree_bytes, reloads);
+        budget.is_recovering.store(measured.is_recovering, Relaxed);
+        budget.is_short.store(!plan.shortages.is_empty(), Relaxed);
+        // A snapshot that ran during the measurement has changed the files on which the size depends. A failed one must not loop.
+        let is_current = !snapshots.are_needed() || (was_idle && snapshots.is_idle() && !snapshots.has_failed_within(BASE_INTERVAL));
+        budget.log_file_bytes.store(if is_current { plan.log_file_bytes } else { i64::MAX }, Relaxed);
+        budget.unreceived.lock().take_if(|_| was_idle);
+        findings::replace(&[Code::DiskSpaceLow], budget.unreceived.lock().as_ref().unwrap_or(&plan.shortages));
+        if is_purge_due && !measured.is_recovering {
+            self.purged = Some(Instant::now());
+        }
+        if let Some((retention, _)) = plan.purge.filter(|(_, is_needed)| is_purge_due || (may_purge && *is_needed)) {
+            self.start_purge(retention);
+        }
+        if checks_base || (was_idle && plan.wants_base) {
+            self.keep_base(&measured, &plan);
+        }
+        self.compact(&measured, &plan);
+    }
+
+    fn set_limit(&mut self, wanted: Option<i64>, tree_bytes: i64, reloads: u64) {
+        let is_close = |(limit, wanted): (i64, i64)| {
+            limit.min(wanted) > ONLY_DELETIONS && (limit - wanted).abs() < ((wanted - tree_bytes).abs() / 16).max(STEP_BYTES_MIN)
+        };
+        if !self.limit.zip(wanted).is_some_and(is_close) {
+            self.limit = wanted;
+        }
+        self.node.with_replica(|replica| {
+            // The limit is void if the tree has been replaced since the measurement.
+            if self.node.reload_count.load(SeqCst) == reloads {
+                replica.set_volume_limit(self.limit);
             }
-            None => volumes.push((device, Headroom { dir: dir.to_owned(), space: DiskSpace::of(&[dir]), work })),
+        });
+    }
+
+    fn start_purge(&mut self, retention: Retention) {
+        let snapshots = self.snapshots.clone();
+        self.purge = spawn("purge", move || {
+            let began = Instant::now();
+            if purge_files(snapshots.fs.as_ref(), &snapshots.directories, retention) {
+                snapshots.budget.measure_soon();
+            } else {
+                thread::sleep((began.elapsed() * REST_FACTOR).min(BASE_INTERVAL));
+            }
+        });
+    }
+
+    fn is_base_check_due(&self) -> bool {
+        let dirs = [self.snapshots.directories.snap_dir(), self.snapshots.directories.log_dir()];
+        let is_due = |(zxid, at): (Zxid, Instant)| {
+            at.elapsed() >= BASE_INTERVAL && (zxid != self.node.shared.tree.read().last_zxid() || at.elapsed() >= listing_interval(&dirs))
+        };
+        !self.snapshots.are_needed() && self.snapshots.budget.storage.history_age_ms > 0 && self.base_checked.is_none_or(is_due)
+    }
+
+    /// Starts the snapshot that the history needs, or reports why the history has none.
+    fn keep_base(&mut self, measured: &Measurement, plan: &SpacePlan) {
+        self.base_checked = Some((measured.applied, Instant::now()));
+        let mib = (plan.snapshot_bytes >> 20) + 1;
+        let remedy = if self.snapshots.budget.storage.purge_interval().is_none() {
+            Some("Set autopurge.purgeInterval, so that the server writes one".to_owned())
+        } else if !plan.wants_base {
+            let is_too_large = !KeptHistory::can_hold(plan.history_bytes, plan.snapshot_bytes);
+            is_too_large
+                .then(|| format!("A snapshot needs about {mib} MiB: enlarge the volume, or raise paddock.historyBytes if it is set"))
+        } else if self.snapshots.has_failed_within(BASE_FAILURE_PAUSE) {
+            Some("The last snapshot failed: see the server's log".to_owned())
+        } else {
+            self.snapshots.start(&self.node);
+            None
+        };
+        let remedy = remedy.filter(|_| measured.files.as_ref().is_some_and(|files| !files.has_base()));
+        let problem = "deletions cannot be undone, and backups lack the log, because the history has no snapshot to start from";
+        findings::set(Code::NoHistoryBase, "", remedy.map(|remedy| format!("{problem}. {remedy}")));
+    }
+
+    fn compact(&mut self, measured: &Measurement, plan: &SpacePlan) {
+        if let Some(finished) = self.compaction.take_if(|compaction| compaction.is_finished()) {
+            self.garbage.compacted_bytes = finished.join().unwrap_or(0);
+        }
+        let Measurement { tree_bytes, store_bytes, is_recovering, .. } = *measured;
+        let is_near_limit = plan.tree_limit.is_none_or(|limit| limit < tree_bytes + 2 * GARBAGE_BYTES_MIN);
+        let is_due = self.garbage.is_worth_compacting(Instant::now(), tree_bytes, store_bytes, is_near_limit) && !is_recovering;
+        if let Some(store) = self.snapshots.store.as_ref().filter(|_| is_due && plan.may_compact && self.compaction.is_none()) {
+            tracing::info!(bytes = store_bytes, "compacting the disk store, because disk space is low");
+            self.garbage.peak_bytes = tree_bytes;
+            let engine = store.engine();
+            self.compaction = spawn("compaction", move || {
+                engine.compact();
+                engine.figures().disk_bytes as i64
+            });
         }
     }
-    volumes.into_iter().map(|(_, volume)| volume).collect()
 }
 
-impl Snapshots {
-    /// Whether the log can be purged only after a snapshot.
-    pub(super) fn are_needed(&self) -> bool {
-        self.store.as_ref().is_none_or(|store| store.settings().has_schedule)
-    }
-
-    /// The sizes of the snapshot files, newest first.
-    pub(super) fn file_sizes(&self) -> impl Iterator<Item = u64> {
-        let dir = self.directories.snap_dir();
-        list_snapshots(self.fs.as_ref(), dir).unwrap_or_default().into_iter().filter_map(move |name| self.fs.len(&dir.join(name.name)).ok())
-    }
-
-    /// The size of the next snapshot of a tree of `tree_bytes`. With the memory store, only the last one tells how well it compresses.
-    fn next_file_bytes(&self, tree_bytes: u64) -> u64 {
-        if self.store.is_some() || self.settings.compression == Compression::None {
-            return self.expected_bytes(tree_bytes);
-        }
-        self.file_sizes().next().unwrap_or(0).min(tree_bytes)
-    }
-
-    fn unfinished_bytes(&self) -> u64 {
-        let dir = self.directories.snap_dir();
-        let names = self.fs.list(dir).unwrap_or_default();
-        names.iter().filter(|name| parse_temporary_snapshot_name(name).is_some()).filter_map(|name| self.fs.len(&dir.join(name)).ok()).sum()
-    }
-
-    /// Measures the volumes, with that of the snapshots first. With `is_exact`, the directories are listed to find unfinished files.
-    fn volumes(&self, snapshot_bytes: u64, is_exact: bool) -> Vec<Headroom> {
-        let unfinished = if is_exact { self.unfinished_bytes() } else { 0 };
-        let of_snapshot = WorkSpace { bytes: snapshot_bytes, used_bytes: unfinished.min(snapshot_bytes) };
-        let mut dirs = vec![(self.directories.snap_dir(), of_snapshot), (self.directories.log_dir(), WorkSpace::default())];
-        if let Some(store) = &self.store {
-            let engine = store.engine();
-            let figures = engine.figures();
-            let bytes = engine.compaction_bytes() + figures.write_buffer_bytes;
-            let files = if is_exact { size_bytes(self.fs.as_ref(), &store.folder()).unwrap_or(0) } else { 0 };
-            dirs.push((&store.settings().dir, WorkSpace { bytes, used_bytes: files.saturating_sub(figures.disk_bytes).min(bytes) }));
-        }
-        by_volume(&dirs)
-    }
-
-    /// The volume that lets a tree of `tree_bytes` grow least.
-    pub(super) fn tightest_volume(&self, tree_bytes: u64) -> Option<Headroom> {
-        let snapshot_bytes = if self.are_needed() { self.next_file_bytes(tree_bytes) } else { 0 };
-        let tightest = |is_exact| self.volumes(snapshot_bytes, is_exact).into_iter().min_by_key(Headroom::growth_bytes);
-        tightest(false).filter(|volume| volume.free_bytes() > 2 * volume.needed_bytes()).or_else(|| tightest(true))
-    }
-
-    pub(in crate::server) fn is_space_low(&self, shared: &Shared) -> bool {
-        let tree_bytes = shared.tree.read().snapshot_bytes();
-        self.tightest_volume(tree_bytes).is_some_and(|volume| volume.is_low())
-    }
-
-    /// Whether a compaction of a disk store whose tree has `tree_bytes` would find the space for its output.
-    pub(super) fn compaction_fits(&self, tree_bytes: u64) -> bool {
-        self.store.as_ref().is_some_and(|store| {
-            let space = DiskSpace::of(&[&store.settings().dir]);
-            let engine = store.engine();
-            space.free_bytes >= engine.compaction_bytes().min(tree_bytes) + engine.figures().write_buffer_bytes + margin_bytes(space) / 2
-        })
-    }
-
-    /// Fails if a snapshot of a tree of `tree_bytes` would take the space that the txn log or a compaction needs.
-    pub(super) fn check_fit(&self, tree_bytes: u64) -> Result<(), StorageError> {
-        let bytes = self.next_file_bytes(tree_bytes);
-        let Some(volume) = self.volumes(0, false).into_iter().next() else { return Ok(()) };
-        // A snapshot that lets the log be purged may use most of the margin. Any other would be purged at once if it caused rejections.
-        let left_bytes = if self.are_needed() { volume.work.bytes + margin_bytes(volume.space) / 4 } else { volume.needed_bytes() };
-        if volume.free_bytes() < bytes + left_bytes {
-            return Err(StorageError::snapshot_does_not_fit(&volume.dir, bytes + left_bytes, volume.free_bytes()));
-        }
-        Ok(())
-    }
+fn spawn<T: Send + 'static>(name: &str, work: impl FnOnce() -> T + Send + 'static) -> Option<JoinHandle<T>> {
+    let started = thread::Builder::new().name(name.to_owned()).spawn(work);
+    started.inspect_err(|error| tracing::warn!(%error, "cannot start a {name}")).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::testing::TestNode;
-
-    const MIB: u64 = 1 << 20;
-
-    fn volume(mib: u64, free_mib: u64, work_mib: u64) -> Headroom {
-        let space = DiskSpace { bytes: mib * MIB, free_bytes: free_mib * MIB };
-        Headroom { dir: PathBuf::new(), space, work: WorkSpace { bytes: work_mib * MIB, used_bytes: 0 } }
-    }
 
     #[test]
-    fn growth_depends_on_the_free_space_and_not_on_the_share_that_is_used() {
-        assert!(volume(4_000_000, 2000, 100).growth_bytes() > 400 << 20 && !volume(4_000_000, 2000, 100).is_low());
-        assert!(volume(24, 20, 0).growth_bytes() > 0 && volume(24, 2, 0).growth_bytes() < 0);
-        assert!(volume(400, 180, 100).growth_bytes() > 0 && volume(400, 180, 100).is_low());
-        assert!(volume(400, 140, 100).growth_bytes() < 0, "while a compaction still fits");
-        let unknown = Headroom { space: DiskSpace::of(&[]), ..volume(0, 0, 100) };
-        assert!(unknown.growth_bytes() > 1 << 50);
-    }
-
-    #[test]
-    fn a_running_compaction_does_not_lower_the_limit() {
-        let running = Headroom { work: WorkSpace { bytes: 100 * MIB, used_bytes: 80 * MIB }, ..volume(400, 120, 0) };
-        assert_eq!(running.growth_bytes(), volume(400, 200, 100).growth_bytes());
-    }
-
-    #[test]
-    fn directories_on_one_volume_share_its_space() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let work = WorkSpace { bytes: 5, used_bytes: 1 };
-        let volumes = by_volume(&[(dir.path(), work), (Path::new("/proc"), work), (dir.path(), work), (&dir.path().join("gone"), work)]);
-        assert_eq!(volumes.iter().map(|volume| volume.work.bytes).collect::<Vec<_>>(), [10, 5]);
-    }
-
-    #[test]
-    fn a_snapshot_larger_than_the_free_space_does_not_fit() {
-        let test = TestNode::standalone();
-        test.snapshots.check_fit(1000).expect("it fits");
-        let error = test.snapshots.check_fit(1 << 55).expect_err("no volume is that large");
-        assert!(error.to_string().contains("MiB are free") && !error.is_full(), "{error}");
+    fn a_store_is_compacted_after_deletions_or_overwrites_but_not_repeatedly() {
+        let start = Instant::now();
+        let mut garbage = Garbage::default();
+        let is_due = |garbage: &mut Garbage, seconds, tree_mib: i64, store_mib: i64, is_near_limit| {
+            garbage.is_worth_compacting(start + INTERVAL * seconds, tree_mib << 20, store_mib << 20, is_near_limit)
+        };
+        assert!(is_due(&mut garbage, 0, 100, 100, true) && !is_due(&mut garbage, 0, 100, 100, false));
+        garbage.compacted_bytes = 40 << 20;
+        assert!(!is_due(&mut garbage, 1, 99, 45, true) && is_due(&mut garbage, 2, 100, 60, true));
+        assert!(!is_due(&mut garbage, 3, 70, 40, false) && !is_due(&mut garbage, 4, 50, 40, false), "the deletion continues");
+        assert!(is_due(&mut garbage, 5, 50, 40, false));
     }
 }

@@ -1,6 +1,7 @@
 //! Streams a snapshot to a learner (SNAP synchronization). The tree is serialized in chunks, so that writes can continue in between.
 
 use std::io;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use crate::database::TreeWalk;
@@ -29,7 +30,7 @@ pub(crate) struct LearnerSnapshot {
 impl LearnerSnapshot {
     fn holds_needed_space(&self) -> bool {
         let Some((opened, snapshots)) = &self.store_view else { return false };
-        opened.elapsed() > VIEW_TIME_MAX && snapshots.is_space_low(&self.walk.shared)
+        opened.elapsed() > VIEW_TIME_MAX && snapshots.budget.is_short.load(Relaxed)
     }
 }
 

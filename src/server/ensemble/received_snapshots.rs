@@ -12,7 +12,7 @@ use crate::replica::Replica;
 use crate::server::disk::background_drop::BackgroundDrop;
 use crate::server::node::Node;
 use crate::storage::{
-    Compression, Directories, FileSystem, Purpose, ReceiveError, Received, ReceivedSnapshot, SnapshotReceiver, WatchedFileSystem,
+    Compression, Directories, FileSystem, MakeRoom, Purpose, ReceiveError, Received, ReceivedSnapshot, SnapshotReceiver, WatchedFileSystem,
 };
 
 /// Wraps the file system of the received snapshots, so that each read during their installation counts as progress for the leader.
@@ -28,6 +28,8 @@ pub(crate) struct ReceivedSnapshots {
     directories: Arc<Directories>,
     compression: Compression,
     field_bytes_max: u32,
+    /// Called when a snapshot does not fit.
+    pub(crate) on_full_disk: MakeRoom,
     slot: Arc<Mutex<Installable>>,
 }
 
@@ -41,7 +43,7 @@ struct Installable {
 impl ReceivedSnapshots {
     /// A snapshot with a field of more than `field_bytes_max` bytes is refused.
     pub(crate) fn new(fs: Arc<dyn FileSystem>, directories: Arc<Directories>, compression: Compression, field_bytes_max: u32) -> Self {
-        Self { fs, directories, compression, field_bytes_max, slot: Arc::default() }
+        Self { fs, directories, compression, field_bytes_max, on_full_disk: Arc::new(|_| ()), slot: Arc::default() }
     }
 
     /// Removes the stored snapshot, and returns it if its zxid matches.
@@ -61,8 +63,10 @@ impl SnapshotFactory for ReceivedSnapshots {
         };
         let fs = Arc::clone(&self.fs);
         let dir = self.directories.snap_dir();
-        let receiver = SnapshotReceiver::new(fs, dir, zxid, self.compression, self.field_bytes_max).map_err(io::Error::other)?;
-        Ok(Box::new(Sink { number, receiver: Some(BackgroundDrop::new(receiver)), slot: Arc::clone(&self.slot) }))
+        let receiver = SnapshotReceiver::new(fs, dir, zxid, self.compression, self.field_bytes_max);
+        let on_full_disk = Arc::clone(&self.on_full_disk);
+        let receiver = receiver.map_err(|error| as_io_error(ReceiveError::Storage(error), &on_full_disk))?;
+        Ok(Box::new(Sink { number, receiver: Some(BackgroundDrop::new(receiver)), slot: Arc::clone(&self.slot), on_full_disk }))
     }
 }
 
@@ -71,12 +75,13 @@ struct Sink {
     /// Dropping the receiver deletes the partial file. That can block, so it must not happen on the async task that reads from the leader.
     receiver: Option<BackgroundDrop<SnapshotReceiver>>,
     slot: Arc<Mutex<Installable>>,
+    on_full_disk: MakeRoom,
 }
 
 impl SnapshotSink for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<Received> {
         let Some(receiver) = &mut self.receiver else { return Ok(Received { consumed: 0, is_complete: true }) };
-        let received = receiver.get_mut().write(bytes).map_err(as_io_error)?;
+        let received = receiver.get_mut().write(bytes).map_err(|error| as_io_error(error, &self.on_full_disk))?;
         if received.is_complete {
             let complete = self.receiver.take().and_then(|receiver| receiver.into_inner().finish());
             let mut slot = self.slot.lock();
@@ -88,8 +93,12 @@ impl SnapshotSink for Sink {
     }
 }
 
-fn as_io_error(error: ReceiveError) -> io::Error {
-    match error {
+fn as_io_error(error: ReceiveError, on_full_disk: &MakeRoom) -> io::Error {
+    match &error {
+        ReceiveError::Storage(cause) if cause.is_full() => {
+            on_full_disk(cause);
+            io::Error::new(io::ErrorKind::StorageFull, error)
+        }
         ReceiveError::Malformed { .. } => io::Error::new(io::ErrorKind::InvalidData, error),
         ReceiveError::Storage(_) => io::Error::other(error),
     }

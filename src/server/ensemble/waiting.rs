@@ -245,13 +245,6 @@ fn watch(node: &Node, data_dir: &Path) {
     }
 }
 
-/// Waits until this server has recovered from lost, corrupt or diverged data. Its files must not be purged before then.
-pub(crate) async fn ended(node: &Node) {
-    while node.view_replica(Replica::waiting).is_some() {
-        tokio::time::sleep(SERVING_POLL).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

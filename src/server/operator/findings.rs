@@ -19,13 +19,13 @@ const TICK: Duration = Duration::from_secs(1);
 
 /// Starts the polling. File calls run on a separate thread, so that a hung file system cannot stop the warnings in the log.
 pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings: &Settings) -> io::Result<()> {
-    check_files(node, settings);
+    check_files(settings);
     tokio::spawn(poll(Arc::clone(node), Arc::clone(view), node.repairs.command()));
     let node = Arc::clone(node);
     let settings = settings.clone();
     let run = move || {
         while !node.is_stopping() {
-            check_files(&node, &settings);
+            check_files(&settings);
             findings::file::update();
             thread::sleep(until_next(TICK));
         }
@@ -65,9 +65,8 @@ fn check_sequences(node: &Node) {
     findings::replace(&[Code::SequenceExhaustion], &Vec::from_iter(parents.into_iter().map(describe)));
 }
 
-fn check_files(node: &Node, Settings { storage, ensemble, .. }: &Settings) {
-    let snapshot_bytes = if storage.store.on_disk { 0 } else { node.shared.tree.read().snapshot_bytes() };
-    disk_space::check(storage, snapshot_bytes);
+fn check_files(Settings { storage, ensemble, .. }: &Settings) {
+    disk_space::measure(storage);
     notices::report(storage);
     let text = || {
         format!(

@@ -13,22 +13,22 @@ use std::fmt::Display;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
-use super::disk::full::WAIT_VARIABLE;
+use super::disk::full::{WAIT_VARIABLE, hand_over};
 use super::process::log_output::finish_log;
 use crate::config::Settings;
 use crate::database::OnWrongTree;
 use crate::ids::Zxid;
 use crate::storage::directory::note_accepted_copy;
 use crate::storage::inventory;
-use crate::storage::{IoContext, RealFileSystem, StorageError, whole_file};
+use crate::storage::{IoContext, MakeRoom, RealFileSystem, StorageError, whole_file};
 use crate::zab::KeepReason;
 
 /// After this many repairs within [`WINDOW`], further corruption makes the process exit.
@@ -61,6 +61,8 @@ pub(super) struct Repairs {
     guards_tree: AtomicBool,
     /// Several threads may hit the same disk store failure. The first to take this lock handles it; the rest block until the process ends.
     pub(in crate::server) store_failure: Mutex<()>,
+    /// Purges for the next process after the running disk store has met a full disk, from which it cannot continue.
+    pub(in crate::server) on_full_store: OnceLock<MakeRoom>,
     /// When the last scrub (the background integrity check) ended, in seconds since 1970; 0 before the first scrub.
     pub(super) scrubbed_seconds: AtomicU64,
     /// How often files were found damaged or gone.
@@ -229,14 +231,14 @@ impl Repairs {
     }
 
     /// Restarts a member whose disk is full, so that it waits for space. Returns if the server must exit instead.
-    pub(super) fn restart_for_space(&self, error: &dyn Display) {
+    pub(super) fn restart_for_space(&self, error: &dyn Display, path: &Path) {
         if self.myid.is_none() || !self.config_file.as_deref().is_some_and(Path::is_file) {
             return;
         }
         self.is_restarting.store(true, SeqCst);
         if !self.is_stopping() {
             tracing::error!(%error, "the disk is full: this member leaves the ensemble, and rejoins by itself once it has space");
-            let error = replace_process(|command| command.env(WAIT_VARIABLE, "1"));
+            let error = replace_process(|command| hand_over(command, path));
             tracing::error!(%error, "the server cannot restart itself");
         }
     }

@@ -110,7 +110,7 @@ fn answer_requests(node: &Node, snapshots: &Snapshots) {
             tracing::warn!(%error, "cannot answer a request for a scrub");
         }
         await_request(done.is_err());
-        done = SCRUBS.answer(fs, dir, &work);
+        done = SCRUBS.answer(fs, dir, &|_| work());
     }
 }
 

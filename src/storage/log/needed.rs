@@ -49,7 +49,7 @@ pub(in crate::storage) fn lower_base(fs: &dyn FileSystem, log_dir: &Path, base: 
 mod tests {
     use super::*;
     use crate::storage::tests::{write_log, write_snapshot};
-    use crate::storage::{Compression, Directories, RealFileSystem, list_logs, purge, purge_for_room};
+    use crate::storage::{Compression, Directories, RealFileSystem, Retention, list_logs, purge, purge_keeping};
 
     #[test]
     fn only_a_short_volume_purges_the_log_that_a_learner_needs() {
@@ -64,13 +64,13 @@ mod tests {
         let oldest = || list_logs(fs.as_ref(), dir).expect("readable")[0].0.0;
         let needed = NeededLog::mark(&fs, dir, Zxid(13)).expect("writable");
         purge(fs.as_ref(), dir, dir, 3, directories.files()).expect("removable");
-        purge_for_room(fs.as_ref(), &directories, 3, None, 0).expect("removable");
         assert_eq!(oldest(), 11);
         let _later = NeededLog::mark(&fs, dir, Zxid(21)).expect("writable");
         drop(needed);
         purge(fs.as_ref(), dir, dir, 3, directories.files()).expect("removable");
         assert_eq!(oldest(), 21);
-        purge_for_room(fs.as_ref(), &directories, 3, None, u64::MAX).expect("removable");
+        let short = Retention { keeps_learner_log: false, ..Retention::of_snapshots(3) };
+        purge_keeping(fs.as_ref(), dir, dir, short, directories.files()).expect("removable");
         assert_eq!(oldest(), 41);
     }
 }

@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 
 use crate::console::guarded;
 use crate::ids::Zxid;
-use crate::storage::directory::{Directories, VERSION_DIR, open_one};
+use crate::storage::directory::{VERSION_DIR, open_one};
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::inventory::{self, Treatment};
 use crate::storage::names::{LOCK_NAME, list_logs, list_snapshots, remove_files};
 use crate::storage::recovery::RecoveryOptions;
-use crate::storage::store_link::{STORE_LINK_NAME, StoreLink};
+use crate::storage::store_link::{Anchor, STORE_LINK_NAME, StoreLink};
 use crate::storage::{replacement, whole_file};
 
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for the files that the last repair replaced.
@@ -101,10 +101,14 @@ pub(crate) fn mark_superseded(fs: &dyn FileSystem, folder: &Path) -> Result<(), 
     fs.create(&path).map(drop).context("create", &path)
 }
 
-/// Hard-links the snapshots, logs and `other` files into `folder`, next to each `version-2`. Returns the folder's path in `dataDir`.
-fn keep(fs: &dyn FileSystem, options: &RecoveryOptions, folder: &str, other: &[String]) -> Result<PathBuf, StorageError> {
-    let snapshots: Vec<String> = list_snapshots(fs, &options.snap_dir)?.into_iter().map(|snapshot| snapshot.name).collect();
-    let logs = list_logs(fs, &options.log_dir)?.into_iter().map(|(_, name)| name).collect();
+/// Hard-links the snapshots and logs since `from`, and the `other` files, into `folder`, next to each `version-2`. Returns the folder's
+/// path in `dataDir`.
+fn keep(fs: &dyn FileSystem, options: &RecoveryOptions, folder: &str, from: Zxid, other: &[String]) -> Result<PathBuf, StorageError> {
+    let snapshots = list_snapshots(fs, &options.snap_dir)?.into_iter().filter(|snapshot| snapshot.zxid >= from);
+    let snapshots: Vec<String> = snapshots.map(|snapshot| snapshot.name).collect();
+    let logs = list_logs(fs, &options.log_dir)?;
+    let first = logs.iter().rposition(|(zxid, _)| *zxid <= from).unwrap_or(0);
+    let logs = logs.into_iter().skip(first).map(|(_, name)| name).collect();
     for (dir, names) in [(&options.snap_dir, snapshots), (&options.log_dir, logs)] {
         link_all(fs, dir, &[&names, other].concat(), &dir.with_file_name(folder))?;
     }
@@ -114,7 +118,7 @@ fn keep(fs: &dyn FileSystem, options: &RecoveryOptions, folder: &str, other: &[S
 /// Preserves the snapshots and logs before a restore, laid out as a usable data directory. Returns its path in `dataDir`.
 pub(crate) fn keep_before_restore(fs: &dyn FileSystem, options: &RecoveryOptions, restored_at: Zxid) -> Result<PathBuf, StorageError> {
     let folder = format!("{VERSION_DIR}.before-restore.{:x}", restored_at.0);
-    keep(fs, options, &format!("{folder}/{VERSION_DIR}"), &[]).map(|_| options.snap_dir.with_file_name(folder))
+    keep(fs, options, &format!("{folder}/{VERSION_DIR}"), Zxid::ZERO, &[]).map(|_| options.snap_dir.with_file_name(folder))
 }
 
 /// Deletes a directory of quarantined files, if it exists.
@@ -129,26 +133,18 @@ pub(crate) fn keep_unconfirmed(fs: &dyn FileSystem, options: &RecoveryOptions) -
     for dir in [&options.snap_dir, &options.log_dir] {
         discard(&dir.with_file_name(REPLACED_FOLDER))?;
     }
-    let folder = keep(fs, options, REPLACED_FOLDER, &Treatment::CopiedIfUnconfirmed.names())?;
+    // No purge removes quarantined files, so only those that the last state needs are kept.
+    let mut from = list_snapshots(fs, &options.snap_dir)?.first().map_or(Zxid::ZERO, |newest| newest.zxid);
+    if let Some(Anchor::Log(zxid, _) | Anchor::Snapshot(zxid)) = StoreLink::in_use(fs, &options.snap_dir)?.and_then(|link| link.anchor) {
+        from = from.min(zxid);
+    }
+    let folder = keep(fs, options, REPLACED_FOLDER, from, &Treatment::CopiedIfUnconfirmed.names())?;
     tracing::warn!(
         folder = %folder.display(),
         "The leader's snapshot replaces this server's data, and the leader has not confirmed that it has this server's last transaction. \
          That is normal after a long downtime. The old files are kept until it happens again; delete them if no data is missing"
     );
     Ok(())
-}
-
-/// Deletes the intact files that [`keep_unconfirmed`] quarantined as a precaution, so that they cannot cause the disk to fill up.
-pub(crate) fn discard_unconfirmed(directories: &Directories, store_dir: &Path) {
-    let folders = [directories.snap_dir(), directories.log_dir()].map(|dir| dir.with_file_name(REPLACED_FOLDER));
-    for folder in folders.into_iter().chain([store_dir.join(REPLACED_STORE_FOLDER)]).filter(|folder| folder.exists()) {
-        match discard(&folder) {
-            Ok(()) => {
-                tracing::warn!(folder = %folder.display(), "The disk is nearly full: deleted the files that a leader's snapshot had replaced")
-            }
-            Err(error) => tracing::error!(%error, "purge failed"),
-        }
-    }
 }
 
 /// Fails if a repair was interrupted.
@@ -173,7 +169,7 @@ pub(crate) fn begin_repair(
         let folders = [snap_dir, log_dir].map(|dir| dir.with_file_name(DAMAGED_FOLDER));
         folders.iter().try_for_each(|folder| vacate(folder))?;
         let small = Treatment::CopiedIfCorrupt.names();
-        let folder = keep(fs, options, DAMAGED_FOLDER, &[small.as_slice(), unfinished.as_slice()].concat())?;
+        let folder = keep(fs, options, DAMAGED_FOLDER, Zxid::ZERO, &[small.as_slice(), unfinished.as_slice()].concat())?;
         folders.iter().filter(|_| is_superseded).try_for_each(|folder| mark_superseded(fs, folder))?;
         keep_more()?;
         whole_file::write(fs, &snap_dir.join(MARKER_NAME), &[])?;
@@ -202,7 +198,24 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::storage::RealFileSystem;
+    use crate::storage::tests::{write_log, write_snapshot};
+    use crate::storage::{Compression, RealFileSystem};
+
+    #[test]
+    fn the_precautionary_copy_has_only_the_last_state() {
+        let root = tempfile::tempdir().expect("a directory");
+        let options = RecoveryOptions::new(root.path(), root.path(), false);
+        fs::create_dir(&options.snap_dir).expect("writable");
+        for first in [1, 11, 21] {
+            write_log(&options.log_dir, first, first + 9);
+            write_snapshot(&options.snap_dir, first / 2 + 4, Compression::None);
+        }
+        keep_unconfirmed(&RealFileSystem, &options).expect("writable");
+        let mut names = RealFileSystem.list(&root.path().join(REPLACED_FOLDER)).expect("there");
+        names.retain(|name| !name.starts_with("paddock"));
+        names.sort();
+        assert_eq!(names, ["log.15", "log.b", "snapshot.e"]);
+    }
 
     #[test]
     fn quarantine_directories_have_the_mode_of_their_originals() {

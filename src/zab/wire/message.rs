@@ -162,7 +162,7 @@ pub(in crate::zab) enum Message {
     Receipt(u64),
     /// A leader or an observer master describes the past of its history.
     Lineage(Lineage),
-    /// The largest tree that a follower's volumes can hold, as the bytes of its snapshot.
+    /// The largest tree that a follower's volumes can hold, as the bytes of its snapshot, or -1 if they can hardly take more log.
     VolumeLimit(i64),
     /// A learner's synchronization has advanced. `is_loading` is set from the start of a snapshot until the learner has installed it.
     Progress {
@@ -217,7 +217,7 @@ impl Message {
             (35, Route::FromLeader) => {
                 Self::Lineage(Lineage { lossless_since: epoch, restore: start_time(stamp).map(|started_ms| (digest, started_ms)) })
             }
-            (36, Route::FromLearner) => Self::VolumeLimit(value.max(0)),
+            (36, Route::FromLearner) => Self::VolumeLimit(value.max(-1)),
             (37, Route::FromLearner) => Self::Progress { is_loading: value != 0 },
             _ => return None,
         })

@@ -136,6 +136,8 @@ pub(super) const TABLE: &[Section] = sections! {
         "paddock.historyAge": Is("1d"), Restart, storage.history_age_ms = store::age_ms;
         /// The disk space limit for `paddock.historyAge`.
         "paddock.historyBytes": Unset("a quarter of the disk"), Restart, storage.history_bytes = |v| units::size_bytes(v).map(Some);
+        /// Rejects writes while no quorum has the disk space for them. With `false`, this server always counts as having space.
+        "paddock.volumeLimit": Is("true"), Reload, has_volume_limit = units::is_on;
         /// The server takes a snapshot after 50 to 100 % of this many transactions. If unset, about 300 MiB of log also suffices, but the
         /// log must first grow by a snapshot's size.
         "snapCount": Unset("100000"), Restart,

@@ -218,7 +218,7 @@ impl Engine for Rocks {
 
     fn compaction_bytes(&self) -> u64 {
         let figures = self.figures();
-        options::compaction_bytes(self.budget, figures.disk_bytes + figures.write_buffer_bytes)
+        self.budget.compaction_bytes(figures.disk_bytes + figures.write_buffer_bytes)
     }
 
     fn compact(&self) {

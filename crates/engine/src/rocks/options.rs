@@ -4,17 +4,14 @@ use std::sync::{Mutex, PoisonError};
 
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LruCacheOptions, Options};
 
+use crate::budget::{COMPACTION_TABLES, WRITE_BUFFERS, table_bytes};
 use crate::{Budget, descriptor_share};
 
 const MIB: usize = 1 << 20;
-/// The number of memtables. With more than three, RocksDB would throttle writes itself, which is the job of [`super::pace`].
-const WRITE_BUFFERS: usize = 3;
 /// Files in level 0 at which all writes are refused. Pacing begins far below.
 const LEVEL_0_FILES_MAX: u64 = 64;
 /// Files in level 0 at which a compaction begins.
 const LEVEL_0_FILES_DUE: u64 = 6;
-/// The size of one compaction, in tables. It covers a table and those that it overlaps in the next level, which is ten times as large.
-const COMPACTION_TABLES: u64 = 13;
 /// The Bloom filter size, which gives about 1 % false positives.
 pub(super) const FILTER_BITS_PER_KEY: u32 = 10;
 
@@ -94,16 +91,6 @@ pub(super) fn limit_files(options: &mut Options, limit: u64) {
     let level_0_files = (share / 3).clamp(LEVEL_0_FILES_DUE + 2, LEVEL_0_FILES_MAX) as i32;
     options.set_level_zero_slowdown_writes_trigger(level_0_files);
     options.set_level_zero_stop_writes_trigger(level_0_files);
-}
-
-fn table_bytes(buffer: usize) -> u64 {
-    (2 * buffer).clamp(16 * MIB, 64 * MIB) as u64
-}
-
-/// The space that compactions fill before they delete their inputs. One compaction may rewrite all of a small store. The tenth is for the
-/// concurrent compactions of a large store.
-pub(super) fn compaction_bytes(budget: Budget, store_bytes: u64) -> u64 {
-    store_bytes.min(COMPACTION_TABLES * table_bytes(budget.write_buffers / WRITE_BUFFERS) + store_bytes / 10)
 }
 
 fn set_compaction(options: &mut Options, buffer: usize) {

@@ -24,11 +24,15 @@ use crate::zab::{Input, LinkId, Packet};
 
 /// Longest wait before checking again whether the replica can accept more data from the leader.
 const BACKPRESSURE_PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The pause after a leader's snapshot did not fit doubles between these two values.
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(1);
+const FULL_DISK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Connects to the leader, and starts the task that serves the connection.
 pub(in crate::net::peers) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId, leader: ServerId, addresses: Vec<HostPort>) {
     let settings = quorum.current_settings();
     let mut decoder = PacketDecoder::new(settings.data_bytes_max);
+    pause_after_full_disk(&quorum, leader).await;
     quorum.begin_join(leader, &addresses);
     let connected = async {
         let (socket, mut reader) = Socket::new(dial_leader(&quorum, leader, &addresses).await?, &quorum.election.event_loop)?;
@@ -55,6 +59,15 @@ pub(in crate::net::peers) async fn connect(quorum: Arc<QuorumLinks>, id: LinkId,
     }
 }
 
+/// Delays the request for a snapshot that has just failed to fit. Another leader may need this server for its quorum, and never waits.
+async fn pause_after_full_disk(quorum: &QuorumLinks, leader: ServerId) {
+    let failure = *quorum.full_disk.lock();
+    let Some((_, at, pause)) = failure.filter(|(sender, ..)| *sender == leader) else { return };
+    while at.elapsed() < pause && !quorum.election.is_unreachable(leader) {
+        sleep(BACKPRESSURE_PAUSE_MAX).await;
+    }
+}
+
 /// Connects to the leader with a few retries, because a new leader may open its quorum port slightly after the election. Stops early if the
 /// leader's election port is unreachable too.
 async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPort]) -> io::Result<Connected> {
@@ -78,7 +91,13 @@ async fn dial_leader(quorum: &QuorumLinks, leader: ServerId, addresses: &[HostPo
 
 async fn serve(quorum: Arc<QuorumLinks>, link: Arc<Link>, leader: ServerId, mut reading: PacketReader) {
     quorum.inbox.submit(vec![Input::LeaderConnected(link.id)]);
-    if let Err(error) = exchange(&quorum, &link, &mut reading).await {
+    let ended = exchange(&quorum, &link, &mut reading).await;
+    if ended.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
+        let mut failure = quorum.full_disk.lock();
+        let pause = failure.map_or(FULL_DISK_PAUSE, |(.., pause)| FULL_DISK_PAUSE_MAX.min(2 * pause));
+        *failure = Some((leader, std::time::Instant::now(), pause));
+    }
+    if let Err(error) = ended {
         tracing::info!(%leader, %error, "lost the connection to the leader");
         quorum.update_join(true, Some(&error));
         quorum.count_corruption(leader, &error);
@@ -107,6 +126,7 @@ async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader)
             quorum.inbox.submit(inputs);
             if let Some(zxid) = snapshot {
                 snapshot::receive(quorum, link, reading, zxid).await?;
+                *quorum.full_disk.lock() = None;
                 quorum.inbox.submit(vec![Input::SnapshotReceived(link.id)]);
             }
         }

@@ -50,6 +50,8 @@ pub(in crate::net::peers) struct QuorumLinks {
     /// The ports for learners; none after [`Self::stop`].
     ports: Mutex<Vec<(LearnerPort, Port)>>,
     pub(in crate::net::peers) join_attempt: Mutex<Option<JoinAttempt>>,
+    /// The leader whose snapshot did not fit on this server's disk, when that happened, and the pause before the next attempt.
+    pub(super) full_disk: Mutex<Option<(ServerId, Instant, Duration)>>,
 }
 
 #[derive(Default)]
@@ -131,6 +133,7 @@ impl QuorumLinks {
         let quorum = Arc::new(Self {
             silence_limit_ms: Arc::new(AtomicU64::new(settings.silence_limit_ms)),
             settings,
+            full_disk: Mutex::default(),
             inbox,
             snapshots,
             election,

@@ -69,7 +69,7 @@ impl SimulatedLog {
         settings.log.prealloc_size_bytes = 4096;
         let journal = Journal::new(Arc::clone(&fs), &directories, &settings, Zxid::ZERO, 1);
         let received = ReceivedSnapshots::new(Arc::clone(&fs), Arc::clone(&directories), Compression::None, 1000);
-        let snapshots = Snapshots::new(fs, directories, Arc::new(settings));
+        let snapshots = Snapshots::new(fs, directories, Arc::new(settings), &test.node.config.get().storage);
         snapshots.write(&test.node).expect("no fault");
         let mut thread = LogThread {
             node: Arc::clone(&test.node),
