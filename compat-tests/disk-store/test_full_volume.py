@@ -135,6 +135,8 @@ def test_one_full_disk_stops_no_write_and_its_member_rejoins(tmp_path, store, sm
             wait_for(lambda: "This member is out of service" in full.log_text(), "the member to wait for space", stores.SECONDS)
             writer.wait_for_writes(50)
             assert full.running() and not full.serves(1)
+            status = subprocess.run([*full.prefix, stage.paddock_binary(), "status", full.config_path], capture_output=True, text=True)
+            assert status.stdout.count("[disk-space-low]") == 1, status
             (volumes[sid] / "ballast").unlink()
             full.wait_serving(stores.SECONDS)
         with connect(members, sid) as client:
@@ -207,16 +209,21 @@ def test_the_host_check_agrees_with_the_server_and_a_key_ends_the_rejections(tmp
 
 
 def test_snapshot_take_does_not_displace_the_only_base_unasked(tmp_path):
-    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "autopurge.purgeInterval": "1", "paddock.historyBytes": "10MiB"})
+    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "autopurge.purgeInterval": "1"})
     volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
+
+    def take(*options):
+        return run_beside(server, "snapshot", "take", *options)
+
     with zk.Client(server.start().host, server.port) as client:
-        assert not any(refusal(client, "/n-") for _ in range(300))
-        assert not run_beside(server, "snapshot", "take", "--discard-history").returncode
-        client.delete("/" + next(name for name in client.children("/") if name.startswith("n-")))
-        before = set(volume.glob("version-2/snapshot.*"))
-        refused = run_beside(server, "snapshot", "take")
-        assert refused.returncode and "--discard-history" in refused.stderr and set(volume.glob("version-2/snapshot.*")) <= before, refused
-        assert not run_beside(server, "snapshot", "take", "--discard-history").returncode
+        assert not any(refusal(client, "/n-") for _ in range(1000))
+    with zk.Client(server.restart().host, server.port) as client:
+        wait_for(lambda: not take("--discard-history").returncode, "a first snapshot", stores.SECONDS)
+        base = max(volume.glob("version-2/snapshot.*"), key=lambda path: path.stat().st_mtime)
+        client.delete("/n-0000000500")
+        refused = take()
+        assert refused.returncode and "--discard-history" in refused.stderr and base.exists(), refused
+        assert not take("--discard-history").returncode
 
 
 def test_a_snapshot_that_cannot_fit_is_not_started(tmp_path):

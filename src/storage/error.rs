@@ -409,7 +409,10 @@ impl StorageError {
     /// The error of a snapshot that is not started, because it would fill the volume of `dir`.
     pub(crate) fn snapshot_does_not_fit(dir: &Path, needed_bytes: u64, free_bytes: u64) -> Self {
         let needed_mib = needed_bytes.div_ceil(1 << 20);
-        let text = format!("it needs {needed_mib} MiB, but only {} MiB are free. Free space, or enlarge the volume", free_bytes >> 20);
+        let text = format!(
+            "it needs {needed_mib} MiB, including the space that the server must keep free, but only {} MiB are free. Free space, or enlarge the volume",
+            free_bytes >> 20
+        );
         Self::io("start a snapshot in", dir, io::Error::other(text))
     }
 

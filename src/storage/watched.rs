@@ -116,6 +116,10 @@ impl FileSystem for WatchedFileSystem {
 impl File for WatchedFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         match &self.purpose {
+            // A throttled reader would keep a purged file's disk space in use for a long time.
+            Purpose::Check { .. } if self.path.try_exists().is_ok_and(|exists| !exists) && !self.file.is_at(&self.path) => {
+                Err(io::ErrorKind::NotFound.into())
+            }
             Purpose::Check { pace, .. } => {
                 let wanted = self.len.saturating_sub(offset).min(buf.len().min(CHECK_BYTES_MAX) as u64) as usize;
                 self.file.read_at(&mut buf[..wanted], offset).inspect(|count| pace(*count))
@@ -153,5 +157,24 @@ impl File for WatchedFile {
 
     fn facts(&self) -> io::Result<FileFacts> {
         self.file.facts()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn a_check_stops_reading_a_removed_file_but_not_a_replaced_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [path, newer] = ["snapshot.1", "newer"].map(|name| dir.path().join(name));
+        std::fs::write(&path, "old").and_then(|()| std::fs::write(&newer, "new")).expect("writable");
+        let fs = WatchedFileSystem(Arc::new(RealFileSystem), Purpose::Check { pace: Arc::new(drop), growing: None });
+        let file = fs.open(&path).expect("there");
+        std::fs::rename(&newer, &path).expect("writable");
+        assert_eq!(file.read_at(&mut [0; 8], 0).ok(), Some(3));
+        std::fs::remove_file(&path).expect("writable");
+        assert_eq!(file.read_at(&mut [0; 8], 0).map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
     }
 }

@@ -340,8 +340,8 @@ impl<'a> Planner<'a> {
             false => "The volume may fill up, because paddock.volumeLimit=false",
         };
         self.is_short(balance).then(|| {
-            let needs =
-                format!("This server needs {} MiB to keep running, and can use {} MiB", (balance.needed >> 20) + 1, balance.space >> 20);
+            let needed = balance.needed.max(balance.space - balance.available + balance.work + balance.margin);
+            let needs = format!("This server needs {} MiB to keep running, and can use {} MiB", (needed >> 20) + 1, balance.space >> 20);
             format!("{volume} is nearly full: it has {sizes}. {needs}. {effect}. Remedies: {remedies}enlarge the volume")
         })
     }
