@@ -28,7 +28,7 @@ use crate::service::{Call, Service};
 use crate::session::ensemble;
 use crate::system::clock::parse_duration;
 use crate::system::trust;
-use requests::Operator;
+use requests::{Operator, SwitchOptions};
 
 /// Fails over a service of this host, such as MariaDB, and tells applications which host is the master.
 ///
@@ -80,6 +80,9 @@ enum Command {
         /// Only reports what blocks the switchover, and exits with status 1 if anything does.
         #[arg(long)]
         dry_run: bool,
+        /// Aborts the master's open and running transactions and its backups instead of waiting. Still waits for the standby to catch up.
+        #[arg(long)]
+        force: bool,
     },
     /// Promotes this host when the role has no holder, even if it lacks transactions. Can lose acknowledged writes.
     Promote {
@@ -210,7 +213,10 @@ fn execute(arguments: &Arguments, file: &Path, author: Option<User>) -> Result<S
         },
         Command::Forget { service } => forget::run(&config()?, service)?,
         Command::Fence => guard::run_once(file).map(|()| String::new())?,
-        Command::Switch { target, to, wait, dry_run } => Operator::open(config()?, &target.role)?.switch(to.as_deref(), *wait, *dry_run)?,
+        Command::Switch { target, to, wait, dry_run, force } => {
+            let options = SwitchOptions { to: to.as_deref(), limit: *wait, is_dry_run: *dry_run, is_forced: *force };
+            Operator::open(config()?, &target.role)?.switch(options)?
+        }
         Command::Promote { target, .. } => Operator::open(config()?, &target.role)?.accept_loss()?,
         Command::Rebuild(target) => Operator::open(config()?, &target.role)?.rebuild()?,
         Command::Pause(target) => Operator::open(config()?, &target.role)?.pause(true)?,

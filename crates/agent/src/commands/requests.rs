@@ -12,13 +12,23 @@ use paddock_proto::error_code::ErrorCode;
 use super::Failure;
 use crate::config::Config;
 use crate::config::role::Recipe;
+use crate::records::force::{ForceOffer, RequestRecord};
 use crate::records::view::RoleView;
 use crate::records::{Action, Candidate, Condition, Request, json};
+use crate::role::switchover::not_applied;
 use crate::session::ensemble::unless;
 use crate::session::reader::Reader;
 use crate::system::clock::Moment;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy)]
+pub(super) struct SwitchOptions<'a> {
+    pub to: Option<&'a str>,
+    pub limit: Duration,
+    pub is_dry_run: bool,
+    pub is_forced: bool,
+}
 
 pub(super) struct Operator {
     config: Config,
@@ -74,16 +84,17 @@ impl Operator {
     }
 
     /// Creates the ephemeral znode that asks the agents to perform `action` for `host`, and returns the request's id.
-    fn ask(&mut self, action: Action, host: &str) -> Result<u64, Failure> {
+    fn ask(&mut self, action: Action, host: &str, is_forced: bool) -> Result<u64, Failure> {
         if !self.role.candidates.contains_key(host) {
             return Err(self.failure(&format!("{host} is not a candidate for this role, or its agent does not run")));
         }
-        let request = Request { action, host: host.to_owned(), term: self.role.number(), id: fastrand::u32(1..).into() };
+        let id = fastrand::u32(1..).into();
+        let request = RequestRecord { request: Request { action, host: host.to_owned(), term: self.role.number(), id }, is_forced };
         let path = format!("{}/request", self.path);
         let acl = self.config.acl.clone();
         let created = unless(ErrorCode::NODE_EXISTS, self.session().create(&path, Some(&json::bytes(&request)), &acl, EPHEMERAL))?;
         Ok(created
-            .map(|_| request.id)
+            .map(|_| id)
             .ok_or_else(|| format!("{path} exists: another command is in progress for this role; wait for it to finish"))?)
     }
 
@@ -95,9 +106,9 @@ impl Operator {
         format!("role {}: {what}{}", self.name, self.role.candidates.iter().map(line).collect::<String>()).into()
     }
 
-    fn hand_to(&mut self, action: Action, host: &str, limit: Duration) -> Result<String, Failure> {
+    fn hand_to(&mut self, action: Action, host: &str, limit: Duration, is_forced: bool) -> Result<String, Failure> {
         let before = self.role.number();
-        self.ask(action, host)?;
+        self.ask(action, host, is_forced)?;
         self.wait(limit, &|role| role.active().is_some_and(|term| term.number != before))?;
         match self.role.active() {
             Some(term) if term.host == host => Ok(format!("{host} holds role {} in term {}", self.name, term.number)),
@@ -109,7 +120,27 @@ impl Operator {
         &self.role
     }
 
-    pub fn switch(&mut self, to: Option<&str>, limit: Duration, is_dry_run: bool) -> Result<String, Failure> {
+    /// Returns why a switchover to `host` must wait, if it must. Fails if the holder cannot be forced.
+    fn switch_blocker(&mut self, host: &str, is_forced: bool) -> Result<Option<String>, Failure> {
+        let Some(holder) = self.role.active().map(|term| term.host.clone()) else { return Ok(None) };
+        if !is_forced {
+            return Ok(self.role.busy(&holder).or_else(|| self.role.standby_blocker(host)));
+        }
+        let path = format!("{}/candidates/{holder}", self.path);
+        let data = unless(ErrorCode::NO_NODE, self.session().get(&path, false))?.and_then(|(data, _)| data).unwrap_or_default();
+        match ForceOffer::read(&data) {
+            Some(offer) => Ok(self.role.standby_blocker(host).or_else(|| offer.awaited.contains(host).then(|| not_applied(host)))),
+            None if json::parse::<Candidate>(&data).is_ok_and(|report| report.state == Condition::Active) => Err(format!(
+                "role {}: nothing was changed, since the agent on {holder} is too old to support --force; upgrade that agent, or kill any \
+                 blocking database session and switch without --force",
+                self.name
+            )
+            .into()),
+            None => Ok(Some(format!("the agent on {holder} is starting or stopping"))),
+        }
+    }
+
+    pub fn switch(&mut self, SwitchOptions { to, limit, is_dry_run, is_forced }: SwitchOptions<'_>) -> Result<String, Failure> {
         let began = Moment::now();
         match self.role.active() {
             None => return Err(self.failure("there is no active holder to switch from")),
@@ -129,19 +160,23 @@ impl Operator {
         // Wait briefly for a ready standby, because right after an earlier switchover the previous master needs a moment to become one.
         self.wait(limit.min(self.config.ensemble.timeout), &|role| best(role).is_some())?;
         let host = best(&self.role).ok_or_else(|| self.failure("no matching standby is ready to take over"))?;
-        let blocker = |role: &RoleView| role.switch_blocker(role.candidates.get(&role.active()?.host)?, &host);
-        if let Some(what) = blocker(&self.role).filter(|_| !is_dry_run) {
+        let mut blocker = self.switch_blocker(&host, is_forced)?;
+        if let Some(what) = blocker.as_ref().filter(|_| !is_dry_run) {
             paddock_console::message(format_args!("waiting: {what}"));
-            self.wait(limit.saturating_sub(Moment::now().since(began)), &|role| blocker(role).is_none())?;
         }
-        match blocker(&self.role) {
+        while blocker.is_some() && !is_dry_run && Moment::now() < began + limit {
+            self.wait(POLL_INTERVAL, &|_| false)?;
+            blocker = self.switch_blocker(&host, is_forced)?;
+        }
+        let remedy = if is_forced { "" } else { "; --force aborts the master's sessions, but still waits for the standby" };
+        match blocker {
             Some(what) => Err(format!(
-                "role {}: nothing was changed, since {what}; retry later, raise --wait, or kill any blocking database session",
+                "role {}: nothing was changed, since {what}; retry later, raise --wait, or kill any blocking database session{remedy}",
                 self.name
             )
             .into()),
             None if is_dry_run => Ok(format!("nothing blocks a switchover of role {} to {host}", self.name)),
-            None => self.hand_to(Action::Switch, &host, limit),
+            None => self.hand_to(Action::Switch, &host, limit, is_forced),
         }
     }
 
@@ -150,7 +185,7 @@ impl Operator {
             return Err(self.failure("the role already has a holder; use `paddock agent switch` to move it"));
         }
         let hooks = self.config.roles.get(&self.name).map_or(Duration::ZERO, |role| role.hook_timeout);
-        self.hand_to(Action::AcceptLoss, &self.config.name.clone(), (self.config.ensemble.timeout + hooks) * 2)
+        self.hand_to(Action::AcceptLoss, &self.config.name.clone(), (self.config.ensemble.timeout + hooks) * 2, false)
     }
 
     pub fn rebuild(&mut self) -> Result<String, Failure> {
@@ -158,7 +193,7 @@ impl Operator {
         if self.role.active().is_none_or(|term| term.host == host) {
             return Err(self.failure("a rebuild needs another host as the active holder"));
         }
-        let id = self.ask(Action::Rebuild, &host)?;
+        let id = self.ask(Action::Rebuild, &host, false)?;
         let is_running = |role: &RoleView| role.candidates.get(&host).is_some_and(|own| own.state == Condition::Rebuilding);
         let has_run = |role: &RoleView| role.candidates.get(&host).is_some_and(|own| own.rebuilt == id);
         self.wait(self.config.ensemble.timeout * 5, &|role| is_running(role) || has_run(role))?;

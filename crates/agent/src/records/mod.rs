@@ -1,6 +1,7 @@
 //! The JSON records through which agents coordinate. Any client may have written these znodes, so every field is validated on reading.
 
 pub(crate) mod advice;
+pub(crate) mod force;
 pub(crate) mod json;
 pub mod names;
 pub(crate) mod placement;

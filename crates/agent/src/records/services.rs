@@ -139,6 +139,46 @@ pub(crate) struct Dependents {
     pub services: BTreeMap<String, BTreeMap<String, bool>>,
     /// The other roles that those services follow, each with the sites in which the role is held or to which it can switch.
     pub partners: BTreeMap<String, BTreeSet<String>>,
+    /// The services that have no connected host in any site. They may have been retired.
+    pub disconnected: BTreeSet<String>,
+    /// The sites in which any of the services has a connected host.
+    pub connected_sites: BTreeSet<String>,
+}
+
+impl Dependents {
+    /// Returns a service that has lost all healthy hosts in the site `from`, and has one in `to`.
+    pub fn rescued(&self, from: &str, to: &str) -> Option<&String> {
+        self.services.iter().find(|(_, sites)| sites.get(from) == Some(&false) && sites.get(to) == Some(&true)).map(|(name, _)| name)
+    }
+
+    /// Whether each service that has had hosts in `site` has a healthy one there.
+    pub fn can_serve(&self, site: &str) -> bool {
+        self.services.values().all(|sites| sites.get(site) != Some(&false))
+    }
+
+    /// Whether a service that still has a connected host somewhere has lost all healthy hosts in `site`.
+    pub fn is_failing(&self, site: &str) -> bool {
+        self.services.iter().any(|(name, sites)| sites.get(site) == Some(&false) && !self.disconnected.contains(name))
+    }
+
+    /// Returns a service that has a healthy host in `site`.
+    pub fn healthy_service(&self, site: &str) -> Option<&String> {
+        self.services.iter().find(|(_, sites)| sites.get(site) == Some(&true)).map(|(name, _)| name)
+    }
+
+    pub fn has_healthy_host(&self, site: &str) -> bool {
+        self.healthy_service(site).is_some()
+    }
+
+    /// Returns the site and the name of each service that has had hosts in only one site.
+    pub fn single_site_services(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.services.iter().filter(|(_, sites)| sites.len() == 1).filter_map(|(name, sites)| Some((sites.keys().next()?, name)))
+    }
+
+    /// Returns another role that would have to move to `site` too, but cannot.
+    pub fn absent_partner(&self, site: &str) -> Option<&String> {
+        self.partners.iter().find(|(_, sites)| !sites.contains(site)).map(|(role, _)| role)
+    }
 }
 
 impl ServiceRoster {
@@ -173,6 +213,8 @@ impl ServiceRoster {
             for (name, service) in &self.services {
                 let roles = service.roles();
                 if roles.iter().any(|role| *role == next) && found.services.insert(name.clone(), service.sites()).is_none() {
+                    found.disconnected.extend(service.hosts.is_empty().then(|| name.clone()));
+                    found.connected_sites.extend(service.hosts.values().filter_map(ServiceHost::bound_site).cloned());
                     for other in roles.into_iter().filter(|other| *other != role) {
                         found.partners.insert(other.clone(), views.get(other).map(possible_sites).unwrap_or_default());
                         pending.push(other);

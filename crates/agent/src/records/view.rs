@@ -54,14 +54,18 @@ impl RoleView {
         self.request.as_ref().filter(|request| request.action == action && request.term == self.number())
     }
 
-    /// Returns the reason why a switchover to `host` must wait, if any. `holder` is the current master's latest status.
-    pub(crate) fn switch_blocker(&self, holder: &Candidate, host: &str) -> Option<String> {
+    /// Returns why the standby `host` cannot take over at once, as far as its own report shows.
+    pub(crate) fn standby_blocker(&self, host: &str) -> Option<String> {
         let term = self.term.as_ref()?;
         let standby = self.candidates.get(host)?;
         // Lag would prolong the write outage, because neither host is writable while the successor catches up.
         let lag = standby.lag.filter(|lag| *lag > term.timeout / 3).map(|lag| format!("{host} is {:.0} s behind", lag.as_secs_f64()));
-        let busy = |name: &str, report: &Candidate| report.busy.as_ref().map(|what| format!("on {name}, {what}"));
-        busy(&term.host, holder).or_else(|| busy(host, standby)).or(lag)
+        self.busy(host).or(lag)
+    }
+
+    /// Describes what delays a switchover on `host`, such as a long write or a backup.
+    pub(crate) fn busy(&self, host: &str) -> Option<String> {
+        self.candidates.get(host)?.busy.as_ref().map(|what| format!("on {host}, {what}"))
     }
 
     /// Whether this state differs from `old`, ignoring the values of replication positions and lags, which change constantly.

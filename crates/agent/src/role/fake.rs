@@ -1,6 +1,6 @@
 //! Simulates two hosts for deterministic tests. The real worker and planner run against fake databases, fake znodes and a manual clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -50,7 +50,10 @@ pub struct Database {
     /// Whether the database has an errant transaction that changes no data. As on MariaDB, it blocks promotion if `has_ordered_gtids`.
     pub has_flushed: bool,
     pub has_ordered_gtids: bool,
+    /// Describes a running statement or a backup.
     pub busy: Option<String>,
+    /// The sessions that have an idle open transaction.
+    pub idle_writers: BTreeSet<String>,
     /// Whether the next demotion is skipped, as for a server that was master before the agents started. `is_left_on` records that the last
     /// demotion was skipped.
     pub is_marked_writer: bool,
@@ -114,6 +117,7 @@ pub struct World {
     pub is_replication_cut: bool,
     /// The master election's znodes. Each host's index serves as its session id.
     pub view: RoleView,
+    pub is_request_forced: bool,
     /// The hosts of the services that follow the role.
     pub roster: ServiceRoster,
     /// The other roles that those services follow.
@@ -305,7 +309,8 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
         candidacy.proven(&|| now, &renewal, lease);
     }
     let mut state = candidacy.state.lock();
-    world.view.candidates.insert(NAMES[host].to_owned(), state.public_report());
+    world.view.candidates.insert(NAMES[host].to_owned(), state.public_report().report);
+    state.switch_request = state.unread_switch_request().map(|id| (id, world.is_request_forced)).or(state.switch_request);
     match state.take_handover(now) {
         Some(Handover::Claim { version, term, placement }) if version == world.versions.term && world.view.token.is_none() => {
             world.write_term(term, placement);
@@ -376,6 +381,7 @@ impl FakeService {
     fn probe_of(&self, world: &World) -> Probe {
         let database = &world.databases[self.host];
         let peer = Address { host: NAMES[1 - self.host].to_owned(), port: 1 };
+        let idle_writers = database.idle_writers.iter().filter(|_| database.is_writable).cloned();
         Probe {
             position: database.position(),
             replication: match (world.replicates(self.host), database.follows_peer) {
@@ -388,7 +394,9 @@ impl FakeService {
             origin: self.host as u64 + 1,
             is_synchronous: database.is_synchronous,
             acknowledgers: world.replicates(1 - self.host).into(),
-            busy: database.busy.clone(),
+            busy: database.busy.clone().or(idle_writers.clone().next()),
+            running: database.busy.clone(),
+            long_writers: idle_writers.chain(database.busy.clone()).collect(),
             is_adopted_writer: database.is_left_on,
             ..Probe::default()
         }
@@ -540,6 +548,17 @@ impl Pair {
 
     pub fn now(&self) -> Moment {
         self.agent(0).now()
+    }
+
+    /// Replaces the agent of `host` with a process that resumes its session, as a reload does.
+    pub fn restart_agent(&mut self, host: usize) {
+        let agent = self.agent(host);
+        let fresh = Candidacy::open(&agent.candidacy.role, &agent.run_dir, &agent.run_dir, true).unwrap().state.into_inner();
+        let old = std::mem::replace(&mut *agent.candidacy.state.lock(), fresh);
+        agent.candidacy.state.lock().known = old.known;
+        self.workers[host].planner = Planner::new(&agent.candidacy.role, NAMES[host], Some(NAMES[host].to_owned()));
+        self.world().connections[host].is_new = true;
+        self.world().connections[host].due = agent.now();
     }
 
     /// Moves the clock by one tick, and runs each worker until it would pause.

@@ -4,7 +4,7 @@
 //! ```text
 //!                                session thread            worker thread
 //!   input and output             writes                    worker
-//!   decisions                    state, with known_term    planner, with succession, sites, standbys and lag
+//!   decisions                    state, with known_term    planner, with succession, sites, switchover, standbys and lag
 //!   timing of the lease                         rule
 //! ```
 //!
@@ -21,6 +21,7 @@ mod sites;
 mod standbys;
 mod state;
 mod succession;
+pub(crate) mod switchover;
 mod term_file;
 pub(crate) mod worker;
 mod writes;
@@ -46,6 +47,8 @@ pub(crate) struct Candidacy {
     pub guard_id: u32,
     woken: Condvar,
     lease_file: SharedFile,
+    /// Passes a standby's lag samples on to a restarted agent, together with the fencing token of the master that they describe.
+    lag_file: SharedFile,
     /// Wakes the thread that saves the record of the latest master to disk. Signalled after each read of the role's znodes.
     observed: Condvar,
     term_file: Mutex<TermFile>,
@@ -63,6 +66,8 @@ impl Candidacy {
             state.is_guarded = true;
         }
         let lease_file = SharedFile::open(&path, 0o600)?;
+        let lag_path = run_dir.join(format!("{}.lag", role.name));
+        state.inherited_lag = SharedFile::read(&lag_path);
         let (term_file, known) = TermFile::open(dir, &role.name);
         state.known = known.inspect_err(|why| warn(format_args!("role {}: {why}", role.name))).unwrap_or_default();
         state.saved = state.known.clone();
@@ -72,6 +77,7 @@ impl Candidacy {
             guard_id: fastrand::u32(..),
             woken: Condvar::new(),
             lease_file,
+            lag_file: SharedFile::open(&lag_path, 0o600)?,
             observed: Condvar::new(),
             term_file: Mutex::new(term_file),
         })
@@ -136,6 +142,8 @@ impl Candidacy {
     }
 }
 
+#[cfg(test)]
+mod busy_tests;
 #[cfg(test)]
 mod everyday_tests;
 #[cfg(test)]

@@ -28,6 +28,7 @@ use super::sites::{SiteFacts, SiteMove, SiteWatch};
 use super::standbys::Standbys;
 use super::state::State;
 use super::succession::{self, Obstacle};
+use super::switchover::{Aborts, LongWrites, Obstacles};
 use crate::config::role::Role;
 use crate::records::names::one_line;
 use crate::records::placement::RolePlacement;
@@ -144,6 +145,7 @@ struct TermState {
     unsaved_since: Option<Moment>,
     lag: Lag,
     standbys: Standbys,
+    long_writes: LongWrites,
 }
 
 pub(super) struct Planner<'a> {
@@ -234,7 +236,8 @@ impl<'a> Planner<'a> {
         self.report.last_held = state.known.last_held.filter(|_| !state.known.is_passed_over);
         state.is_woken = false;
         if self.view.token.is_some() && self.view.token != self.memory.token {
-            self.memory = TermState { token: self.view.token, ..TermState::default() };
+            let inherited = state.inherited_lag.take().filter(|(token, _)| self.view.token == Some(*token));
+            self.memory = TermState { token: self.view.token, lag: inherited.unwrap_or_default().1, ..TermState::default() };
         }
         state.machine.step(at.now)
     }
@@ -423,7 +426,8 @@ impl Planner<'_> {
         if before != state.draft.in_step {
             self.effects.push(Effect::WakeSession);
         }
-        if let Some(SiteMove { successor, placement, remark }) = self.switchover(state, now) {
+        self.watch_long_writes(state, now, probe);
+        if let Some(SiteMove { successor, placement, remark }) = self.switchover(state, now, probe) {
             self.log(Level::INFO, format!("handing over to {successor}{remark}"));
             state.placement = placement;
             state.draft.successor = Some(successor);
@@ -437,13 +441,26 @@ impl Planner<'_> {
         Some(Grant { token, lease, is_synchronous })
     }
 
+    /// Tells `paddock agent switch` of any version whether a standby has yet to apply a long write.
+    fn watch_long_writes(&mut self, state: &mut State, now: Moment, probe: &Probe) {
+        let long_writes = &mut self.memory.long_writes;
+        long_writes.observe(now, self.role, probe);
+        self.report.busy = probe.busy.clone().or_else(|| long_writes.backlog(&self.view));
+        let awaited =
+            self.view.candidates.iter().filter(|(_, other)| other.is_ready() && !long_writes.is_applied(other, Aborts::Everything));
+        state.force_offer.awaited = awaited.map(|(host, _)| host.clone()).collect();
+    }
+
     /// Returns the switchover that is due, if nothing blocks it. An operator's request comes before an automatic move.
-    fn switchover(&mut self, state: &mut State, now: Moment) -> Option<SiteMove> {
-        let facts = SiteFacts { now, role: self.role, view: &self.view, own: &self.report, dependents: state.dependents.as_ref() };
+    fn switchover(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<SiteMove> {
+        let obstacles = Obstacles { role: self.role, view: &self.view, probe, long_writes: &self.memory.long_writes };
+        let facts = SiteFacts { now, obstacles, here: self.report.site.as_ref(), dependents: state.dependents.as_ref() };
         let automatic = self.memory.sites.update(facts, &mut state.placement);
-        let requested = |successor| SiteMove { successor, placement: RolePlacement { is_pinned: true, moves: 0 }, remark: String::new() };
-        let target = succession::switch_target(&self.view, self.name).map(requested).or(automatic);
-        target.filter(|target| self.view.switch_blocker(&self.report, &target.successor).is_none())
+        let is_forced = self.view.asked(Action::Switch).is_some_and(|request| state.switch_request == Some((request.id, true)));
+        let aborts = if is_forced { Aborts::Everything } else { Aborts::Nothing };
+        let target = succession::switch_target(&self.view, self.name).filter(|host| obstacles.blocker(host, aborts).is_none());
+        let placement = RolePlacement { is_pinned: true, ..RolePlacement::default() };
+        target.map(|successor| SiteMove { successor, placement, remark: if is_forced { " by force" } else { "" }.to_owned() }).or(automatic)
     }
 
     /// Marks the start of a demotion. `fenced` identifies, by its renewal time, the last lease whose expiry made the watchdog process stop
@@ -620,7 +637,11 @@ impl Planner<'_> {
         self.report.lag = match (&probe.replication, self.view.term.as_ref().filter(|_| self.divergence.is_none())) {
             (Replication::Lag(lag), Some(_)) => Some(*lag),
             (Replication::From(source), Some(term)) if term.address.as_ref() == Some(source) => {
-                self.memory.lag.measure(at.now, &probe.position, &term.position)
+                let measured = self.memory.lag.measure(at.now, self.role.timeout, &probe.position, &term.position);
+                // An agent up to 0.8.0 leaves no samples to its successor. A listed lossless standby needs to be connected but not caught
+                // up, so until its lag is known, it reports one that is too high for everything else.
+                let is_listed = self.role.lossless && term.in_step.get(self.name) == Some(&probe.instance);
+                measured.or_else(|| is_listed.then(|| self.role.max_lag + self.role.timeout + self.memory.lag.lower_bound(at.now)))
             }
             _ => None,
         };
@@ -647,6 +668,11 @@ impl Planner<'_> {
         let turn_at = turn_at.filter(|_| !self.yields_first_term(at.now, probe));
         let is_wanted = accepts_loss || (self.report.is_ready() && turn_at.is_some_and(|turn| at.now >= turn));
         (step == Step::Claim && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
+    }
+
+    /// Returns the lag samples to leave to a restarted agent, and the fencing token of the master that they describe.
+    pub fn lag_samples(&self) -> Option<(i64, &Lag)> {
+        self.memory.token.map(|token| (token, &self.memory.lag))
     }
 
     /// Whether the free role waits only for this standby to reach the last master's final position.

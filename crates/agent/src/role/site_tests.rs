@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::fake::{NAMES, Pair, S};
 use super::planner::Planner;
 use super::sites::{SiteFacts, SiteWatch};
-use super::worker_tests::{A, B, LOSSLESS, is_in_sync, is_master, settled};
+use super::switchover::{LongWrites, Obstacles};
+use super::worker_tests::{A, B, LOSSLESS, calls, is_in_sync, is_master, settled};
 use crate::config::section::Section;
 use crate::config::{ServiceCheck, service_check};
 use crate::health::CheckVerdict;
@@ -14,14 +15,15 @@ use crate::records::placement::RolePlacement;
 use crate::records::services::{Dependents, ServiceHost, ServiceOffer};
 use crate::records::view::RoleView;
 use crate::records::{Action, Candidate, Condition, Term};
+use crate::service::Probe;
 use crate::system::clock::Moment;
 
-const DELAY: Duration = Duration::from_secs(30);
+pub(super) const DELAY: Duration = Duration::from_secs(30);
 const SECOND: Duration = Duration::from_secs(1);
-const FAILBACK: &str = "prefer = 'a'\nfailback = true";
+pub(super) const FAILBACK: &str = "prefer = 'a'\nfailback = true";
 
 /// Gives `service` a host in the site of `host`. With a health of `None`, its agent has gone.
-fn set(pair: &Pair, service: &str, host: usize, health: Option<bool>) {
+pub(super) fn set(pair: &Pair, service: &str, host: usize, health: Option<bool>) {
     let mut world = pair.world();
     let service = world.roster.services.entry(service.to_owned()).or_default();
     let site = NAMES[host].to_owned();
@@ -33,7 +35,7 @@ fn set(pair: &Pair, service: &str, host: usize, health: Option<bool>) {
     }
 }
 
-fn with_web(keys: &str) -> Pair {
+pub(super) fn with_web(keys: &str) -> Pair {
     let mut pair = settled(keys);
     set(&pair, "web", A, Some(true));
     set(&pair, "web", B, Some(true));
@@ -41,11 +43,11 @@ fn with_web(keys: &str) -> Pair {
     pair
 }
 
-fn switchovers(pair: &Pair) -> usize {
+pub(super) fn switchovers(pair: &Pair) -> usize {
     pair.world().promotions.len() - 1
 }
 
-fn problem(pair: &Pair, host: usize) -> String {
+pub(super) fn problem(pair: &Pair, host: usize) -> String {
     pair.agent(host).problems.lock()["site of db"].clone().unwrap_or_default()
 }
 
@@ -110,7 +112,7 @@ fn short_outages_and_shared_faults_move_nothing() {
 }
 
 #[test]
-fn a_pause_a_long_write_and_the_key_each_keep_the_master_in_its_site() {
+fn a_pause_a_backup_of_the_standby_and_the_key_each_keep_the_master_in_its_site() {
     let mut pair = with_web("site_failover = false");
     set(&pair, "web", A, None);
     pair.run(DELAY * 3);
@@ -123,10 +125,10 @@ fn a_pause_a_long_write_and_the_key_each_keep_the_master_in_its_site() {
     assert!(problem(&pair, A).ends_with("the role is paused"));
     pair.world().view.is_paused = false;
     pair.run(DELAY / 2);
-    pair.world().databases[A].busy = Some("a backup".to_owned());
+    pair.world().databases[B].busy = Some("a backup".to_owned());
     pair.run(DELAY * 3);
-    assert_eq!(switchovers(&pair), 0);
-    pair.world().databases[A].busy = None;
+    assert!(switchovers(&pair) == 0 && problem(&pair, A).ends_with("on b, a backup"));
+    pair.world().databases[B].busy = None;
     assert!(pair.until(is_master(B)) < S / 3);
 }
 
@@ -170,6 +172,105 @@ fn an_operators_switch_to_an_unhealthy_site_stands_until_that_site_has_been_heal
     pair.run(S);
     set(&pair, "web", B, Some(false));
     assert!(pair.until(is_master(A)) >= DELAY);
+}
+
+#[test]
+fn a_switch_to_an_unhealthy_site_holds_against_a_failback_but_a_retired_service_does_not() {
+    let mut pair = with_web(FAILBACK);
+    set(&pair, "retired", B, None);
+    set(&pair, "web", B, Some(false));
+    pair.world().ask(Action::Switch, B);
+    pair.until(is_master(B));
+    pair.run(DELAY * 3);
+    assert_eq!(switchovers(&pair), 1);
+    set(&pair, "web", B, Some(true));
+    assert!(pair.until(is_master(A)) < S * 2);
+
+    let mut pair = with_web("");
+    set(&pair, "retired", B, None);
+    pair.world().ask(Action::Switch, B);
+    pair.until(is_in_sync(A));
+    set(&pair, "web", B, None);
+    assert!(pair.until(is_master(A)) < DELAY + S / 3);
+}
+
+#[test]
+fn a_failback_does_not_enter_a_forgotten_site_unless_no_host_is_connected() {
+    let mut pair = with_web(FAILBACK);
+    set(&pair, "web", A, None);
+    pair.until(is_master(B));
+    pair.world().roster.services.clear();
+    for health in [true, false] {
+        set(&pair, "web", B, Some(health));
+        pair.run(DELAY * 3);
+        assert!(switchovers(&pair) == 1 && problem(&pair, B).contains("no service has a host in site a"));
+    }
+    set(&pair, "web", B, None);
+    pair.until(is_master(A));
+}
+
+#[test]
+fn a_pause_stops_a_failback_before_the_standby_has_noticed_it() {
+    let mut pair = with_web(FAILBACK);
+    pair.world().ask(Action::Switch, B);
+    pair.until(is_in_sync(A));
+    pair.run(S * 2 / 3);
+    pair.world().connections[A].is_partitioned = true;
+    pair.world().view.is_paused = true;
+    pair.run(S * 2);
+    assert_eq!(calls(&pair, B, "demote"), []);
+}
+
+/// Returns a pair whose role has left site `a`, where the only host of `payments` is.
+fn with_stranded_service(keys: &str) -> Pair {
+    let mut pair = with_web(keys);
+    set(&pair, "payments", A, Some(true));
+    set(&pair, "reports", B, Some(true));
+    set(&pair, "web", A, None);
+    pair.until(is_in_sync(A));
+    pair
+}
+
+#[test]
+fn a_stranded_service_brings_the_role_back_once() {
+    let mut pair = with_stranded_service(LOSSLESS);
+    pair.restart_agent(B);
+    pair.run(DELAY * 3);
+    assert!(switchovers(&pair) == 1 && problem(&pair, B).starts_with("service payments has hosts only in site a; the role returns"));
+    set(&pair, "web", A, Some(true));
+    pair.world().view.is_paused = true;
+    pair.run(DELAY * 3);
+    pair.world().view.is_paused = false;
+    assert!(pair.until(is_master(A)) >= DELAY);
+    pair.run(DELAY * 6);
+    assert_eq!((switchovers(&pair), problem(&pair, A)), (2, String::new()));
+}
+
+#[test]
+fn only_a_site_failover_causes_a_return() {
+    // A second site failover has brought the role home, so the service of the other site does not take it away again.
+    let mut pair = with_stranded_service("");
+    set(&pair, "web", A, Some(true));
+    set(&pair, "web", B, None);
+    pair.until(is_in_sync(B));
+    set(&pair, "web", B, Some(true));
+    pair.run(DELAY * 6);
+    assert_eq!(switchovers(&pair), 2);
+    pair.world().ask(Action::Switch, B);
+    pair.run(DELAY * 6);
+    assert_eq!(switchovers(&pair), 3);
+
+    // A return out of the preferred site would be undone by a failback. The open transaction lets the site failover come first.
+    let mut pair = with_web(FAILBACK);
+    set(&pair, "reports", B, Some(true));
+    pair.world().databases[B].idle_writers = ["7".to_owned()].into();
+    pair.world().ask(Action::Switch, B);
+    pair.until(is_in_sync(A));
+    set(&pair, "web", B, None);
+    pair.until(is_master(A));
+    set(&pair, "web", B, Some(true));
+    pair.run(DELAY * 6);
+    assert_eq!(switchovers(&pair), 2);
 }
 
 #[test]
@@ -227,40 +328,74 @@ fn a_fault_that_follows_the_master_causes_only_a_few_switchovers() {
     assert_eq!(switchovers(&pair), 5);
 }
 
-/// Returns the times of the automatic moves in one day, in seconds. Only the decision runs, because simulating whole hosts would be slow.
-fn moves_in_a_day(is_healthy: impl Fn(u64, usize, usize) -> bool) -> Vec<u64> {
-    let pair = settled("");
+/// What happened to the service `web` in one day, in seconds.
+#[derive(Debug, Default)]
+struct Day {
+    moves: Vec<u64>,
+    /// The longest time for which only the site without the master was healthy.
+    longest_outage: u64,
+}
+
+/// Runs only the decision, because simulating whole hosts for a day would be slow. `is_healthy` receives the second, the site, and the
+/// master's site.
+fn simulate_day(keys: &str, has_single_site_service: bool, mut is_healthy: impl FnMut(u64, usize, usize) -> bool) -> Day {
+    const STEP: u64 = 10;
+    let pair = Pair::new(keys);
     let mut watch = SiteWatch::default();
     let mut placement = RolePlacement::default();
     let mut master = A;
-    let mut moves = Vec::new();
-    for second in (0..86_400).step_by(10) {
-        let report = |host: usize, state| Candidate { state, site: Some(NAMES[host].to_owned()), ..Candidate::default() };
-        let candidates = [(NAMES[1 - master].to_owned(), report(1 - master, Condition::Standby))].into();
-        let sites = [A, B].map(|host| (NAMES[host].to_owned(), is_healthy(second, host, master))).into();
-        let facts = SiteFacts {
-            now: Moment(second * 1000),
-            role: &pair.agent(A).candidacy.role,
-            view: &RoleView { candidates, ..RoleView::default() },
-            own: &report(master, Condition::Active),
-            dependents: Some(&Dependents { services: [("web".to_owned(), sites)].into(), ..Dependents::default() }),
-        };
+    let mut day = Day::default();
+    let mut outage = 0;
+    for second in (0..86_400).step_by(STEP as usize) {
+        let site = Some(NAMES[1 - master].to_owned());
+        let standby = Candidate { state: Condition::Standby, site, lag: Some(Duration::ZERO), ..Candidate::default() };
+        let view = RoleView { candidates: [(NAMES[1 - master].to_owned(), standby)].into(), ..RoleView::default() };
+        let health = [A, B].map(|host| is_healthy(second, host, master));
+        let mut dependents = Dependents::default();
+        dependents.services.insert("web".to_owned(), [A, B].map(|host| (NAMES[host].to_owned(), health[host])).into());
+        dependents.services.extend(has_single_site_service.then(|| ("payments".to_owned(), [("a".to_owned(), true)].into())));
+        let role = &pair.agent(A).candidacy.role;
+        let obstacles = Obstacles { role, view: &view, probe: &Probe::default(), long_writes: &LongWrites::default() };
+        let here = NAMES[master].to_owned();
+        let facts = SiteFacts { now: Moment(second * 1000), obstacles, here: Some(&here), dependents: Some(&dependents) };
         if let Some(due) = watch.update(facts, &mut placement) {
             watch = SiteWatch::default();
             placement = due.placement;
             master = 1 - master;
-            moves.push(second);
+            day.moves.push(second);
         }
+        outage = if !health[master] && health[1 - master] { outage + STEP } else { 0 };
+        day.longest_outage = day.longest_outage.max(outage);
     }
-    moves
+    day
 }
 
 #[test]
 fn the_wait_grows_under_a_lasting_fault_but_not_under_rare_ones() {
-    assert_eq!(moves_in_a_day(|_, host, master| host != master), [30, 70, 200, 690, 2620, 10_310, 41_040]);
+    assert_eq!(simulate_day("", false, |_, host, master| host != master).moves, [30, 70, 200, 690, 2620, 10_310, 41_040]);
     // The sites fail in turn, for a minute every two hours.
-    let rare = moves_in_a_day(|second, host, _| second % 7200 >= 60 || second / 7200 % 2 != host as u64);
-    assert_eq!(rare, Vec::from_iter((30..86_400).step_by(7200)));
+    let rare = simulate_day("", false, |second, host, _| second % 7200 >= 60 || second / 7200 % 2 != host as u64);
+    assert_eq!(rare.moves, Vec::from_iter((30..86_400).step_by(7200)));
+}
+
+#[test]
+fn an_intermittent_fault_causes_few_moves_and_no_long_outage() {
+    for (keys, has_single_site_service) in [(FAILBACK, false), ("", true), (FAILBACK, true)] {
+        let under_load = simulate_day(keys, has_single_site_service, |_, host, master| host == B || master == B);
+        assert!((10..=15).contains(&under_load.moves.len()) && under_load.longest_outage == DELAY.as_secs(), "{under_load:?}");
+        let in_both_sites = simulate_day(keys, has_single_site_service, |_, host, master| host != master);
+        assert!(in_both_sites.moves.len() <= 15, "{in_both_sites:?}");
+        for (seed, mean_steps) in [6, 20, 60, 200].into_iter().enumerate() {
+            let mut random = fastrand::Rng::with_seed(seed as u64);
+            let mut is_up = true;
+            let day = simulate_day(keys, has_single_site_service, |_, host, _| {
+                is_up ^= host == A && random.u32(..mean_steps) == 0;
+                host == B || is_up
+            });
+            // After the first five cycles, each further one needs a calm hour.
+            assert!((4..=2 * (5 + 24)).contains(&day.moves.len()) && day.longest_outage == DELAY.as_secs(), "{day:?}");
+        }
+    }
 }
 
 #[test]
@@ -276,8 +411,8 @@ fn random_flapping_loses_no_row_and_causes_a_bounded_number_of_switchovers() {
             }
             random.f64() < chances[host]
         });
-        // A fourth site failover needs 8 minutes, and so does the failback after the third.
-        assert!(switchovers(&pair) <= 5, "seed {seed}: {} switchovers", switchovers(&pair));
+        // A fourth site failover in a row needs 8 minutes, and so does a failback after the third in all.
+        assert!(switchovers(&pair) <= 7, "seed {seed}: {} switchovers", switchovers(&pair));
         total += switchovers(&pair);
     }
     assert!(total >= 6, "the faults were too short to test anything");

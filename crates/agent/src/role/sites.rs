@@ -1,18 +1,19 @@
-//! Decides when the holder moves its role to another site without an operator: a *site failover* away from a site whose `same_site`
-//! services have no healthy host, or a *failback* to the preferred site. Both are ordinary planned switchovers, so neither can lose data.
+//! Decides when the holder moves its role to another site without an operator. A *site failover* leaves a site whose `same_site` services
+//! have no healthy host. A *failback* goes to the preferred site, and a *return* to a site in which a site failover has stranded a service.
+//! All are ordinary planned switchovers, so none can lose data.
 //!
-//! Each site failover lengthens the time for which the next move's condition must hold without interruption. A fault that follows the
-//! master from site to site therefore causes only a few moves. This module performs no I/O.
+//! Two growing waits bound the number of moves. A site failover waits longer directly after another one, which stops a fault that follows
+//! the master. A failback or return waits longer after each site failover, which stops the cycle that an intermittent fault causes without
+//! prolonging any outage. This module performs no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::succession;
+use super::switchover::{Aborts, Obstacles};
 use crate::config::role::Role;
 use crate::records::Candidate;
-use crate::records::placement::RolePlacement;
+use crate::records::placement::{RolePlacement, SiteId};
 use crate::records::services::Dependents;
-use crate::records::view::RoleView;
 use crate::system::clock::Moment;
 
 /// One earlier site failover is forgotten after each such period, unless a move is pending.
@@ -21,7 +22,7 @@ const BACKOFF_FACTOR: u32 = 4;
 /// With the default delay, the longest wait is three months.
 const MOVES_MAX: u8 = 10;
 
-/// A switchover that is due.
+/// A switchover that is due, and that nothing blocks.
 pub(super) struct SiteMove {
     pub successor: String,
     /// The placement to record with the handover.
@@ -34,11 +35,21 @@ pub(super) struct SiteMove {
 #[derive(Clone, Copy)]
 pub(super) struct SiteFacts<'a> {
     pub now: Moment,
-    pub role: &'a Role,
-    pub view: &'a RoleView,
-    pub own: &'a Candidate,
+    pub obstacles: Obstacles<'a>,
+    /// The holder's site.
+    pub here: Option<&'a String>,
     /// `None` while the hosts' reports have not been read completely.
     pub dependents: Option<&'a Dependents>,
+}
+
+impl<'a> SiteFacts<'a> {
+    /// Returns the best ready standby in `site`, and why a switchover to that standby must wait.
+    fn successor(self, site: &str, aborts: Aborts) -> Option<(&'a String, Option<String>)> {
+        let is_there = |report: &Candidate| report.is_ready() && report.site.as_deref() == Some(site);
+        let standbys = self.obstacles.view.candidates.iter().filter(|(_, report)| is_there(report));
+        let judged = standbys.map(|(host, report)| (host, self.obstacles.blocker(host, aborts), report.lag));
+        judged.min_by_key(|(_, blocker, lag)| (blocker.is_some(), *lag)).map(|(host, blocker, _)| (host, blocker))
+    }
 }
 
 /// The holder's timers. They start again with each promotion, because the holder has not watched the sites before.
@@ -46,97 +57,163 @@ pub(super) struct SiteFacts<'a> {
 pub(super) struct SiteWatch {
     /// Since when each site has been a better place for the role.
     better_since: BTreeMap<String, Moment>,
-    failback_since: Option<Moment>,
+    /// Since when each site has been ready for a failback or return.
+    ready_since: BTreeMap<String, Moment>,
     calm_since: Option<Moment>,
-    /// Why the role is still in a site that cannot serve.
+    /// Why the role is still in a site in which a service cannot serve.
     pub problem: Option<String>,
 }
 
-/// Returns a service that has lost all healthy hosts in the site `from`, and has one in `to`.
-fn rescued<'a>(dependents: &'a Dependents, from: &str, to: &str) -> Option<&'a String> {
-    let mut services = dependents.services.iter();
-    services.find(|(_, sites)| sites.get(from) == Some(&false) && sites.get(to) == Some(&true)).map(|(name, _)| name)
+fn wait(role: &Role, moves: u8) -> Duration {
+    role.site_failover_delay.saturating_mul(BACKOFF_FACTOR.pow(moves.clamp(1, MOVES_MAX).into()) / BACKOFF_FACTOR)
 }
 
-/// Whether each service that has had hosts in `site` has a healthy one there.
-fn can_serve(dependents: &Dependents, site: &str) -> bool {
-    dependents.services.values().all(|sites| sites.get(site) != Some(&false))
-}
-
-fn wait(role: &Role, placement: RolePlacement) -> Duration {
-    role.site_failover_delay.saturating_mul(BACKOFF_FACTOR.pow(placement.moves.clamp(1, MOVES_MAX).into()) / BACKOFF_FACTOR)
+/// Returns the site to which the role must return, and a service that has hosts only there.
+fn stranded(dependents: &Dependents, placement: RolePlacement) -> Option<(&String, &String)> {
+    dependents.single_site_services().find(|(site, _)| placement.home == Some(SiteId::of(site)))
 }
 
 impl SiteWatch {
     /// Advances the timers and `placement`, and returns the automatic move that is due, if any.
     pub fn update(&mut self, facts: SiteFacts<'_>, placement: &mut RolePlacement) -> Option<SiteMove> {
-        let due = [self.site_failover(facts, placement), self.failback(facts, *placement)];
-        let is_pending = !self.better_since.is_empty() || self.failback_since.is_some();
-        if facts.now.since(*self.calm_since.get_or_insert(facts.now)) >= CALM_PERIOD && !is_pending {
-            placement.moves = placement.moves.saturating_sub(1);
-            self.calm_since = Some(facts.now);
-        }
-        due.into_iter().flatten().next()
-    }
-
-    fn failback(&mut self, facts: SiteFacts<'_>, placement: RolePlacement) -> Option<SiteMove> {
-        let SiteFacts { now, role, view, own, dependents } = facts;
-        let is_healthy = dependents.zip(role.prefer.as_ref()).is_some_and(|(dependents, site)| can_serve(dependents, site));
-        let target = succession::failback_target(role, view, own).filter(|_| is_healthy);
-        self.failback_since = target.as_ref().and(self.failback_since.or(Some(now)));
-        let wait = if placement.moves == 0 { role.timeout } else { wait(role, placement).max(role.timeout) };
-        let successor = target.filter(|_| self.failback_since.is_some_and(|since| now.since(since) >= wait))?;
-        Some(SiteMove { successor, placement: RolePlacement { is_pinned: false, ..placement }, remark: " to fail back".to_owned() })
-    }
-
-    fn site_failover(&mut self, facts: SiteFacts<'_>, placement: &mut RolePlacement) -> Option<SiteMove> {
-        let timers = std::mem::take(&mut self.better_since);
+        let better_since = std::mem::take(&mut self.better_since);
+        let ready_since = std::mem::take(&mut self.ready_since);
         let dependents = facts.dependents?;
-        let here = facts.own.site.as_ref()?;
-        let sites = dependents.services.values().flat_map(BTreeMap::keys);
-        let rescues: BTreeMap<&String, &String> = sites.filter_map(|site| Some((site, rescued(dependents, here, site)?))).collect();
-        if can_serve(dependents, here) && dependents.services.values().any(|sites| sites.contains_key(here)) {
-            placement.is_pinned = false;
+        if let Some(here) = facts.here {
+            placement.is_pinned &= !dependents.has_healthy_host(here) || dependents.is_failing(here);
+            placement.home.take_if(|home| *home == SiteId::of(here));
         }
         self.problem = None;
-        let wait = wait(facts.role, *placement);
+        let failover = self.site_failover(facts, dependents, *placement, &better_since);
+        let back = self.go_back(facts, dependents, *placement, &ready_since);
+        let is_pending = !self.better_since.is_empty() || !self.ready_since.is_empty();
+        if facts.now.since(*self.calm_since.get_or_insert(facts.now)) >= CALM_PERIOD && !is_pending {
+            placement.moves = placement.moves.saturating_sub(1);
+            placement.streak = placement.streak.saturating_sub(1);
+            self.calm_since = Some(facts.now);
+        }
+        failover.or(back)
+    }
+
+    /// Returns the failback or return that is due.
+    fn go_back(
+        &mut self,
+        facts: SiteFacts<'_>,
+        dependents: &Dependents,
+        placement: RolePlacement,
+        timers: &BTreeMap<String, Moment>,
+    ) -> Option<SiteMove> {
+        let role = facts.obstacles.role;
+        let preferred = role.prefer.as_ref().filter(|_| role.failback);
+        // A return out of the preferred site would only cause a failback.
+        if preferred.is_some() && preferred == facts.here {
+            return None;
+        }
+        let home = stranded(dependents, placement).filter(|_| role.site_failover);
+        let wait = if placement.moves == 0 { role.timeout } else { wait(role, placement.moves).max(role.timeout) };
+        if let Some((site, service)) = home {
+            let condition = if facts.obstacles.view.is_paused { ", unless it is still paused" } else { "" };
+            self.problem.get_or_insert(format!(
+                "service {service} has hosts only in site {site}; the role returns once that site has been healthy for {} s{condition}",
+                wait.as_secs_f64()
+            ));
+        }
+        let is_held = placement.is_pinned && facts.here.is_some_and(|here| dependents.is_failing(here));
+        if is_held || facts.obstacles.view.is_paused {
+            return None;
+        }
+        let has_hosts_here = facts.here.is_some_and(|here| dependents.connected_sites.contains(here));
+        let mut due = None;
+        for site in preferred.into_iter().chain(home.map(|(site, _)| site)).filter(|site| dependents.can_serve(site)) {
+            if has_hosts_here && !dependents.has_healthy_host(site) {
+                self.problem.get_or_insert(format!(
+                    "the role does not fail back, because no service has a host in site {site}; start their agents, or change prefer"
+                ));
+                continue;
+            }
+            let Some((host, blocker)) = facts.successor(site, Aborts::Nothing) else { continue };
+            let since = timers.get(site).copied().unwrap_or(facts.now);
+            self.ready_since.insert(site.clone(), since);
+            let remark = match home {
+                _ if preferred == Some(site) => " to fail back".to_owned(),
+                Some((_, service)) if dependents.absent_partner(site).is_none() => format!(" to return to the hosts of service {service}"),
+                _ => continue,
+            };
+            if blocker.is_none() && facts.now.since(since) >= wait {
+                let placement = RolePlacement { is_pinned: false, streak: 0, ..placement };
+                due.get_or_insert(SiteMove { successor: host.clone(), placement, remark });
+            }
+        }
+        due
+    }
+
+    fn site_failover(
+        &mut self,
+        facts: SiteFacts<'_>,
+        dependents: &Dependents,
+        placement: RolePlacement,
+        timers: &BTreeMap<String, Moment>,
+    ) -> Option<SiteMove> {
+        let role = facts.obstacles.role;
+        let here = facts.here?;
+        let sites: BTreeSet<&String> = dependents.services.values().flat_map(BTreeMap::keys).collect();
+        let wait = wait(role, placement.streak);
+        // A running statement is worth waiting for only if it may belong to a service that still works.
+        let survivor = dependents.healthy_service(here);
+        let aborts = if survivor.is_some() { Aborts::IdleTransactions } else { Aborts::Everything };
         let mut due = Vec::new();
-        for (site, service) in rescues {
+        for (site, service) in sites.into_iter().filter_map(|site| Some((site, dependents.rescued(here, site)?))) {
             let cause = format!("service {service} has no healthy host in site {here}");
-            if let Some(why) = obstacle(facts, dependents, *placement, here, site) {
+            if let Some(why) = obstacle(facts, dependents, placement, here, site) {
                 self.problem.get_or_insert(format!("{cause}; the role does not move to site {site}, because {why}"));
                 continue;
             }
             let since = timers.get(site).copied().unwrap_or(facts.now);
             self.better_since.insert(site.clone(), since);
+            let is_due = facts.now.since(since) >= wait;
             // These conditions do not reset the timer. A partner that is switching over is briefly in neither site, and this role must
             // follow it at once.
-            let partner = dependents.partners.iter().find(|(_, sites)| !sites.contains(site)).map(|(role, _)| role);
-            let standbys = facts.view.candidates.iter().filter(|(_, other)| other.is_ready() && other.site.as_ref() == Some(site));
-            let best = standbys.min_by_key(|(host, other)| (facts.view.switch_blocker(facts.own, host).is_some(), other.lag));
-            let condition = match partner {
-                Some(role) => format!(" and role {role}, which must move too, has a ready standby there"),
-                None if best.is_none() => " and a standby there is ready".to_owned(),
-                None => String::new(),
+            let plan = format!("the role moves to site {site} once that has lasted {} s", wait.as_secs_f64());
+            let status = match (dependents.absent_partner(site), facts.successor(site, aborts)) {
+                (Some(role), _) => format!("{plan} and role {role}, which must move too, has a ready standby there"),
+                (None, None) => format!("{plan} and a standby there is ready"),
+                (None, Some((_, Some(blocker)))) if is_due => match survivor.filter(|_| facts.obstacles.probe.running.is_some()) {
+                    Some(other) => format!(
+                        "the move to site {site} waits, because {blocker} and service {other} is still healthy in site {here}; to abort \
+                         that session, run `paddock agent switch {} --force`",
+                        role.name
+                    ),
+                    None => format!("the move to site {site} waits for the standby to catch up; {blocker}"),
+                },
+                (None, Some((host, _))) => {
+                    due.extend(is_due.then(|| (site, host, cause.clone())));
+                    plan
+                }
             };
-            self.problem = Some(format!("{cause}; the role moves to site {site} once that has lasted {} s{condition}", wait.as_secs_f64()));
-            due.extend(best.filter(|_| partner.is_none() && facts.now.since(since) >= wait).map(|(host, _)| (site, host, cause)));
+            self.problem = Some(format!("{cause}; {status}"));
         }
-        let (_, host, cause) = due.into_iter().min_by_key(|(site, ..)| facts.role.prefer.as_ref() != Some(*site))?;
-        let placement = RolePlacement { is_pinned: false, moves: placement.moves.saturating_add(1).min(MOVES_MAX) };
+        let (_, host, cause) = due.into_iter().min_by_key(|(site, ..)| role.prefer.as_ref() != Some(*site))?;
+        // The first stranded site counts, so that two sites with a service of their own do not take the role from each other.
+        let home = stranded(dependents, placement).or_else(|| dependents.single_site_services().find(|(site, _)| *site == here));
+        let placement = RolePlacement {
+            is_pinned: false,
+            moves: placement.moves.saturating_add(1).min(MOVES_MAX),
+            streak: placement.streak.saturating_add(1).min(MOVES_MAX),
+            home: home.map(|(site, _)| SiteId::of(site)),
+        };
         Some(SiteMove { successor: host.clone(), placement, remark: format!(", because {cause}") })
     }
 }
 
 /// Returns why the role must stay in the site `here`, although a service could serve only in `site`.
 fn obstacle(facts: SiteFacts<'_>, dependents: &Dependents, placement: RolePlacement, here: &str, site: &str) -> Option<String> {
-    if !facts.role.site_failover {
+    if !facts.obstacles.role.site_failover {
         Some("site_failover is off".to_owned())
-    } else if facts.view.is_paused {
+    } else if facts.obstacles.view.is_paused {
         Some("the role is paused".to_owned())
     } else if placement.is_pinned {
         Some("an operator switched it to a site without healthy hosts".to_owned())
     } else {
-        rescued(dependents, site, here).map(|service| format!("service {service} has no healthy host there"))
+        dependents.rescued(site, here).map(|service| format!("service {service} has no healthy host there"))
     }
 }

@@ -38,7 +38,10 @@ impl Standbys {
         }
         list.retain(|name, _| {
             let Some(report) = view.candidates.get(name) else { return false };
-            may_stay(report) || now.since(*self.unhealthy_since.entry(name.clone()).or_insert(now)) < role.timeout / 3
+            // A restarted agent reports nothing about its database until its first health check has ended.
+            let is_restarting = report.state == Condition::Starting && (!role.lossless || probe.acknowledgers == 1);
+            let patience = if is_restarting { role.timeout } else { role.timeout / 3 };
+            may_stay(report) || now.since(*self.unhealthy_since.entry(name.clone()).or_insert(now)) < patience
         });
         self.unhealthy_since.retain(|name, _| list.contains_key(name) && !view.candidates.get(name).is_some_and(may_stay));
         list.retain(|name, instance| view.candidates[name].state != Condition::Standby || view.candidates[name].instance == *instance);

@@ -6,13 +6,15 @@
 use std::time::Duration;
 
 use super::known_term::{KnownTerm, is_foreign_address};
+use super::lag::Lag;
 use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
+use crate::records::force::{CandidateRecord, ForceOffer};
 use crate::records::placement::RolePlacement;
 use crate::records::reason::{Reason, RebuildFaults};
 use crate::records::services::Dependents;
 use crate::records::view::RoleView;
-use crate::records::{Candidate, Condition, Term};
+use crate::records::{Action, Candidate, Condition, Term};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
@@ -47,6 +49,12 @@ pub(crate) struct State {
     pub(super) draft: Term,
     /// The placement that is written together with `draft`.
     pub(super) placement: RolePlacement,
+    /// The lag samples of the previous agent process, and the fencing token of the master that they describe.
+    pub(super) inherited_lag: Option<(i64, Lag)>,
+    /// The id of the latest request for a switchover, and whether the operator has forced it.
+    pub(super) switch_request: Option<(u64, bool)>,
+    /// Published together with `report` while this host is the active master.
+    pub(super) force_offer: ForceOffer,
     /// Whether the `term` znode in the ensemble is known to list no in-sync standby.
     pub(super) has_no_sync_standby: bool,
     /// Whether the watchdog process must stop the service when the lease expires. True from the start of `promote` until `demote` or
@@ -166,13 +174,19 @@ impl State {
 
     /// Returns the status that this host publishes as a candidate for master. While the ensemble's record of the master is missing or
     /// outdated, the host reports `Failed`, so that other hosts do not choose a master based on outdated data.
-    pub(crate) fn public_report(&self) -> Candidate {
+    pub(crate) fn public_report(&self) -> CandidateRecord {
         let mut report = self.report.clone();
         if let Some(record_loss) = &self.record_loss {
             report.state = Condition::Failed;
             report.set_reason(Some(Reason::other(&record_loss.why)));
         }
-        report
+        CandidateRecord { force: (report.state == Condition::Active).then(|| self.force_offer.clone()), report }
+    }
+
+    /// On the master, returns the id of a request for a switchover if it is not known yet whether that request is forced.
+    pub(super) fn unread_switch_request(&self) -> Option<u64> {
+        let id = self.view.asked(Action::Switch).filter(|_| self.machine.token().is_some())?.id;
+        self.switch_request.is_none_or(|(read, _)| read != id).then_some(id)
     }
 
     /// Handles a session expiry by treating the master as unknown until a new session has read the election's znodes.

@@ -160,9 +160,3 @@ pub(super) fn switch_target(view: &RoleView, name: &str) -> Option<String> {
     let host = &view.asked(Action::Switch)?.host;
     (host != name && view.candidates.get(host)?.is_ready()).then(|| host.clone())
 }
-
-/// Returns a ready standby in the preferred site, if `failback` is enabled and this host, the current master, is in another site.
-pub(super) fn failback_target(role: &Role, view: &RoleView, own: &Candidate) -> Option<String> {
-    let found = view.candidates.iter().find(|(_, other)| other.is_ready() && is_preferred(role, other));
-    found.filter(|_| role.failback && !is_preferred(role, own)).map(|(host, _)| host.clone())
-}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use super::fake::S;
 use super::rule::{Lease, Machine, Phase};
 use super::state::Renewal;
 use super::{Candidacy, lag::Lag, standbys::Standbys, succession::obstacle};
@@ -62,21 +63,26 @@ fn only_a_host_with_the_data_is_promoted() {
 #[test]
 fn lag_is_unknown_until_one_position_is_reached() {
     let mut lag = Lag::default();
-    assert_eq!(lag.measure(Moment(0), &at(1), &at(10)), None);
-    assert_eq!(lag.measure(Moment(1000), &at(5), &at(20)), None);
-    assert_eq!(lag.measure(Moment(5000), &at(15), &at(30)), Some(Duration::from_secs(4)));
-    assert_eq!(lag.measure(Moment(6000), &at(30), &at(30)), Some(Duration::ZERO));
+    assert_eq!(lag.measure(Moment(0), S, &at(1), &at(10)), None);
+    assert_eq!(lag.measure(Moment(1000), S, &at(5), &at(20)), None);
+    assert_eq!(lag.measure(Moment(5000), S, &at(15), &at(30)), Some(Duration::from_secs(4)));
+    assert_eq!(lag.measure(Moment(6000), S, &at(30), &at(30)), Some(Duration::ZERO));
+    assert_eq!(lag.measure(Moment(66_000), S, &at(30), &at(90)), Some(Duration::from_secs(60)), "the agent was not running");
 }
 
 #[test]
-fn the_lag_of_a_stalled_standby_becomes_unknown_instead_of_small() {
+fn the_lag_of_a_stalled_standby_stays_known_and_is_never_underestimated() {
     let mut lag = Lag::default();
     let number = |number: u64| Position::parse(&number.to_string()).unwrap();
-    for second in 0..3700 {
-        let expected = (second <= 3600).then(|| Duration::from_secs(u64::saturating_sub(second, 1)));
-        assert_eq!(lag.measure(Moment(second * 1000), &number(0), &number(second)), expected);
+    for second in 0..4000 {
+        let expected = Some(Duration::from_secs(u64::saturating_sub(second, 1)));
+        assert_eq!(lag.measure(Moment(second * 1000), S, &number(0), &number(second)), expected);
     }
-    assert_eq!(lag.measure(Moment(3_700_000), &number(3700), &number(3700)), Some(Duration::ZERO));
+    for applied in (0..4000).step_by(100) {
+        let measured = lag.measure(Moment(4_000_000), S, &number(applied), &number(4000)).unwrap().as_secs();
+        assert!((3999 - applied..4200 - applied).contains(&measured), "{measured} s at {applied}");
+    }
+    assert_eq!(lag.measure(Moment(4_000_000), S, &number(4000), &number(4000)), Some(Duration::ZERO));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::output::answers;
 use crate::records::Condition;
 use crate::records::names::one_line;
 use crate::records::reason::Reason;
-use crate::service::{Call, Probe, Service};
+use crate::service::{Call, Probe, Replication, Service};
 use crate::system::clock::Moment;
 
 /// The worker's interface to the rest of the agent. Tests implement it with a simulated clock.
@@ -262,7 +262,12 @@ impl<'a> Worker<'a> {
         if has_holder && let Some(repair) = self.decide(|planner, state, at| planner.begin_repair(state, at.now, probe)) {
             return self.repair(repair);
         }
-        let Some(intent) = self.decide(|planner, state, at| planner.assess(state, at, step, probe)) else {
+        let intent = self.decide(|planner, state, at| planner.assess(state, at, step, probe));
+        if let Some(samples) = self.planner.lag_samples().filter(|_| matches!(probe.replication, Replication::From(_))) {
+            // Without the file, a restarted agent merely has to measure the lag again.
+            let _ = self.candidacy.lag_file.write(&samples);
+        }
+        let Some(intent) = intent else {
             let must_catch_up = self.decide(|planner, state, at| planner.must_catch_up(state, at));
             return if must_catch_up { self.call(|service, call| service.catch_up(call)) } else { Ok(()) };
         };

@@ -7,6 +7,7 @@
 pub(crate) mod database;
 mod hooks;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -69,6 +70,10 @@ pub(crate) struct Probe {
     pub acknowledgers: u64,
     /// Describes a database session that delays a switchover, such as a backup or a long write.
     pub busy: Option<String>,
+    /// Like `busy`, but without transactions that are idle or wait for a lock.
+    pub running: Option<String>,
+    /// The ids of all sessions that have a long write.
+    pub long_writers: BTreeSet<String>,
     /// Whether the replication source has purged logs that this standby still needs.
     pub needs_copy: bool,
     /// Whether the database was already master before the agents managed it. Such a database stays writable while it waits to be elected.

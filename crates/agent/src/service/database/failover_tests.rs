@@ -42,6 +42,22 @@ fn a_standby_is_prepared_only_with_all_the_data_that_it_received() {
 }
 
 /// A standby that has received one transaction more than it has applied.
+#[test]
+fn a_long_write_counts_as_running_unless_the_query_says_otherwise() {
+    for (columns, running, writers) in [
+        ("long_write=idle long_writers=7,8 running_write=NULL", None, &["7", "8"][..]),
+        ("long_write=idle long_writers=7,8 running_write=alter", Some("alter"), &["7", "8"]),
+        ("long_write=custom", Some("custom"), &["custom"]),
+        ("locker=backup", Some("backup"), &[]),
+    ] {
+        let mut host = Scripted::new("mariadb", &format!("busy) row {columns}"));
+        let probe = host.database.probe(&Call::PLAIN).unwrap();
+        assert_eq!(probe.running.as_deref(), running);
+        assert_eq!(Vec::from_iter(&probe.long_writers), writers);
+        assert_eq!(host.ran(&["busy", "position"]), ["busy", "position"], "the position must include a write that has just ended");
+    }
+}
+
 const BACKLOG: &str = "position=0-2-8 Gtid_IO_Pos=0-2-9 Master_Host=127.0.0.1 Master_Port=2 Using_Gtid=Slave_Pos";
 
 #[test]

@@ -1,6 +1,7 @@
 //! Runs the database's periodic health check, which also performs routine maintenance such as enabling scheduled events on a new master. A
 //! failed health check makes a master step down, so mere misconfigurations are returned as warnings.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ impl Database {
             is_synchronous: row.number("synchronous")? == 1,
             acknowledgers: if is_standby_stalled { 0 } else { row.number("acknowledgers")? },
             busy: self.busy(),
+            running: self.running(),
+            long_writers: self.long_writers(),
             needs_copy: self.needs_copy(),
             is_adopted_writer,
         })
@@ -126,6 +129,17 @@ impl Database {
         self.is_applier_paused().then_some(APPLIER_PAUSED).or(self.locker()).or(long_write).map(one_line)
     }
 
+    /// An operator's own section `long_write` may return only that column. Its session then counts as running.
+    fn running(&self) -> Option<String> {
+        let column = if self.status.text("long_writers").is_empty() { "long_write" } else { "running_write" };
+        self.locker().or(Some(self.status.text(column)).filter(|text| !text.is_empty())).map(one_line)
+    }
+
+    fn long_writers(&self) -> BTreeSet<String> {
+        let list = ["long_writers", "long_write"].map(|column| self.status.text(column)).into_iter().find(|text| !text.is_empty());
+        list.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
+    }
+
     /// Describes a session that holds a backup's lock.
     pub(super) fn locker(&self) -> Option<&str> {
         Some(self.status.text("locker")).filter(|text| !text.is_empty())
@@ -162,8 +176,9 @@ impl Database {
 
     pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
         let was_connected = self.client.is_some();
+        // `busy` comes before `position`, so that the position includes every long write that is no longer listed.
         let statements = self.sql(
-            "position identify threads check events copy_request uptime persisted busy commits adopted",
+            "busy position identify threads check events copy_request uptime persisted commits adopted",
             &[("instance", &fastrand::u32(1..))],
         );
         let began = Moment::now();

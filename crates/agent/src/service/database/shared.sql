@@ -34,9 +34,15 @@ CREATE OR REPLACE SQL SECURITY INVOKER VIEW paddock_agent.tls AS SELECT '{settin
 -- [published_tls]
 SELECT settings FROM paddock_agent.tls;;
 
+-- [writer]
+CONCAT('session ', id, ' of ', user, '@', SUBSTRING_INDEX(host, ':', 1), ' has a long write')
+
 -- [long_write]
 -- A transaction with changes, or a change of a definition, that has run for two seconds.
-SELECT MIN(CONCAT('session ', id, ' of ', user, '@', SUBSTRING_INDEX(host, ':', 1), ' has a long write')) AS long_write
+-- A statement that waits for a lock does not count as running, because an idle transaction can hold that lock for hours.
+SELECT MIN({writer}) AS long_write, GROUP_CONCAT(id) AS long_writers,
+  MIN(IF(command = 'Sleep' OR IFNULL(state, '') LIKE 'Waiting for %lock'
+    OR id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'), NULL, {writer})) AS running_write
 FROM information_schema.processlist
 WHERE NOT db <=> 'paddock_agent' AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Slave%' AND (
   id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx

@@ -1,0 +1,182 @@
+//! Tests switchovers and agent restarts beside long writes and a lagging standby, on the simulated hosts of `fake`.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::fake::{Pair, S, TICK};
+use super::site_tests::{DELAY, FAILBACK, problem, set, switchovers, with_web};
+use super::worker_tests::{A, B, LOSSLESS, calls, is_in_sync, is_master, settled};
+use crate::records::Action;
+
+const LONG_WRITE: &str = "session 7 has a long write";
+
+fn force_switch(pair: &Pair) {
+    pair.world().ask(Action::Switch, B);
+    pair.world().is_request_forced = true;
+}
+
+fn stall_applier(pair: &Pair) {
+    let standby = &mut pair.world().databases[B];
+    standby.applies_up_to = Some(standby.rows.len());
+}
+
+/// Commits the long write on `a`. The standby does not finish applying it.
+fn end_long_write(pair: &Pair) {
+    stall_applier(pair);
+    assert!(pair.world().commit(A));
+    pair.world().databases[A].busy = None;
+}
+
+#[track_caller]
+fn assert_moves_only_after_catch_up(pair: &mut Pair) {
+    pair.run(S * 2);
+    assert!(calls(pair, A, "demote").is_empty());
+    pair.world().databases[B].applies_up_to = None;
+    assert!(pair.until(is_master(B)) < S / 3);
+    let world = pair.world();
+    assert_eq!(world.databases[B].rows, world.acknowledged);
+}
+
+/// Commits a row with each tick for `time`, or until `a` is demoted, while the standby's applier stays `lag` behind. `each` runs before
+/// every tick.
+fn write_ahead(pair: &mut Pair, lag: Duration, time: Duration, mut each: impl FnMut(&mut Pair, u32)) {
+    let mut applied = VecDeque::from(vec![pair.world().databases[A].rows.len(); lag.div_duration_f32(TICK) as usize]);
+    for tick in 0..time.div_duration_f32(TICK) as u32 {
+        if !pair.world().commit(A) {
+            pair.world().databases[B].applies_up_to = None;
+            return;
+        }
+        applied.push_back(pair.world().databases[A].rows.len());
+        pair.world().databases[B].applies_up_to = applied.pop_front();
+        each(pair, tick);
+        pair.tick();
+    }
+}
+
+#[test]
+fn an_idle_transaction_delays_a_failback_but_not_a_site_failover() {
+    let mut pair = with_web(FAILBACK);
+    set(&pair, "balancer", A, Some(true));
+    set(&pair, "balancer", B, Some(true));
+    pair.world().databases.iter_mut().for_each(|database| database.idle_writers = ["7".to_owned()].into());
+    set(&pair, "web", A, None);
+    assert!(pair.until(is_master(B)) < DELAY + S / 3);
+    set(&pair, "web", A, Some(true));
+    pair.run(DELAY * 3);
+    assert_eq!(switchovers(&pair), 1);
+    pair.world().databases[B].idle_writers.clear();
+    pair.until(is_master(A));
+}
+
+#[test]
+fn a_running_statement_delays_a_site_failover_only_while_another_service_is_healthy() {
+    let mut pair = with_web("");
+    set(&pair, "reports", A, Some(true));
+    set(&pair, "web", A, None);
+    pair.world().databases[A].busy = Some(LONG_WRITE.to_owned());
+    pair.run(DELAY * 3);
+    assert_eq!(switchovers(&pair), 0);
+    assert!(problem(&pair, A).contains("waits, because session 7 has a long write and service reports is still healthy in site a"));
+    set(&pair, "reports", A, Some(false));
+    assert!(pair.until(is_master(B)) < S / 3);
+}
+
+#[test]
+fn every_planned_move_waits_until_the_standby_has_applied_the_long_write() {
+    for kind in ["switch", "site failover", "failback"] {
+        let mut pair = Pair::new(if kind == "failback" { "lossless = true\nprefer = 'b'\nfailback = true" } else { LOSSLESS });
+        pair.until(|world| is_in_sync(A)(world) || is_in_sync(B)(world));
+        pair.world().ask(Action::Switch, A);
+        pair.until(is_in_sync(B));
+        pair.world().databases[A].calls.clear();
+        pair.world().databases[A].busy = Some(LONG_WRITE.to_owned());
+        if kind == "switch" {
+            pair.world().ask(Action::Switch, B);
+        } else if kind == "site failover" {
+            set(&pair, "reports", A, Some(true));
+            set(&pair, "web", A, None);
+            set(&pair, "web", B, Some(true));
+        }
+        pair.run(DELAY * 2);
+        end_long_write(&pair);
+        pair.run(S / 6);
+        assert_eq!(pair.world().view.busy("a").as_deref(), Some("on a, b has not applied the last long write yet"), "{kind}");
+        assert_moves_only_after_catch_up(&mut pair);
+    }
+}
+
+#[test]
+fn a_restarted_master_does_not_forget_a_long_write() {
+    let mut pair = settled(LOSSLESS);
+    end_long_write(&pair);
+    pair.restart_agent(A);
+    pair.world().ask(Action::Switch, B);
+    assert_moves_only_after_catch_up(&mut pair);
+}
+
+#[test]
+fn a_forced_switch_aborts_writes_but_waits_for_the_standby() {
+    let mut pair = settled(LOSSLESS);
+    pair.world().databases[A].busy = Some(LONG_WRITE.to_owned());
+    pair.world().databases[A].idle_writers = ["8".to_owned()].into();
+    pair.run(S);
+    end_long_write(&pair);
+    force_switch(&pair);
+    pair.run(S / 6);
+    assert!(pair.agent(A).candidacy.state.lock().force_offer.awaited.contains("b"));
+    pair.world().databases[A].busy = Some("session 9 has a long write".to_owned());
+    assert_moves_only_after_catch_up(&mut pair);
+}
+
+#[test]
+fn a_standby_that_is_always_a_little_behind_takes_over() {
+    let mut pair = settled(LOSSLESS);
+    pair.world().ask(Action::Switch, B);
+    write_ahead(&mut pair, S / 5, S * 2, |pair, tick| pair.world().databases[A].busy = (tick < 30).then(|| LONG_WRITE.to_owned()));
+    assert!(pair.until(is_master(B)) < S / 3);
+
+    // Here one of several long transactions ends with every tick.
+    let mut pair = settled(LOSSLESS);
+    write_ahead(&mut pair, S / 5, S * 3, |pair, tick| {
+        pair.world().databases[A].idle_writers = (tick..tick + 20).map(|id| id.to_string()).collect();
+        if tick == 60 {
+            force_switch(pair);
+        }
+    });
+    assert!(pair.until(is_master(B)) < S / 3);
+}
+
+#[test]
+fn a_restart_keeps_a_lagging_standby_in_sync() {
+    for (keys, lag) in [(LOSSLESS, S * 5), ("", S)] {
+        for restarted in [A, B] {
+            let mut pair = settled(keys);
+            write_ahead(&mut pair, lag, S * 12, |pair, tick| {
+                if tick == 400 {
+                    pair.world().databases[B].slow.insert("demote", S / 2);
+                    pair.restart_agent(restarted);
+                }
+                let world = pair.world();
+                assert!(is_in_sync(B)(&world) && world.databases[A].is_synchronous == (keys == LOSSLESS), "{keys} {restarted} {tick}");
+            });
+            pair.world().databases[A].kill();
+            pair.until(is_master(B));
+        }
+    }
+}
+
+#[test]
+fn a_lossless_standby_stays_in_sync_without_lag_samples_until_it_disconnects() {
+    let mut pair = settled(LOSSLESS);
+    stall_applier(&pair);
+    assert!(pair.world().commit(A));
+    pair.run(S);
+    // An agent of 0.8.0 leaves no samples.
+    pair.agent(B).candidacy.lag_file.file.set_len(0).unwrap();
+    pair.restart_agent(B);
+    pair.run(S * 3);
+    assert!(is_in_sync(B)(&pair.world()) && pair.world().databases[A].is_synchronous);
+    assert!(pair.world().view.candidates["b"].lag > Some(pair.agent(B).candidacy.role.max_lag));
+    pair.world().is_replication_cut = true;
+    assert!(pair.until(|world| !is_in_sync(B)(world)) < S / 2);
+}
