@@ -153,7 +153,6 @@ fn a_restart_keeps_a_lagging_standby_in_sync() {
             let mut pair = settled(keys);
             write_ahead(&mut pair, lag, S * 12, |pair, tick| {
                 if tick == 400 {
-                    pair.world().databases[B].slow.insert("demote", S / 2);
                     pair.restart_agent(restarted);
                 }
                 let world = pair.world();

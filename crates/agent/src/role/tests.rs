@@ -50,6 +50,17 @@ fn a_standby_is_in_sync_once_it_has_all_asynchronous_commits() {
 }
 
 #[test]
+fn a_standby_whose_agent_is_starting_stays_in_sync_longer_while_it_acknowledges_commits() {
+    for (state, acknowledgers, removed_at) in [(Condition::Starting, 1, 6), (Condition::Starting, 0, 2), (Condition::Failed, 1, 2)] {
+        let mut standbys = Standbys::default();
+        let mut list = [("b".to_owned(), 1)].into();
+        let view = RoleView { candidates: [("b".to_owned(), Candidate { state, ..Candidate::default() })].into(), ..RoleView::default() };
+        let probe = Probe { is_synchronous: true, acknowledgers, ..Probe::default() };
+        assert_eq!((0..9).find(|second| !standbys.update(Moment(second * 1000), &lossless(), &view, &probe, &mut list)), Some(removed_at));
+    }
+}
+
+#[test]
 fn only_a_host_with_the_data_is_promoted() {
     let term = Term { host: "a".to_owned(), position: at(10), in_step: [("b".to_owned(), 1)].into(), ..Term::default() };
     let may =
