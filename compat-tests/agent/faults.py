@@ -9,7 +9,7 @@ import time
 
 from testkit import servers, stage
 from testkit.deployment import programs
-from testkit.machines.application import Watcher, Writer, overlaps, resolve
+from testkit.machines.application import Pool, Watcher, Writer, overlaps, resolve
 from testkit.machines.mariadb import SHOP, Database
 from testkit.machines.network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
 
@@ -54,6 +54,7 @@ class Pair:
         self.watchers = [Watcher(host) for host in self.both]
         self.writers = {
             "HAProxy": Writer(lambda: [ROUTER]),
+            "a pool": Pool(lambda: [ROUTER]),
             "DNS": Writer(lambda: [resolve(self.web.ip, "db.ha.test")]),
             "file": Writer(lambda: [(self.web.folder / "db.txt").read_text()]),
         }

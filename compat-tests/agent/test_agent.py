@@ -8,6 +8,7 @@ from testkit.deployment.programs import KINDS
 from . import (
     backups,
     bad_input,
+    busy,
     errant,
     everyday,
     faults,
@@ -140,6 +141,13 @@ def test_a_pair_survives_faults(network, database, kind, mode, names):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("mode", ["lossless", "async"])
+@pytest.mark.parametrize("database", MAIN)
+def test_a_busy_pair_survives_faults(network, database, mode):
+    busy.run(network, database, mode)
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("database", MAIN)
 @pytest.mark.parametrize("role", ["master", "standby"])
 def test_backups_disturb_nothing(network, database, role):
@@ -216,7 +224,7 @@ def test_a_pair_survives_everyday_actions(network, database, number, mode):
 
 @pytest.mark.long
 @pytest.mark.parametrize(("database", "scenario"), [
-    *itertools.product(MAIN, [upkeep.tls, upkeep.hosts_come_and_go, upkeep.hung_log]),
+    *itertools.product(MAIN, [upkeep.tls, upkeep.hosts_come_and_go, upkeep.hung_log, busy.site_failover]),
     *(pytest.param(database, logins.run, id=f"{database}-logins") for database in MAIN),
     ("mysql-8.4", upkeep.live_pair), ("mariadb", upkeep.replayed_last), ("mariadb-11.8", upkeep.replayed_last),
 ])

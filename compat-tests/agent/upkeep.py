@@ -9,7 +9,7 @@ import threading
 import time
 
 from testkit import labelled_blocks, stage
-from testkit.machines.application import Watcher, Writer, overlaps
+from testkit.machines.application import Pool, Watcher, Writer, overlaps
 from testkit.machines.mariadb import NEEDED, SHOP, Database
 from testkit.machines.network import Network, active, sh, wait
 
@@ -252,7 +252,10 @@ def beside_released(network: Network, kind: str, program: str) -> None:
     lead(db1, db2)
     db2.end_agent(signal.SIGUSR2)
     db2.start_agent()
-    writers = [Writer(lambda host=host: [host.ip], patience=30) for host in (db1, db2)]
+    if "--force" not in db1.run(program, "agent", "switch", "--help"):
+        lead(db1, db2)
+        assert "too old" in db2.command("switch", "db", "--force", code=1)
+    writers = [Pool(lambda host=host: [host.ip], patience=30) for host in (db1, db2)]
     for master, standby, writer in ((db2, db1, writers[1]), (db1, db2, writers[0])):
         lead(master, standby)
         written(writer)

@@ -64,6 +64,30 @@ class Writer(threading.Thread):
         return max(later - earlier for earlier, later in itertools.pairwise(times))
 
 
+class Pool(Writer):
+    """Connections that each run one transaction of two statements after another, so that some transaction is always open."""
+
+    SIZE = 3
+
+    def run(self):
+        for _ in range(self.SIZE - 1):
+            threading.Thread(target=self.transact, daemon=True).start()
+        self.transact()
+
+    def transact(self):
+        while True:
+            with contextlib.suppress(*ERRORS), connect(*self.find(), seconds=self.patience) as link:
+                while True:
+                    numbers = next(NUMBERS), next(NUMBERS)
+                    link.begin()
+                    for number in numbers:
+                        insert(link, number)
+                        time.sleep(PAUSE)
+                    link.commit()
+                    self.acknowledged.extend([(number, time.monotonic()) for number in numbers])
+            time.sleep(PAUSE)
+
+
 class Watcher(threading.Thread):
     """Asks every 20 ms. `spans` are the times from the first to the last of each unbroken series of the answer "writable"."""
 

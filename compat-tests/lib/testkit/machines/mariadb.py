@@ -153,8 +153,9 @@ class Database(Host):
             server, first, last = re.fullmatch(r"only this host has: 0-(\d+)-(\d+) to 0-\d+-(\d+)", reason).groups()
             # After a full disk a file ends in the middle of an event.
             events = "\n".join(self.sql(f"SHOW BINLOG EVENTS IN '{file}'", code=None) for file in files)
-            logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*\n.*VALUES \((\d+)\)", events)
-            return {int(row) for sequence, row in logged if int(first) <= int(sequence) <= int(last)}
+            logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*((?:\n.*VALUES \(\d+\).*)+)", events)
+            named = "".join(statements for sequence, statements in logged if int(first) <= int(sequence) <= int(last))
+            return set(map(int, re.findall(r"VALUES \((\d+)\)", named)))
         named = f"--include-gtids={reason.removeprefix('only this host has: ')}"
         events = "\n".join(self.run("mysqlbinlog", "--no-defaults", "-v", named, self.disk / file, code=None) for file in files)
         return set(map(int, re.findall(r"### +@1=(\d+)", events)))

@@ -1,0 +1,113 @@
+"""Switchovers, site failovers and agent reloads beside long writes, open transactions and a lagging standby."""
+import contextlib
+import signal
+import threading
+import time
+
+import pymysql
+from testkit.machines.application import Pool
+from testkit.machines.mariadb import Database
+from testkit.machines.network import Host, Network, active, wait
+
+from .everyday import AdministeredPair, session
+from .recipes import servers, set_up
+
+FAULTS = ("switch_after_long_write", "forced_switch", "lagging_standby_reloaded")
+WORK = "CREATE TABLE IF NOT EXISTS shop.tasks (id INT PRIMARY KEY, done INT); REPLACE INTO shop.tasks VALUES (1, 0), (2, 0)"
+OPEN_TRANSACTION = ("BEGIN", "UPDATE shop.tasks SET done = -1 WHERE id = 1")
+# Longer than the session timeout, after which the old master would take the role back.
+LONG_SECONDS = 9
+
+
+def in_background(host: Database, *statements: str) -> None:
+    def execute() -> None:
+        with contextlib.suppress(pymysql.MySQLError), session(host, *statements):
+            pass
+    threading.Thread(target=execute, daemon=True).start()
+
+
+def start_long_write(host: Database, seconds: int) -> None:
+    """The statement takes equally long on each database, as a schema change does, but needs no CPU time."""
+    in_background(host, "SET binlog_format = STATEMENT", f"UPDATE shop.tasks SET done = 1 + SLEEP({seconds}) WHERE id = 2")
+
+
+def done(host: Database, task: int) -> int:
+    return int(host.sql(f"SELECT done FROM shop.tasks WHERE id = {task}"))
+
+
+class BusyPair(AdministeredPair):
+    def switch_after_long_write(self) -> None:
+        """A demotion before the standby has applied the statement would end with the old master's return."""
+        self.master.sql(WORK)
+        start_long_write(self.master, LONG_SECONDS)
+        self.master.says("has a long write")
+        assert f"{self.standby.name} holds role db" in self.web.command("switch", "db", "--wait", "90s")
+        assert done(self.standby, 2) == 1
+
+    def forced_switch(self) -> None:
+        self.master.sql(WORK)
+        with session(self.master, *OPEN_TRANSACTION):
+            start_long_write(self.master, 600)
+            self.holds_up_a_switch(lambda said: "has a long write" in said)
+            self.stop_applier()
+            assert "applier is stopped" in self.web.command("switch", "db", "--force", "--wait", "2s", code=1)
+            self.standby.sql("START REPLICA SQL_THREAD")
+            assert f"{self.standby.name} holds role db" in self.web.command("switch", "db", "--force")
+        assert [done(host, task) for host in self.both for task in (1, 2)] == [0] * 4
+
+    def stop_applier(self) -> None:
+        self.standby.sql("STOP REPLICA SQL_THREAD")
+        self.standby.says("applier is stopped")
+
+    def lagging_standby_reloaded(self) -> None:
+        """Without `lossless`, a standby may lag only by max_lag."""
+        def is_in_sync() -> bool:
+            is_listed = self.standby.name in self.master.state()["roles"]["db"]["term"]["in_step"]
+            return is_listed and self.master.own().get("synchronous", False) == self.lossless
+
+        self.stop_applier()
+        wait("a lag", lambda: self.standby.own()["lag_ms"] > 0)
+        resumed = self.standby.log().count("resumed")
+        self.standby.agent.send_signal(signal.SIGHUP)
+        wait("the reload", lambda: self.standby.log().count("resumed") > resumed)
+        end = time.monotonic() + (LONG_SECONDS if self.lossless else 4)
+        while time.monotonic() < end:
+            assert is_in_sync(), "THE RELOAD HAS COST THE STANDBY ITS ELIGIBILITY"
+            time.sleep(0.1)
+        if self.lossless:
+            self.fails_over_with_its_server()
+        else:
+            self.standby.sql("START REPLICA SQL_THREAD")
+
+
+def run(network: Network, database: str, mode: str) -> None:
+    pair = BusyPair(network, "paddock", mode, database)
+    pair.start_clients()
+    for fault in FAULTS:
+        pair.suffer(fault)
+
+
+def site_failover(network: Network, kind: str) -> None:
+    """The web host dies with an open transaction, for which another client waits. The site's second service stays healthy."""
+    db1, db2 = servers(network, kind)
+    services = []
+    for number, (host, peer, site) in enumerate([(db1, db2, "a"), (db2, db1, "b")]):
+        host.configure(f'site = "{site}"\n{host.role(peer)}site_failover_delay = "3s"')
+        for first, name in ((21, "web"), (31, "jobs")):
+            table = f'site = "{site}"\n[serve.{name}]\nneeds = ["db"]\nsame_site = true'
+            services.append(Host(network, name + site, first + number).configure(table).start_agent())
+    set_up(db1, db2)
+    db1.sql(WORK)
+    pool = Pool(lambda: [db1.ip if db1.is_active() else db2.ip])
+    wait("writes", lambda: pool.acknowledged)
+    with session(db1, *OPEN_TRANSACTION):
+        in_background(db1, "SET innodb_lock_wait_timeout = 600", "UPDATE shop.tasks SET done = -2 WHERE id = 1")
+        start_long_write(db1, 600)
+        services[0].end_agent(signal.SIGTERM)
+        db1.says("service jobs is still healthy in site a")
+        db1.sql("KILL " + db1.sql("SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP%'"))
+        active([db2])
+    since = time.monotonic()
+    wait("writes in the other site", lambda: pool.has_written(since))
+    assert {row for row, _ in pool.acknowledged} <= db2.rows()
+    assert done(db2, 1) != -1
