@@ -220,6 +220,7 @@ class BackedUpPair(Pair):
 
 def run(network: Network, database: str, mode: str, *steps: Step) -> None:
     pair = BackedUpPair(network, mode, database, any("clock_set_back" in fault for *_, fault in steps))
-    pair.start_clients()
+    # A dump's LOCK TABLES yields to every new write transaction, so it would wait for as long as the pool's transactions overlap.
+    pair.start_clients(has_pool=not any(kind in DUMPS and "--master-data=2" not in DUMPS[kind] for kind, *_ in steps))
     for step in steps:
         pair.back_up(*step)

@@ -48,16 +48,17 @@ class Pair:
             host.start_agent()
         self.web = Host(network, "web1", 21).configure(WEB).start_agent()
 
-    def start_clients(self):
+    def start_clients(self, has_pool=True):
         network = self.network
         servers.launch(["haproxy", "-db", "-f", stage.ROOT / "examples/agent/haproxy.cfg"], network.folder, network.folder / "haproxy.log")
         self.watchers = [Watcher(host) for host in self.both]
         self.writers = {
             "HAProxy": Writer(lambda: [ROUTER]),
-            "a pool": Pool(lambda: [ROUTER]),
             "DNS": Writer(lambda: [resolve(self.web.ip, "db.ha.test")]),
             "file": Writer(lambda: [(self.web.folder / "db.txt").read_text()]),
         }
+        if has_pool:
+            self.writers["a pool"] = Pool(lambda: [ROUTER])
         # These ask nobody, and wait for an answer however long it takes.
         self.stubborn = [Writer(lambda host=host: [host.ip], patience=60) for host in self.both]
         self.settle()
