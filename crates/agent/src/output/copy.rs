@@ -136,7 +136,8 @@ impl Store {
 
     /// Writes the configured subtrees to the local directory whenever they change, until the agent stops.
     pub fn run(mut self, agent: &Agent, mirror: &Mirror) {
-        mirror.want(self.settings.paths.iter().cloned().map(Want::Tree).collect());
+        let subscription = mirror.subscribe();
+        subscription.want(self.settings.paths.iter().cloned().map(Want::Tree).collect());
         let mut state: Value = serde_json::from_slice(&guarded::read(self.dir.join("state.json")).unwrap_or_default()).unwrap_or_default();
         let mut until = Moment(0);
         let mut until_ms = state["fresh_until_ms"].as_i64();
@@ -144,7 +145,7 @@ impl Store {
         let mut problem = None;
         let mut write_at = Moment(0);
         while !agent.is_stopping() {
-            let seen = mirror.state();
+            let seen = subscription.state();
             let covered = seen.fresh_until.min(agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
             let is_due = (write_at..covered).contains(&Moment::now()) && !Arc::ptr_eq(&stored, &seen.snapshot);
             if is_due && let Some(tree) = seen.snapshot.tree(&self.settings.paths) {

@@ -11,7 +11,7 @@ use crate::output::file_holders::{FileHolders, Holders};
 use crate::output::stale_files::StaleFile;
 use crate::output::target::RenderError;
 use crate::output::template::{HostFacts, Reads, Template};
-use crate::session::mirror::Mirror;
+use crate::session::mirror::{Mirror, Subscription};
 use crate::session::snapshot::{Part, Snapshot, Want};
 use crate::system::clock::Moment;
 
@@ -21,8 +21,8 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Renders templates from a [`Mirror`], which is a znode cache that is updated through ZooKeeper watches. The renderer adds each znode that
 /// a template reads to that cache.
 pub struct Renderer<'a> {
-    mirror: &'a Mirror,
-    /// The agent, which knows each service's master. It is `None` in `paddock render`, which reads the masters from `mirror` instead.
+    subscription: &'a Subscription,
+    /// The agent, which knows each service's master. It is `None` in `paddock render`, which reads the masters from `subscription` instead.
     agent: Option<&'a Agent>,
     host_facts: HostFacts,
     wants: BTreeSet<Want>,
@@ -46,10 +46,10 @@ pub fn pause(moment: Moment, is_stopping: &dyn Fn() -> bool) {
 }
 
 impl<'a> Renderer<'a> {
-    /// Creates a renderer that reads from the znode cache `mirror`. `timeout` is the session timeout.
-    pub fn new(mirror: &'a Mirror, agent: Option<&'a Agent>, host_facts: HostFacts, timeout: Duration) -> Self {
+    /// Creates a renderer that reads znodes through `subscription`. `timeout` is the session timeout.
+    pub fn new(subscription: &'a Subscription, agent: Option<&'a Agent>, host_facts: HostFacts, timeout: Duration) -> Self {
         let mut renderer = Self {
-            mirror,
+            subscription,
             agent,
             host_facts,
             wants: BTreeSet::new(),
@@ -70,23 +70,23 @@ impl<'a> Renderer<'a> {
             // so always request the root.
             wants.insert(Want::Data("/".to_owned()));
         }
-        if self.wants.is_empty() && !wants.is_empty() && self.mirror.state().fresh_until == Moment(0) {
+        if self.wants.is_empty() && !wants.is_empty() && self.subscription.state().fresh_until == Moment(0) {
             self.grace_until = Moment::now() + self.grace;
         }
-        self.mirror.want(wants.clone());
+        self.subscription.want(wants.clone());
         self.wants = wants;
     }
 
     /// Returns the time at which the data that the template has read from the ensemble becomes stale.
     pub fn fresh_until(&self) -> Moment {
         let roles = self.agent.map(|agent| agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
-        roles.into_iter().chain((!self.wants.is_empty()).then(|| self.mirror.state().fresh_until)).min().unwrap_or_default()
+        roles.into_iter().chain((!self.wants.is_empty()).then(|| self.subscription.state().fresh_until)).min().unwrap_or_default()
     }
 
     /// Runs the template. Waits for uncached znodes only until the current data becomes stale, so that replacing or removing a stale output
     /// file is not delayed.
     fn evaluate(&self, template: &Template, is_stale: bool) -> (Result<Vec<u8>, String>, Reads) {
-        let state = self.mirror.state();
+        let state = self.subscription.state();
         let deadline = self.fresh_until().min(state.fresh_until);
         let fetch = |wants: &BTreeSet<Want>, path: &str, part| self.fetch(wants, path, part, deadline);
         template.render(&self.host_facts, state.snapshot, self.agent.map(Agent::view), is_stale, &fetch)
@@ -96,8 +96,8 @@ impl<'a> Renderer<'a> {
         if Moment::now() >= deadline {
             return None;
         }
-        self.mirror.want(wants | &self.wants);
-        let found = || Some(self.mirror.state().snapshot).filter(|snapshot| snapshot.get(path, part).is_some());
+        self.subscription.want(wants | &self.wants);
+        let found = || Some(self.subscription.state().snapshot).filter(|snapshot| snapshot.get(path, part).is_some());
         pause(deadline, &|| found().is_some());
         // `pause` may have consumed the unpark token that the render loop waits for, so restore the token.
         thread::current().unpark();
@@ -152,7 +152,7 @@ impl<'a> Renderer<'a> {
             (WhenStale::Fallback(fallback), true) => self.fall_back(fallback),
             (WhenStale::Remove, true) => Some(Ok(None)),
             (WhenStale::Keep, true) => {
-                let why = self.mirror.state().error.unwrap_or("no answer from a quorum".to_owned());
+                let why = self.subscription.state().why_stale().to_owned();
                 Some(Err(RenderError::Data(format!("the data is stale, so the file is left unchanged: {why}"))))
             }
         }
@@ -227,13 +227,14 @@ pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
     let config = &agent.config;
     let part = format!("render {}", render.target.path.display());
     let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
-    let mut renderer = Renderer::new(mirror, Some(agent), host_facts, config.ensemble.timeout);
+    let subscription = mirror.subscribe();
+    let mut renderer = Renderer::new(&subscription, Some(agent), host_facts, config.ensemble.timeout);
     renderer.stale_file = StaleFile::of(config, render);
     renderer.keep_current(render, &|| agent.is_stopping(), &mut |result, is_stale| {
         if result == Ok(true) {
             crate::agent::log(format_args!("{part}: updated"));
         }
-        let stale = || format!("stale: {}", mirror.state().error.as_deref().unwrap_or("no answer from a quorum"));
+        let stale = || format!("stale: {}", subscription.state().why_stale());
         agent.set_problem(&part, result.err().or_else(|| is_stale.then(stale)));
     });
     if renderer.stale_file.is_some_and(|file| agent.is_leaving() && !file.apply(&|| false)) {

@@ -187,7 +187,10 @@ impl Scope<'_> {
         if path.len() > PATH_BYTES_MAX || !paddock_proto::path::is_valid(path) {
             return Err(unknown(path, "not the path of a znode, such as /shop/limits"));
         }
-        let want = if part == Part::Data { Want::Data } else { Want::Children };
+        let want = if part == Part::Data { Want::Data } else { Want::Names };
+        if part == Part::Data {
+            self.read_siblings_ahead(path);
+        }
         let mut snapshot = self.snapshot.lock();
         if self.note(path, want, snapshot.get(path, part)).is_err()
             && let Some(newer) = (self.fetch)(&self.reads.lock().wants, path, part)
@@ -195,6 +198,16 @@ impl Scope<'_> {
             *snapshot = newer;
         }
         self.note(path, want, snapshot.get(path, part))?.clone().map_err(|why| unknown(path, &why))
+    }
+
+    /// A template that lists children and reads one of them probably reads all. Reading them together saves a round trip for each, and
+    /// lets a snapshot include a new child.
+    fn read_siblings_ahead(&self, path: &str) {
+        let parent = path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty()).unwrap_or("/");
+        let wants = &mut self.reads.lock().wants;
+        if wants.contains(&Want::Names(parent.to_owned())) {
+            wants.insert(Want::Children(parent.to_owned()));
+        }
     }
 
     fn data(&self, path: &str, is_raw: bool) -> Result<String, String> {

@@ -2,6 +2,7 @@
 //! agent's copy of znodes on disk, and for `paddock watch`.
 //!
 //! The cache has its own session, so that large reads never delay a master's lease renewal. It connects when the first znode is requested.
+//! Each subscription has its own snapshot and freshness, so that one subscription's busy znodes cannot hold back the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::net::UnixDatagram;
@@ -15,22 +16,24 @@ use parking_lot::Mutex;
 
 use crate::records::view::View;
 use crate::role::rule::Lease;
+use crate::session::cache::Cache;
 use crate::session::ensemble::{Ensemble, is_auth_failure};
 use crate::session::reader::Reader;
 use crate::session::renewals::Renewals;
-use crate::session::snapshot::{Snapshot, Want};
+use crate::session::snapshot::{self, Snapshot, Want};
 use crate::system::clock::Moment;
 use crate::system::process::wait_readable;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
-/// The minimum time between snapshots, which batches bursts of watch events.
+/// The minimum time between a subscription's snapshots, which batches bursts of watch events.
 const BURST_PAUSE: Duration = Duration::from_millis(100);
 /// How often unreadable znodes are tried again.
 const ERROR_RETRY: Duration = Duration::from_secs(5);
 /// The longest time between two reads of the roles. No watch reports that a holder has stopped renewing its lease.
 const ROLES_INTERVAL: Duration = Duration::from_secs(1);
+const TOO_FAST: &str = "its znodes change faster than a consistent snapshot can be read; watch fewer znodes, or write them less often";
 
-/// The latest snapshot of the cached znodes, and how long it counts as current.
+/// The latest snapshot of a subscription's znodes, and how long it counts as current.
 #[derive(Clone, Default)]
 pub struct MirrorState {
     pub snapshot: Arc<Snapshot>,
@@ -40,13 +43,54 @@ pub struct MirrorState {
     pub error: Option<String>,
     /// Whether the servers have refused the credentials.
     pub is_denied: bool,
+    /// Whether `error` comes from the connection.
+    is_disconnected: bool,
 }
 
-/// The handle through which other threads subscribe to znodes and get snapshots.
+impl MirrorState {
+    pub fn why_stale(&self) -> &str {
+        self.error.as_deref().unwrap_or("no answer from a quorum")
+    }
+}
+
+/// The handle through which other threads subscribe to znodes.
 pub struct Mirror {
+    subscriptions: Mutex<Vec<Arc<Subscription>>>,
+    wake_sender: Arc<UnixDatagram>,
+}
+
+/// The znodes that one thread wants, and their latest snapshot.
+pub struct Subscription {
+    thread: Thread,
+    wants: Mutex<BTreeSet<Want>>,
     state: Mutex<MirrorState>,
-    consumers: Mutex<Vec<(Thread, BTreeSet<Want>)>>,
-    wake_sender: UnixDatagram,
+    wake_sender: Arc<UnixDatagram>,
+}
+
+impl Subscription {
+    pub fn state(&self) -> MirrorState {
+        self.state.lock().clone()
+    }
+
+    /// Replaces the wanted znodes.
+    pub fn want(&self, wants: BTreeSet<Want>) {
+        let mut old = self.wants.lock();
+        if *old != wants {
+            *old = wants;
+            let _ = self.wake_sender.send(&[0]);
+        }
+    }
+
+    fn disconnect(&self, error: &SessionError) {
+        let mut state = self.state.lock();
+        // Keep only the first error of an outage, so that the outage is logged once.
+        if !state.is_disconnected || (is_auth_failure(error) && !state.is_denied) {
+            state.error = Some(error.to_string());
+            state.is_denied = is_auth_failure(error);
+            state.is_disconnected = true;
+            self.thread.unpark();
+        }
+    }
 }
 
 impl Mirror {
@@ -56,112 +100,98 @@ impl Mirror {
             let (wake_sender, wake_receiver) = UnixDatagram::pair()?;
             wake_sender.set_nonblocking(true)?;
             wake_receiver.set_nonblocking(true)?;
-            let mirror = Arc::new(Self { state: Mutex::default(), consumers: Mutex::default(), wake_sender });
+            let mirror = Arc::new(Self { subscriptions: Mutex::default(), wake_sender: Arc::new(wake_sender) });
             let own = Arc::clone(&mirror);
             thread::Builder::new().name("mirror".to_owned()).spawn(move || own.run(&ensemble, &wake_receiver)).map(|_| mirror)
         };
         start().map_err(|error| format!("cannot start to watch znodes: {error}"))
     }
 
-    pub fn state(&self) -> MirrorState {
-        self.state.lock().clone()
-    }
-
-    /// Replaces the calling thread's subscriptions. The thread is unparked on each new snapshot or error, and when data is fresh again.
-    pub fn want(&self, wants: BTreeSet<Want>) {
-        let mut consumers = self.consumers.lock();
-        match consumers.iter_mut().find(|(thread, _)| thread.id() == thread::current().id()) {
-            Some((_, old)) if *old == wants => return,
-            Some((_, old)) => *old = wants,
-            None => consumers.push((thread::current(), wants)),
-        }
+    /// Adds a subscription for the calling thread, which is unparked on each new snapshot or error, and when its data is fresh again.
+    pub fn subscribe(&self) -> Arc<Subscription> {
+        let wake_sender = Arc::clone(&self.wake_sender);
+        let new = Arc::new(Subscription { thread: thread::current(), wants: Mutex::default(), state: Mutex::default(), wake_sender });
+        self.subscriptions.lock().push(Arc::clone(&new));
         let _ = self.wake_sender.send(&[0]);
+        new
     }
 
     /// Unparks all threads that have subscribed to znodes.
     pub fn wake(&self) {
-        self.consumers.lock().iter().for_each(|(thread, _)| thread.unpark());
-    }
-
-    fn wants(&self) -> BTreeSet<Want> {
-        self.consumers.lock().iter().flat_map(|(_, wants)| wants.iter().cloned()).collect()
-    }
-
-    fn fail(&self, why: String) {
-        // Keep only the first error of an outage, so that the outage is logged once.
-        if self.state().error.is_none() {
-            self.state.lock().error = Some(why);
-            self.wake();
-        }
+        self.subscriptions.lock().iter().for_each(|subscription| subscription.thread.unpark());
     }
 
     fn run(&self, ensemble: &Ensemble, wake_receiver: &UnixDatagram) {
-        while self.wants().is_empty() {
+        while self.subscriptions.lock().iter().all(|subscription| subscription.wants.lock().is_empty()) {
             wait_readable(&[wake_receiver], Duration::from_secs(3600));
             drain(wake_receiver);
         }
         let mut kept: Option<Session> = None;
         let mut renewals = Renewals::for_command();
+        let mut confirmed_until = Moment(0);
         loop {
             let began = Moment::now();
             let session = match &mut kept {
                 Some(session) => session.reconnect(ensemble.timeout).map(|()| session),
                 none => ensemble.open_for_lease(None).map(|session| none.insert(session)),
             };
-            let Err(error) = session.and_then(|session| self.follow(session, wake_receiver, &mut renewals));
+            let Err(error) = session.and_then(|session| self.follow(session, wake_receiver, &mut renewals, &mut confirmed_until));
             // Also start a new session after a long outage, because a restored ensemble rejects a client with a higher zxid indefinitely.
-            if matches!(error, SessionError::Expired(_)) || Moment::now() > self.state().fresh_until + ensemble.timeout {
+            if matches!(error, SessionError::Expired(_)) || Moment::now() > confirmed_until + ensemble.timeout {
                 kept = None;
             }
-            if is_auth_failure(&error) && !self.state().is_denied {
-                let mut state = self.state.lock();
-                state.error = None;
-                state.is_denied = true;
-            }
-            self.fail(error.to_string());
+            self.subscriptions.lock().iter().for_each(|subscription| subscription.disconnect(&error));
             thread::sleep((began + RECONNECT_PAUSE).remaining());
         }
     }
 
+    /// Serves all subscriptions on one connection. Each round reads a limited batch for every subscription that has changed.
     fn follow(
         &self,
         session: &mut Session,
         wake_receiver: &UnixDatagram,
         renewals: &mut Renewals,
+        confirmed_until: &mut Moment,
     ) -> Result<std::convert::Infallible, SessionError> {
-        let mut cache = Cache { is_changed: true, ..Cache::default() };
+        let mut feeds: Vec<Feed> = Vec::new();
         let socket = session.socket();
         let mut lease = sync(session)?;
         let mut retry_at = Moment::now() + ERROR_RETRY;
         loop {
-            if Moment::now() >= cache.sync_at(lease) {
+            if drain(wake_receiver) || feeds.is_empty() {
+                feeds.extend(self.subscriptions.lock()[feeds.len()..].iter().cloned().map(Feed::new));
+                feeds.iter_mut().for_each(Feed::update_wants);
+            }
+            if Moment::now() >= sync_at(&feeds, lease) {
                 lease = sync(session)?;
-                cache.is_changed |= cache.has_roles;
+                feeds.iter_mut().for_each(|feed| feed.is_changed |= feed.root.is_some());
             }
             if Moment::now() >= retry_at {
                 retry_at = Moment::now() + ERROR_RETRY;
-                cache.is_changed |= cache.snapshot.forget_errors();
+                feeds.iter_mut().for_each(|feed| feed.is_changed |= feed.cache.forget_errors());
             }
-            cache.take_events(session);
-            let is_changed = cache.is_changed | drain(wake_receiver);
-            if is_changed && !cache.settle(session, &self.wants(), renewals, lease.sent)? {
-                self.fail("the znodes change faster than a consistent snapshot can be read; watch fewer znodes".to_owned());
-                continue;
+            take_events(session, &mut feeds)?;
+            let began = Moment::now();
+            let mut keys = BTreeSet::new();
+            for feed in feeds.iter_mut().filter(|feed| feed.is_due(began)) {
+                feed.read_roles(session, renewals, lease.sent)?;
+                keys.extend(feed.cache.batch());
             }
-            let snapshot = if is_changed { Arc::new(cache.snapshot.clone()) } else { self.state().snapshot };
-            let old = std::mem::replace(
-                &mut *self.state.lock(),
-                MirrorState { snapshot, fresh_until: lease.off_at(), error: None, is_denied: false },
-            );
-            if is_changed || old.fresh_until <= Moment::now() {
-                self.wake();
-                wait_readable(&[wake_receiver], BURST_PAUSE);
+            snapshot::read(session, &Vec::from_iter(keys), &mut |key, entry| {
+                feeds.iter_mut().for_each(|feed| feed.cache.insert(key, entry));
+            })?;
+            // Only the events before the last response count. Later ones, which are still in the socket, belong to the next snapshot.
+            while let Some(event) = session.next_event() {
+                feeds.iter_mut().for_each(|feed| feed.forget(&event, true));
             }
-            match (session.wait(Duration::ZERO)?, &socket) {
-                (Some(event), _) => cache.forget(&event),
-                (None, Some(socket)) => _ = wait_readable(&[wake_receiver, socket], cache.sync_at(lease).remaining()),
-                (None, None) => _ = wait_readable(&[wake_receiver], BURST_PAUSE),
-            }
+            *confirmed_until = lease.off_at();
+            feeds.iter_mut().for_each(|feed| feed.publish(lease, began));
+            take_events(session, &mut feeds)?;
+            let next = feeds.iter().filter(|feed| feed.is_changed).map(|feed| feed.rest_until).fold(sync_at(&feeds, lease), Moment::min);
+            match &socket {
+                Some(socket) => wait_readable(&[wake_receiver, socket], next.remaining()),
+                None => wait_readable(&[wake_receiver], next.remaining().min(BURST_PAUSE)),
+            };
         }
     }
 }
@@ -171,62 +201,117 @@ fn sync(session: &mut Session) -> Result<Lease, SessionError> {
     session.sync("/").map(|()| lease)
 }
 
+fn sync_at(feeds: &[Feed], last: Lease) -> Moment {
+    if feeds.iter().any(|feed| feed.root.is_some()) { last.renew_at().min(last.sent + ROLES_INTERVAL) } else { last.renew_at() }
+}
+
+/// Applies the events that have arrived. This ends, because each watch fires once.
+fn take_events(session: &mut Session, feeds: &mut [Feed]) -> Result<(), SessionError> {
+    while let Some(event) = session.wait(Duration::ZERO)? {
+        feeds.iter_mut().for_each(|feed| feed.forget(&event, false));
+    }
+    Ok(())
+}
+
 /// Empties the wake-up socket. Returns whether a wake-up was pending.
 fn drain(wake_receiver: &UnixDatagram) -> bool {
     std::iter::from_fn(|| wake_receiver.recv(&mut [0]).ok()).count() > 0
 }
 
-/// The znodes cached on the current connection.
-#[derive(Default)]
-struct Cache {
-    snapshot: Snapshot,
+/// The state of one subscription on the current connection.
+struct Feed {
+    subscription: Arc<Subscription>,
+    cache: Cache,
+    /// The agents' root znode, if the subscription wants the roles.
+    root: Option<String>,
     reader: Reader,
+    /// The roles, unless an event has arrived since they were read.
+    roles: Option<View>,
+    /// Whether `roles` cannot tell yet if a holder is active.
+    is_undecided: bool,
+    /// Whether the published snapshot is outdated.
     is_changed: bool,
-    has_roles: bool,
+    rest_until: Moment,
+    /// When a change first overtook the reads for the next snapshot.
+    overtaken_at: Option<Moment>,
 }
 
-impl Cache {
-    fn sync_at(&self, last: Lease) -> Moment {
-        if self.has_roles { last.renew_at().min(last.sent + ROLES_INTERVAL) } else { last.renew_at() }
+impl Feed {
+    fn new(subscription: Arc<Subscription>) -> Self {
+        Self {
+            subscription,
+            cache: Cache::default(),
+            root: None,
+            reader: Reader::default(),
+            roles: None,
+            is_undecided: false,
+            is_changed: true,
+            rest_until: Moment(0),
+            overtaken_at: None,
+        }
     }
 
-    fn forget(&mut self, event: &Event) {
-        self.snapshot.forget(event);
+    fn update_wants(&mut self) {
+        let wants = self.subscription.wants.lock();
+        if *wants != *self.cache.wants() {
+            self.root = wants.iter().find_map(|want| if let Want::View(root) = want { Some(root.clone()) } else { None });
+            self.cache.want(wants.clone());
+            self.is_changed = true;
+            self.rest_until = Moment(0);
+        }
+    }
+
+    fn is_due(&self, now: Moment) -> bool {
+        self.is_changed && now >= self.rest_until
+    }
+
+    fn forget(&mut self, event: &Event, is_during_read: bool) {
         self.reader.forget(event);
-        self.is_changed = true;
-    }
-
-    fn take_events(&mut self, session: &mut Session) {
-        while let Some(event) = session.next_event() {
-            self.forget(&event);
+        if self.cache.forget(event) || self.root.is_some() {
+            self.roles = None;
+            self.is_changed = true;
+            self.overtaken_at = self.overtaken_at.or(is_during_read.then(Moment::now));
         }
     }
 
-    /// Reads until all requested znodes are cached and no watch event is pending. Returns `false` if that exceeds the session timeout.
-    fn settle(
-        &mut self,
-        session: &mut Session,
-        wants: &BTreeSet<Want>,
-        renewals: &mut Renewals,
-        synced: Moment,
-    ) -> Result<bool, SessionError> {
-        let deadline = Moment::now() + session.timeout();
-        let root = wants.iter().find_map(|want| if let Want::View(root) = want { Some(root) } else { None });
-        self.has_roles = root.is_some();
-        while Moment::now() < deadline {
+    fn read_roles(&mut self, session: &mut Session, renewals: &mut Renewals, synced: Moment) -> Result<(), SessionError> {
+        let Some(root) = &self.root else { return Ok(()) };
+        let roles = renewals.apply(self.reader.roles(session, root, &BTreeMap::new())?, synced);
+        self.is_undecided = renewals.is_undecided();
+        self.roles = Some(View { roles, ..View::default() });
+        Ok(())
+    }
+
+    fn next_snapshot(&mut self) -> Option<Snapshot> {
+        let view = if self.root.is_some() { Some(self.roles.take()?) } else { None };
+        let mut snapshot = self.cache.complete()?.clone();
+        snapshot.view = view.filter(|_| !self.is_undecided).map(Arc::new);
+        Some(snapshot)
+    }
+
+    /// Publishes a new snapshot or confirms the last one, after the round of reads that `began` under `lease`.
+    fn publish(&mut self, lease: Lease, began: Moment) {
+        let now = Moment::now();
+        let new = if self.is_due(began) { self.next_snapshot() } else { None };
+        let mut state = self.subscription.state.lock();
+        let is_news = new.is_some() || state.fresh_until <= now;
+        if let Some(snapshot) = new {
+            state.snapshot = Arc::new(snapshot);
             self.is_changed = false;
-            self.snapshot.view = None;
-            if let Some(root) = root {
-                let roles = renewals.apply(self.reader.roles(session, root, &BTreeMap::new())?, synced);
-                self.snapshot.view = (!renewals.is_undecided()).then(|| Arc::new(View { roles, ..View::default() }));
+            self.rest_until = now + BURST_PAUSE;
+            self.overtaken_at = None;
+        }
+        if !self.is_changed {
+            *state = MirrorState { snapshot: Arc::clone(&state.snapshot), fresh_until: lease.off_at(), ..MirrorState::default() };
+            if is_news {
+                self.subscription.thread.unpark();
             }
-            let is_complete = self.snapshot.fill(session, wants)?;
-            self.take_events(session);
-            if is_complete && !self.is_changed {
-                return Ok(true);
+        } else if self.overtaken_at.is_some_and(|since| now.since(since) >= lease.timeout / 6) {
+            // The snapshot stays fresh for longer than this, so the cause is known by the time that the subscriber reports it.
+            if std::mem::take(&mut state.is_disconnected) | state.error.replace(TOO_FAST.to_owned()).is_none() {
+                state.is_denied = false;
+                self.subscription.thread.unpark();
             }
         }
-        self.is_changed = true;
-        Ok(false)
     }
 }

@@ -2,6 +2,7 @@
 //! and for the copy of znodes on disk. The sessions are separate so that large reads cannot delay a renewal.
 
 pub(crate) mod access;
+mod cache;
 pub mod ensemble;
 pub(crate) mod link;
 pub(crate) mod mirror;

@@ -1,13 +1,9 @@
-//! Builds a consistent snapshot of several znodes from individual reads.
-//!
-//! Every read sets a watch, and a server delivers a watch event before any response that reflects the change. Therefore, when all requested
-//! znodes are cached and no event is pending, the cache equals the server's state at the last response.
+//! Describes a set of znodes as they were at one moment, and reads them. `cache` decides when the reads form such a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jute::{Decode, Encode, Reader};
-use paddock_client::event::{Change, Event};
 use paddock_client::frames::{Reply, encode_request};
 use paddock_client::session::{Session, SessionError};
 use paddock_proto::error_code::ErrorCode;
@@ -16,10 +12,6 @@ use paddock_proto::records::client::{GetChildren2Response, GetDataRequest, GetDa
 
 use crate::records::view::View;
 
-const BYTES_MAX: usize = 64 << 20;
-/// The estimated memory overhead of each znode, in addition to its path and data.
-const ZNODE_BYTES: usize = 512;
-
 /// A subscription to znodes that the snapshot must contain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Want {
@@ -27,7 +19,7 @@ pub enum Want {
     Data(String),
     /// The names of a znode's children.
     Names(String),
-    /// The names and data of a znode's children.
+    /// The names of a znode's children. Each child's data is read ahead, and dropped at its first change unless it is wanted too.
     Children(String),
     /// A znode and all its descendants.
     Tree(String),
@@ -42,7 +34,7 @@ pub enum Part {
     Names,
 }
 
-type Key = (String, Part);
+pub(super) type Key = (String, Part);
 
 /// The result of reading a znode's data or its child list. Either `data` or `names` is filled in.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -60,7 +52,7 @@ pub type Entry = Result<Option<Arc<Content>>, String>;
 /// The cached znodes.
 #[derive(Clone, Default)]
 pub struct Snapshot {
-    entries: BTreeMap<Key, Entry>,
+    pub(super) entries: BTreeMap<Key, Entry>,
     /// The master and the candidates of each service that agents manage, if a [`Want::View`] requested them.
     pub view: Option<Arc<View>>,
 }
@@ -86,7 +78,7 @@ impl Snapshot {
     /// Collects the subtrees at `roots`, skipping roots that do not exist. Returns `None` if any znode has not been read yet.
     pub fn tree(&self, roots: &[String]) -> Option<Result<Tree, String>> {
         let mut tree = Tree::default();
-        for key in self.keys(&roots.iter().cloned().map(Want::Tree).collect()) {
+        for key in self.keys(&roots.iter().cloned().map(Want::Tree).collect()).0 {
             match self.entries.get(&key)? {
                 Err(why) => return Some(Err(format!("{}: {why}", key.0))),
                 Ok(None) => {}
@@ -101,84 +93,65 @@ impl Snapshot {
         Some(Ok(tree))
     }
 
-    /// Expands `wants` into cache keys, descending only into znodes whose child lists are already cached.
-    fn keys(&self, wants: &BTreeSet<Want>) -> BTreeSet<Key> {
+    /// Expands `wants` into the keys that they need and the keys that they only read ahead. Descends only into cached child lists.
+    pub(super) fn keys(&self, wants: &BTreeSet<Want>) -> (BTreeSet<Key>, BTreeSet<Key>) {
         let mut keys = BTreeSet::new();
+        let mut read_ahead = BTreeSet::new();
         let mut pending = Vec::from_iter(wants.iter().cloned());
-        let below = |path: &str, want: fn(String) -> Want| match self.get(path, Part::Names) {
-            Some(Ok(Some(content))) => content.names.iter().map(|name| want(child(path, name))).collect(),
+        let below = |path: &str| match self.get(path, Part::Names) {
+            Some(Ok(Some(content))) => content.names.iter().map(|name| child(path, name)).collect(),
             _ => Vec::new(),
         };
         while let Some(want) = pending.pop() {
             match want {
                 Want::Data(path) => keys.extend([(path, Part::Data)]),
                 Want::Names(path) => keys.extend([(path, Part::Names)]),
-                Want::Children(path) => pending.extend(below(&path, Want::Data).into_iter().chain([Want::Names(path)])),
+                Want::Children(path) => {
+                    read_ahead.extend(below(&path).into_iter().map(|child| (child, Part::Data)));
+                    keys.insert((path, Part::Names));
+                }
                 Want::Tree(path) => {
-                    pending.extend(below(&path, Want::Tree));
+                    pending.extend(below(&path).into_iter().map(Want::Tree));
                     keys.extend([(path.clone(), Part::Data), (path, Part::Names)]);
                 }
                 Want::View(_) => {}
             }
         }
-        keys
-    }
-
-    /// Invalidates the entries that a watch event affects.
-    pub fn forget(&mut self, event: &Event) {
-        let Event::Changed { change, path } = event else { return self.entries.clear() };
-        for (part, unrelated) in [(Part::Data, Change::Children), (Part::Names, Change::Data)] {
-            if *change != unrelated {
-                self.entries.remove(&(path.clone(), part));
-            }
-        }
-    }
-
-    /// Drops failed reads so that they are retried, because an ACL change triggers no watch. Returns whether there were any.
-    pub fn forget_errors(&mut self) -> bool {
-        let count = self.entries.len();
-        self.entries.retain(|_, entry| entry.is_ok());
-        count != self.entries.len()
-    }
-
-    /// Fetches one batch of requested znodes that are not cached. Returns true if there was nothing to fetch.
-    pub fn fill(&mut self, session: &mut Session, wants: &BTreeSet<Want>) -> Result<bool, SessionError> {
-        let keys = self.keys(wants);
-        let absent: Vec<&Key> = keys.iter().filter(|key| !self.entries.contains_key(key)).collect();
-        if absent.is_empty() {
-            self.entries.retain(|key, _| keys.contains(key));
-            return Ok(true);
-        }
-        let full: Vec<String> = absent.iter().map(|(path, _)| session.full_path(path)).collect();
-        let mut bytes: usize = self.entries.iter().map(|((path, _), entry)| size(path, entry)).sum();
-        let encode = |number: u64, out: &mut Vec<u8>, xid| {
-            // `getChildren2` has the same request fields as `getData`.
-            let request = GetDataRequest { path: Some(full[number as usize].as_str().into()), watch: true };
-            let op = if absent[number as usize].1 == Part::Data { OpCode::GET_DATA } else { OpCode::GET_CHILDREN2 };
-            encode_request(out, xid, op, |out| request.encode(out));
-        };
-        session.pipeline(absent.len() as u64, encode, |number, reply| {
-            let key = absent[number as usize];
-            let mut entry = decode(key.1, reply);
-            if bytes + size(&key.0, &entry) > BYTES_MAX {
-                entry = Err(format!("the watched znodes need more than {} MiB; watch fewer znodes", BYTES_MAX >> 20));
-            }
-            bytes += size(&key.0, &entry);
-            self.entries.insert(key.clone(), entry);
-        })?;
-        for key in absent {
-            // Reading a missing znode sets no watch, so set one with `exists`. If the znode has appeared since, read it again.
-            if self.entries.get(key) == Some(&Ok(None)) && session.exists(&key.0, true)?.is_some() {
-                self.entries.remove(key);
-            }
-        }
-        Ok(false)
+        read_ahead.retain(|key| !keys.contains(key));
+        (keys, read_ahead)
     }
 }
 
-fn size(path: &str, entry: &Entry) -> usize {
-    let Ok(Some(content)) = entry else { return 0 };
-    content.data.len() + content.names.iter().map(|name| ZNODE_BYTES + path.len() + name.len()).sum::<usize>()
+/// Reads and watches `keys`, and passes each result to `found`. A znode that is created during the read has no result.
+pub(super) fn read(session: &mut Session, keys: &[Key], found: &mut dyn FnMut(&Key, &Entry)) -> Result<(), SessionError> {
+    let mut missing = Vec::new();
+    let operation = |part| if part == Part::Data { OpCode::GET_DATA } else { OpCode::GET_CHILDREN2 };
+    request(session, keys, operation, |key, reply| match decode(key.1, reply) {
+        Ok(None) => missing.push(key.clone()),
+        entry => found(key, &entry),
+    })?;
+    // Reading a missing znode sets no watch, so set one with `exists`.
+    let answered = |key: &Key, reply: &Reply<'_>| {
+        if reply.err != ErrorCode::OK {
+            found(key, &decode(key.1, reply));
+        }
+    };
+    request(session, &missing, |_| OpCode::EXISTS, answered)
+}
+
+fn request(
+    session: &mut Session,
+    keys: &[Key],
+    operation: fn(Part) -> OpCode,
+    mut answered: impl FnMut(&Key, &Reply<'_>),
+) -> Result<(), SessionError> {
+    let full: Vec<String> = keys.iter().map(|(path, _)| session.full_path(path)).collect();
+    let encode = |number: u64, out: &mut Vec<u8>, xid| {
+        // `getChildren2` and `exists` have the same request fields as `getData`.
+        let request = GetDataRequest { path: Some(full[number as usize].as_str().into()), watch: true };
+        encode_request(out, xid, operation(keys[number as usize].1), |out| request.encode(out));
+    };
+    session.pipeline(keys.len() as u64, encode, |number, reply| answered(&keys[number as usize], reply))
 }
 
 fn decode(part: Part, reply: &Reply<'_>) -> Entry {

@@ -15,7 +15,7 @@ use crate::output::render::Renderer;
 use crate::output::target::{RenderError, Target, parse_mode};
 use crate::output::template::{HostFacts, Template};
 use crate::records::names;
-use crate::session::mirror::Mirror;
+use crate::session::mirror::{Mirror, Subscription};
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::Program;
 
@@ -92,10 +92,10 @@ impl Arguments {
         let template = load(&self.template)?;
         let ensemble = self.connection.ensemble()?;
         let timeout = ensemble.timeout;
-        let mirror = Mirror::start(ensemble).map_err(|why| (FAILED, why))?;
+        let subscription = Mirror::start(ensemble).map_err(|why| (FAILED, why))?.subscribe();
         let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default().to_owned();
-        let mut renderer = Renderer::new(&mirror, None, HostFacts { host, site: self.site.clone(), root: self.root.clone() }, timeout);
-        let Some(path) = &self.to else { return print(self.once(&mut renderer, &mirror, &template, timeout)?).map(|_| 0) };
+        let mut renderer = Renderer::new(&subscription, None, HostFacts { host, site: self.site.clone(), root: self.root.clone() }, timeout);
+        let Some(path) = &self.to else { return print(self.once(&mut renderer, &subscription, &template, timeout)?).map(|_| 0) };
         if path.canonicalize().is_ok_and(|path| self.template.canonicalize().ok() == Some(path)) {
             return Err((USAGE, "--to would overwrite the template itself; choose another file".to_owned()));
         }
@@ -103,7 +103,7 @@ impl Arguments {
         let target = Target { path: path.clone(), mode: self.mode, check, reload, timeout: self.timeout };
         let stopping = || signals::stopping().map_err(|why| (FAILED, why));
         if !self.watch {
-            let content = self.once(&mut renderer, &mirror, &template, timeout)?;
+            let content = self.once(&mut renderer, &subscription, &template, timeout)?;
             let is_updated = target.install(Some(&content), &stopping()?).map_err(|failure| exit(path, &failure))?;
             return print(line(path, &Ok(is_updated), false)).map(|_| 0);
         }
@@ -121,7 +121,7 @@ impl Arguments {
     }
 
     /// Renders the template once. Fails if no fresh data arrives for one session timeout.
-    fn once(&self, renderer: &mut Renderer<'_>, mirror: &Mirror, template: &Template, timeout: Duration) -> Result<Vec<u8>, Exit> {
+    fn once(&self, renderer: &mut Renderer<'_>, subscription: &Subscription, template: &Template, timeout: Duration) -> Result<Vec<u8>, Exit> {
         let began = Moment::now();
         loop {
             if let Some(result) = renderer.render(template, false) {
@@ -129,7 +129,7 @@ impl Arguments {
             }
             let time = (renderer.fresh_until().max(began) + timeout).remaining();
             if time.is_zero() {
-                return Err((FAILED, mirror.state().error.unwrap_or("no answer from a quorum".to_owned())));
+                return Err((FAILED, subscription.state().why_stale().to_owned()));
             }
             thread::park_timeout(time);
         }

@@ -55,19 +55,20 @@ impl Arguments {
         let mirror = Mirror::start(self.connection.ensemble()?).map_err(|why| (FAILED, why))?;
         let is_stopping = signals::stopping().map_err(|why| (FAILED, why))?;
         let path = || self.path.clone();
-        mirror.want(if self.recursive { [Want::Tree(path())].into() } else { [Want::Data(path()), Want::Names(path())].into() });
+        let subscription = mirror.subscribe();
+        subscription.want(if self.recursive { [Want::Tree(path())].into() } else { [Want::Data(path()), Want::Names(path())].into() });
         let mut reported = None::<Znodes>;
         let mut was_stale = false;
         let mut seen = Arc::default();
         while !is_stopping() {
-            let state = mirror.state();
+            let state = subscription.state();
             if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && reported.is_none()) {
                 return Err((FAILED, why.clone()));
             }
             let is_stale = Moment::now() >= state.fresh_until && (reported.is_some() || state.error.is_some());
             if is_stale != std::mem::replace(&mut was_stale, is_stale) {
                 if is_stale {
-                    warn(&format!("{}; trying again", state.error.as_deref().unwrap_or("no answer from a quorum")));
+                    warn(&format!("{}; trying again", state.why_stale()));
                 }
                 if self.program.is_empty() && !self.once && reported.is_some() {
                     print(format!("{}\n", json!({ "event": if is_stale { "stale" } else { "fresh" }, "changes": [] })))?;
