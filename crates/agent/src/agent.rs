@@ -14,6 +14,7 @@ use tracing::Level;
 
 use crate::config::Config;
 use crate::health::ServiceHealth;
+use crate::output::failed_reloads::FailedReloads;
 use crate::output::stale_files::FileLease;
 use crate::records::names::one_line;
 use crate::records::services::ServiceRoster;
@@ -56,6 +57,7 @@ pub struct Agent {
     pub(crate) outdated_files: Mutex<BTreeMap<PathBuf, Vec<String>>>,
     pub(crate) file_lease: FileLease,
     pub(crate) health: ServiceHealth,
+    pub(crate) failed_reloads: FailedReloads,
     /// The hosts of all services. `None` unless this agent needs them and has read them.
     pub(crate) roster: Mutex<Option<Arc<ServiceRoster>>>,
     is_leaving: AtomicBool,
@@ -74,6 +76,7 @@ impl Agent {
         may_serve: SharedFile,
         file_lease: FileLease,
         health: ServiceHealth,
+        failed_reloads: FailedReloads,
         wake_sender: UnixDatagram,
     ) -> Self {
         Self {
@@ -84,6 +87,7 @@ impl Agent {
             outdated_files: Mutex::default(),
             file_lease,
             health,
+            failed_reloads,
             roster: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
@@ -108,7 +112,12 @@ impl Agent {
     /// Whether this agent needs to know the hosts of all services. A healthy host of a service does not, so that a change on one host is
     /// not read by all the others.
     pub(crate) fn needs_roster(&self) -> bool {
-        self.reads_hosts.load(Ordering::Relaxed) || !self.candidacies.is_empty() || self.health.has_failure()
+        self.reads_hosts.load(Ordering::Relaxed) || !self.candidacies.is_empty() || self.may_leave_service()
+    }
+
+    /// Whether a check or a `reload` command has failed, so that it depends on the other hosts whether this one is in service.
+    pub(crate) fn may_leave_service(&self) -> bool {
+        self.health.has_failure() || self.config.serve_rules.values().any(|rules| self.failed_reloads.affects(rules))
     }
 
     pub(crate) fn roster(&self) -> Option<Arc<ServiceRoster>> {

@@ -27,6 +27,7 @@ use crate::config::{Config, addresses};
 use crate::health::{self, ServiceHealth};
 use crate::output;
 use crate::output::answers;
+use crate::output::failed_reloads::FailedReloads;
 use crate::output::http;
 use crate::output::stale_files::{self, FileLease};
 use crate::records::Condition;
@@ -141,7 +142,8 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     let file_lease = FileLease::open(&config)?;
     let mut file_guard = stale_files::spawn_guard(&config, &file_lease)?;
     let health = ServiceHealth::open(&config, is_resumed)?;
-    let agent = Arc::new(Agent::new(config, candidacies, may_serve, file_lease, health, wake_sender));
+    let failed_reloads = FailedReloads::open(&config)?;
+    let agent = Arc::new(Agent::new(config, candidacies, may_serve, file_lease, health, failed_reloads, wake_sender));
     agent.set_problem("writers", agent.config.missing_writers());
     let mut threads = start_parts(&agent)?;
     let for_link = Arc::clone(&agent);
@@ -184,7 +186,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
 fn is_settled(agent: &Agent) -> bool {
     agent.view().lease.is_some()
         && agent.candidacies.values().all(|candidacy| candidacy.state.lock().report.state != Condition::Starting)
-        && (!agent.health.has_failure() || agent.roster().is_some())
+        && (!agent.may_leave_service() || agent.roster().is_some())
 }
 
 /// Reaps the children that were started before a reload replaced this process with `exec`, so that they do not become zombies.

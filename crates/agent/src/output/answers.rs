@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::Agent;
 use crate::config::ServeRules;
 use crate::config::role::{Recipe, Role};
-use crate::records::services::ServiceRoster;
+use crate::records::services::{ServiceHost, ServiceRoster};
 use crate::records::view::View;
 use crate::records::{Candidate, Condition};
 use crate::system::clock::Moment;
@@ -51,18 +51,35 @@ pub(crate) fn serve(agent: &Agent, rules: &ServeRules) -> Answer {
     Ok(until)
 }
 
-/// Whether clients should be sent to this host. An unhealthy host stays in service unless a healthy one can replace it, so that a broken
-/// check cannot cause an outage.
+/// Whether clients should be sent to this host. A failing check or `reload` command takes the host out of service only if a better host can
+/// replace it, so that a fault which all hosts share cannot cause an outage.
 pub(crate) fn in_service(agent: &Agent, name: &str, rules: &ServeRules) -> Answer {
     let until = serve(agent, rules)?;
-    let is_needed = || agent.roster().is_some_and(|roster| !has_other_host(agent, &roster, name));
-    if agent.health.is_healthy(name) || is_needed() { Ok(until) } else { Err(format!("the check of service {name} fails on this host")) }
+    let is_healthy = agent.health.is_healthy(name);
+    if !is_healthy && agent.roster().is_none_or(|roster| has_other_host(agent, &roster, name)) {
+        return Err(format!("the check of service {name} fails on this host"));
+    }
+    // An unhealthy host leaves service for any healthy one, so a healthy host must not leave for an unhealthy one.
+    let is_better = |host: &ServiceHost| match &host.offer {
+        Some(offer) => offer.is_permitted && !offer.is_reload_failing && (offer.is_healthy || !is_healthy),
+        None => host.is_serving,
+    };
+    match agent.failed_reloads.lasting(rules) {
+        Some(file) if agent.roster().is_some_and(|roster| other_hosts(agent, &roster, name).any(is_better)) => {
+            Err(format!("the reload command of {file} keeps failing; `paddock agent status` shows its error"))
+        }
+        _ => Ok(until),
+    }
+}
+
+fn other_hosts<'a>(agent: &Agent, roster: &'a ServiceRoster, name: &str) -> impl Iterator<Item = &'a ServiceHost> {
+    let hosts = roster.services.get(name).into_iter().flat_map(|service| &service.hosts);
+    hosts.filter(|(host, _)| **host != agent.config.name).map(|(_, report)| report)
 }
 
 /// Whether another host of the service `name` is permitted and healthy.
 pub(crate) fn has_other_host(agent: &Agent, roster: &ServiceRoster, name: &str) -> bool {
-    let mut hosts = roster.services.get(name).into_iter().flat_map(|service| &service.hosts);
-    hosts.any(|(host, report)| *host != agent.config.name && report.is_available())
+    other_hosts(agent, roster, name).any(ServiceHost::is_available)
 }
 
 /// Returns the state and replication position that this host reports for the service named `role`, or `None` if this host cannot become

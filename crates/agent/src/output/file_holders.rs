@@ -1,7 +1,7 @@
 //! Remembers which role holders a rendered file names, so that a host stops serving while the file is stuck with a former holder.
 //!
 //! A failed update alone must not stop the host, because one bad value reaches all hosts at once. A pending update or a failed `reload`
-//! command must not either, because that command may itself depend on `paddock agent may-serve`.
+//! command must not end the permission either, because that command may itself depend on `paddock agent may-serve`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

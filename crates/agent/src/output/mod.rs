@@ -3,6 +3,7 @@
 pub(crate) mod answers;
 mod copy;
 pub(crate) mod dns;
+pub(crate) mod failed_reloads;
 mod file_holders;
 pub(crate) mod http;
 pub(crate) mod render;

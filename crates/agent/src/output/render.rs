@@ -34,6 +34,8 @@ pub struct Renderer<'a> {
     grace_until: Moment,
     /// The role holders that the last rendering names.
     holders: Holders,
+    /// The roles that any rendering has looked up.
+    roles: BTreeSet<String>,
     /// Where an agent saves the fallback.
     stale_file: Option<StaleFile>,
 }
@@ -57,6 +59,7 @@ impl<'a> Renderer<'a> {
             grace: timeout / 2,
             grace_until: Moment::now() + timeout / 2,
             holders: Holders::new(),
+            roles: BTreeSet::new(),
             stale_file: None,
         };
         renderer.want(BTreeSet::new());
@@ -112,6 +115,7 @@ impl<'a> Renderer<'a> {
         }
         self.want(reads.wants);
         self.holders = reads.holders;
+        self.roles.extend(reads.roles);
         (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(RenderError::Data))
     }
 
@@ -196,6 +200,7 @@ impl<'a> Renderer<'a> {
                         (Some(file), Err(_)) => file.failed(&view),
                         (None, _) => {}
                     }
+                    self.note_reload(render, &result, is_over());
                     let result = result.map_err(|failure| failure.to_string());
                     backoff = if failed.as_ref() == Some(&content) { RETRY_MAX.min(backoff * 2) } else { RETRY_FIRST };
                     failed = result.is_err().then_some(content);
@@ -213,6 +218,16 @@ impl<'a> Renderer<'a> {
             }
             self.wait(is_stale, retry_at);
         }
+    }
+
+    fn note_reload(&self, render: &Render, result: &Result<bool, RenderError>, is_cancelled: bool) {
+        let Some(agent) = self.agent else { return };
+        let saved = match result {
+            Ok(_) => agent.failed_reloads.succeeded(&render.target.path),
+            Err(RenderError::Reload(_)) if !is_cancelled => agent.failed_reloads.failed(&render.target.path, &self.roles),
+            Err(_) => return,
+        };
+        agent.set_problem("failed reloads", saved.err());
     }
 
     /// Parks the thread until it is unparked, a retry is due, or the data has to be checked for staleness.

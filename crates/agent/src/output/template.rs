@@ -65,6 +65,8 @@ pub struct Reads {
     /// Whether the template accessed a znode that was not cached yet.
     pub is_incomplete: bool,
     pub holders: Holders,
+    /// The roles that the template looked up, with or without a holder.
+    pub roles: BTreeSet<String>,
 }
 
 /// A callback that subscribes to a set of znodes, and waits for a snapshot that contains the requested data or child list of the given
@@ -233,12 +235,13 @@ impl Scope<'_> {
         }
     }
 
-    fn view(&self) -> Result<Arc<View>, String> {
+    fn view(&self, role: &str) -> Result<Arc<View>, String> {
+        self.reads.lock().roles.insert(role.to_owned());
         self.view.clone().map_or_else(|| self.note(&self.root, Want::View, self.snapshot.lock().view.clone()), Ok)
     }
 
     fn held(&self, name: &str) -> Result<Json, String> {
-        let view = self.view()?;
+        let view = self.view(name)?;
         let role = view.roles.get(name);
         match role.and_then(|role| role.unknown.as_ref()) {
             Some(why) => Err(unknown(&format!("role {name}"), why)),
@@ -247,7 +250,7 @@ impl Scope<'_> {
     }
 
     fn role(&self, name: &str) -> Result<Json, String> {
-        let view = self.view()?;
+        let view = self.view(name)?;
         let term = view.holder(name)?;
         self.reads.lock().holders.insert(name.to_owned(), identify(term));
         let mut fields = vec![("name", json!(term.host)), ("term", term.number.into()), ("token", view.roles[name].token.into())];

@@ -19,6 +19,9 @@ pub(crate) struct ServiceOffer {
     pub is_permitted: bool,
     #[serde(rename = "healthy")]
     pub is_healthy: bool,
+    /// Whether the last `reload` has failed for a file that names a role which the service needs. Agents up to 0.8.0 omit this field.
+    #[serde(rename = "reload_failing", default)]
+    pub is_reload_failing: bool,
     /// The roles whose holders must be in the host's site. Empty without `same_site`.
     #[serde(deserialize_with = "json::names")]
     pub follows: BTreeSet<String>,
