@@ -29,7 +29,7 @@ use crate::output;
 use crate::output::answers;
 use crate::output::failed_reloads::FailedReloads;
 use crate::output::http;
-use crate::output::stale_files::{self, FileLease};
+use crate::output::stale_files::{self, FileLease, StaleFile};
 use crate::records::Condition;
 use crate::role::guard;
 use crate::role::{Candidacy, worker};
@@ -45,6 +45,7 @@ const READY_WAIT: Duration = Duration::from_secs(10);
 /// How long a restarted agent delays HTTP requests while it waits for its first lease renewal. This hides the restart from load balancers.
 const RESUME_WAIT: Duration = Duration::from_millis(400);
 const THREADS_WAIT: Duration = Duration::from_secs(2);
+const DRAIN_MAX: Duration = Duration::from_secs(5);
 const LEFTOVER_FILE: &str =
     "a rendered file could not be replaced or removed, and may still say that this host serves; its guard (watchdog process) keeps trying";
 const TICK: Duration = Duration::from_secs(2);
@@ -252,12 +253,22 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
             },
             Message::Stop => {
                 let _ = systemd::notify("STOPPING=1");
+                let drained_at = Moment::now() + drain_time(agent);
                 leave(agent);
+                wait_until(drained_at.remaining(), &|| !agent.view().is_fresh(Moment::now()));
                 return Message::Stop;
             }
             last => return last,
         }
     }
+}
+
+/// How long a stopping agent fails its health checks before it applies `stale`. A load balancer needs that time to notice, and would
+/// otherwise send requests to the fallback.
+fn drain_time(agent: &Agent) -> Duration {
+    let config = &agent.config;
+    let has_stale_files = config.outputs.renders.iter().any(|render| StaleFile::of(config, render).is_some());
+    if has_stale_files && !config.serve_rules.is_empty() { DRAIN_MAX.min(config.ensemble.timeout / 3) } else { Duration::ZERO }
 }
 
 fn status_text(agent: &Agent) -> String {
