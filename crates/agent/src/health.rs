@@ -83,7 +83,7 @@ pub(crate) fn run(agent: &Agent, name: &str, check: &ServiceCheck) {
         let began = Moment::now();
         let mut command = check.program.command();
         command.env("PADDOCK_SERVICE", name).env("PADDOCK_NAME", &config.name).env("PADDOCK_SITE", config.site.as_deref().unwrap_or(""));
-        let result = process::run(&mut command, check.timeout, &|| agent.is_stopping()).and_then(Output::success);
+        let result = process::run_check(&mut command, check.timeout, &|| agent.is_stopping()).and_then(Output::success);
         if agent.is_stopping() {
             return;
         }

@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use paddock_console::guarded;
@@ -54,7 +55,7 @@ impl Target {
         if self.reload.is_none() || (is_same && !marker.exists()) {
             return Ok(!is_same);
         }
-        self.run(self.reload.as_ref(), &path, cancelled).map_err(RenderError::Reload)?;
+        Self::run(self.reload.as_ref(), &path, |command| process::run(command, self.timeout, cancelled)).map_err(RenderError::Reload)?;
         let _ = guarded::remove_file(&marker);
         Ok(true)
     }
@@ -88,17 +89,18 @@ impl Target {
                 let mut new = NewFile::at(beside(&path, &format!("{:08x}", fastrand::u32(..))), 0o600)?;
                 new.set_access(self.mode.or(old.as_ref().map(MetadataExt::mode)).unwrap_or(0o644), old.as_ref())?;
                 new.write_all(content)?;
-                self.run(self.check.as_ref(), new.path(), cancelled).map_err(RenderError::Check)?;
+                Self::run(self.check.as_ref(), new.path(), |command| process::run_check(command, self.timeout, cancelled))
+                    .map_err(RenderError::Check)?;
                 mark().and_then(|()| new.replace(&path))?;
             }
         }
         Ok((path, is_same))
     }
 
-    fn run(&self, hook: Option<&Program>, file: &Path, cancelled: &dyn Fn() -> bool) -> Result<(), String> {
+    fn run(hook: Option<&Program>, file: &Path, runner: impl Fn(&mut Command) -> Result<Output, String>) -> Result<(), String> {
         let Some(Program(words)) = hook else { return Ok(()) };
         let program = Program(words.iter().map(|word| if word == "{}" { file.display().to_string() } else { word.clone() }).collect());
-        let result = process::run(program.command().env("PADDOCK_FILE", file), self.timeout, cancelled).and_then(Output::success);
+        let result = runner(program.command().env("PADDOCK_FILE", file)).and_then(Output::success);
         // Hide the random temporary file name, so that a repeated failure has the same text and is logged only once.
         result.map(drop).map_err(|why| why.replace(&*file.to_string_lossy(), "$PADDOCK_FILE"))
     }

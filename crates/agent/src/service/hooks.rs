@@ -49,6 +49,7 @@ impl Hooks {
     fn output(&self, hook: &str, call: &Call<'_>) -> Result<Option<Output>, String> {
         let Some(program) = self.programs.get(hook) else { return Ok(None) };
         let mut running = Running::start(&mut self.command(hook, program, call))?;
+        running.is_check = matches!(hook, "check" | "position");
         (call.note_group)(Some(running.group.child().id()));
         if let Some(mut gate) = running.group.child().stdin.take().filter(|_| !(call.cancelled)()) {
             let _ = gate.write_all(b"\n");

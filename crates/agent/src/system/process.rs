@@ -10,7 +10,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
 use crate::system::clock::Moment;
 
@@ -51,6 +51,23 @@ impl Group {
         let _ = kill_process_group(self.id, signal);
     }
 
+    /// Kills the leader's descendants, including those that have left the group, as the commands under `su -c` and `timeout` do.
+    fn kill_descendants(&self) {
+        let mut found = vec![self.id];
+        let mut next = 0;
+        while let Some(&id) = found.get(next) {
+            next += 1;
+            // A stopped process neither starts nor reaps children, so their ids cannot be reused before they are killed.
+            if kill_process(id, Signal::STOP).is_ok() {
+                found.extend(children_of(id));
+            }
+        }
+        for id in found.into_iter().rev() {
+            let _ = kill_process_group(id, Signal::KILL);
+            let _ = kill_process(id, Signal::KILL);
+        }
+    }
+
     /// Whether the group leader has exited. The process is not reaped.
     pub fn has_ended(&self) -> bool {
         !matches!(waitid(WaitId::Pid(self.id), WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT), Ok(None))
@@ -61,6 +78,12 @@ impl Group {
         self.signal(Signal::KILL);
         self.child.take().expect("it is taken only here").wait()
     }
+}
+
+fn children_of(id: Pid) -> Vec<Pid> {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", id.as_raw_pid())).into_iter().flatten().flatten();
+    let lists: Vec<String> = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok()).collect();
+    lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|id| Pid::from_raw(id.parse().ok()?)).collect()
 }
 
 impl Drop for Group {
@@ -127,6 +150,9 @@ pub struct Running {
     /// The program's process group.
     pub group: Group,
     streams: [(Option<PipeReader>, Vec<u8>); 2],
+    /// Whether the program only inspects something. All descendants of such a program are killed if it hangs. Any other program may be
+    /// starting a service, which must not be killed.
+    pub(crate) is_check: bool,
 }
 
 impl Running {
@@ -135,17 +161,22 @@ impl Running {
         let mut group = Group::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()))?;
         let pipes: [Option<std::os::fd::OwnedFd>; 2] =
             [group.child().stdout.take().map(Into::into), group.child().stderr.take().map(Into::into)];
-        Ok(Self { group, streams: pipes.map(|pipe| (pipe.map(PipeReader::from), Vec::new())) })
+        Ok(Self { group, streams: pipes.map(|pipe| (pipe.map(PipeReader::from), Vec::new())), is_check: false })
     }
 
     /// Waits until the child process exits, `limit` passes or `cancelled` returns true. The process group is killed in every case.
     pub fn wait(mut self, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
         let began = Moment::now();
         while !self.group.has_ended() {
-            if Moment::now() >= began + limit {
-                return Err(format!("did not finish within {limit:?} and was killed"));
-            } else if cancelled() {
-                return Err("was killed because the operation was cancelled".to_owned());
+            let is_late = Moment::now() >= began + limit;
+            if is_late || cancelled() {
+                if self.is_check {
+                    self.group.kill_descendants();
+                }
+                return Err(match is_late {
+                    true => format!("did not finish within {limit:?} and was killed"),
+                    false => "was killed because the operation was cancelled".to_owned(),
+                });
             }
             // Poll more often once both pipes are closed, because closed pipes usually mean that the child is about to exit.
             let is_closed = self.streams.iter().all(|(pipe, _)| pipe.is_none());
@@ -177,6 +208,11 @@ pub fn run(command: &mut Command, limit: Duration, cancelled: &dyn Fn() -> bool)
     Running::start(command)?.wait(limit, cancelled)
 }
 
+/// Like [`run`], but a program that is killed loses its descendants in other process groups too.
+pub(crate) fn run_check(command: &mut Command, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
+    Running { is_check: true, ..Running::start(command)? }.wait(limit, cancelled)
+}
+
 /// Waits up to `time` for any of `files` to become readable or closed, and returns whether one did. A signal ends the wait early.
 pub fn wait_readable(files: &[&dyn AsFd], time: Duration) -> bool {
     let mut files: Vec<PollFd<'_>> = files.iter().map(|file| PollFd::from_borrowed_fd(file.as_fd(), PollFlags::IN)).collect();
@@ -191,6 +227,18 @@ pub fn own_program() -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_hung_check_leaves_no_process_in_another_group() {
+        let folder = tempfile::tempdir().unwrap();
+        let ready = folder.path().join("ready");
+        let (output, input) = io::pipe().unwrap();
+        // `timeout` starts a process group. The pipe stays open for as long as any of the processes runs.
+        let mut command = Program::shell("timeout 60 sh -c 'touch ready; sleep 60'; true").command();
+        let result = run_check(command.current_dir(folder.path()).stdin(input), Duration::from_secs(60), &|| ready.exists());
+        drop(command);
+        assert!(result.is_err() && wait_readable(&[&output], Duration::from_secs(20)));
+    }
 
     #[test]
     fn only_an_executable_file_is_a_program() {
