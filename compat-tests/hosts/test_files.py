@@ -4,6 +4,7 @@ import http.client
 import itertools
 import json
 import signal
+import threading
 import time
 
 import pytest
@@ -253,6 +254,49 @@ def test_a_large_copy_and_a_large_rendering_are_whole(scene):
     assert {file.stat().st_mode & 0o777 for file in files} == {0o444}
     template = "{% for number in range(150) %}{{ text('/shop/' ~ number) }} {% endfor %}"
     assert scene.run(PADDOCK, "render", "/dev/stdin", text=template).split() == list(values.values())
+
+
+@contextlib.contextmanager
+def busy_children(scene, parent):
+    """Keeps changing 400 children, several of them during any read through a slow link."""
+    stopping = threading.Event()
+
+    def write():
+        for number in itertools.takewhile(lambda _: not stopping.wait(0.002), itertools.count()):
+            scene.zk.set(f"{parent}/{number % 400}", b"%d" % number)
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        yield
+    finally:
+        stopping.set()
+        writer.join()
+
+
+def test_a_busy_subtree_affects_only_the_outputs_that_read_it(scene):
+    link = Link(scene.server.port)
+    scene.put("/limits", "old")
+    with scene.zk.transaction() as multi:
+        for path in ("/shop", *(f"/shop/{number}" for number in range(400))):
+            multi.create(path, b"0")
+    templates = {"quiet": "", "names": "{{ children('/shop') | length }}",
+                 "busy": "{% for name in children('/shop') %}{{ text('/shop/' ~ name) }}{% endfor %}"}
+    config = "".join(f"""[[render]]\ntemplate = "{{{{ text('/limits') }}}} {text}"\nto = "{name}"\nstale = "remove"\n"""
+                     for name, text in templates.items())
+    agent = scene.agent("web", f'session_timeout = "12s"\n{config}[copy]\npaths = ["/shop"]', link.address)
+    for name in templates:
+        scene.wait_text(name, "old")
+    wait_state(scene, lambda state: not state["stale"])
+    link.tell("slow")
+    with busy_children(scene, "/shop"):
+        scene.wait_text(agent.log, "busy: stale: its znodes change faster")
+        wait_state(scene, lambda state: state["stale"] and "change faster" in str(state["problem"]))
+        scene.put("/limits", "new")
+        scene.wait_text("quiet", "new")
+        scene.wait_text("names", "new 400")
+        assert not (scene.folder / "busy").exists()
+    scene.wait_text("busy", "new")
+    assert not [text for text in ("quiet: stale", "names: stale", "no answer from a quorum") if text in read(agent.log)]
 
 
 def distribute_changes(scene, hosts, count, rate):

@@ -163,6 +163,57 @@ def test_agents_without_health_checks_take_over_and_publish_health(scene):
     wait_status(scene, "dba", "because an operator switched it")
 
 
+def reloading(host, file, template):
+    return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "test ! -e {host}.{file}.typo"\n"""
+
+
+def start_reloading(scene, host):
+    renders = reloading(host, "site", "{{ role('db').name }} {{ text('/a') }}") + reloading(host, "other", "{{ text('/a') }}")
+    agent = scene.agent(host, '[serve.web]\nneeds = ["db"]\n' + CHECK + renders)
+    scene.wait_text(f"{host}.site", "db1")
+    wait_code(scene, host, 200)
+    return agent
+
+
+def break_reloads(scene, *files):
+    for file in files:
+        (scene.folder / f"{file}.typo").touch()
+    scene.put("/a", " ".join(files))
+
+
+def test_a_host_whose_reload_fails_leaves_service_unless_no_other_can_serve(scene):
+    scene.put("/a", "0")
+    scene.agent("db1", ROLE)
+    web1 = start_reloading(scene, "web1")
+    start_reloading(scene, "web2")
+    break_reloads(scene, "web1.site", "web2.other")
+    wait_status(scene, "db1", "serve web on: web2 off: web1 hosts")
+    body = json.loads(get(scene, "web1", "/serve/web"))
+    assert body["permitted"] and body["healthy"] and "web1.site keeps failing" in body["reason"]
+    command(scene, "web1", "may-serve", "web")
+    web1.send_signal(signal.SIGHUP)
+    scene.wait_text(web1.log, "resumed")
+    wait_code(scene, "web1", 503)
+    (scene.folder / "web2.broken").touch()
+    wait_status(scene, "db1", "serve web on: web1 off: web2 failing: web2")
+    (scene.folder / "web2.broken").unlink()
+    wait_status(scene, "db1", "serve web on: web2 off: web1 hosts")
+    break_reloads(scene, "web2.site")
+    wait_status(scene, "db1", "serve web on: web1 web2 hosts")
+    (scene.folder / "web1.site.typo").unlink()
+    scene.put("/a", "1")
+    wait_status(scene, "db1", "serve web on: web1 off: web2 hosts")
+
+
+def test_a_stop_fails_the_health_check_before_it_applies_stale(scene):
+    agent = start_renderer(scene, config="[serve.web]\n" + RENDERS)
+    stopped = time.time()
+    agent.terminate()
+    wait_for(lambda: code(scene, "web") != 200, "a failed health check")
+    wait_stale(scene)
+    assert (scene.folder / "site.conf").stat().st_mtime > stopped + 1.9
+
+
 def start_renderer(scene, address=None, config=RENDERS):
     scene.put("/a", "shop")
     scene.put("/sorry", "closed")

@@ -20,6 +20,10 @@ EXAMPLE = stage.ROOT / "examples/two-sites"
 PAGE = stage.ROOT / "docs/agent/two-sites.md"
 # The table has no unique key on `number`, so that it shows an order that was written twice.
 ORDERS = """CREATE TABLE shop.orders (id INT AUTO_INCREMENT PRIMARY KEY, number INT, server INT);
+    CREATE TABLE shop.payments (id INT PRIMARY KEY);
+    CREATE TABLE shop.carts (cart CHAR(32), line INT, PRIMARY KEY (cart, line));
+    CREATE TABLE shop.stock (id INT PRIMARY KEY, sold INT);
+    INSERT INTO shop.stock VALUES (1, 0), (2, 0), (3, 0), (4, 0), (5, 0);
     CREATE USER shop@'10.0.%'; GRANT ALL ON shop.* TO shop@'10.0.%'"""
 # What the installation of the packages would leave on a host. Name lookups end at the host itself.
 INSTALLATION = f"""
@@ -72,7 +76,7 @@ class Website:
             host.run("sh", "-ec", INSTALLATION)
 
     def install(self):
-        names = "subjectAltName=DNS:www.example.org,DNS:a.example.org,DNS:b.example.org"
+        names = "subjectAltName=DNS:*.example.org"
         request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=shop"]
         subprocess.run([*request, "-addext", names, "-keyout", self.certificate, "-out", self.certificate], check=True, capture_output=True)
         for site in (self.a, self.b):
@@ -122,6 +126,13 @@ class Website:
         yield
         for host in hosts:
             self.start(host, unit)
+
+    @contextlib.contextmanager
+    def stop(self, host, unit):
+        self.units[host][unit].terminate()
+        assert self.units[host][unit].wait() == 0
+        yield
+        self.start(host, unit)
 
     @contextlib.contextmanager
     def power_failure(self, hosts):

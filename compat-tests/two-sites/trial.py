@@ -4,6 +4,7 @@ import dataclasses
 import json
 import os
 import pathlib
+import re
 import time
 
 from testkit import eventually
@@ -56,13 +57,13 @@ class Trial:
     def last_errors(self):
         return {name: visitors.failures(0)[-1:] for name, visitors in self.visitors.items()}
 
-    def play(self, title, aim, fault, serving):
+    def play(self, title, aim, fault, serving, measure=Visitors.recovery):
         """Measures the recovery while `fault` lasts, and then the return to normal. The site `serving` must serve in between."""
         term = self.website.term()
         began = time.monotonic()
         with fault:
             is_steady = self.await_steady(began, STEADY_SECONDS)
-            self.report(title, aim, {name: visitors.recovery(began) for name, visitors in self.visitors.items()})
+            self.report(title, aim, {name: measure(visitors, began) for name, visitors in self.visitors.items()})
             status = self.website.status()
             assert is_steady, f"THE VISITORS CANNOT WRITE: {self.last_errors()}\n{status}"
             assert self.website.serves_from(serving), f"site {serving.name} does not serve:\n{status}"
@@ -93,10 +94,21 @@ class Trial:
         acknowledged = {(visit.number, *visit.receipt) for visit in visits if visit.receipt}
         assert not acknowledged - set(rows), "ACKNOWLEDGED ORDERS ARE LOST"
         assert len({number for number, _, _ in rows}) == len(rows), "AN ORDER WAS WRITTEN TWICE"
+        for database in databases:
+            self.check_transactions(database)
         assert all(watcher.answers for watcher in self.watchers)
         assert not overlaps(*self.watchers), "BOTH DATABASES WERE WRITABLE"
         assert_terms_grow(databases)
         print(f"\n{len(acknowledged)} acknowledged orders are in both databases")
+
+    def check_transactions(self, database):
+        logs = [(web.folder / "shop.log").read_text() for web in (*self.website.a.webs, *self.website.b.webs)]
+        carts = set(re.findall(r"cart (\w{32})\n", "".join(logs)))
+        assert carts
+        wait("ALL ACKNOWLEDGED CARTS", lambda: carts <= set(database.sql("SELECT cart FROM shop.carts").split()), pause=0.5)
+        halves = """SELECT cart FROM shop.carts GROUP BY cart HAVING COUNT(*) <> 2;
+            SELECT id FROM shop.orders WHERE id NOT IN (SELECT id FROM shop.payments)"""
+        assert not database.sql(halves), "HALF OF A TRANSACTION WAS COMMITTED"
 
     def save_visits(self):
         """Keeps every visit beside the logs, with wall-clock times like theirs."""

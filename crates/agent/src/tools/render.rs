@@ -94,7 +94,8 @@ impl Arguments {
         let timeout = ensemble.timeout;
         let subscription = Mirror::start(ensemble).map_err(|why| (FAILED, why))?.subscribe();
         let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default().to_owned();
-        let mut renderer = Renderer::new(&subscription, None, HostFacts { host, site: self.site.clone(), root: self.root.clone() }, timeout);
+        let mut renderer =
+            Renderer::new(&subscription, None, HostFacts { host, site: self.site.clone(), root: self.root.clone() }, timeout);
         let Some(path) = &self.to else { return print(self.once(&mut renderer, &subscription, &template, timeout)?).map(|_| 0) };
         if path.canonicalize().is_ok_and(|path| self.template.canonicalize().ok() == Some(path)) {
             return Err((USAGE, "--to would overwrite the template itself; choose another file".to_owned()));
@@ -121,7 +122,13 @@ impl Arguments {
     }
 
     /// Renders the template once. Fails if no fresh data arrives for one session timeout.
-    fn once(&self, renderer: &mut Renderer<'_>, subscription: &Subscription, template: &Template, timeout: Duration) -> Result<Vec<u8>, Exit> {
+    fn once(
+        &self,
+        renderer: &mut Renderer<'_>,
+        subscription: &Subscription,
+        template: &Template,
+        timeout: Duration,
+    ) -> Result<Vec<u8>, Exit> {
         let began = Moment::now();
         loop {
             if let Some(result) = renderer.render(template, false) {
