@@ -257,13 +257,13 @@ def test_a_large_copy_and_a_large_rendering_are_whole(scene):
 
 
 @contextlib.contextmanager
-def busy_children(scene, parent):
-    """Keeps changing 400 children, several of them during any read through a slow link."""
+def writing(scene, path_of):
+    """Keeps writing numbers, several of them during any read through a slow link."""
     stopping = threading.Event()
 
     def write():
         for number in itertools.takewhile(lambda _: not stopping.wait(0.002), itertools.count()):
-            scene.zk.set(f"{parent}/{number % 400}", b"%d" % number)
+            scene.zk.set(path_of(number), b"%d" % number)
     writer = threading.Thread(target=write)
     writer.start()
     try:
@@ -288,7 +288,7 @@ def test_a_busy_subtree_affects_only_the_outputs_that_read_it(scene):
         scene.wait_text(name, "old")
     wait_state(scene, lambda state: not state["stale"])
     link.tell("slow")
-    with busy_children(scene, "/shop"):
+    with writing(scene, lambda number: f"/shop/{number % 400}"):
         scene.wait_text(agent.log, "busy: stale: its znodes change faster")
         wait_state(scene, lambda state: state["stale"] and "change faster" in str(state["problem"]))
         scene.put("/limits", "new")
@@ -297,6 +297,20 @@ def test_a_busy_subtree_affects_only_the_outputs_that_read_it(scene):
         assert not (scene.folder / "busy").exists()
     scene.wait_text("busy", "new")
     assert not [text for text in ("quiet: stale", "names: stale", "no answer from a quorum") if text in read(agent.log)]
+
+
+@pytest.mark.slow
+def test_a_template_that_always_needs_a_new_znode_says_so(scene):
+    link = Link(scene.server.port)
+    scene.put("/current", "0")
+    template = "{{ exists('/release-' ~ text('/current')) }} {{ text('/current') }}"
+    agent = scene.agent("web", f'[[render]]\ntemplate = "{template}"\nto = "file"', link.address)
+    scene.wait_text("file", " 0")
+    link.tell("slow")
+    with writing(scene, lambda _: "/current"):
+        scene.wait_text(agent.log, "file: its znodes change faster")
+    scene.put("/current", "last")
+    scene.wait_text("file", " last")
 
 
 def distribute_changes(scene, hosts, count, rate):

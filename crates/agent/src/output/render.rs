@@ -11,12 +11,14 @@ use crate::output::file_holders::{FileHolders, Holders};
 use crate::output::stale_files::StaleFile;
 use crate::output::target::RenderError;
 use crate::output::template::{HostFacts, Reads, Template};
-use crate::session::mirror::{Mirror, Subscription};
+use crate::session::mirror::{Mirror, Subscription, TOO_FAST};
 use crate::session::snapshot::{Part, Snapshot, Want};
 use crate::system::clock::Moment;
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// After this many renderings in a row that needed further znodes, and a session timeout, the template counts as unable to keep up.
+const MISSES_MAX: u32 = 10;
 
 /// Renders templates from a [`Mirror`], which is a znode cache that is updated through ZooKeeper watches. The renderer adds each znode that
 /// a template reads to that cache.
@@ -36,6 +38,8 @@ pub struct Renderer<'a> {
     holders: Holders,
     /// The roles that any rendering has looked up.
     roles: BTreeSet<String>,
+    /// The number of renderings in a row that needed further znodes, and when the first of them ended.
+    misses: Option<(u32, Moment)>,
     /// Where an agent saves the fallback.
     stale_file: Option<StaleFile>,
 }
@@ -60,6 +64,7 @@ impl<'a> Renderer<'a> {
             grace_until: Moment::now() + timeout / 2,
             holders: Holders::new(),
             roles: BTreeSet::new(),
+            misses: None,
             stale_file: None,
         };
         renderer.want(BTreeSet::new());
@@ -110,13 +115,28 @@ impl<'a> Renderer<'a> {
     /// Renders the template. Returns `None` while znodes are still being fetched; this thread is unparked when they arrive.
     pub fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, RenderError>> {
         let (result, mut reads) = self.evaluate(template, is_stale);
-        if reads.is_incomplete || is_stale {
+        let is_outrun = self.count_miss(&reads) && !is_stale;
+        if (reads.is_incomplete && !is_outrun) || is_stale {
             reads.wants.extend(self.wants.iter().cloned());
         }
         self.want(reads.wants);
         self.holders = reads.holders;
         self.roles.extend(reads.roles);
+        if is_outrun {
+            return Some(Err(RenderError::Data(TOO_FAST.to_owned())));
+        }
         (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(RenderError::Data))
+    }
+
+    /// Returns whether the template keeps needing znodes that its snapshot lacks, because their paths change faster than they are read.
+    fn count_miss(&mut self, reads: &Reads) -> bool {
+        self.misses.take_if(|_| !reads.is_incomplete);
+        if !reads.is_incomplete || reads.wants.is_subset(&self.wants) {
+            return false;
+        }
+        let (count, since) = self.misses.get_or_insert((0, Moment::now()));
+        *count = count.saturating_add(1);
+        *count >= MISSES_MAX && Moment::now() >= *since + self.grace * 2
     }
 
     /// Renders `template`, and prefetches the znodes that `fallback` reads, because `fallback` is rendered after the quorum is lost.

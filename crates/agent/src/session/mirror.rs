@@ -31,7 +31,7 @@ const BURST_PAUSE: Duration = Duration::from_millis(100);
 const ERROR_RETRY: Duration = Duration::from_secs(5);
 /// The longest time between two reads of the roles. No watch reports that a holder has stopped renewing its lease.
 const ROLES_INTERVAL: Duration = Duration::from_secs(1);
-const TOO_FAST: &str = "its znodes change faster than a consistent snapshot can be read; watch fewer znodes, or write them less often";
+pub const TOO_FAST: &str = "its znodes change faster than a consistent snapshot can be read; watch fewer znodes, or write them less often";
 
 /// The latest snapshot of a subscription's znodes, and how long it counts as current.
 #[derive(Clone, Default)]
