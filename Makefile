@@ -339,7 +339,7 @@ agent-times: build ## write downtime after a switchover, a database crash and a 
 	$(AGENT_TESTS) -n 2 -k downtime
 
 .PHONY: two-sites
-two-sites: build ## recovery times and lost rows of examples/two-sites; select with SCENARIO=uplink; as root, 10 minutes
+two-sites: build ## recovery times and lost rows of examples/two-sites; select with SCENARIO=uplink; as root, 12 minutes
 	compat-tests/pytest compat-tests/two-sites --long -n 2 -k '$(SCENARIO)'
 
 agent-tutorials: build ## the tutorials for MariaDB and MySQL, word for word, on eight hosts with systemd; as root
