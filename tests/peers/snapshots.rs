@@ -115,7 +115,7 @@ async fn a_learner_pauses_for_longer_after_each_snapshot_that_does_not_fit() {
         learner.inbox.expect(Input::LeaderDisconnected(LINK)).await;
         leader.inbox.expect(Input::LearnerDisconnected(link)).await;
     }
-    assert!(began.elapsed().as_secs() >= 1 + 2);
+    assert!(began.elapsed().as_secs() >= 3, "pauses of one and two seconds");
 }
 
 /// The leader queues more history for a learner only while that learner's output queue is short.

@@ -283,11 +283,23 @@ impl<'a> Planner<'a> {
         }
         // After a deletion or a loss of space, the retained files are larger than their replacements would be.
         let shortest_log = (self.snapshot / SNAPSHOT_BYTES_PER_LOG_BYTE).max(LOG_FILE_BYTES_MIN);
-        let is_tight = balance.available < balance.work + balance.margin + balance.volume.sum(0, shortest_log, 0);
+        let peaks = (1..=self.retain.min(SNAPSHOTS_AHEAD_MAX as i64) + 1).map(|count| self.peak_bytes(balance, count, shortest_log));
+        let is_tight = balance.available < balance.work + balance.margin + peaks.max().unwrap_or(0);
         if is_tight && balance.kept - snapshots > balance.volume.sum(LOG_FILE_BYTES_MIN, (self.retain + 1) * shortest_log, 0) {
             return 0;
         }
         of_log((for_log / (self.retain + 2)).max(shortest_log.min(balance.space / 16)) - self.files.closed_log_bytes_since_snapshot())
+    }
+
+    /// How much more than now the files take when the `count`th next snapshot begins. The first snapshots may free nothing, if the retained
+    /// ones are small or few.
+    fn peak_bytes(&self, balance: &Balance<'_>, count: i64, log_bytes: i64) -> i64 {
+        let from = match usize::try_from(self.retain - count) {
+            Ok(newer) => self.files.snapshots.iter().nth_back(newer).map_or(Zxid::ZERO, |oldest| oldest.zxid),
+            Err(_) => self.measured.applied.next(),
+        };
+        let of_snapshots = self.files.snapshot_bytes_from(from) + (count - 1) * self.snapshot;
+        balance.volume.sum(of_snapshots, self.files.log_bytes_from(from) + count * log_bytes, 0) - balance.kept
     }
 
     /// A snapshot that lets the log be purged may use most of the margin. Any other would be purged at once if it caused rejections.
@@ -328,9 +340,15 @@ impl<'a> Planner<'a> {
             };
             return Some(format!("{volume} is full: it has {sizes}. This member is out of service. {advice}"));
         }
+        let free = disk.free_bytes as i64;
+        let has_autopurge = self.measured.storage.purge_interval().is_some();
+        let has_old_files = !self.has_cycle || self.files.snapshots.len() as i64 > self.retain;
+        let of_tree = balance.volume.sum(self.snapshot, 0, self.measured.store_bytes);
+        // Without old files, autopurge needs space for new snapshots before it frees any.
+        let last = if has_autopurge { "" } else { ". Then set autopurge.purgeInterval" };
         let remedies = [
-            (self.measured.storage.purge_interval().is_none(), "set autopurge.purgeInterval or run `paddock purge`, "),
-            (balance.volume.sum(self.snapshot, 0, self.measured.store_bytes) > balance.space / 16, "delete znodes, "),
+            (!has_autopurge && has_old_files, "run `paddock purge`, "),
+            (has_autopurge && of_tree > (balance.space / 16).min(free / 4).max(MIB), "delete znodes, "),
             (self.has_cycle && self.retain > 3, "lower autopurge.snapRetainCount, "),
             (has_others, "delete other or quarantined files, "),
         ];
@@ -342,7 +360,7 @@ impl<'a> Planner<'a> {
         self.is_short(balance).then(|| {
             let needed = balance.needed.max(balance.space - balance.available + balance.work + balance.margin);
             let needs = format!("This server needs {} MiB to keep running, and can use {} MiB", (needed >> 20) + 1, balance.space >> 20);
-            format!("{volume} is nearly full: it has {sizes}. {needs}. {effect}. Remedies: {remedies}enlarge the volume")
+            format!("{volume} is nearly full: it has {sizes}. {needs}. {effect}. Remedies: {remedies}enlarge the volume{last}")
         })
     }
 }

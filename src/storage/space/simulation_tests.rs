@@ -64,6 +64,8 @@ struct Simulation {
     /// The log file that was closed last, which the disk store depends on.
     anchor: Zxid,
     log_since_snapshot: i64,
+    /// The most that the clients write between two measurements.
+    step_max: i64,
     start: Instant,
     elapsed: Duration,
     recent: RecentSpace,
@@ -93,6 +95,7 @@ impl Simulation {
             zxid: 1,
             anchor: Zxid(1),
             log_since_snapshot: 0,
+            step_max: size / 128,
             start: Instant::now(),
             elapsed: Duration::ZERO,
             recent: RecentSpace::default(),
@@ -201,7 +204,7 @@ impl Simulation {
         self.elapsed += TICK;
         let in_file = self.files.logs.last().map_or(0, |log| log.bytes);
         let until_roll = if self.writing.is_some() { i64::MAX } else { self.plan.log_file_bytes.saturating_sub(in_file) };
-        let step = (self.sizes[0] / 128).min(self.least_free() / 16).min(until_roll).max(16 * KIB);
+        let step = self.step_max.min(self.least_free() / 16).min(until_roll).max(16 * KIB);
         let limit = self.plan.tree_limit.unwrap_or(i64::MAX);
         let mut logged = if load == Load::Trickle { 100 } else { step };
         match load {
@@ -381,6 +384,20 @@ fn deletions_stay_possible_after_other_files_have_taken_almost_all_free_space() 
 }
 
 #[test]
+fn a_young_server_with_a_long_log_takes_its_first_snapshots_while_they_fit() {
+    for size in SIZES.into_iter().filter(|size| *size > GIB) {
+        let mut simulation = Simulation::new(Store::Memory, SHARED, size, size / 32);
+        simulation.files.snapshots[0].bytes = KIB;
+        simulation.files.logs[0].bytes = size / 4;
+        simulation.step_max = size / 2048;
+        simulation.leave_free(0, size / 6);
+        simulation.wait(2 * SHORTAGE_DELAY);
+        simulation.write(Load::Queue, size);
+        assert_eq!(simulation.rejected_overwrites, 0, "{}", simulation.describe());
+    }
+}
+
+#[test]
 fn without_autopurge_nothing_is_deleted_and_the_last_space_is_kept_for_deletions() {
     for (store, layout, size) in deployments() {
         let mut simulation = Simulation::new(store, layout, size, KIB);
@@ -390,7 +407,7 @@ fn without_autopurge_nothing_is_deleted_and_the_last_space_is_kept_for_deletions
         simulation.write(Load::Queue, 2 * size);
         let is_stopped = simulation.plan.tree_limit == Some(ONLY_DELETIONS) && simulation.least_free() > 512 * KIB;
         assert!(is_stopped && simulation.plan.purge.is_none(), "{}", simulation.describe());
-        assert!(simulation.plan.shortages[0].2.contains("autopurge.purgeInterval"));
+        assert!(simulation.plan.shortages[0].2.contains("autopurge.purgeInterval"), "{}", simulation.describe());
         let plan = simulation.plan_with(|measured| measured.may_reject = false);
         assert!(plan.tree_limit.is_none() && plan.shortages[0].2.contains("paddock.volumeLimit"));
     }
