@@ -1,4 +1,4 @@
-"""Switchovers, site failovers and agent reloads beside long writes, open transactions and a lagging standby."""
+"""Switchovers, site failovers and agent restarts beside long writes, open transactions and a lagging standby."""
 import contextlib
 import signal
 import threading
@@ -59,22 +59,36 @@ class BusyPair(AdministeredPair):
         self.standby.sql("STOP REPLICA SQL_THREAD")
         self.standby.says("applier is stopped")
 
+    def stays_in_sync(self, seconds: float) -> None:
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            is_listed = self.standby.name in self.master.state()["roles"]["db"]["term"]["in_step"]
+            assert is_listed and self.master.own().get("synchronous", False) == self.lossless, "THE STANDBY HAS LOST ITS ELIGIBILITY"
+            time.sleep(0.1)
+
+    def restart_standby_agent(self, sign: signal.Signals) -> None:
+        self.standby.end_agent(sign)
+        self.stays_in_sync(1)
+        self.standby.start_agent()
+        self.stays_in_sync(LONG_SECONDS)
+
     def lagging_standby_reloaded(self) -> None:
         """Without `lossless`, a standby may lag only by max_lag."""
-        def is_in_sync() -> bool:
-            is_listed = self.standby.name in self.master.state()["roles"]["db"]["term"]["in_step"]
-            return is_listed and self.master.own().get("synchronous", False) == self.lossless
-
+        if not self.lossless:
+            self.restart_standby_agent(signal.SIGTERM)
         self.stop_applier()
         wait("a lag", lambda: self.standby.own()["lag_ms"] > 0)
         resumed = self.standby.log().count("resumed")
         self.standby.agent.send_signal(signal.SIGHUP)
         wait("the reload", lambda: self.standby.log().count("resumed") > resumed)
-        end = time.monotonic() + (LONG_SECONDS if self.lossless else 4)
-        while time.monotonic() < end:
-            assert is_in_sync(), "THE RELOAD HAS COST THE STANDBY ITS ELIGIBILITY"
-            time.sleep(0.1)
+        self.stays_in_sync(LONG_SECONDS if self.lossless else 4)
         if self.lossless:
+            self.restart_standby_agent(signal.SIGTERM)
+            self.restart_standby_agent(signal.SIGKILL)
+            self.master.end_agent(signal.SIGKILL)
+            self.master.start_agent()
+            wait("the master's agent", self.master.is_active)
+            self.stays_in_sync(4)
             self.fails_over_with_its_server()
         else:
             self.standby.sql("START REPLICA SQL_THREAD")

@@ -331,10 +331,15 @@ fn try_databases(agent: &Agent, new: &Config) -> Result<(), String> {
 /// Steps down as master of all services. Waits until each service is demoted and, if a quorum is reachable, until the ensemble shows that
 /// another host may take over.
 fn leave(agent: &Agent) {
+    let began = Moment::now();
     agent.leave();
     answers::save(agent);
     for candidacy in agent.candidacies.values() {
         wait_until(candidacy.role.hook_timeout + candidacy.role.timeout, &|| !candidacy.is_guarded());
         wait_until(candidacy.role.timeout, &|| candidacy.state.lock().machine.token().is_none() || !agent.view().is_fresh(Moment::now()));
     }
+    // An idle standby's report changes only now, to say that its agent is shutting down. The master must see that change to tell this
+    // stop from a host failure, and to keep the standby in sync during a restart.
+    let is_in_sync = || agent.candidacies.values().any(|candidacy| candidacy.is_in_sync(&agent.config.name));
+    wait_until((began + agent.config.ensemble.timeout / 6).remaining(), &|| !is_in_sync());
 }

@@ -179,3 +179,87 @@ fn a_lossless_standby_stays_in_sync_without_lag_samples_until_it_disconnects() {
     pair.world().is_replication_cut = true;
     assert!(pair.until(|world| !is_in_sync(B)(world)) < S / 2);
 }
+
+/// Returns a pair whose master has been idle for long. The standby may still have to apply the last commit.
+fn quiet(keys: &str, is_lagging: bool) -> Pair {
+    let mut pair = settled(keys);
+    if is_lagging {
+        stall_applier(&pair);
+    }
+    assert!(pair.world().commit(A));
+    pair.run(S * 4);
+    pair
+}
+
+#[test]
+fn a_standby_stays_in_sync_while_an_agent_ends_and_starts_again() {
+    for (keys, is_lagging) in [(LOSSLESS, true), (LOSSLESS, false), ("", false)] {
+        for (host, is_killed, pause) in [(B, false, S * 2 / 3), (B, true, S * 2 / 3), (A, true, S / 4)] {
+            let mut pair = quiet(keys, is_lagging);
+            if is_killed {
+                pair.kill_agent(host);
+            } else {
+                pair.stop_agent(host);
+            }
+            for tick in 0..200 {
+                if TICK * tick == pause {
+                    pair.restart_agent(host);
+                }
+                pair.tick();
+                let mut world = pair.world();
+                let is_unchanged = is_in_sync(B)(&world) && world.databases[A].is_synchronous == (keys == LOSSLESS);
+                assert!(is_unchanged && world.commit(A), "{keys} {is_lagging} {host} {is_killed} {tick}");
+            }
+            pair.tick();
+            pair.world().databases[A].kill();
+            pair.until(is_master(B));
+            let world = pair.world();
+            assert_eq!(world.databases[B].rows, world.acknowledged);
+        }
+    }
+}
+
+#[test]
+fn a_stopped_standby_leaves_the_list_after_one_timeout_or_as_soon_as_it_disconnects() {
+    for (is_cut, limit) in [(false, S), (true, Duration::ZERO)] {
+        let mut pair = quiet(LOSSLESS, true);
+        pair.stop_agent(B);
+        pair.world().is_replication_cut = is_cut;
+        assert!(pair.until(|world| !world.databases[A].is_synchronous) <= limit + TICK * 3);
+        assert!(!is_in_sync(B)(&pair.world()) && pair.world().commit(A));
+    }
+}
+
+#[test]
+fn a_silent_standby_leaves_the_list_when_its_session_expires() {
+    // After a power failure, too, the master's database still counts the standby's connection.
+    for is_lagging in [false, true] {
+        let mut pair = quiet(LOSSLESS, is_lagging);
+        pair.kill_agent(B);
+        assert!(pair.until(|world| !world.databases[A].is_synchronous) <= S + TICK * 3);
+    }
+}
+
+#[test]
+fn a_standby_whose_database_restarts_without_its_agent_does_not_take_over() {
+    let mut pair = quiet(LOSSLESS, true);
+    pair.stop_agent(B);
+    pair.world().databases[B].instance += 1;
+    pair.run(S / 3);
+    pair.world().databases[A].kill();
+    pair.restart_agent(B);
+    pair.run(S * 5);
+    assert!(calls(&pair, B, "promote").is_empty());
+}
+
+#[test]
+fn a_master_whose_agent_is_stopped_and_started_loses_no_commit() {
+    let mut pair = quiet(LOSSLESS, true);
+    pair.stop_agent(A);
+    pair.restart_agent(A);
+    pair.until(|world| is_master(A)(world) || is_master(B)(world));
+    pair.world().databases[B].applies_up_to = None;
+    pair.until(|world| is_in_sync(A)(world) || is_in_sync(B)(world));
+    let world = pair.world();
+    assert!(world.databases.iter().all(|database| database.rows == world.acknowledged));
+}

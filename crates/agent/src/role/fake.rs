@@ -96,6 +96,8 @@ impl Database {
 pub struct Connection {
     /// Whether the agent is partitioned from the ensemble. Database replication is not affected.
     pub is_partitioned: bool,
+    /// Whether the agent's process has ended. Its database keeps running.
+    is_ended: bool,
     heard: Moment,
     renewed_since: Option<Moment>,
     due: Moment,
@@ -267,7 +269,7 @@ impl Network {
         let mut world = self.world.lock();
         for (host, agent) in self.agents.iter().enumerate() {
             world.replicate(host);
-            if !world.connections[host].is_partitioned {
+            if !world.connections[host].is_partitioned && !world.connections[host].is_ended {
                 session_round(&mut world, host, agent);
             } else if agent.now() >= world.connections[host].heard + S {
                 world.connections[host].is_expired = true;
@@ -550,13 +552,28 @@ impl Pair {
         self.agent(0).now()
     }
 
-    /// Replaces the agent of `host` with a process that resumes its session, as a reload does.
+    /// Ends the agent of `host` as SIGKILL does. Its session remains until it expires.
+    pub fn kill_agent(&self, host: usize) {
+        self.world().connections[host].is_ended = true;
+    }
+
+    /// Ends the agent of `host` as SIGTERM does, which closes its session.
+    pub fn stop_agent(&mut self, host: usize) {
+        *self.agent(host).is_leaving.lock() = true;
+        self.run(S / 6);
+        self.kill_agent(host);
+        self.world().view.candidates.remove(NAMES[host]);
+    }
+
+    /// Replaces the agent of `host` with a process that resumes its session if that still exists.
     pub fn restart_agent(&mut self, host: usize) {
         let agent = self.agent(host);
         let fresh = Candidacy::open(&agent.candidacy.role, &agent.run_dir, &agent.run_dir, true).unwrap().state.into_inner();
         let old = std::mem::replace(&mut *agent.candidacy.state.lock(), fresh);
         agent.candidacy.state.lock().known = old.known;
         self.workers[host].planner = Planner::new(&agent.candidacy.role, NAMES[host], Some(NAMES[host].to_owned()));
+        *agent.is_leaving.lock() = false;
+        self.world().connections[host].is_ended = false;
         self.world().connections[host].is_new = true;
         self.world().connections[host].due = agent.now();
     }
@@ -564,8 +581,9 @@ impl Pair {
     /// Moves the clock by one tick, and runs each worker until it would pause.
     pub fn tick(&mut self) {
         self.network.tick();
-        for worker in &mut self.workers {
-            assert!((0..10).any(|_| worker.round()), "the worker spins");
+        for (host, worker) in self.workers.iter_mut().enumerate() {
+            let is_ended = self.network.world.lock().connections[host].is_ended;
+            assert!(is_ended || (0..10).any(|_| worker.round()), "the worker spins");
         }
     }
 

@@ -115,6 +115,11 @@ impl Candidacy {
         self.state.lock().is_guarded
     }
 
+    /// Whether the active master lists `host` as an in-sync standby.
+    pub fn is_in_sync(&self, host: &str) -> bool {
+        self.state.lock().view.active().is_some_and(|term| term.in_step.contains_key(host))
+    }
+
     /// Writes the current lease to a file, from which the watchdog process learns when it must stop the service.
     fn save(&self, state: &State) -> Result<(), String> {
         state.assert_invariants();
