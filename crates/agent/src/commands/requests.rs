@@ -168,13 +168,15 @@ impl Operator {
             self.wait(POLL_INTERVAL, &|_| false)?;
             blocker = self.switch_blocker(&host, is_forced)?;
         }
-        let remedy = if is_forced { "" } else { "; --force aborts the master's sessions, but still waits for the standby" };
+        let remedy = match is_forced {
+            true => "retry later, or raise --wait",
+            false => {
+                "retry later, raise --wait, or kill any blocking database session; --force aborts the \
+                      master's sessions, but still waits for the standby"
+            }
+        };
         match blocker {
-            Some(what) => Err(format!(
-                "role {}: nothing was changed, since {what}; retry later, raise --wait, or kill any blocking database session{remedy}",
-                self.name
-            )
-            .into()),
+            Some(what) => Err(format!("role {}: nothing was changed, since {what}; {remedy}", self.name).into()),
             None if is_dry_run => Ok(format!("nothing blocks a switchover of role {} to {host}", self.name)),
             None => self.hand_to(Action::Switch, &host, limit, is_forced),
         }

@@ -59,11 +59,7 @@ pub(crate) fn in_service(agent: &Agent, name: &str, rules: &ServeRules) -> Answe
     if !is_healthy && agent.roster().is_none_or(|roster| has_other_host(agent, &roster, name)) {
         return Err(format!("the check of service {name} fails on this host"));
     }
-    // An unhealthy host leaves service for any healthy one, so a healthy host must not leave for an unhealthy one.
-    let is_better = |host: &ServiceHost| match &host.offer {
-        Some(offer) => offer.is_permitted && !offer.is_reload_failing && (offer.is_healthy || !is_healthy),
-        None => host.is_serving,
-    };
+    let is_better = |host: &ServiceHost| host.offer.as_ref().is_some_and(|offer| offer.can_replace_unreloaded(is_healthy));
     match agent.failed_reloads.lasting(rules) {
         Some(file) if agent.roster().is_some_and(|roster| other_hosts(agent, &roster, name).any(is_better)) => {
             Err(format!("the reload command of {file} keeps failing; `paddock agent status` shows its error"))

@@ -21,10 +21,18 @@ pub(crate) struct ServiceOffer {
     pub is_healthy: bool,
     /// Whether the last `reload` has failed for a file that names a role which the service needs. Agents up to 0.8.0 omit this field.
     #[serde(rename = "reload_failing", default)]
-    pub is_reload_failing: bool,
+    pub is_reload_failing: Option<bool>,
     /// The roles whose holders must be in the host's site. Empty without `same_site`.
     #[serde(deserialize_with = "json::names")]
     pub follows: BTreeSet<String>,
+}
+
+impl ServiceOffer {
+    /// Whether this host can take the clients of one whose `reload` fails. An older agent's `reload` may fail too, unreported. An unhealthy
+    /// host leaves service for any healthy one, so a healthy host must not leave for an unhealthy one.
+    pub fn can_replace_unreloaded(&self, is_other_healthy: bool) -> bool {
+        self.is_permitted && self.is_reload_failing == Some(false) && (self.is_healthy || !is_other_healthy)
+    }
 }
 
 /// The key `services` of a host's znode. It is not a field of [`HostReport`], which was released as an exhaustive struct.
@@ -142,6 +150,8 @@ pub(crate) struct Dependents {
     pub services: BTreeMap<String, BTreeMap<String, bool>>,
     /// The other roles that those services follow, each with the sites in which the role is held or to which it can switch.
     pub partners: BTreeMap<String, BTreeSet<String>>,
+    /// The partners that an operator has paused.
+    pub paused_partners: BTreeSet<String>,
     /// The services that have no connected host in any site. They may have been retired.
     pub disconnected: BTreeSet<String>,
     /// The sites in which any of the services has a connected host.
@@ -176,6 +186,12 @@ impl Dependents {
     /// Returns the site and the name of each service that has had hosts in only one site.
     pub fn single_site_services(&self) -> impl Iterator<Item = (&String, &String)> {
         self.services.iter().filter(|(_, sites)| sites.len() == 1).filter_map(|(name, sites)| Some((sites.keys().next()?, name)))
+    }
+
+    /// Returns another role that would have to move to `site` too, but is paused. That role's wait starts again when it is resumed, so
+    /// this role's wait must too. Otherwise the services would have no host between the two moves.
+    pub fn paused_partner(&self, site: &str) -> Option<&String> {
+        self.paused_partners.iter().find(|role| self.partners.get(*role).is_some_and(|sites| !sites.contains(site)))
     }
 
     /// Returns another role that would have to move to `site` too, but cannot.
@@ -220,6 +236,7 @@ impl ServiceRoster {
                     found.connected_sites.extend(service.hosts.values().filter_map(ServiceHost::bound_site).cloned());
                     for other in roles.into_iter().filter(|other| *other != role) {
                         found.partners.insert(other.clone(), views.get(other).map(possible_sites).unwrap_or_default());
+                        found.paused_partners.extend(views.get(other).filter(|view| view.is_paused).map(|_| other.clone()));
                         pending.push(other);
                     }
                 }

@@ -173,3 +173,12 @@ fn accepting_data_loss_is_not_advised_while_another_host_can_take_over() {
         assert_eq!(remedy.contains("--accept-loss"), is_advised, "{remedy}");
     }
 }
+
+#[test]
+fn only_a_host_that_reports_a_working_reload_replaces_one_without() {
+    let can_replace = |more: &str| {
+        let data = format!(r#"{{"permitted": true, "healthy": true, "follows": []{more}}}"#);
+        json::parse::<super::services::ServiceOffer>(data.as_bytes()).expect("valid").can_replace_unreloaded(true)
+    };
+    assert_eq!([r#", "reload_failing": false"#, r#", "reload_failing": true"#, ""].map(can_replace), [true, false, false]);
+}

@@ -30,7 +30,7 @@ pub(super) fn set(pair: &Pair, service: &str, host: usize, health: Option<bool>)
     service.recorded.entry("db".to_owned()).or_default().insert(site.clone());
     service.hosts.remove(&site);
     if let Some(is_healthy) = health {
-        let offer = Some(ServiceOffer { is_permitted: false, is_healthy, is_reload_failing: false, follows: ["db".to_owned()].into() });
+        let offer = Some(ServiceOffer { is_permitted: false, is_healthy, is_reload_failing: None, follows: ["db".to_owned()].into() });
         service.hosts.insert(site.clone(), ServiceHost { site: Some(site), is_serving: false, offer });
     }
 }
@@ -313,6 +313,44 @@ fn a_role_waits_for_another_that_the_service_needs_and_then_follows_it_at_once()
     let term = Some(Term { site: Some("b".to_owned()), is_active: true, ..Term::default() });
     pair.world().partners.insert("cache".to_owned(), RoleView { term, token: Some(1), ..RoleView::default() });
     assert!(pair.until(is_master(B)) < S / 3);
+}
+
+#[test]
+fn the_wait_starts_again_when_another_role_that_the_service_needs_is_resumed() {
+    let mut pair = with_web("");
+    set(&pair, "web", A, None);
+    let mut world = pair.world();
+    let host = world.roster.services.get_mut("web").unwrap().hosts.get_mut("b").unwrap();
+    host.offer.as_mut().unwrap().follows.insert("cache".to_owned());
+    world.partners.insert("cache".to_owned(), RoleView { is_paused: true, ..RoleView::default() });
+    drop(world);
+    pair.run(DELAY * 2);
+    assert!(problem(&pair, A).contains("role cache, which must move too, is paused"));
+    let term = Some(Term { site: Some("b".to_owned()), is_active: true, ..Term::default() });
+    pair.world().partners.insert("cache".to_owned(), RoleView { term, token: Some(1), ..RoleView::default() });
+    assert!(pair.until(is_master(B)) >= DELAY);
+}
+
+#[test]
+fn a_failback_waits_for_another_role_that_the_service_needs() {
+    let mut pair = with_web(FAILBACK);
+    set(&pair, "web", A, Some(false));
+    pair.until(is_master(B));
+    let held_in = |site: &str| RoleView {
+        term: Some(Term { site: Some(site.to_owned()), is_active: true, ..Term::default() }),
+        token: Some(1),
+        ..RoleView::default()
+    };
+    set(&pair, "web", A, Some(true));
+    let mut world = pair.world();
+    let host = world.roster.services.get_mut("web").unwrap().hosts.get_mut("b").unwrap();
+    host.offer.as_mut().unwrap().follows.insert("cache".to_owned());
+    world.partners.insert("cache".to_owned(), held_in("b"));
+    drop(world);
+    pair.run(DELAY * 4);
+    assert_eq!(switchovers(&pair), 1);
+    pair.world().partners.insert("cache".to_owned(), held_in("a"));
+    assert!(pair.until(is_master(A)) < S / 3);
 }
 
 #[test]

@@ -131,15 +131,30 @@ impl SiteWatch {
                 ));
                 continue;
             }
+            if let Some(other) = dependents.paused_partner(site) {
+                self.problem =
+                    Some(format!("the role does not move back to site {site}, because role {other}, which must move too, is paused"));
+                continue;
+            }
             let Some((host, blocker)) = facts.successor(site, Aborts::Nothing) else { continue };
             let since = timers.get(site).copied().unwrap_or(facts.now);
             self.ready_since.insert(site.clone(), since);
             let remark = match home {
+                // The services would be unable to serve in either site.
+                _ if dependents.absent_partner(site).is_some() => continue,
                 _ if preferred == Some(site) => " to fail back".to_owned(),
-                Some((_, service)) if dependents.absent_partner(site).is_none() => format!(" to return to the hosts of service {service}"),
-                _ => continue,
+                Some((_, service)) => format!(" to return to the hosts of service {service}"),
+                None => continue,
             };
-            if blocker.is_none() && facts.now.since(since) >= wait {
+            if facts.now.since(since) < wait {
+                continue;
+            }
+            if let Some(blocker) = blocker {
+                // A failback that waits is no problem, because every service can serve.
+                let status = home
+                    .map(|(_, service)| format!("service {service} has hosts only in site {site}; the return waits, because {blocker}"));
+                self.problem = status.or(self.problem.take());
+            } else {
                 let placement = RolePlacement { is_pinned: false, streak: 0, ..placement };
                 due.get_or_insert(SiteMove { successor: host.clone(), placement, remark });
             }
@@ -211,6 +226,8 @@ fn obstacle(facts: SiteFacts<'_>, dependents: &Dependents, placement: RolePlacem
         Some("site_failover is off".to_owned())
     } else if facts.obstacles.view.is_paused {
         Some("the role is paused".to_owned())
+    } else if let Some(other) = dependents.paused_partner(site) {
+        Some(format!("role {other}, which must move too, is paused"))
     } else if placement.is_pinned {
         Some("an operator switched it to a site without healthy hosts".to_owned())
     } else {

@@ -442,7 +442,7 @@ impl Link<'_> {
         let offer = |name: &str, rules: &ServeRules| ServiceOffer {
             is_permitted: answers::serve(agent, rules).is_ok(),
             is_healthy: agent.health.is_healthy(name),
-            is_reload_failing: agent.failed_reloads.affects(rules),
+            is_reload_failing: Some(agent.failed_reloads.affects(rules)),
             follows: rules.base.needs.iter().filter(|_| rules.base.same_site).cloned().collect(),
         };
         let offers =
