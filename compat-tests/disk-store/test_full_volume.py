@@ -122,6 +122,30 @@ def test_a_leak_is_rejected_and_can_be_deleted(tmp_path, store, small, error):
             assert "the disk is full: this member" not in server.log_text(), server.log_tail()
 
 
+def test_a_member_that_lags_during_a_leak_rejoins_for_good(tmp_path):
+    with on_small_volumes(tmp_path, "memory") as (members, _):
+        lagging = members.servers[members.followers()[0]]
+        others = [server for server in members.servers.values() if server is not lagging]
+        with ordinary_writes(others, VALUE_BYTES) as writer, connect(members, members.leader()) as client:
+            client.create("/leak")
+            leak(client, QUOTA_EXCEEDED)
+            for change in (lagging.stop, lagging.start):
+                change()
+                for _ in range(30):
+                    writer.wait_for_writes(100)
+        assert "snapshot of the leader" in lagging.log_text() and "the disk is full" not in lagging.log_text(), lagging.log_tail()
+
+
+def test_a_server_whose_snapshot_does_not_fit_still_starts(tmp_path):
+    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "paddock.store": "memory"})
+    volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
+    with zk.Client(server.start().host, server.port) as client:
+        assert not any(refusal(client, "/n-") for _ in range(300))
+    fill(volume, left=4 << 20)
+    with zk.Client(server.restart().host, server.port) as client:
+        client.delete("/n-0000000100")
+
+
 @pytest.mark.parametrize(
     ("store", "small", "role"), [("disk", "dataDir", "leader"), ("disk", "dataDir", "follower"), ("memory", "dataLogDir", "leader")]
 )

@@ -106,10 +106,15 @@ async fn a_learner_pauses_for_longer_after_each_snapshot_that_does_not_fit() {
     let (learner, leader) = (start(1, &members).await, start(2, &members).await);
     leader.peers.carry_out(&NetworkOp::OpenQuorumPort);
     let began = std::time::Instant::now();
+    learner.reachable(2).await;
     for _ in 0..3 {
         learner.inbox.clear();
         leader.inbox.clear();
-        let link = join(&learner, &leader, 2).await;
+        learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(2) });
+        learner.inbox.expect(Input::LeaderConnected(LINK)).await;
+        learner.send_to_leader(introduction());
+        learner.peers.flush();
+        let link = leader.learner().await;
         leader.send_to_learner(link, snap(1000));
         leader.peers.stream_snapshot(link, Box::new(Slices { bytes: vec![crate::harness::TOO_LARGE; 1000], at: 0 }));
         learner.inbox.expect(Input::LeaderDisconnected(LINK)).await;

@@ -84,6 +84,13 @@ impl Snapshots {
         measured
     }
 
+    /// Whether an uncompressed snapshot fits without a purge.
+    pub(in crate::server) fn fits_now(&self, node: &Node) -> bool {
+        let mut measured = self.measure(node, false);
+        measured.requested_bytes = measured.tree_bytes;
+        measured.plan().refusal.is_none()
+    }
+
     /// Fails if the snapshot for which `measured` was taken does not fit, even after the purge that its plan allows.
     pub(super) fn make_room(&self, node: &Node, measured: &Measurement) -> Result<(), StorageError> {
         let SpacePlan { refusal: Some(refusal), purge, .. } = measured.plan() else { return Ok(()) };

@@ -185,6 +185,11 @@ impl LogThread {
     /// Makes the next snapshot installation keep the old files, and tells the operator if they may have data that the leader lacks.
     fn keep_files(&mut self, reason: KeepReason, discarded: Option<Discarded>) {
         self.node.repairs.replace_data(reason);
+        // No purge removes the copy, so a member without room for it would fill up again after each synchronization.
+        let is_routine = reason == KeepReason::Unconfirmed && discarded.is_none();
+        if is_routine && !self.snapshots.measure(&self.node, false).plan().has_room_for_copy {
+            return tracing::warn!("the volume is too small for a precautionary copy of the files that the leader's snapshot replaces");
+        }
         self.journal.keep_files_as(match reason {
             KeepReason::Unconfirmed => Keeping::Unconfirmed,
             KeepReason::Superseded => Keeping::Superseded,

@@ -46,6 +46,8 @@ pub(crate) struct SpacePlan {
     pub(crate) refusal: Option<StorageError>,
     /// Whether the disk store's volume is short, but has room for a full compaction.
     pub(crate) may_compact: bool,
+    /// Whether the server could keep running beside a quarantined copy of its current state.
+    pub(crate) has_room_for_copy: bool,
     /// One finding for each volume that is short, with its directory as the subject.
     pub(crate) shortages: Vec<(Code, String, String)>,
 }
@@ -151,6 +153,12 @@ impl<'a> Planner<'a> {
         volume.sum(of_snapshots, self.files.log_bytes_from(base.map_or(txn, |base| base.min(txn))), 0)
     }
 
+    /// The newest snapshot with its log, and the disk store.
+    fn copy_bytes(&self, volume: &Volume) -> i64 {
+        let of_snapshot = self.files.newest_snapshot_bytes();
+        volume.sum(of_snapshot, self.files.newest_state_bytes() - of_snapshot, self.measured.store_bytes)
+    }
+
     /// The part of a volume's room that the history leaves free, so that a purge has time to run.
     fn slack(balance: &Balance<'_>) -> i64 {
         ((balance.space / 4).min(GIB) - balance.work - balance.margin).max(balance.margin)
@@ -233,6 +241,8 @@ impl<'a> Planner<'a> {
                 let output = measured.store_work_bytes.min(measured.tree_bytes + measured.store_work_bytes - measured.store_bytes).max(0);
                 balance.volume.has_store && self.is_short(&balance) && balance.volume.disk.free_bytes as i64 >= output + balance.margin / 2
             }),
+            has_room_for_copy: !self.purges
+                || self.balances().all(|balance| balance.space - balance.needed >= self.copy_bytes(balance.volume)),
             shortages: self.balances().filter_map(shortage).collect(),
         }
     }

@@ -351,6 +351,7 @@ fn a_leak_is_rejected_while_overwrites_continue_and_can_be_deleted() {
         simulation.write(Load::Leak, 4 * size);
         let has_stopped = simulation.rejected_growth > 0 && simulation.plan.shortages.len() == 1;
         assert!(has_stopped && simulation.tree > size / 12 && simulation.rejected_overwrites == 0, "{}", simulation.describe());
+        assert!(!simulation.plan.has_room_for_copy);
         simulation.delete_all();
         simulation.wait(SHORTAGE_DELAY);
         simulation.rejected_growth = 0;
@@ -509,6 +510,7 @@ fn the_formula_leaves_a_lagging_member_room_for_the_snapshot_of_the_leader() {
             let mut simulation = Simulation::new(store, SHARED, size, tree);
             simulation.write(Load::Overwrites, size / 4 * written);
             simulation.writing = None;
+            assert!(store == Store::Disk || simulation.plan.has_room_for_copy, "{}", simulation.describe());
             for part in 1..=100 {
                 simulation.received = (tree * part.min(50) / 50, simulation.store_bytes() * (part - 50).max(0) / 50);
                 // The installation locks the files, so nothing is purged while the new store is loaded.
