@@ -126,9 +126,10 @@ def test_a_member_that_lags_during_a_leak_rejoins_for_good(tmp_path):
     with on_small_volumes(tmp_path, "memory") as (members, _):
         lagging = members.servers[members.followers()[0]]
         others = [server for server in members.servers.values() if server is not lagging]
-        with ordinary_writes(others, VALUE_BYTES) as writer, connect(members, members.leader()) as client:
-            client.create("/leak")
-            leak(client, QUOTA_EXCEEDED)
+        with ordinary_writes(others, VALUE_BYTES) as writer:
+            with connect(members, members.leader()) as client:
+                client.create("/leak")
+                leak(client, QUOTA_EXCEEDED)
             for change in (lagging.stop, lagging.start):
                 change()
                 for _ in range(30):
@@ -240,7 +241,7 @@ def test_snapshot_take_does_not_displace_the_only_base_unasked(tmp_path):
         return run_beside(server, "snapshot", "take", *options)
 
     with zk.Client(server.start().host, server.port) as client:
-        assert not any(refusal(client, "/n-") for _ in range(1000))
+        assert not any(refusal(client, "/n-") for _ in range(1200))
     with zk.Client(server.restart().host, server.port) as client:
         wait_for(lambda: not take("--discard-history").returncode, "a first snapshot", stores.SECONDS)
         base = max(volume.glob("version-2/snapshot.*"), key=lambda path: path.stat().st_mtime)
