@@ -21,6 +21,8 @@ const STEP_BYTES: u64 = 32 << 20;
 const REST: Duration = Duration::from_millis(100);
 /// The maximum total size of deleted files that are waiting to be freed.
 const BACKLOG_BYTES_MAX: u64 = 1 << 30;
+/// With less free space, no file is kept open, because the next compaction may need the space of the last one's inputs.
+const FREE_BYTES_MIN: u64 = 4 * BACKLOG_BYTES_MAX;
 
 /// When this is dropped, the thread frees the remaining files and exits.
 pub(super) struct Reclaimer(#[expect(dead_code, reason = "dropping it wakes the thread")] SyncSender<()>);
@@ -29,7 +31,7 @@ impl Reclaimer {
     pub(super) fn start(dir: &Path, files_max: u64) -> io::Result<Self> {
         // Use at most a quarter of the file descriptors, leaving the rest for RocksDB, the server and its clients.
         let descriptors_end = files_max / 4;
-        let mut tables = OpenTables::new(dir, descriptors_end);
+        let mut tables = OpenTables::new(dir, descriptors_end, FREE_BYTES_MIN);
         let (alive, dropped) = sync_channel(0);
         thread::Builder::new().name("reclaim".to_owned()).spawn(move || {
             loop {
@@ -53,18 +55,23 @@ struct OpenTables {
     dir: PathBuf,
     /// A file is kept open only if its descriptor number is below this.
     descriptors_end: u64,
+    free_bytes_min: u64,
     present: HashMap<OsString, File>,
     /// The deleted files and their sizes, oldest first.
     removed: VecDeque<(File, u64)>,
 }
 
 impl OpenTables {
-    fn new(dir: &Path, descriptors_end: u64) -> Self {
-        Self { dir: dir.to_owned(), descriptors_end, present: HashMap::new(), removed: VecDeque::new() }
+    fn new(dir: &Path, descriptors_end: u64, free_bytes_min: u64) -> Self {
+        Self { dir: dir.to_owned(), descriptors_end, free_bytes_min, present: HashMap::new(), removed: VecDeque::new() }
     }
 
     /// Opens new files and detects deleted ones. Errors are ignored, because they only cause files to be freed without pacing.
     fn scan(&mut self) {
+        if rustix::fs::statvfs(&self.dir).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < self.free_bytes_min) {
+            self.present.clear();
+            return self.removed.clear();
+        }
         let names = self.dir.read_dir().into_iter().flatten().map_while(Result::ok).map(|entry| entry.file_name());
         let names: HashSet<_> = names.filter(|name| name.as_encoded_bytes().ends_with(b".sst")).collect();
         for (_, file) in self.present.extract_if(|name, _| !names.contains(name)) {
@@ -101,7 +108,7 @@ mod tests {
     /// Creates and deletes sparse files of these sizes, and returns how many are still open before each step.
     fn open_by_step(mebibytes: &[u64], descriptors_end: u64) -> Vec<usize> {
         let dir = tempfile::tempdir().unwrap();
-        let mut tables = OpenTables::new(dir.path(), descriptors_end);
+        let mut tables = OpenTables::new(dir.path(), descriptors_end, 0);
         for (number, size) in mebibytes.iter().enumerate() {
             let path = dir.path().join(format!("{number}.sst"));
             File::create(&path).unwrap().set_len(size << 20).unwrap();
@@ -116,6 +123,18 @@ mod tests {
     #[test]
     fn a_step_is_one_large_file_or_some_small_ones() {
         assert_eq!(open_by_step(&[64, 16, 16, 16, 64], u64::MAX), [5, 4, 2, 1]);
+    }
+
+    #[test]
+    fn a_tight_volume_gets_its_space_at_once() {
+        let dir = tempfile::tempdir().unwrap();
+        File::create(dir.path().join("1.sst")).unwrap();
+        let mut tables = OpenTables::new(dir.path(), u64::MAX, 0);
+        tables.scan();
+        assert_eq!(tables.present.len(), 1);
+        tables.free_bytes_min = u64::MAX;
+        tables.scan();
+        assert!(tables.present.is_empty() && tables.removed.is_empty());
     }
 
     #[test]
