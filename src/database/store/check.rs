@@ -10,11 +10,15 @@ use super::DiskStore;
 use crate::database::generation_number;
 use crate::ids::Zxid;
 use crate::storage::scrub::as_finding;
+use crate::storage::space::DiskSpace;
 use crate::storage::{FileSystem, Pace, STORE_LINK_NAME, StorageError, StoreIdentity, StoreLink, whole_file};
 use crate::tree::disk::Head;
 
 /// The maximum lifetime of one engine view. An open view prevents the deletion of tables that compactions have replaced.
 const VIEW_TIME: Duration = Duration::from_secs(60);
+/// The interval at which the check looks whether its tables hold space that is needed, which is never the case with this much free.
+const SPACE_INTERVAL: Duration = Duration::from_millis(50);
+const AMPLE_BYTES: u64 = 4 << 30;
 /// The number of file descriptors that must remain free after opening a second engine instance.
 const SPARE_DESCRIPTORS: u64 = 64;
 const LINK_BYTES_MAX: usize = 64 << 10;
@@ -77,14 +81,27 @@ impl DiskStore {
         self.evict_unless_read_directly();
         let mut from = Some(Vec::new());
         while let Some(key) = from.take() {
+            let table_bytes = self.engine().figures().disk_bytes;
             let reader = self.second_engine().unwrap_or_else(|| self.engine());
             let started = Instant::now();
+            let mut looked = started;
             reader.view().scan(&key, KEYS_END, &mut |key, value| {
                 pace(key.len() + value.len());
-                from = (started.elapsed() > VIEW_TIME).then(|| [key, &[0]].concat());
+                let mut must_release = started.elapsed() > VIEW_TIME;
+                if looked.elapsed() > SPACE_INTERVAL {
+                    looked = Instant::now();
+                    must_release |= self.needs_space_of_old_tables(table_bytes);
+                }
+                from = must_release.then(|| [key, &[0]].concat());
                 from.is_none()
             });
         }
+    }
+
+    /// Whether the tables have changed since they took `table_bytes`, and the next compaction may need the space of those that the check
+    /// still holds open.
+    fn needs_space_of_old_tables(&self, table_bytes: u64) -> bool {
+        self.engine().figures().disk_bytes != table_bytes && DiskSpace::of(&self.folder()).free_bytes < AMPLE_BYTES.min(3 * table_bytes)
     }
 
     /// Evicts the files that the check would otherwise read from the page cache instead of the device. Clients depend on the cached
