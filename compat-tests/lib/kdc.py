@@ -1,4 +1,4 @@
-"""A Kerberos realm on the loopback address, served by MIT's KDC from Debian's packages."""
+"""A Kerberos realm, by default on the loopback address, served by MIT's KDC from Debian's packages."""
 import os
 import pathlib
 import shutil
@@ -21,10 +21,12 @@ SECONDS = 60
 class Kdc:
     """`conf` is the realm's krb5.conf, `env` the environment for MIT's programs and library, `log` the file with every request."""
 
-    def __init__(self, folder: pathlib.Path, realm: str = "EXAMPLE.COM", libdefaults: dict[str, str] | None = None) -> None:
+    def __init__(self, folder: pathlib.Path, realm: str = "EXAMPLE.COM", libdefaults: dict[str, str] | None = None,
+                 host: str = servers.HOST) -> None:
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         self.folder, self.realm, self.port = folder, realm, servers.free_port()
+        self.host = host
         self.conf, self.log = folder / "krb5.conf", folder / "kdc.log"
         self.process: subprocess.Popen[bytes] | None = None
         self.principals: set[str] = set()
@@ -38,8 +40,8 @@ class Kdc:
         self.write_conf()
         (folder / "kdc.conf").write_text(f"""\
 [kdcdefaults]
-kdc_listen = {servers.HOST}:{self.port}
-kdc_tcp_listen = {servers.HOST}:{self.port}
+kdc_listen = {host}:{self.port}
+kdc_tcp_listen = {host}:{self.port}
 [dbmodules]
 db_module_dir = {next(root.glob("usr/lib/*/krb5/plugins/kdb"))}
 [logging]
@@ -56,7 +58,7 @@ default = FILE:{self.log}
 
     def write_conf(self) -> None:
         defaults = "".join(f"{key} = {value}\n" for key, value in self.libdefaults.items())
-        realms = "".join(f"{realm} = {{\n  kdc = {servers.HOST}:{port}\n}}\n" for realm, port in self.ports.items())
+        realms = "".join(f"{realm} = {{\n  kdc = {self.host}:{port}\n}}\n" for realm, port in self.ports.items())
         self.conf.write_text(f"[libdefaults]\n{defaults}[realms]\n{realms}")
 
     def run(self, *command: str | pathlib.Path) -> str:
@@ -99,7 +101,7 @@ default = FILE:{self.log}
         deadline = time.monotonic() + SECONDS
         while process.poll() is None and time.monotonic() < deadline:
             with socket.socket() as probe:
-                if probe.connect_ex((servers.HOST, self.port)) == 0:
+                if probe.connect_ex((self.host, self.port)) == 0:
                     return self
             time.sleep(0.02)
         raise servers.ServerError(f"the KDC did not start: {self.log.read_text()}")

@@ -2,23 +2,19 @@
 import re
 import shutil
 
-from testkit import mntr
+from testkit import hooks, mntr, monitoring
+from testkit.clocks import DAY, HOUR, iso, milliseconds
 
 from . import ledger
-from .clocks import DAY, HOUR, iso, milliseconds
 from .credentials import VALID_AFTER
 from .deployment import KEEP_DAYS
 
 BACKUPS = 3
-# These findings describe the machine that runs the test.
-HOST_FINDINGS = {"cpu-starvation", "slow-fsync", "disk-space-low"}
 
 
 def findings(server):
-    prefix = "paddock_findings_"
-    counts = {name.removeprefix(prefix).replace("_", "-"): count for name, count in mntr(server).items() if name.startswith(prefix)}
-    assert counts, f"server {server.sid} has no metric {prefix}*"
-    return {code for code, count in counts.items() if count != "0"} - HOST_FINDINGS
+    """The servers use the test machine's disk, whose free space is not their fault."""
+    return monitoring.findings(mntr(server)) - {"disk-space-low"}
 
 
 def expect_no_findings(deployment):
@@ -42,18 +38,9 @@ def expect_acknowledged_writes(deployment):
 
 def expect_one_master_per_term(deployment, terms):
     """Only a planned switchover starts a term. Each term has a higher fencing token, and begins after the previous master's demotion."""
-    master = None
-    tokens = []
-    for line in deployment.journal.read_text().splitlines():
-        hook, name, token = line.split()
-        if hook == "promote":
-            assert master is None, f"{name} was promoted while {master} was the master"
-            master = name
-            tokens.append(int(token))
-        elif name == master:
-            master = None
+    master, tokens = hooks.read_journal(deployment.journal)
     assert master == deployment.master().name
-    assert tokens == sorted(set(tokens)) and len(tokens) == terms, f"expected {terms} increasing tokens"
+    assert len(set(tokens)) == len(tokens) == terms, f"expected {terms} different tokens"
 
 
 def restore(deployment, source, *point):

@@ -3,9 +3,8 @@ import ssl
 import time
 
 from testkit import HOST, Kdc, certificates
+from testkit.clocks import DAY, MONTH
 from testkit.testbed import JAAS, KERBEROS_MODULE, KRB5, SERVICE
-
-from .clocks import DAY, MONTH
 
 HOLDERS = ("server", "agent", "archiver", "operator")
 AGENT = "agent"

@@ -5,11 +5,11 @@ import re
 import subprocess
 import time
 
-from testkit import HOST, Writer, cluster, digest, fetch, free_port, mntr, monitoring, secured, servers, wait_for
+from testkit import HOST, Writer, cluster, digest, fetch, free_port, hooks, mntr, monitoring, secured, servers, wait_for
+from testkit.clocks import Clocks
 from testkit.testbed import SERVICE, STABLE_LEADER
 
 from . import bucket
-from .clocks import Clocks
 from .credentials import AGENT, Credentials
 from .ledger import Ledger
 
@@ -38,11 +38,8 @@ class Agent:
         self.folder = deployment.folder / name
         self.folder.mkdir()
         config = self.folder / "agent.toml"
-        config.write_text(deployment.agent_settings(name, "agent", f'listen = "{HOST}:{self.port}"') + f"""
-            [role.{ROLE}.hooks]
-            promote = 'echo promote {name} $PADDOCK_TOKEN >> {deployment.journal}'
-            demote = 'echo demote {name} 0 >> {deployment.journal}'
-        """)
+        settings = deployment.agent_settings(name, "agent", f'listen = "{HOST}:{self.port}"')
+        config.write_text(settings + hooks.journaling(ROLE, name, deployment.journal))
         self.process = deployment.launch(name, self.folder, deployment.clocks.variables(name), "agent", "--config", config)
 
     def is_master(self):

@@ -5,9 +5,9 @@ import re
 import shutil
 
 from testkit import cluster, disks, fetch, four_letter, stage, zk
+from testkit.clocks import DAY, HOUR, MINUTE, iso
 
 from . import checks, ledger
-from .clocks import DAY, HOUR, MINUTE, iso
 from .credentials import replace
 from .deployment import ROLE, SUPER_USER
 

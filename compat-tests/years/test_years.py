@@ -10,10 +10,10 @@ import time
 import failures
 import pytest
 from testkit import cluster
+from testkit.clocks import MONTH
 
 from . import checks, events, ledger
 from .bucket import Bucket
-from .clocks import MONTH
 from .deployment import Deployment
 from .usage import Usage
 

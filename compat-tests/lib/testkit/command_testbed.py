@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 from . import admin_settings, certificates, disks, ethernet, four_letter, profile_clients, profiles, run_paddock, stage, wait_for
-from .testbed import SERVICE, SESSION_SECONDS, STEP_SECONDS, USER, VOTERS, Testbed
+from .testbed import SESSION_SECONDS, STEP_SECONDS, VOTERS, Testbed
 
 PATIENT = ("--session-timeout", f"{SESSION_SECONDS}s")
 MEMBER_NAMES = ",".join(["DNS:localhost", *(f"IP:127.0.0.{sid}" for sid in range(1, VOTERS + 2))])
@@ -62,27 +62,15 @@ class CommandTestbed(Testbed):
         server.properties += self._properties
         server.settings |= admin_settings()
         if self.has_tls:
-            server.settings |= certificates.settings(self.member_leaf, self.credentials.ca, "ssl.quorum.")
-            server.settings |= {"sslQuorum": "true", "admin.forceHttps": "true"}
-        if self.profile.transport == "mutual-tls":
-            server.settings["admin.needClientAuth"] = "true"
+            server.settings |= self.credentials.member_settings(self.member_leaf)
         if self.profile.link == "ethernet":
             ethernet.delay(server.settings["admin.serverPort"])
 
     def _command_variables(self):
-        credentials = self.credentials
-        variables = credentials.environment()
+        variables = self.credentials.command_environment()
         if self.profile.store == "disk":
             # Commands that read the files of a disk store need that feature too.
             variables["PADDOCK"] = stage.disk_store_binary()
-        if self.has_tls:
-            variables["PADDOCK_TLS_CA"] = credentials.ca.pem
-        if credentials.client_leaf:
-            variables["PADDOCK_TLS_CERT"] = credentials.client_leaf.pem
-        if self.profile.authentication == "digest-md5":
-            variables |= {"PADDOCK_SASL_USER": USER, "PADDOCK_SASL_PASSWORD_FILE": variables["PROFILE_PASSWORD_FILE"]}
-        if self.profile.authentication == "kerberos":
-            variables |= {"PADDOCK_SASL_KERBEROS": "true", "PADDOCK_SASL_SERVICE": SERVICE}
         return variables
 
     @functools.cached_property

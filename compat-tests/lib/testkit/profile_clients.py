@@ -72,9 +72,9 @@ def fetch(server, target, authorization):
 class WireClient(zk.Client):
     """A `zk.Client` that has logged in. It fails if a reply takes `seconds`."""
 
-    def __init__(self, server, timeout_ms=SESSION_SECONDS * 1000, seconds=STEP_SECONDS, **options):
+    def __init__(self, server, timeout_ms=SESSION_SECONDS * 1000, seconds=STEP_SECONDS, host=HOST, **options):
         self._server = server
-        super().__init__(HOST, Testbed.client_port(server), timeout_ms, seconds=seconds, **options)
+        super().__init__(host, Testbed.client_port(server), timeout_ms, seconds=seconds, **options)
 
     def _open_session(self, *arguments):
         if has_tls(self._server):

@@ -34,9 +34,12 @@ JAVA_CIPHERS = "TLS_CHACHA20_POLY1305_SHA256,TLS_AES_128_GCM_SHA256,TLS_ECDHE_EC
 
 
 class Credentials:
-    """The certificates, passwords and Kerberos realm of a profile. `settings` and `properties` are those of a server."""
+    """The certificates, passwords and Kerberos realm of a profile. `settings` and `properties` are those of a server.
 
-    def __init__(self, folder, profile):
+    If the servers have their own hosts, `names` lists these in openssl's notation, and `kdc_host` is an address that all of them reach.
+    """
+
+    def __init__(self, folder, profile, names=certificates.LOOPBACK, kdc_host=servers.HOST):
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         self.folder = folder
@@ -45,6 +48,8 @@ class Credentials:
         self.ca = self.server_leaf = self.client_leaf = self.kdc = None
         # The ID that the client's credentials prove, for each scheme.
         self.identities = {}
+        self._profile = profile
+        self._names = names
         self._variables = {}
         self._client_properties = []
         if profile.transport != "plaintext":
@@ -52,7 +57,7 @@ class Credentials:
         if profile.authentication == "digest-md5":
             self._add_password()
         elif profile.authentication == "kerberos":
-            self._add_kerberos()
+            self._add_kerberos(kdc_host)
 
     def environment(self):
         """Variables for a scenario program. An option that the profile lacks has no variable.
@@ -63,6 +68,24 @@ class Credentials:
         PROFILE_USER, PROFILE_PASSWORD_FILE for DIGEST-MD5
         """
         return {name: str(value) for name, value in self._variables.items()}
+
+    def command_environment(self):
+        """The same, and the variables from which Paddock's commands take these credentials."""
+        variables = self.environment()
+        if self.ca:
+            variables["PADDOCK_TLS_CA"] = str(self.ca.pem)
+        if self.client_leaf:
+            variables["PADDOCK_TLS_CERT"] = str(self.client_leaf.pem)
+        if self._profile.authentication == "digest-md5":
+            variables |= {"PADDOCK_SASL_USER": USER, "PADDOCK_SASL_PASSWORD_FILE": variables["PROFILE_PASSWORD_FILE"]}
+        if self._profile.authentication == "kerberos":
+            variables |= {"PADDOCK_SASL_KERBEROS": "true", "PADDOCK_SASL_SERVICE": SERVICE}
+        return variables
+
+    def member_settings(self, leaf):
+        """The settings that require the profile's TLS between the servers and on their AdminServers too."""
+        settings = certificates.settings(leaf, self.ca, "ssl.quorum.") | {"sslQuorum": "true", "admin.forceHttps": "true"}
+        return settings | ({"admin.needClientAuth": "true"} if self.client_leaf else {})
 
     def client_properties(self):
         """System properties, as NAME=VALUE, for the Java client and for Paddock's commands."""
@@ -75,7 +98,7 @@ class Credentials:
 
     def _add_tls(self, transport):
         self.ca = certificates.Authority(self.folder)
-        self.server_leaf = self.ca.issue("server")
+        self.server_leaf = self.ca.issue("server", names=self._names)
         self.settings |= certificates.settings(self.server_leaf, self.ca)
         self.settings["serverCnxnFactory"] = "org.apache.zookeeper.server.NettyServerCnxnFactory"
         self.settings["ssl.clientAuth"] = "need" if transport == "mutual-tls" else "none"
@@ -105,8 +128,8 @@ class Credentials:
         self._add_sasl(f'{DIGEST_MODULE} user_{USER}="{PASSWORD}"', f'{DIGEST_MODULE} username="{USER}" password="{PASSWORD}"')
         self._variables |= {"PROFILE_SASL": "DIGEST-MD5", "PROFILE_USER": USER, "PROFILE_PASSWORD_FILE": self._write("password", PASSWORD)}
 
-    def _add_kerberos(self):
-        self.kdc = Kdc(self.folder / "kdc").start()
+    def _add_kerberos(self, host):
+        self.kdc = Kdc(self.folder / "kdc", host=host).start()
         self.identities["sasl"] = f"{USER}@{self.kdc.realm}"
         keytab = self.kdc.keytab("server.keytab", SERVICE)
         cache = self.kdc.ticket_cache(USER)

@@ -122,10 +122,23 @@ class Host:
         self.anchor.stdout.readline()
         self.prefix = ["nsenter", "-t", str(self.anchor.pid), "--net", "--mount", "--uts", "env", "-C", str(self.folder)]
         self.environment = {**os.environ, "PADDOCK_AGENT_CONFIG": str(self.config)}
-        sh(f"ip link add h{number} up type veth peer name eth0 netns {self.anchor.pid}; ip route add {self.ip} dev h{number} src {ROUTER}")
-        self.run("sh", "-ec", f"ip link set lo up; ip link set eth0 up; ip address add {self.ip} peer {ROUTER} dev eth0; "
-                 f"ip route add 10.0.0.0/24 via {ROUTER}")
+        self.link = f"h{number}"
+        sh(f"ip link add {self.link} up type veth peer name eth0 netns {self.anchor.pid}")
+        self.use_address(self.ip)
         network.hosts.append(self)
+
+    def use_address(self, ip):
+        """Packets to an earlier address of the host vanish from now on."""
+        sh(f"ip route add {ip} dev {self.link} src {ROUTER}")
+        self.run("sh", "-ec", f"ip link set lo up; ip link set eth0 up; ip address flush dev eth0; "
+                 f"ip address add {ip} peer {ROUTER} dev eth0; ip route add 10.0.0.0/24 via {ROUTER}")
+        if ip != self.ip:
+            sh(f"ip route replace blackhole {self.ip}")
+        self.ip = ip
+
+    def limit_link(self, bytes_per_second):
+        """Limits what the host receives. The queue is in the router, so a transfer delays the other packets by up to 50 ms."""
+        sh(f"tc qdisc replace dev {self.link} root tbf rate {bytes_per_second}bps burst 128k latency 50ms")
 
     def run(self, *command, code=0):
         done = subprocess.run([*self.prefix, *command], env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,

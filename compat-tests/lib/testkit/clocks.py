@@ -5,7 +5,7 @@ import mmap
 import pathlib
 import time
 
-from testkit import languages, stage
+from . import languages, stage
 
 MINUTE = 60
 HOUR = 60 * MINUTE
