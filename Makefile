@@ -25,6 +25,7 @@ RELEASE_ROUNDS ?= 5
 LARGE_ZNODES ?= 2000000
 LARGE_SESSIONS ?= 10000
 MONTHS ?= 120
+PRODUCTION_SEEDS ?= 100
 # Arguments for the programs of some targets.
 HOSTILE ?= --long
 AGENT ?=
@@ -360,6 +361,10 @@ soak-disk-store: build-disk-store ## soak-ensemble with the disk store
 .PHONY: years
 years: build build-disk-store ## servers, agents and archivers through MONTHS (120) simulated months, with both stores; 10 minutes
 	MONTHS=$(MONTHS) compat-tests/pytest compat-tests/years --long -n 2
+
+.PHONY: production
+production: build build-disk-store ## PRODUCTION_SEEDS (100) random deployments under random events, three at a time; as root, 1 hour
+	PRODUCTION_SEEDS=$(PRODUCTION_SEEDS) $(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/pytest compat-tests/production --long -m long -n 3
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores
