@@ -18,6 +18,8 @@ from .play import FAILED, NOT_JUDGED, PASSED
 
 # The rest of a violation's text may quote a command's output.
 COMPARED_CHARACTERS = 30
+# Wiped, crashed and full members with TLS and the disk store; leaks and new addresses with the memory store. Both have tight volumes.
+GATE_SEEDS = (13, 42)
 REPLAYED = [int(seed) for seed in re.findall(r"\d+", os.environ.get("PRODUCTION_SEED", ""))]
 SEEDS = REPLAYED or range(SEED, SEED + int(os.environ.get("PRODUCTION_SEEDS") or 1))
 
@@ -45,6 +47,11 @@ def expect_promises(drawn, folder):
 
     short = drawn.only(runs.shrink(drawn.numbers, fails_alike))
     pytest.fail(f"{report}These events suffice:\n{short}\n  {runs.replay_command(short)}", pytrace=False)
+
+
+@pytest.mark.parametrize("number", GATE_SEEDS)
+def test_a_fixed_deployment_keeps_its_promises(tmp_path, number):
+    expect_promises(plan.draw(number), tmp_path)
 
 
 @pytest.mark.long
