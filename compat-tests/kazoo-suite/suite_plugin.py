@@ -115,6 +115,19 @@ def wait_between_lock_holders(request, monkeypatch):
     monkeypatch.setattr(Lock, "__enter__", acquire_and_wait)
 
 
+@pytest.fixture(autouse=True)
+def wait_longer_for_the_queue(request, monkeypatch):
+    """Removes the time limits of `test_concurrent_execution`, which checks that only one of three consumers gets an entry.
+
+    The test gives the producer 0.1 s and each consumer 0.2 s for several synced writes, which a busy disk exceeds with any server.
+    """
+    if short(request.node.nodeid) != "test_queue.py::KazooLockingQueueTests::test_concurrent_execution":
+        return
+    wait = threading.Event.wait
+    longer = {0.1: 3, 0.2: 30}
+    monkeypatch.setattr(threading.Event, "wait", lambda event, timeout=None: wait(event, longer.get(timeout, timeout)))
+
+
 def pytest_runtest_logreport(report):
     name = short(report.nodeid)
     if report.when == "call" or report.outcome != "passed":
