@@ -2,9 +2,7 @@
 
 RECOVERY_MEMORY_MIB is the memory limit of the long test, whose tree is four times as large. RECOVERY_VALUE_BYTES is the size of a value.
 """
-import base64
 import contextlib
-import hashlib
 import json
 import os
 import pathlib
@@ -16,6 +14,7 @@ import time
 import pytest
 from memory_limit import memory_limit
 from testkit import servers, stage, volumes, wait_for, zk
+from testkit.archiver import AS_ARCHIVER, feed_settings, feeds
 
 from . import stores
 
@@ -23,7 +22,6 @@ MIB = 1 << 20
 MEMORY_BYTES = int(os.environ.get("RECOVERY_MEMORY_MIB") or 192) * MIB
 VALUE_BYTES = int(os.environ.get("RECOVERY_VALUE_BYTES") or 1000)
 LOG_BYTES = 512 * MIB
-LOGIN = "archiver:a-password-for-the-archiver"
 # The server checks every ten seconds whether its history needs a snapshot.
 CHECK_SECONDS = 12
 
@@ -32,8 +30,7 @@ def start_server(folder, settings, prefix=()):
     """An ensemble of one, so that it has a quorum port for remote backups."""
     own = {
         "standaloneEnabled": "false", "server.1": f"{servers.HOST}:{servers.free_port()}:{servers.free_port()}",
-        "paddock.archive.address": servers.HOST, "paddock.archive.port": str(servers.free_port()),
-        "paddock.archive.readerDigest": "archiver:" + base64.b64encode(hashlib.sha1(LOGIN.encode()).digest()).decode(),
+        **feed_settings(),
     }
     server = stores.standalone(folder, stores.PATIENT | own | settings)
     server.data_dir.mkdir(exist_ok=True)
@@ -78,7 +75,7 @@ class Tools:
 
     def start(self, name, *arguments):
         command = [*self.prefix, stage.paddock_binary(), *map(str, arguments)]
-        environment = os.environ | {"PADDOCK_ADMIN_AUTHORIZATION": f"digest {LOGIN}"}
+        environment = os.environ | AS_ARCHIVER
         with open(self.folder / f"{name}.out", "wb") as output:
             return servers.launch(command, self.folder, self.folder / f"{name}.log", stdout=output, env=environment)
 
@@ -107,8 +104,7 @@ def undo_a_deletion(server, tools):
 
 def archive_a_mistake(server, tools):
     """Returns the last zxid before the mistake."""
-    feed = f"{server.host}:{server.settings['paddock.archive.port']}"
-    archiver = tools.start("archiver", "archive", "--admin-server", feed, "--interval", "100ms", "archive")
+    archiver = tools.start("archiver", "archive", "--admin-server", feeds([server]), "--interval", "100ms", "archive")
     wait_for(lambda: list(tools.folder.glob("archive/line-*/base.*")), "a base snapshot", 5 * stores.SECONDS)
     with connect(server) as client:
         client.create("/after-the-base")

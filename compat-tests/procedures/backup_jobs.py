@@ -1,18 +1,15 @@
 """The scheduled backups and the archiver of a deployment. Their retention is so short that it expires after each incident."""
-import base64
-import hashlib
 import json
 import re
 import shutil
 import time
 
 from testkit import servers, wait_for
+from testkit.archiver import Archiver, feed_settings, feeds
 
 from . import copies
 from .deployment import SECONDS, describe
 
-LOGIN = "archiver:a-password-for-the-archiver"
-READER = "archiver:" + base64.b64encode(hashlib.sha1(LOGIN.encode()).digest()).decode()
 KEPT_BACKUPS = 4
 KEEP = ("--keep", str(KEPT_BACKUPS))
 # The archiver applies its retention four times in this period.
@@ -23,14 +20,18 @@ class BackupJobs:
     def __init__(self, site, has_frequent_bases):
         self.site = site
         self.has_frequent_bases = has_frequent_bases
-        self.archiver = None
         self.log_path = site.folder / "archiver.log"
         for machine in site.members:
             machine.settings |= {
                 "admin.enableServer": "true", "admin.serverAddress": servers.HOST, "admin.serverPort": servers.free_port(),
-                "admin.rateLimiterIntervalInMS": "0", "paddock.archive.address": servers.HOST,
-                "paddock.archive.port": servers.free_port(), "paddock.archive.readerDigest": READER,
+                "admin.rateLimiterIntervalInMS": "0", **feed_settings(),
             }
+        options = ["--interval", "100ms", "--keep", f"{KEEP_SECONDS}s", *(["--base-interval", "1s"] if has_frequent_bases else [])]
+        self.archiver = Archiver(self._launch, site.archive, *options)
+
+    def _launch(self, words, variables):
+        self.site.log(f"start the archiver: {' '.join(words)}")
+        return servers.launch([self.site.program, *words], self.site.folder, self.log_path, env=variables)
 
     def attempt_backup(self, machine):
         """The schedule disregards incidents, so the server may be stopped, empty or half restored, and the backup may fail."""
@@ -38,31 +39,23 @@ class BackupJobs:
 
     def supervise(self):
         """Starts the archiver unless it runs. It may exit only on request, or with the advice to use `--take-over`."""
-        options = ["--base-interval", "1s"] if self.has_frequent_bases else []
-        if self.archiver:
-            if self.archiver.poll() is None:
-                return
+        process = self.archiver.process
+        source = ("--admin-server", feeds(self.site.members))
+        if not process:
+            self.archiver.start(*source)
+        elif process.poll() is not None:
             last_words = self.log_path.read_text().rpartition("is starting to archive")[2]
-            assert self.archiver.returncode == 0 or re.search(r"--take-over line-\d+", last_words), f"the archiver has exited: {last_words}"
-            options += ["--take-over", self.newest_timeline().name]
-        feeds = ",".join(f"{machine.host}:{machine.settings['paddock.archive.port']}" for machine in self.site.members)
-        options += ["--admin-server", feeds, "--interval", "100ms", "--keep", f"{KEEP_SECONDS}s"]
-        self.site.log(f"start the archiver with {' '.join(options)}")
-        command = [self.site.program, "archive", *options, self.site.archive]
-        self.archiver = servers.launch(command, self.site.folder, self.log_path, env={"PADDOCK_ADMIN_AUTHORIZATION": f"digest {LOGIN}"})
+            assert process.returncode == 0 or re.search(r"--take-over line-\d+", last_words), f"the archiver has exited: {last_words}"
+            self.archiver.take_over(*source)
 
     def stop_archiver(self):
         self.site.log("stop the archiver")
-        self.archiver.terminate()
-        self.archiver.wait(SECONDS)
-
-    def newest_timeline(self):
-        return max(self.site.archive.glob("line-*"), default=self.site.archive / "line-000001")
+        self.archiver.stop()
 
     def await_archived(self):
         def is_archived():
             self.supervise()
-            return copies.find(self.site.state, self.newest_timeline()) == self.site.state
+            return copies.find(self.site.state, self.archiver.newest_timeline()) == self.site.state
         wait_for(is_archived, "the last write in the archive", SECONDS, 0.15)
 
     def expire(self):

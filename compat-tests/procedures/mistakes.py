@@ -339,7 +339,7 @@ def start_empty_before_the_restore(site, operator):
     site.write()
     backup = site.back_up(*KEEP)
     operator.jobs.await_archived()
-    timeline = operator.jobs.newest_timeline()
+    timeline = operator.jobs.archiver.newest_timeline()
     site.lose_disks(site.members)
     zxid = site.zxid
     site.zxid = 0
@@ -361,7 +361,7 @@ def restore_from_an_incomplete_copy(site, operator):
     operator.jobs.await_archived()
     operator.jobs.stop_archiver()
     backup_file = operator.chance.choice(["backup.json", "version-2/snapshot.*"])
-    for newest, pattern in ((backup.path, backup_file), (operator.jobs.newest_timeline(), "base.*")):
+    for newest, pattern in ((backup.path, backup_file), (operator.jobs.archiver.newest_timeline(), "base.*")):
         copy = shutil.copytree(newest.parent, site.folder / f"copy-{next(site.numbers)}")
         for path in (copy / newest.name).glob(pattern):
             path.unlink()

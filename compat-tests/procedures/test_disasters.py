@@ -14,8 +14,8 @@ import urllib.request
 
 import pytest
 from testkit import Server, disks, free_port, run_paddock, servers, stage, sync, wait_for, zk
+from testkit.archiver import AS_ARCHIVER, feed_settings, feeds
 
-from .backup_jobs import LOGIN, READER
 from .holder import LockHolder
 
 SECONDS = 60
@@ -91,7 +91,7 @@ class Site:
     def new_member(self):
         sid = len(self.lines) + 1
         settings = SETTINGS | {"reconfigEnabled": str(self.is_dynamic).lower(), "admin.serverPort": free_port()}
-        settings |= {"paddock.archive.address": servers.HOST, "paddock.archive.port": free_port(), "paddock.archive.readerDigest": READER}
+        settings |= feed_settings()
         member = Server("paddock", self.folder / str(sid), settings)
         member.keeps_config = True
         member.data_dir.mkdir()
@@ -357,9 +357,8 @@ def test_the_lock_command_ends_its_program_and_its_successor_gets_a_higher_token
 
 def test_the_archiver_keeps_discarded_writes_and_starts_a_new_timeline(tmp_path):
     def archive():
-        feeds = ",".join(f"{member.host}:{member.settings['paddock.archive.port']}" for member in site.members)
-        command = [stage.paddock_binary(), "archive", "--admin-server", feeds, "--interval", "200ms", tmp_path / "archive"]
-        servers.launch(command, tmp_path, tmp_path / "archiver.log", env={"PADDOCK_ADMIN_AUTHORIZATION": f"digest {LOGIN}"})
+        command = [stage.paddock_binary(), "archive", "--admin-server", feeds(site.members), "--interval", "200ms", tmp_path / "archive"]
+        servers.launch(command, tmp_path, tmp_path / "archiver.log", env=AS_ARCHIVER)
 
     def restored(zxid):
         target = tmp_path / "restored"

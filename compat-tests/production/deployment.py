@@ -6,7 +6,8 @@ import subprocess
 import threading
 
 import profiles
-from testkit import Server, digest, hooks, mntr, servers, stage
+from testkit import Server, hooks, mntr, servers, stage
+from testkit.archiver import SUPER_USER_SETTINGS, Archiver, feed_settings
 from testkit.clocks import Clocks
 from testkit.machines.network import ROUTER, SUBNET, Host, Network, sh
 from testkit.profile_clients import WireClient
@@ -18,8 +19,6 @@ POLL_SECONDS = 2
 COMMAND_SECONDS = 90
 ROLE = "db"
 ARCHIVE_INTERVAL = 2
-SUPER_USER = "super:example"
-ARCHIVE_USER = "archiver:example"
 # Member N has the address N at first. New addresses follow those of all other hosts.
 ADDRESSES = range(1, 31)
 FIRST_NEW_ADDRESS = 20
@@ -36,9 +35,8 @@ SETTINGS = {
     "admin.enableServer": "true",
     "admin.serverAddress": "0.0.0.0",
     "admin.serverPort": 8080,
-    "DigestAuthenticationProvider.superDigest": digest(SUPER_USER),
-    "paddock.archive.port": 8081,
-    "paddock.archive.readerDigest": digest(ARCHIVE_USER),
+    **SUPER_USER_SETTINGS,
+    **feed_settings(8081),
 }
 
 
@@ -167,8 +165,8 @@ class Deployment:
         self.office = Host(self.network, "office", 10)
         self.vault = Host(self.network, "vault", 11)
         self.agents = [Host(self.network, f"db{number}", 11 + number) for number in (1, 2)]
-        self.archive = self.vault.disk / "archive"
-        self.archiver = None
+        options = ["--admin-server", self.urls(8081), "--interval", f"{ARCHIVE_INTERVAL}s", "--metrics", "0.0.0.0:7001"]
+        self.archiver = Archiver(self._launch_on_vault, self.vault.disk / "archive", *options)
         self.journal = folder / "journal"
         self.journal.touch()
 
@@ -238,12 +236,6 @@ class Deployment:
             lines += ["[sasl]", f'user = "{USER}"', f'password_file = "{password}"']
         return "\n".join(lines)
 
-    def start_archiver(self, *options):
-        self.vault.environment |= {"PADDOCK_ADMIN_AUTHORIZATION": f"digest {ARCHIVE_USER}", "TMPDIR": str(self.vault.disk)}
-        options = ["--admin-server", self.urls(8081), "--interval", f"{ARCHIVE_INTERVAL}s", "--metrics", "0.0.0.0:7001", *options]
-        self.archiver = self.vault.launch("archiver", self.program, "archive", *options, self.archive)
-
-    def stop_archiver(self):
-        archiver, self.archiver = self.archiver, None
-        archiver.terminate()
-        archiver.wait(servers.STOP_SECONDS)
+    def _launch_on_vault(self, words, variables):
+        self.vault.environment |= {**variables, "TMPDIR": str(self.vault.disk)}
+        return self.vault.launch("archiver", self.program, *words)

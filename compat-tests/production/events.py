@@ -16,17 +16,17 @@ import time
 from collections.abc import Callable
 
 from testkit import HOST, disks, four_letter, released, zk
+from testkit.archiver import AS_SUPER_USER, SUPER_USER
 from testkit.clocks import HOUR, MINUTE
 from testkit.profile_clients import tls_context
 from testkit.testbed import JAVA_CIPHERS
 
 from . import promises
 from .application import CONNECTION_ERRORS, QUOTA_EXCEEDED, REPLY_SECONDS, ask, noise
-from .deployment import NAMES, ROLE, SUPER_USER, resize
+from .deployment import NAMES, ROLE, resize
 
 # A seed may begin with one of these events. Its servers then start with the earlier program.
 ORIGINS = ("upgrade", "migration")
-AS_SUPER_USER = {"PADDOCK_ADMIN_AUTHORIZATION": f"digest {SUPER_USER}"}
 LEAK_VALUE_BYTES = 16 << 10
 LEAK_BATCH = 8
 LEAK_SECONDS = 30
@@ -398,7 +398,7 @@ def restore(world, event, member):
     order = leader_last(world)
     with world.disturbing(*order):
         world.effects.may_lose_history |= set(order)
-        deployment.stop_archiver()
+        deployment.archiver.stop()
         for server in order:
             stop(world, server)
         world.application.rewind(acknowledged)
@@ -411,8 +411,7 @@ def restore(world, event, member):
             server.power_on()
     if world.session(lambda client: marker[1:] in client.children("/")):
         world.violate(f"after the restore, the servers still have {marker}", is_timed=False)
-    timelines = [int(path.name.removeprefix("line-")) for path in deployment.archive.glob("line-*")]
-    deployment.start_archiver("--take-over", f"line-{max(timelines)}")
+    deployment.archiver.take_over()
 
 
 @kind(overlaps=False, has_member=True)

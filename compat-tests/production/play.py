@@ -51,8 +51,8 @@ def play_step(world, step, deletions):
     world.is_overlapping = False
     promises.expect_recovery(world)
     # ZooKeeper has no port for the archiver.
-    if not deployment.archiver:
-        deployment.start_archiver()
+    if not deployment.archiver.process:
+        deployment.archiver.start()
     promises.expect_acknowledged_writes(world)
     promises.expect_no_repeated_work(world, promises.snapshots_sent(world) - snapshots, len(step))
     # Reading the log is the most expensive check. A loss on another member shows at the end.
@@ -76,11 +76,11 @@ def set_up(world, origin, deletions):
         world.session(lambda client: None, member)
     deployment.start_agents()
     if origin != "migration":
-        deployment.start_archiver()
+        deployment.archiver.start()
     deployment.limit_links()
     world.application.start()
     threading.Thread(target=promises.monitor, args=(world,), daemon=True).start()
-    if deployment.archiver:
+    if deployment.archiver.process:
         promises.expect_archiver(world)
 
 

@@ -6,7 +6,7 @@ import shutil
 import time
 
 import failures
-from testkit import hooks, monitoring, zk
+from testkit import archiver, hooks, monitoring, zk
 
 from .application import CONNECTION_ERRORS, REPLY_SECONDS, ask, noise, read_body
 from .deployment import ARCHIVE_INTERVAL, ROLE
@@ -148,10 +148,9 @@ def expect_archiver(world):
     deployment = world.deployment
 
     def is_archived():
-        expect_running(world, "the archiver", deployment.archiver)
+        expect_running(world, "the archiver", deployment.archiver.process)
         page = deployment.vault.get("/metrics", 7001)[1]
-        lag = re.search(r"^paddock_archive_lag_seconds (\S+)", page, re.MULTILINE)
-        return "\npaddock_archive_ready 1" in page and float(lag[1]) <= ARCHIVE_INTERVAL + 3
+        return archiver.metric(page, "ready") == 1 and archiver.metric(page, "lag_seconds") <= ARCHIVE_INTERVAL + 3
 
     world.wait(is_archived, "the end of the archive's lag")
 
@@ -235,4 +234,4 @@ def expect_quiet_end(world, deletions):
     expect_healthy_status(world)
     expect_acknowledged_writes(world, share=1)
     expect_history(world, deletions, world.members)
-    world.succeed(world.deployment.vault, "archive", "verify", world.deployment.archive)
+    world.succeed(world.deployment.vault, "archive", "verify", world.deployment.archiver.target)
