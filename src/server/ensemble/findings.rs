@@ -120,13 +120,23 @@ fn why_not_serving(status: &MemberStatus, members: &Members, peers: &Peers, sync
     let voters = members.servers.iter().filter(|(_, member)| member.role == Role::Participant);
     let missing: Vec<_> =
         voters.filter(|(sid, _)| peers.election_failure(**sid).is_some()).map(|(sid, _)| format!("server {sid}")).collect();
-    let text = format!(
-        "this server has no quorum, and accepts no writes. Of the {} voters, it {} (cause of the last election: {reason}). Start the \
-         missing servers, and check the findings of all servers. If they are permanently lost, see docs/operating/disaster-recovery.md",
-        members.count(Role::Participant),
-        if missing.is_empty() { "reaches all".to_owned() } else { format!("cannot reach {}", missing.join(" and ")) }
-    );
-    (Code::NoQuorum, text)
+    (Code::NoQuorum, no_quorum(members.count(Role::Participant), &missing, reason))
+}
+
+/// `missing` are the voters that this server cannot reach.
+fn no_quorum(voters: usize, missing: &[String], reason: &str) -> String {
+    let problem = format!("this server has no quorum, and accepts no writes. Of the {voters} voters, it");
+    let cause = format!("(cause of the last election: {reason})");
+    if missing.is_empty() {
+        return format!(
+            "{problem} reaches all {cause}. Run `paddock status` on the other servers, whose findings say why they do not vote"
+        );
+    }
+    format!(
+        "{problem} cannot reach {} {cause}. Start the missing servers, and check the findings of all servers. If they are permanently \
+         lost, see docs/operating/disaster-recovery.md",
+        missing.join(" and ")
+    )
 }
 
 /// Counts an election toward the finding `frequent-elections`, unless a restart or a leadership transfer could have caused it.
@@ -196,5 +206,16 @@ fn describe(own: ServerId, sid: ServerId, ailment: Ailment) -> (Code, String) {
         Ailment::StuckLink => {
             (Code::FollowerNotSynced, format!("the quorum link between servers {own} and {sid} has stalled, though both are running"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::no_quorum;
+
+    #[test]
+    fn only_an_unreachable_voter_is_called_missing() {
+        assert!(!no_quorum(3, &[], "startup").contains("missing"));
+        assert!(no_quorum(3, &["server 2".to_owned()], "startup").contains("Start the missing servers"));
     }
 }
