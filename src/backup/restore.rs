@@ -268,8 +268,10 @@ fn is_harmless(target: &DataPaths, dir: &Path, name: &str) -> bool {
         path.starts_with(&entry)
             || (path.parent() == entry.parent() && entry.to_string_lossy().starts_with(&format!("{}.", path.display())))
     };
-    Treatment::RestoreKeeps.applies_to(name)
-        || Treatment::RestoreDeletes.applies_to(name)
+    let is_listed = |name| Treatment::RestoreKeeps.applies_to(name) || Treatment::RestoreDeletes.applies_to(name);
+    // A crash or a full disk leaves `NAME.tmp`, the unfinished next version of the file `NAME`.
+    is_listed(name)
+        || name.strip_suffix(".tmp").is_some_and(is_listed)
         || target.other_files.iter().chain([&target.data_log_dir]).any(leads_to)
 }
 

@@ -43,8 +43,10 @@ fn a_server_and_its_commands_leave_only_listed_files() {
     run(&server, "repair --config zoo.cfg --yes");
     run(&server, "purge --config zoo.cfg --count 3");
     prepare_restore(&mut server);
-    // The migration guide creates this file.
-    fs::write(server.path("data/paddock.pid"), "1\n").expect("the directory is writable");
+    // The migration guide, a crash and the container image leave these files.
+    for name in ["paddock.pid", "paddock.repairs.tmp", "paddock.root-acl-due"] {
+        fs::write(server.path("data").join(name), "1\n").expect("the directory is writable");
+    }
     run(&server, "restore backups --config zoo.cfg");
     server.relaunch();
     server.await_serving();

@@ -55,8 +55,8 @@ table! {
     ACCEPT_LOSS = "paddock.accept-loss", [DataDir], Lasting, [RestoreDeletes], "Also discards diverged data", "Forces a recovery";
     "paddock.findings", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "[Findings](docs/operating/troubleshooting.md#findings)";
     REPAIRS = "paddock.repairs", [DataDir], Lasting, [RestoreKeeps], IGNORED, "Times of recent repairs";
-    "paddock.root-acl-due", [DataDir], Lasting, [], HARMLESS, "The image must still set ACLs";
-    "paddock-root-acl.cfg", [DataDir], Temporary, [], HARMLESS, "Configuration for setting them";
+    "paddock.root-acl-due", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "The image must still set ACLs";
+    "paddock-root-acl.cfg", [DataDir], Temporary, [RestoreKeeps], HARMLESS, "Configuration for setting them";
     RESTORE = "paddock-restore.tmp", [DataDir], Temporary, [RestoreKeeps, BlankForRestore], HARMLESS, "Unfinished restore";
     REPLAY = "paddock-replay-" "*", [DataDir], Temporary, [RestoreKeeps], HARMLESS, "A command's scratch store";
     STORE = "paddock-store", [DataDir], Lasting, [], HARMLESS, "Default `storeDir`";
