@@ -107,9 +107,14 @@ def expect_healthy_status(world):
 
 
 def expect_recovery(world):
+    def accepts_creates(member):
+        # Quarantined files can be the cause of rejections, which the operator learns from the findings.
+        findings(world, COUNTED_FINDINGS)
+        return can_create(member)
+
     world.wait_serving()
     for member in world.members:
-        world.wait(lambda member=member: can_create(member), f"an accepted create on {member}")
+        world.wait(lambda member=member: accepts_creates(member), f"an accepted create on {member}")
     expect_no_findings(world)
     expect_healthy_status(world)
     # The second round of each client begins after the recovery.
