@@ -261,6 +261,18 @@ fn a_formerly_partitioned_leader_does_not_delay_later_elections() {
 }
 
 #[test]
+fn no_server_reports_a_replaced_leader_that_has_returned() {
+    Scene::some(with_health, |scene| {
+        scene.pause(scene.leader, 2500);
+        scene.expect_leader_among(&scene.followers(), 2400);
+        scene.pass(10_000);
+        for node in 0..scene.world.nodes.len() {
+            assert_eq!(scene.ailments(node), [], "server {}", node + 1);
+        }
+    });
+}
+
+#[test]
 fn an_observer_delays_its_election_as_configured() {
     Scene::each_of(
         1,

@@ -91,6 +91,10 @@ impl Zab {
     ) -> Result<(), Reason> {
         match (message, &mut self.role) {
             (Message::Pulse { pulse, sent_ms }, _) => {
+                // A replaced leader counts as unreachable only for that election. It may never send this server another vote.
+                if self.is_serving() {
+                    self.core.unreachable.remove(&from);
+                }
                 self.core.note_pulse(from, pulse, epoch, sent_ms, now_ms, outputs);
                 if !pulse.would_vote && self.core.membership.is_participant(from) {
                     self.stop_waiting_for(from, now_ms, outputs);
