@@ -207,32 +207,40 @@ pub(crate) fn spawn_guard(config: &Config, lease: &FileLease) -> Result<Option<C
 pub(crate) fn run_guard() -> Result<(), String> {
     let line = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
     let job: GuardedFiles = serde_json::from_str(&line).map_err(|_| "this command is internal; only the agent starts a guard")?;
-    let began = Moment::now();
-    let mut lease = SavedFileLease { guard: job.guard, until: Some(began) };
-    let mut applied = None;
-    loop {
-        // Read the lease last. Otherwise a pause in between could make a renewed lease look expired.
-        let is_orphan = wait_readable(&[&io::stdin()], Duration::ZERO);
-        let now = Moment::now();
-        lease = SharedFile::read(&job.lease_file).unwrap_or(lease);
-        let Some(until) = lease.until.filter(|_| lease.guard == job.guard) else { return Ok(()) };
-        let due = until.max(began) + job.grace;
-        if now < due {
-            std::thread::sleep(due.since(now).min(SLEEP_MAX));
-        } else if is_orphan {
-            if job.apply(true) {
-                return Ok(());
-            }
-            std::thread::sleep(RETRY_PAUSE);
-        } else if applied.replace(until) != Some(until) {
-            job.apply(false);
-        } else {
-            wait_readable(&[&io::stdin()], job.grace.min(SLEEP_MAX));
-        }
-    }
+    job.watch(&|| wait_readable(&[&io::stdin()], Duration::ZERO));
+    Ok(())
 }
 
 impl GuardedFiles {
+    fn watch(&self, is_orphan: &dyn Fn() -> bool) {
+        let opened = guarded::open(&self.lease_file).ok();
+        let began = Moment::now();
+        let mut lease = SavedFileLease { guard: self.guard, until: Some(began) };
+        let mut applied = None;
+        loop {
+            // Read the lease last. Otherwise a pause in between could make a renewed lease look expired.
+            let is_orphan = is_orphan();
+            let now = Moment::now();
+            // If the run directory is deleted right after a stop, only the open file shows that the agent has ended the lease.
+            lease = opened.as_ref().and_then(SharedFile::read_opened).unwrap_or(lease);
+            lease = SharedFile::read(&self.lease_file).unwrap_or(lease);
+            let Some(until) = lease.until.filter(|_| lease.guard == self.guard) else { return };
+            let due = until.max(began) + self.grace;
+            if now < due {
+                std::thread::sleep(due.since(now).min(SLEEP_MAX));
+            } else if is_orphan {
+                if self.apply(true) {
+                    return;
+                }
+                std::thread::sleep(RETRY_PAUSE);
+            } else if applied.replace(until) != Some(until) {
+                self.apply(false);
+            } else {
+                wait_readable(&[&io::stdin()], self.grace.min(SLEEP_MAX));
+            }
+        }
+    }
+
     fn is_renewed(&self) -> bool {
         SharedFile::read::<SavedFileLease>(&self.lease_file).is_some_and(|lease| lease.until > Some(Moment::now()))
     }
@@ -279,4 +287,31 @@ fn without_data(config: &Config, render: &Render) -> Option<Vec<u8>> {
     let WhenStale::Fallback(template) = &render.when_stale else { return None };
     let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
     template.render(&host_facts, Arc::default(), Some(Arc::default()), true, &|_, _, _| None).0.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ended_lease_is_not_enforced_after_its_file_is_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("site.conf");
+        std::fs::write(&path, "written by the operator").unwrap();
+        let file = StaleFile { path: path.clone(), mode: None, check: None, reload: None, timeout: SLEEP_MAX, fallback: None };
+        let job = GuardedFiles { guard: 1, lease_file: dir.path().join(FILE), grace: Duration::ZERO, files: vec![file] };
+        let lease_file = SharedFile::open(&job.lease_file, 0o600).unwrap();
+        lease_file.write(&SavedFileLease { guard: 1, until: Some(Moment::now() + Duration::from_secs(15)) }).unwrap();
+        // The agent stops after the guard's first round.
+        let has_begun = std::cell::Cell::new(false);
+        job.watch(&|| {
+            let has_stopped = has_begun.replace(true);
+            if has_stopped {
+                lease_file.write(&SavedFileLease { guard: 1, until: None }).unwrap();
+                let _ = std::fs::remove_file(&job.lease_file);
+            }
+            has_stopped
+        });
+        assert!(path.exists());
+    }
 }

@@ -11,6 +11,7 @@ use std::process::{Child, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use paddock_console::guarded;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -158,6 +159,7 @@ impl Guard {
 
     fn watch(&mut self, id: Option<u32>, is_orphan: &dyn Fn() -> bool) {
         let path = GuardState::path(&self.run_dir, &self.role.name);
+        let opened = guarded::open(&path).ok();
         let began = Moment::now();
         let mut last = None;
         let mut demoted = None;
@@ -168,7 +170,9 @@ impl Guard {
             // make a renewed lease look expired.
             let is_orphan = is_orphan();
             let now = Moment::now();
-            // If the file is unreadable or deleted, keep enforcing the last known lease.
+            // If the run directory is deleted right after a stop, only the open file shows that the agent has cleared the lease.
+            last = opened.as_ref().and_then(SharedFile::read_opened).unwrap_or(last);
+            // A new agent may have created another file. If neither is readable, keep enforcing the last known lease.
             last = GuardState::read_or_withdrawn(&path).unwrap_or(last);
             let is_replaced = |guard_state: &GuardState| is_orphan && Some(guard_state.guard_id) != id && guard_state.lease.sent > began;
             let Some(guard_state) = last.filter(|guard_state| done != Some(guard_state.lease.sent) && !is_replaced(guard_state)) else {
@@ -290,5 +294,30 @@ mod tests {
         SharedFile::open(&GuardState::path(run_dir, "db"), 0o600).unwrap().write(&expired).unwrap();
         Guard { role, run_dir: run_dir.to_owned(), service, escalation: None }.watch(Some(1), &|| true);
         assert!(GuardState::read(&GuardState::path(run_dir, "db")).is_none() && run_dir.join("off").exists());
+    }
+
+    #[test]
+    fn a_cleared_lease_is_not_enforced_after_its_file_is_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let run_dir = dir.path();
+        let table = format!("[hooks]\nfence = ['touch', '{}']", run_dir.join("off").display());
+        let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", Duration::from_secs(1)).unwrap();
+        let service = service::open(&role, "a", run_dir, run_dir).unwrap();
+        let path = GuardState::path(run_dir, "db");
+        let lease_file = SharedFile::open(&path, 0o600).unwrap();
+        let lease = Lease { sent: Moment::now(), timeout: Duration::from_secs(20) };
+        lease_file.write(&GuardState { guard_id: 1, token: 1, lease, is_on: true, is_demoting: false, hook: None }).unwrap();
+        // The agent stops after the guard's first round.
+        let has_begun = std::cell::Cell::new(false);
+        let is_orphan = || {
+            let has_stopped = has_begun.replace(true);
+            if has_stopped {
+                lease_file.write(&None::<GuardState>).unwrap();
+                let _ = std::fs::remove_file(&path);
+            }
+            has_stopped
+        };
+        Guard { role, run_dir: run_dir.to_owned(), service, escalation: None }.watch(Some(1), &is_orphan);
+        assert!(!run_dir.join("off").exists());
     }
 }

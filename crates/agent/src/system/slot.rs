@@ -4,6 +4,7 @@
 //! reads.
 
 use std::fs::{File, OpenOptions};
+use std::io::{Read, Seek};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -41,6 +42,14 @@ impl SharedFile {
     /// Reads the value. Returns `None` if the file is missing, corrupt, from an earlier boot, or holds another type.
     pub fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
         (0..3).find_map(|_| Self::decode(&guarded::read(path).ok()?))
+    }
+
+    /// Like [`Self::read`], for a file that is already open. It shows the writer's last value even after the file has been deleted.
+    pub fn read_opened<T: DeserializeOwned>(mut file: &File) -> Option<T> {
+        let mut bytes = Vec::new();
+        file.rewind().ok()?;
+        file.read_to_end(&mut bytes).ok()?;
+        Self::decode(&bytes)
     }
 
     /// Like [`Self::read`], for a value that contains commands. Also returns the untrusted user who can write the file.
