@@ -157,6 +157,10 @@ impl StaleFile {
         match &result {
             Ok(false) => {}
             Ok(true) => warn(format_args!("render {}: applied the key stale, because the lease has ended", self.path.display())),
+            Err(why @ RenderError::Reload(_)) => warn(format_args!(
+                "render {}: applied the key stale, but {why}. If the application is running, it still uses the old file; reload it",
+                self.path.display()
+            )),
             Err(why) => warn(format_args!("render {}: cannot apply the key stale after the end of the lease: {why}", self.path.display())),
         }
         matches!(result, Ok(_) | Err(RenderError::Reload(_))) || !self.may_exist()
