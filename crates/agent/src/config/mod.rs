@@ -131,9 +131,13 @@ pub(crate) fn read_toml(file: &Path) -> Result<String, String> {
     read_text(file).map(|text| text.replace("\r\n", "\n"))
 }
 
-/// The key `dir` of a file that is otherwise invalid, or its default if the file is not TOML.
+/// The key `dir` of a file that is otherwise invalid, or its default if that key is unreadable too.
 pub(crate) fn dir_despite_errors(file: &Path) -> PathBuf {
-    read_toml(file).and_then(|text| Section::parse(file, &text)?.path("dir")).ok().flatten().unwrap_or(DEFAULT_DIR.into())
+    let text = read_toml(file).unwrap_or_default();
+    // A syntax error can hide the lines after it from the parser, so each line above the first table is also parsed alone.
+    let top_lines = text.lines().take_while(|line| !line.trim_start().starts_with('['));
+    let mut parts = [text.as_str()].into_iter().chain(top_lines);
+    parts.find_map(|part| Section::parse(file, part).ok()?.path("dir").ok()?).unwrap_or(DEFAULT_DIR.into())
 }
 
 impl Config {
@@ -341,5 +345,19 @@ mod tests {
         let text = "servers = 'zk'\nname = 'a'\n[role.r.hooks]\ndemote = \"a\\r\"\npromote = '''\nb\nc\n'''\n";
         std::fs::write(&file, text.replace('\n', "\r\n")).unwrap();
         assert_eq!(Config::load(&file).unwrap().text, text);
+    }
+
+    #[test]
+    fn the_directory_is_found_despite_a_syntax_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("agent.toml");
+        for error in ["servers = zk1:2181,zk2", "name = \"a", "just words", "a = 1\na = 2"] {
+            for text in [format!("{error}\ndir = '/state'\n"), format!("dir = '/state'\n[[render]]\n{error}\n")] {
+                std::fs::write(&file, &text).unwrap();
+                assert_eq!(dir_despite_errors(&file), Path::new("/state"), "{text}");
+            }
+        }
+        std::fs::write(&file, "just words\n[[copy]]\ndir = '/copy'\n").unwrap();
+        assert_eq!(dir_despite_errors(&file), Path::new(DEFAULT_DIR));
     }
 }
