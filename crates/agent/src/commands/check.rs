@@ -11,6 +11,7 @@ use crate::service;
 use crate::service::database::Database;
 use crate::session::access::{self, Denials};
 use crate::session::ensemble::is_auth_failure;
+use crate::system::process::Program;
 use crate::system::{environment, trust};
 
 const SHELL_ONLY: &str =
@@ -73,14 +74,26 @@ pub(super) fn require_trusted_client(config: &Config, role: &Role, author: Optio
     author.map(|author| trust::explain(author, &config.file)).or_else(options).map_or(Ok(()), Err)
 }
 
+/// Explains why a health check probably cannot be started.
+fn check_problem(check: &Program) -> Option<String> {
+    let program = check.leading_program()?;
+    let name = program.0.first()?;
+    if name.starts_with("http://") || name.starts_with("https://") {
+        Some(format!("cannot become healthy: its check is a URL, not a command; write check = \"curl -fsS -o /dev/null {name}\""))
+    } else if name.contains('/') && Path::new(name).is_relative() {
+        Some(format!(
+            "may not become healthy: its check {name:?} is relative to the agent's working directory, which is / under systemd; write \
+             an absolute path"
+        ))
+    } else {
+        let name = program.missing()?;
+        Some(format!("cannot become healthy: its check {name:?} is not an executable file; install it or correct its path"))
+    }
+}
+
 /// Returns a warning for each health check that cannot be started.
 fn missing_checks(config: &Config) -> impl Iterator<Item = String> {
-    config.serve_rules.iter().filter_map(|(name, rules)| {
-        let program = rules.check.as_ref()?.program.missing()?;
-        Some(format!(
-            "service {name} cannot become healthy: its check {program:?} is not an executable file; install it or correct its path"
-        ))
-    })
+    config.serve_rules.iter().filter_map(|(name, rules)| Some(format!("service {name} {}", check_problem(&rules.check.as_ref()?.program)?)))
 }
 
 pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
@@ -114,4 +127,25 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
         text.extend(warnings.iter().map(|warning| format!("\nwarning: role {name}: {warning}")));
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_that_cannot_start_gets_a_warning() {
+        for (word, part) in [("http://127.0.0.1/health?a=1", "is a URL"), ("./check-web", "absolute path"), ("/no/such", "install it")] {
+            for check in [Program::shell(word), Program::shell(&format!(" {word} --quick")), Program(vec![word.to_owned()])] {
+                assert!(check_problem(&check).is_some_and(|text| text.contains(part)), "{check:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_line_that_only_the_shell_can_judge_gets_no_warning() {
+        for line in ["/bin/sh -c true", "cd /srv && ./check", "exit 0", "A=/b c", "$HOME/check", "~/check", "'/a b'", "/no/such || true"] {
+            assert_eq!(check_problem(&Program::shell(line)), None, "{line}");
+        }
+    }
 }

@@ -107,6 +107,17 @@ impl Program {
         Self(["/bin/sh", "-c", line].map(String::from).into())
     }
 
+    /// Returns the program that starts first. For a shell line, that is known only if the line is one command that begins with a literal
+    /// path or URL. Any other word could be a builtin, an assignment or an expansion.
+    pub(crate) fn leading_program(&self) -> Option<Self> {
+        let Some(line) = self.0.last().filter(|line| *self == Self::shell(line)) else { return Some(self.clone()) };
+        let word = line.split_whitespace().next()?;
+        let is_url = word.starts_with("http://") || word.starts_with("https://");
+        let is_path = word.contains('/') && word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+        let is_one_command = !line.trim().contains(['|', ';', '\n']);
+        ((is_url || is_path) && is_one_command).then(|| Self(vec![word.to_owned()]))
+    }
+
     /// Returns the program's name if it names no executable file. The commands within a shell line are not examined.
     pub(crate) fn missing(&self) -> Option<&str> {
         let name = self.0.first()?;
