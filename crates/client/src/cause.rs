@@ -115,7 +115,7 @@ mod tests {
     fn every_alert_that_mentions_a_certificate_names_the_option() {
         for number in 0..=u8::MAX {
             let message = refusal(rustls::Error::AlertReceived(number.into())).to_string();
-            let explanation = message.strip_suffix(". Commands take their certificate from --tls-cert");
+            let explanation = message.strip_suffix(". Commands take their certificate from --tls-cert, and the agent from tls.cert");
             assert_eq!(explanation.unwrap_or(&message).contains("certificate"), explanation.is_some(), "{message}");
         }
     }

@@ -169,6 +169,7 @@ pub(crate) fn closed_in_handshake() -> io::Error {
 pub(crate) fn refusal(error: rustls::Error) -> io::Error {
     let cause = ConnectionCause::of_tls(&error);
     let why = paddock_tls::explain(&io::Error::other(error));
-    let option = if cause == ConnectionCause::CertificateAlert { ". Commands take their certificate from --tls-cert" } else { "" };
+    let hint = ". Commands take their certificate from --tls-cert, and the agent from tls.cert";
+    let option = if cause == ConnectionCause::CertificateAlert { hint } else { "" };
     cause.error(format!("TLS: {why}{option}"))
 }

@@ -103,11 +103,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     text += &match ask_servers(&config)? {
         Ok(Denials { role: Some(why), .. }) => return Err(config.error("auth_file", &why)),
         Ok(Denials { host, .. }) => host.map(|why| format!("\nwarning: {why}")).unwrap_or_default(),
-        Err(why) if is_refusal(&why) => {
-            return Err(
-                config.error("servers", &why.to_string().replace("Commands take their certificate from --tls-cert", "Check tls.cert"))
-            );
-        }
+        Err(why) if is_refusal(&why) => return Err(config.error("servers", &why.to_string())),
         Err(why) => format!("; session_timeout was not checked against the servers, nor were the credentials: {why}"),
     };
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config), config.missing_writers()];
