@@ -62,7 +62,7 @@ pub struct Serve {
     pub same_site: bool,
 }
 
-/// The complete `[serve.NAME]` table. [`Serve`] was released as an exhaustive struct, so new keys get their fields here.
+/// The complete `[serve.NAME]` table.
 pub(crate) struct ServeRules {
     pub(crate) base: Serve,
     pub(crate) check: Option<ServiceCheck>,

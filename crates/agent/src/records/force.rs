@@ -1,5 +1,5 @@
-//! The keys through which `paddock agent switch --force` talks to the holder. Agents up to 0.8.0 ignore them. They are not fields of
-//! [`Request`] and [`Candidate`], which were released as exhaustive structs.
+//! The keys through which `paddock agent switch --force` talks to the holder. Agents up to 0.8.0 ignore them. They are stored beside
+//! the fields of [`Request`] and [`Candidate`].
 
 use std::collections::BTreeSet;
 

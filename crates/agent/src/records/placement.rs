@@ -1,5 +1,5 @@
 //! Remembers why a role is in its site. This state is stored in the `term` znode, so that it changes atomically with the holder and
-//! survives a restart of every agent. It is not a field of [`Term`], which was released as an exhaustive struct.
+//! survives a restart of every agent. [`Term`] has that znode's other keys.
 
 use serde::{Deserialize, Serialize};
 

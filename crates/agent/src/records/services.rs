@@ -35,7 +35,7 @@ impl ServiceOffer {
     }
 }
 
-/// The key `services` of a host's znode. It is not a field of [`HostReport`], which was released as an exhaustive struct.
+/// The key `services` of a host's znode. [`HostReport`] has the other keys.
 #[derive(Default, Deserialize)]
 pub(crate) struct ServiceOffers {
     /// Agents up to 0.7.0 omit this field.
