@@ -55,7 +55,8 @@ impl File {
             return Err(options.file_error(&format!("{group}.type"), &store.path, &text));
         }
         let read = |key: &str, path: &Path| {
-            let text = |error| format!("cannot read the file: {error}; check the path, and that this user may read it");
+            let remedy = || encoding_remedy(path).unwrap_or("check the path, and that this user may read it".to_owned());
+            let text = |error| format!("cannot read the file: {error}; {}", remedy());
             read_bounded(path).map_err(|error| options.file_error(key, path, &text(error)))
         };
         let password_key = format!("{group}.password{}", if store.password_file.is_some() { "Path" } else { "" });
@@ -96,6 +97,15 @@ impl File {
         };
         self.error(options, &text)
     }
+}
+
+/// Explains how to write `path` if it is UTF-8 that was read as ISO 8859-1.
+fn encoding_remedy(path: &Path) -> Option<String> {
+    let bytes: Option<Vec<u8>> = path.to_str()?.chars().map(|c| u8::try_from(c).ok()).collect();
+    let typed = String::from_utf8(bytes?).ok().filter(|typed| !typed.is_ascii())?;
+    let escape = |unit: u16| u8::try_from(unit).ok().filter(u8::is_ascii).map_or(format!("\\u{unit:04x}"), |byte| char::from(byte).into());
+    let escaped: String = typed.encode_utf16().map(escape).collect();
+    Some(format!("as in ZooKeeper, the configuration file is read as ISO 8859-1, so write {typed} as {escaped}"))
 }
 
 pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {

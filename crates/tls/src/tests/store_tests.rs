@@ -137,6 +137,19 @@ fn the_errors_of_a_command_name_its_flags() {
 }
 
 #[test]
+fn a_path_in_utf_8_is_shown_with_the_escapes_that_it_needs() {
+    let error = |path: String| {
+        let options = Options { trust_store: Some(Store { path: path.into(), ..Store::default() }), ..Options::new("ssl.") };
+        client_config(&options).map(drop).expect_err("the file is missing").to_string()
+    };
+    let misread = error("/absent/clés.pem".bytes().map(char::from).collect());
+    assert!(misread.ends_with(r"ISO 8859-1, so write /absent/clés.pem as /absent/cl\u00e9s.pem"), "{misread}");
+    for path in ["/absent/clés.pem", "/absent/ключ.pem", "/absent/key.pem"] {
+        assert!(error(path.to_owned()).ends_with("may read it"), "{path}");
+    }
+}
+
+#[test]
 fn debug_output_omits_passwords() {
     let text = format!("{:?}", load(&Folder::new().options("good.pem", "ca.crt")));
     assert!(text.contains("good.pem") && !text.contains("changeit"), "{text}");
