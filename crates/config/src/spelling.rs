@@ -2,16 +2,16 @@
 
 use strsim::levenshtein;
 
-use super::keys::{self, is_known};
+use super::keys::{self, inert, is_known};
 
 /// Longer keys get no suggestion.
 const KEY_BYTES_MAX: usize = 64;
 
-/// Returns the known key with the closest spelling, if one is close enough.
+/// Returns the known key with the closest spelling, if one is close enough. A client's setting would have no effect either.
 pub(super) fn closest(key: &str) -> Option<String> {
     let name = key.strip_prefix("-D").unwrap_or(key);
     let name = name.strip_prefix("zookeeper.").unwrap_or(name);
-    if name != key && is_known(name) {
+    if name != key && is_known(name) && !inert::is_of_clients(name) {
         return Some(name.to_owned());
     }
     let name = letters_of(name);
@@ -24,7 +24,7 @@ pub(super) fn closest(key: &str) -> Option<String> {
         return Some(format!("server.{number}"));
     }
     let allowed = (name.len() / 5).min(2);
-    let words = keys::names().map(|known| (letters_of(&known), known));
+    let words = keys::names().filter(|known| !inert::is_of_clients(known)).map(|known| (letters_of(&known), known));
     let near = words.filter(|(letters, _)| letters.len().abs_diff(name.len()) <= allowed);
     let distances = near.map(|(letters, known)| (levenshtein(&name, &letters), known));
     distances.min_by_key(|(distance, _)| *distance).filter(|(distance, _)| *distance <= allowed).map(|(_, known)| known)
@@ -52,6 +52,8 @@ mod tests {
             ("Sever.12", Some("server.12")),
             ("fsync.warningthresholdMs", Some("fsync.warningthresholdms")),
             ("nio.numWorkerThread", Some("nio.numWorkerThreads")),
+            ("zookeeper.connect", None),
+            ("zookeeper.session.timeout.ms", None),
             ("traceFile", None),
             ("x", None),
             ("", None),

@@ -175,6 +175,11 @@ pub(crate) fn find(key: &str) -> Option<&'static Group> {
     named.or_else(prefixed).or_else(|| is_logging_variable(key).then_some(&JAVA_LOGGING))
 }
 
+/// Whether only clients read this key.
+pub(crate) fn is_of_clients(key: &str) -> bool {
+    find(key).is_some_and(|group| group.reason == OF_CLIENTS.reason)
+}
+
 /// Whether this is one of the properties that Hadoop distributions pass to their Log4j files, such as `security.logger`.
 fn is_logging_variable(key: &str) -> bool {
     let setting = ["security.log.", "audit.log.", "auditlog."].iter().find_map(|log| key.strip_prefix(log));
