@@ -36,8 +36,12 @@ impl Listing {
                 children = session.children(&parent, false).unwrap_or_default();
             }
         }
-        // Omit names that contain terminal control characters or cannot be quoted, because they cannot be typed either.
-        children.retain(|name| !name.contains(|c: char| c == '"' || is_unsafe(c)));
+        Self::new(parent, children)
+    }
+
+    fn new(parent: String, mut children: Vec<String>) -> Self {
+        // Omit names that contain terminal control characters, because they cannot be typed either.
+        children.retain(|name| !name.contains(is_unsafe));
         children.sort_unstable();
         Self { parent, children, read: Instant::now() }
     }
@@ -187,8 +191,12 @@ fn paths(typed: &str, quote: Option<char>, znodes: &mut Znodes) -> Vec<Candidate
     let above = &typed[..=slash];
     let prefix = &typed[slash + 1..];
     let parent = if slash == 0 { "/" } else { &typed[..slash] };
-    let names = znodes.children(parent, prefix);
-    let quote = quote.or_else(|| names.iter().any(|name| name.contains(char::is_whitespace)).then_some('"'));
+    let mut names = znodes.children(parent, prefix);
+    let has = |c: char| above.contains(c) || names.iter().any(|name| name.contains(c));
+    let free_quote = if has('"') && !has('\'') { '\'' } else { '"' };
+    let quote = quote.or_else(|| names.iter().any(|name| name.contains(char::is_whitespace)).then_some(free_quote));
+    // There is no escape character, so a quoted word cannot contain its own quote.
+    names.retain(|name| quote.is_none_or(|quote| !above.contains(quote) && !name.contains(quote)));
     let open = quote.map_or_else(String::new, String::from);
     if let [only] = &names[..] {
         let path = format!("{above}{only}");
@@ -213,7 +221,7 @@ mod tests {
             for parent in questions {
                 let children = tree.iter().find(|(path, _)| *path == parent).map_or(&[][..], |(_, children)| *children);
                 let children = children.iter().map(|name| (*name).to_owned()).collect();
-                answers.send(Listing { parent, children, read: Instant::now() }).expect("is read");
+                answers.send(Listing::new(parent, children)).expect("is read");
             }
         });
         let mut znodes = Znodes::new(asked, answered);
@@ -243,5 +251,16 @@ mod tests {
         assert_eq!(texts("ls /d", TREE), (3, vec!["/d".to_owned()]), "it has children");
         assert_eq!(texts("ls /b", &[("/", &["b c"]), ("/b c", &["x"])]).1, ["\"/b c\""]);
         assert_eq!(texts("get /app /", TREE).1, [""; 0], "get takes one path");
+    }
+
+    #[test]
+    fn a_name_with_a_quote_is_completed_so_that_it_can_be_read_back() {
+        const TREE: &[(&str, &[&str])] = &[("/", &["a\"b", "c \"d\"", "e's f", "g \"h's\""])];
+        for (line, path) in [("get /a", "/a\"b"), ("get '/a", "/a\"b"), ("get /c", "/c \"d\""), ("get /e", "/e's f")] {
+            assert_eq!(words::split(&texts(line, TREE).1.concat()).expect("closed quotes"), [path], "{line}");
+        }
+        for line in ["get \"/a", "get '/e", "get /g"] {
+            assert_eq!(texts(line, TREE).1, [""; 0], "{line}");
+        }
     }
 }
