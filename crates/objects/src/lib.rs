@@ -6,6 +6,7 @@
 mod clouds;
 mod credentials_file;
 mod failure;
+mod paging;
 mod s3;
 mod transport;
 mod variables;
@@ -22,6 +23,7 @@ use crate::clouds::Cloud;
 pub use crate::credentials_file::report_credentials_to;
 pub use crate::failure::Error;
 use crate::failure::Failure;
+use crate::paging::ListingProgress;
 use crate::transport::Transport;
 use crate::variables::Variables;
 
@@ -126,25 +128,18 @@ impl Objects {
     /// Passes the pages of a listing to `visit`, until it returns false.
     fn pages(&self, start: &str, mut options: PaginatedListOptions, visit: &mut dyn FnMut(ListResult) -> bool) -> Result<(), Error> {
         let prefix = format!("{}{start}", self.prefix);
-        // The token of the last page whose number is a power of two. A listing that runs in a cycle eventually returns it again.
-        let mut earlier_token = None;
-        for number in 1_u64.. {
+        let mut progress = ListingProgress::default();
+        loop {
             let request = self.cloud.pages().list_paginated(Some(prefix.as_str()).filter(|prefix| !prefix.is_empty()), options.clone());
             let page = self.run(request).map_err(|failure| self.error("list", start, &failure))?;
-            options.page_token = page.page_token.filter(|next| !next.is_empty());
-            if !visit(page.result) || options.page_token.is_none() {
-                break;
-            }
-            if options.page_token == earlier_token {
-                return Err(Error::Unavailable(format!("cannot list {}/{prefix}: the listing repeats a page", self.origin)));
-            }
-            if number.is_power_of_two() {
-                earlier_token.clone_from(&options.page_token);
-            }
+            progress.add(&page.result);
+            let wants_more = visit(page.result);
+            let Some(token) = page.page_token.filter(|token| wants_more && !token.is_empty()) else { return Ok(()) };
+            progress.check_next(&token).map_err(|why| Error::Unavailable(format!("cannot list {}/{prefix}: {why}", self.origin)))?;
+            options.page_token = Some(token);
             // The token includes the position.
             options.offset = None;
         }
-        Ok(())
     }
 
     /// The content of an object; `None` if there is none.

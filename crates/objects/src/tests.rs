@@ -94,6 +94,24 @@ fn a_list_is_read_page_by_page_on_one_connection() {
     assert!(heads[1].contains("continuation-token=next") && connections == [0; 4], "{heads:?} {connections:?}");
 }
 
+/// Lists a store that returns 50 pages with distinct tokens, and then an empty last page. `key` names the object of a page, if it has one.
+fn list_fifty_pages(key: fn(u32) -> Option<u32>) -> Result<usize, String> {
+    let entry =
+        |key| format!("<Contents><Key>a b+/{key:02}</Key><Size>7</Size><LastModified>2026-12-21T09:30:00Z</LastModified></Contents>");
+    let page = |number| format!("{}<NextContinuationToken>t{number}</NextContinuationToken>", key(number).map(entry).unwrap_or_default());
+    let pages = (0..50).map(page).chain([String::new()]);
+    let server = Mock::new(pages.map(|page| answer(200, &format!("<ListBucketResult>{page}</ListBucketResult>"))).collect());
+    server.s3(&[]).list().map(|names| names.len()).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_listing_with_endless_page_tokens_fails_but_may_have_empty_pages() {
+    assert!(list_fifty_pages(|_| None).is_err_and(|why| why.contains("10 pages had no new name")));
+    assert!(list_fifty_pages(|number| Some(number % 2)).is_err_and(|why| why.contains("10 pages had no new name")));
+    assert!(list_fifty_pages(Some).is_err_and(|why| why.contains("does not end after 30 names")));
+    assert_eq!(list_fifty_pages(|number| (number % 10 == 9).then_some(number)), Ok(5));
+}
+
 #[test]
 fn a_partial_listing_filters_for_a_store_that_ignores_the_offset_and_stops_early() {
     let entry = |key| format!("<Contents><Key>a b+/{key}</Key><Size>7</Size><LastModified>2026-12-21T09:30:00Z</LastModified></Contents>");
