@@ -157,8 +157,10 @@ impl AwsProfile {
             |line: &str| line.strip_prefix('[').and_then(|rest| rest.split_once(']')).is_some_and(|(name, _)| name.trim() == profile);
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let section = lines.skip_while(|line| !is_head(line)).skip(1).take_while(|line| !line.starts_with('['));
-        let pairs: Vec<_> = section.filter_map(|line| line.split_once('=')).map(|(key, value)| (key.trim(), value.trim())).collect();
-        let get = |key: &str| pairs.iter().find(|(name, value)| name.eq_ignore_ascii_case(key) && !value.is_empty()).map(|pair| pair.1);
+        let pairs: Vec<_> = section.filter_map(|line| line.split_once(['=', ':'])).map(|(key, value)| (key.trim(), value.trim())).collect();
+        let find = |key: &str| pairs.iter().find(|(name, value)| name.eq_ignore_ascii_case(key) && !value.is_empty()).map(|pair| pair.1);
+        // Some credential helpers still write only the token's former name, which the AWS CLI accepts.
+        let get = |key: &str| find(key).or_else(|| find("aws_security_token").filter(|_| key == "aws_session_token"));
         credentials_of(&get)?.ok_or_else(|| format!("{path} has no section [{profile}] with aws_access_key_id and aws_secret_access_key"))
     }
 }

@@ -330,6 +330,19 @@ fn a_file_of_credentials_is_read_again() {
 }
 
 #[test]
+fn a_file_of_credentials_may_have_colons_and_the_old_name_of_the_token() {
+    for (tokens, expected) in [("aws_security_token: old==", "old=="), ("aws_security_token=old\naws_session_token = new:er", "new:er")] {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), format!("[default]\naws_access_key_id: key\naws_secret_access_key:a=b\n{tokens}\n")).expect("writable");
+        let server = Mock::new(vec![answer(200, "")]);
+        let variables = [("AWS_ENDPOINT_URL", &*server.url), ("AWS_SHARED_CREDENTIALS_FILE", file.path().to_str().expect("text"))];
+        objects("s3://b", &variables).expect("valid").replace("x", b"").expect("written");
+        let head = server.heads().remove(0);
+        assert!(head.contains("Credential=key/") && head.contains(&format!("x-amz-security-token: {expected}\r\n")), "{head}");
+    }
+}
+
+#[test]
 fn a_half_written_file_of_credentials_leaves_the_last_ones_in_use() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     let text = |key: &str| format!("[default]\naws_access_key_id={key}\naws_secret_access_key=secret\naws_session_token=token\n");
