@@ -167,8 +167,8 @@ impl Removed {
         let mut unknown = paths.iter().filter(|path| znodes.get(path).is_none());
         if let Some(path) = unknown.next() {
             return Err(format!(
-                "the history has no state of {path} and {} more: they are older than the log, and no snapshot predates the deletion. \
-                 Use another member, a backup or an archive",
+                "the history has no state of {path} and {} more: the log was purged or has a gap between their creation and the \
+                 deletion, and no intact snapshot covers the missing transactions. Use another member, a backup or an archive",
                 unknown.count()
             ));
         }

@@ -117,10 +117,7 @@ fn a_purged_start_position_is_refused_with_the_oldest_zxid() {
     std::fs::write(log.0.path().join(log_name(Zxid(20))), bytes).expect("writable");
     assert_eq!(log.page(8, 20, 100).map(|(_, next)| next), Ok(9));
     assert_eq!(log.page(9, 20, 100), Err(FeedError::Gone(Zxid(19))));
-    assert_eq!(
-        log.report(false, 1)["notes"],
-        json!(["this log lacks transactions after 0x9 and before 0x14; another member may have them"])
-    );
+    assert_eq!(log.report(false, 1)["notes"][0], "this log lacks transactions after 0x9 and before 0x14; another member may have them");
     std::fs::remove_file(log.0.path().join("log.1")).expect("removable");
     assert_eq!(feed::find_time(&mut log.scanner(), 5_000, Zxid(20)), Err(FeedError::Gone(Zxid(19))));
 }
@@ -145,6 +142,30 @@ fn a_report_takes_no_earlier_value_from_before_a_gap() {
     std::fs::write(log.0.path().join(log_name(Zxid(20))), bytes).expect("writable");
     let before = column(&log.report(false, 9)["changes"], "before");
     assert_eq!([&before[1]["data"], &before[2], &before[3]["data"]], [&json!("one"), &Value::Null, &json!("ten")]);
+}
+
+#[test]
+fn a_gap_without_a_snapshot_is_named_as_the_obstacle_to_an_undo() {
+    const EPOCH: i64 = 1 << 32;
+    for (first, useless, covering) in [(20, 18, 19), (EPOCH + 1, 1, 7)] {
+        let log = Log::new(vec![(1, create("/app", "one")), (1, create("/other", ""))]);
+        let (op, body) = delete("/app");
+        let mut bytes = log_header().to_vec();
+        put_record(&mut bytes, &txn::encode(&TxnHeader { client_id: 2, cxid: 1, zxid: first, time: 20_000, type_: op.0 }, &body, None));
+        let write = |name: String, content: &[u8]| std::fs::write(log.0.path().join(name), content).expect("writable");
+        write(log_name(Zxid(first)), &bytes);
+        // Invalid bytes reveal a gap at the end of an epoch, which the zxids alone do not.
+        let earlier = std::fs::read(log.0.path().join("log.1")).expect("readable");
+        write(log_name(Zxid(1)), &[&earlier[..], &[7; 40]].concat());
+        let id = first.to_string().parse().expect("a deletion");
+        let refusal = Removed::find(&mut log.files(), "/app", &id, 10_000).err().expect("refused");
+        assert!(refusal.contains("has a gap between their creation and the deletion"), "{refusal}");
+        for (zxid, has_note) in [(useless, true), (covering, false)] {
+            write(format!("snapshot.{zxid:x}"), b"");
+            let notes = log.report(false, 9)["notes"].to_string();
+            assert!(notes.contains("this log lacks") && notes.contains("no snapshot covers that gap") == has_note, "{zxid}: {notes}");
+        }
+    }
 }
 
 #[test]
