@@ -12,6 +12,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use super::args::ArchiveArguments;
 use super::base::{LocalSnapshot, StoredSnapshot};
 use super::catalog::{self, ArchiveLine, Base, LineId, MARKER};
+use super::clock_check::{ClockCheck, RequestTimes};
 use super::feed::{self, FeedCursor, MemberCopy};
 use super::metrics::{ArchiveMetrics, ArchiveTask, TASK_NAMES};
 use super::owner::{self, Succession};
@@ -48,6 +49,7 @@ struct Archiver<'a> {
     phase: ArchiverPhase,
     /// `None` until the archive has been read.
     clock: Option<SteadyClock>,
+    clock_check: ClockCheck,
     /// Whether the feed has been read successfully. Until then, a configuration error is fatal. Afterwards, the archiver keeps retrying.
     has_worked: bool,
     upload: Option<JoinHandle<Result<StoredSnapshot>>>,
@@ -99,6 +101,7 @@ pub(super) fn run(arguments: &ArchiveArguments) -> Result<()> {
         metrics,
         phase: ArchiverPhase::Joining,
         clock: None,
+        clock_check: ClockCheck::default(),
         has_worked: false,
         upload: None,
         next_base: now,
@@ -352,6 +355,9 @@ impl Archiver<'_> {
         let Some(page) = self.note_read(page)? else { return Ok(0) };
         tail.members = self.members.names();
         tail.add(&page, asked, asked_ms);
+        if let Some(warning) = self.clock_check.add(&page, RequestTimes { asked, asked_ms, answered: Instant::now() }) {
+            log::warn(warning);
+        }
         self.has_worked = true;
         Ok(page.records.len())
     }

@@ -12,6 +12,7 @@ mod archiver;
 mod args;
 mod base;
 mod catalog;
+mod clock_check;
 mod feed;
 mod listing;
 mod log;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::base::{LocalSnapshot, Scratch};
 use super::catalog::{self, LineId};
+use super::clock_check::{ClockCheck, RequestTimes};
 use super::feed::{self, FeedCursor, LogPage, MemberCopy};
 use super::listing::ZXID_MAX;
 use super::owner::Succession;
@@ -703,4 +704,37 @@ fn a_timeline_that_ended_in_the_future_blocks_no_later_one() {
     assert_eq!(written.count(Moment::End), Ok(2));
     let said = written.refusal(Moment::Time(written.time_ms));
     assert!(said.contains("--to-zxid 0x0 ") && said.contains("--to-zxid 0x4 "), "{said}");
+}
+
+/// The warnings of an archiver whose clock is `ahead_s` ahead. Each page has the second of its request, and the second and zxid of its txn.
+/// The history always ends at that txn.
+fn clock_warnings(ahead_s: i64, pages: &[(i64, i64, i64)]) -> Vec<String> {
+    let start = Instant::now();
+    let mut check = ClockCheck::default();
+    let add = |&(asked_s, written_s, zxid): &(i64, i64, i64)| {
+        let asked = start + Duration::from_secs(asked_s as u64);
+        let times = RequestTimes { asked, asked_ms: YEAR_MS + 1000 * (asked_s + ahead_s), answered: asked };
+        check.add(&page(&[payload(Zxid(zxid), YEAR_MS + 1000 * written_s)], Zxid(zxid)), times)
+    };
+    pages.iter().filter_map(add).collect()
+}
+
+#[test]
+fn an_archiver_warns_hourly_about_its_wrong_clock() {
+    let pages: Vec<_> = (1..5000).map(|second| (second, second, second)).collect();
+    for (ahead_s, expected) in [(61, "60 s ahead of"), (-60, "60 s behind")] {
+        let warnings = clock_warnings(ahead_s, &pages);
+        assert!(warnings.len() == 2 && warnings[0].contains(expected), "{warnings:?}");
+    }
+    assert_eq!([30, -30].map(|ahead_s| clock_warnings(ahead_s, &pages).len()), [0, 0]);
+}
+
+#[test]
+fn old_txns_are_not_mistaken_for_a_wrong_clock() {
+    let after_outages = [(900, 0, 1), (1800, 901, 2), (2700, 1801, 3), (3600, 2701, 4)];
+    let delayed_commits = [(100, 100, 1), (101, 10, 2), (102, 11, 3), (103, 103, 4), (104, 12, 5)];
+    let read_again = [(100, 100, 9), (101, 1, 4), (102, 1, 3), (103, 1, 2), (104, 1, 1)];
+    for pages in [&after_outages[..], &delayed_commits, &read_again] {
+        assert_eq!(clock_warnings(0, pages), [""; 0], "{pages:?}");
+    }
 }
