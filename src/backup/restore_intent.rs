@@ -36,7 +36,10 @@ impl RestoreIntent {
     pub(super) fn sessions_note(self) -> &'static str {
         match self {
             Self::Move => "the sessions continue. If any server has run since the backup, restore again without --keep-sessions",
-            _ => "unlike Paddock, ZooKeeper keeps the sessions in this data, so stop all clients before you start ZooKeeper on it",
+            _ => {
+                "unlike Paddock, ZooKeeper keeps the sessions in this data, so stop all clients before you start ZooKeeper on it. If a \
+                 znode name is not ASCII, ZooKeeper also needs -Dfile.encoding=UTF-8, or it may report a digest mismatch"
+            }
         }
     }
 

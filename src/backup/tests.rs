@@ -564,6 +564,7 @@ fn a_configuration_file_names_a_restore_target_and_a_history() {
     assert_refused(open(), "Run this on the server's host");
     let notes = restore::restore(&place.parse("@backups --config @zoo.cfg")).expect("restored").notes;
     assert!(notes.concat().contains("write this server's id"), "{notes:?}");
+    assert!(notes.concat().contains("-Dfile.encoding=UTF-8"), "{notes:?}");
     assert_eq!(open().and_then(|mut past| past.subtree("/", Moment::End)).expect("readable").1, Zxid(3));
     assert_refused(DataPaths::of_config(&place.path("zoo.cfg")).expect("valid").access(&Default::default(), Usage::Sync), "key.pem");
 }
