@@ -49,8 +49,12 @@ pub(super) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
     Ok(BackupChoice { backup, zxid, source_end, notes })
 }
 
-/// Fails if a backup after the chosen one, which is the first of `backups`, has a date that the clock had passed before. The chosen backup
-/// may then be dated in the future, and end long before `time_ms`.
+/// Fails if a wrong clock makes `time_ms` ambiguous. `backups` starts with the chosen backup, which would be restored up to `zxid`, and
+/// continues with the backups that were taken after it.
+///
+/// For example, a backup is taken at 09:00 while the clock shows 12:00, and the next at 10:00 with a correct clock. The first backup seems
+/// to cover 11:00, but lacks the writes between 09:00 and 10:00. The dates do not show which clock was right, so the error names the zxids
+/// of both backups.
 fn check_dates(backups: &[StoredBackup], zxid: Zxid, time_ms: i64) -> Result<()> {
     let chosen = &backups[0];
     let end = |backup: &StoredBackup| TxnStamp { zxid: backup.manifest.last, time_ms: backup.manifest.started_ms().unwrap_or(i64::MAX) };

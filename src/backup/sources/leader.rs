@@ -1,13 +1,18 @@
-//! Source: the leader of an ensemble, over its quorum port, as an observer that is in no configuration (docs/protocol/quorum.md §9.1).
+//! Downloads a backup from the leader's quorum port, by synchronizing like a new observer (docs/protocol/quorum.md §9.1).
 //!
 //! ```text
 //! OBSERVERINFO ─► LEADERINFO ─► ACKEPOCH ─► SNAP, snapshot, transactions, NEWLEADER ─► ACK ─► UPTODATE, end of the connection
 //! ```
-//! * An observer is in no quorum, and no leader waits for it. This one has no promise to keep and no id that another server could have.
-//! * The snapshot of a Java leader may hold effects of transactions that were committed while it was sent. They follow before NEWLEADER, so
-//!   the state behind the last of these is consistent.
-//! * Whatever was acknowledged before the connection was made is committed, and is in the snapshot or behind it. UPTODATE proves that a
-//!   quorum had established this leader. A leader that has just lost its quorum may still answer: its state is then as old as that.
+//!
+//! A leader never waits for an observer, so the download delays no write. An observer does not vote, so the command needs no stored epoch.
+//! It uses a negative server id, which no member can have.
+//!
+//! The download must continue until UPTODATE, for two reasons:
+//!
+//! * A ZooKeeper leader keeps applying txns while it sends the snapshot. The state is consistent only after the txns that follow the
+//!   snapshot have been applied too. All of them arrive before NEWLEADER.
+//! * UPTODATE proves that a quorum has established this leader. The snapshot and the txns then contain every write that was acknowledged
+//!   before the command connected. The exception is a leader that has just lost its quorum, which lacks the writes of its successor.
 
 use std::collections::VecDeque;
 use std::fmt;
