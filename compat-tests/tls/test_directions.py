@@ -1,4 +1,5 @@
 """Separate certificates for each direction: one CA issues the server certificates, and another the client certificates."""
+import re
 import ssl
 import urllib.error
 import urllib.request
@@ -105,6 +106,7 @@ def test_commands_and_the_admin_server_use_the_stores_of_their_direction(site):
     https = {**admin_settings(), "admin.serverPort": str(port), "admin.forceHttps": "true", "admin.needClientAuth": "true"}
     server = site.server({**stores.settings, **https, "X509AuthenticationProvider.superUser": "CN=application,O=Paddock"}).start()
     secure = f"{HOST}:{server.secure_port}"
+    assert re.search(r'certificates loaded ports="admin".* subject="CN=member', server.log_text()), server.log_tail()
     assert "Client SSL: true" in run_paddock("status", server.config_path, "--tls").stdout
     properties = site.folder / "client.properties"
     keys = {"client.secure": "true", **server.settings}

@@ -178,7 +178,11 @@ impl PortStores {
     }
 
     fn log(&self, event: &str) {
-        if let Some(own) = self.tls.expiries().iter().find(|expiry| expiry.store == "key") {
+        // Outgoing connections may have their own keystore. The first entry of each file is the certificate, and the others are its CAs.
+        let mut keys = self.tls.expiries();
+        keys.retain(|expiry| expiry.store == "key");
+        keys.dedup_by(|later, first| later.file == first.file);
+        for own in keys {
             tracing::info!(ports = self.ports, file = ?own.file, subject = own.subject, serial = own.serial, "{event}");
         }
         for warning in self.tls.warnings() {
