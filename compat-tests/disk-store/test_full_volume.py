@@ -147,12 +147,10 @@ def test_a_server_whose_snapshot_does_not_fit_still_starts(tmp_path):
         client.delete("/n-0000000100")
 
 
-@pytest.mark.parametrize(
-    ("store", "small", "role"), [("disk", "dataDir", "leader"), ("disk", "dataDir", "follower"), ("memory", "dataLogDir", "leader")]
-)
-def test_one_full_disk_stops_no_write_and_its_member_rejoins(tmp_path, store, small, role):
-    with on_small_volumes(tmp_path, store, small=small) as (members, volumes):
-        sid = members.leader() if role == "leader" else members.followers()[0]
+def test_a_full_member_reports_one_finding_and_rejoins(tmp_path):
+    """The stage production fills the volumes of the other roles, stores and layouts."""
+    with on_small_volumes(tmp_path, "disk") as (members, volumes):
+        sid = members.leader()
         full = members.servers[sid]
         others = [server for server in members.servers.values() if server is not full]
         with Writer(others, lambda client: client.create("/written-", bytes(5000), flags=zk.SEQUENTIAL)) as writer:

@@ -1,11 +1,11 @@
 """Three servers, two agents and two archivers, and the commands that an operator runs against them."""
 import json
 import os
-import re
 import subprocess
 import time
 
-from testkit import HOST, Writer, cluster, digest, fetch, free_port, hooks, mntr, monitoring, secured, servers, wait_for
+from testkit import HOST, Writer, cluster, fetch, free_port, hooks, mntr, monitoring, secured, servers, wait_for
+from testkit.archiver import AS_SUPER_USER, SUPER_USER_SETTINGS, Archiver, feed_settings, metric
 from testkit.clocks import Clocks
 from testkit.testbed import SERVICE, STABLE_LEADER
 
@@ -17,15 +17,10 @@ SECONDS = 60
 ROLE = "db"
 KEEP_DAYS = 100
 ARCHIVE_INTERVAL = 10
-SUPER_USER = "super:example"
-ARCHIVE_USER = "archiver:example"
-SETTINGS = STABLE_LEADER | {
+SETTINGS = STABLE_LEADER | SUPER_USER_SETTINGS | {
     "tickTime": "500",
     "paddock.drainTimeMs": "200",
     "autopurge.purgeInterval": "1",
-    "DigestAuthenticationProvider.superDigest": digest(SUPER_USER),
-    "paddock.archive.address": HOST,
-    "paddock.archive.readerDigest": digest(ARCHIVE_USER),
 }
 
 
@@ -46,26 +41,27 @@ class Agent:
         return fetch(self.port, f"/role/{ROLE}/writable")[0] == 200
 
 
-class Archiver:
+class BucketArchiver(Archiver):
     """Writes the archive `name` in the bucket. Its monotonic clock is simulated too, so it can use the default intervals."""
 
     def __init__(self, deployment, name, keep):
         self.name = name
         self.port = free_port()
-        self.target = f"s3://{bucket.NAME}/{name}"
         self.folder = deployment.folder / name
         self.folder.mkdir()
         self._bucket = deployment.bucket
         variables = deployment.clocks.variables("archiver", shifts_monotonic=True) | deployment.tls_variables("archiver") | {
-            "PADDOCK_ADMIN_AUTHORIZATION": f"digest {ARCHIVE_USER}",
             "AWS_SHARED_CREDENTIALS_FILE": str(deployment.credentials.access_key_file),
             "TMPDIR": str(self.folder),
         }
         options = ["--admin-server", deployment.urls("paddock.archive.port"), "--metrics", f"{HOST}:{self.port}", "--keep", keep]
-        self.process = deployment.launch(name, self.folder, variables, "archive", *options, self.target)
+        super().__init__(
+            lambda words, login: deployment.launch(name, self.folder, variables | login, *words), f"s3://{bucket.NAME}/{name}", *options,
+        )
+        self.start()
 
     def metric(self, name):
-        return float(re.search(rf"^paddock_archive_{re.escape(name)} (\S+)", monitoring.page(self.port), re.MULTILINE)[1])
+        return metric(monitoring.page(self.port), name)
 
     def objects(self, kind=""):
         """The keys whose file name starts with `kind`."""
@@ -89,7 +85,7 @@ class Deployment:
         self.ensemble = cluster.Cluster(folder / "servers", store, settings=SETTINGS | self.credentials.server_settings())
         self.servers = self.ensemble.all
         for server in self.servers:
-            server.settings |= {"secureClientPort": free_port(), "paddock.archive.port": free_port()}
+            server.settings |= {"secureClientPort": free_port(), **feed_settings()}
             server.prefix = ["env", *(f"{name}={value}" for name, value in self.clocks.variables(server.sid).items())]
         self.ledger = Ledger()
         self.writer = Writer(self.servers, self.ledger.write, pause=0.05, connect=self.connect, seconds=SECONDS)
@@ -105,9 +101,9 @@ class Deployment:
     def start_clients(self):
         """Starts the agents and the archivers, which then run until the test ends."""
         self.agents = [Agent(self, name) for name in ("db1", "db2")]
-        self.recent = Archiver(self, "recent", f"{KEEP_DAYS}d")
+        self.recent = BucketArchiver(self, "recent", f"{KEEP_DAYS}d")
         # Only an archive that grows can show costs that grow with it.
-        self.forever = Archiver(self, "forever", "forever")
+        self.forever = BucketArchiver(self, "forever", "forever")
         self.archivers = [self.recent, self.forever]
         for client in (*self.agents, *self.archivers):
             self.wait_for(lambda port=client.port: fetch(port, "/metrics"), f"the port of {client.name}", errors=(ConnectionRefusedError,))
@@ -152,7 +148,7 @@ class Deployment:
     def run(self, *words, code=0):
         """Runs a command on the operator's host."""
         variables = self.environment() | self.clocks.variables("operator") | self.tls_variables("operator")
-        variables |= {"PADDOCK_ADMIN_AUTHORIZATION": f"digest {SUPER_USER}"}
+        variables |= AS_SUPER_USER
         variables |= {"AWS_ACCESS_KEY_ID": "operator", "AWS_SECRET_ACCESS_KEY": "example"}
         done = subprocess.run([self.program, *map(str, words)], cwd=self.folder, env=variables, stdin=subprocess.DEVNULL,
                               capture_output=True, text=True, timeout=2 * SECONDS)

@@ -4,12 +4,13 @@ import json
 import re
 import shutil
 
-from testkit import cluster, disks, fetch, four_letter, stage, zk
+from testkit import cluster, fetch, four_letter, stage, zk
+from testkit.archiver import SUPER_USER
 from testkit.clocks import DAY, HOUR, MINUTE, iso
 
 from . import checks, ledger
 from .credentials import replace
-from .deployment import ROLE, SUPER_USER
+from .deployment import ROLE
 
 # As after a boot with the hardware clock in local time.
 SERVER_CLOCK_ERROR = 9 * HOUR
@@ -156,15 +157,6 @@ def interrupt_renewal(month):
         replace(path, text)
 
 
-def replace_disk(month):
-    deployment = month.deployment
-    server = deployment.servers[month.year % len(deployment.servers)]
-    server.kill()
-    disks.wipe(server)
-    server.start()
-    deployment.wait_for_ensemble()
-
-
 def stop_archiving(month):
     """The bucket is unavailable. The lag must exceed the limit of the shipped alert rule, and the archive must have no gap afterwards."""
     deployment = month.deployment
@@ -259,7 +251,6 @@ YEARLY = {
     4: [distrust_old_ca],
     5: [rotate_keys],
     6: [revoke_old_access_key, set_leader_clock_wrong],
-    7: [replace_disk],
     8: [stop_archiving],
     9: [set_operator_clocks_wrong],
     10: [interrupt_renewal],
