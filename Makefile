@@ -174,6 +174,10 @@ side-by-side-volumes: build ## write latency on modelled cloud volumes; updates 
 side-by-side-sites: build ## request latency with 1 ms and 40 ms between the servers; updates docs/operating/sites.md; as root, 2 minutes
 	benches/sites $(SIDE_BY_SIDE)
 
+.PHONY: side-by-side-recovery
+side-by-side-recovery: build ## time until full redundancy, and write pauses, under load; updates docs/performance.md; as root, 4 minutes
+	benches/recovery $(SIDE_BY_SIDE)
+
 .PHONY: side-by-side-memory
 side-by-side-memory: build ## compares what ZooKeeper and Paddock can serve in 512 MiB, for nine workloads; as root; SIDE_BY_SIDE=--help
 	benches/memory $(SIDE_BY_SIDE)
