@@ -11,6 +11,7 @@ use smart_default::SmartDefault;
 use crate::config::StorageSettings;
 use crate::ids::Zxid;
 use crate::storage::directory::{VERSION_DIR, size_bytes};
+use crate::storage::inventory::GENERATION;
 use crate::storage::kept_history::KeptHistory;
 use crate::storage::log::needed::lower_base;
 use crate::storage::names::{TEMPORARY_PREFIX, TEMPORARY_SUFFIX};
@@ -131,18 +132,16 @@ impl Measurement {
         let snap_dir = self.storage.data_dir.join(VERSION_DIR);
         let log_dir = self.storage.data_log_dir.join(VERSION_DIR);
         let files = KeptHistory::list(fs, &snap_dir, &log_dir)?;
-        let paths = |dir: &Path, prefix, suffix| -> Vec<PathBuf> {
-            let names = fs.list(dir).unwrap_or_default();
-            names.iter().filter(|name| name.starts_with(prefix) && name.ends_with(suffix)).map(|name| dir.join(name)).collect()
-        };
-        let unfinished = paths(&snap_dir, TEMPORARY_PREFIX, TEMPORARY_SUFFIX);
-        self.unfinished_bytes = unfinished.iter().filter_map(|path| fs.len(path).ok()).sum::<u64>() as i64;
-        self.is_receiving =
-            unfinished.iter().any(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains("-received.")));
+        let mut unfinished = fs.list(&snap_dir).unwrap_or_default();
+        unfinished.retain(|name| name.starts_with(TEMPORARY_PREFIX) && name.ends_with(TEMPORARY_SUFFIX));
+        self.unfinished_bytes = unfinished.iter().filter_map(|name| fs.len(&snap_dir.join(name)).ok()).sum::<u64>() as i64;
+        self.is_receiving = unfinished.iter().any(|name| name.contains("-received."));
         self.learner_zxid = lower_base(fs, &log_dir, None)?;
         if self.storage.store.on_disk {
-            let generations = paths(&self.storage.store_dir(), "generation.", "");
-            self.store_files_bytes = generations.iter().filter_map(|dir| size_bytes(fs, dir).ok()).sum::<u64>() as i64;
+            // `FileSystem::list` omits directories.
+            let entries = self.storage.store_dir().read_dir().into_iter().flatten().flatten();
+            let generations = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(GENERATION));
+            self.store_files_bytes = generations.filter_map(|entry| size_bytes(fs, &entry.path()).ok()).sum::<u64>() as i64;
             if let Some(Anchor::Log(zxid, _)) = StoreLink::in_use(fs, &snap_dir).ok().flatten().and_then(|link| link.anchor) {
                 self.store_log = Some(zxid);
             }
@@ -203,5 +202,26 @@ impl RecentSpace {
             volume.recently_taken_bytes = earlier.map(|(_, earlier_bytes)| earlier_bytes - bytes).fold(0, i64::max);
         }
         self.0.push_back((now, current));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn every_generation_of_the_store_counts_but_no_quarantined_store() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut storage = crate::config::Settings::new(dir.path(), 1).storage;
+        storage.store.on_disk = true;
+        std::fs::create_dir(dir.path().join(VERSION_DIR)).expect("writable");
+        for (name, bytes) in [("generation.1", 100), ("generation.2", 20), ("damaged-store", 3)] {
+            let folder = storage.store_dir().join(name);
+            std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join("1.sst"), vec![0; bytes])).expect("writable");
+        }
+        let mut measured = Measurement::of_volumes(&storage);
+        measured.list_files(&RealFileSystem).expect("readable");
+        assert_eq!(measured.store_files_bytes, 120);
     }
 }
