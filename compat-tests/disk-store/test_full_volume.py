@@ -206,15 +206,20 @@ def run_beside(server, *arguments):
     return subprocess.run(command, capture_output=True, text=True, timeout=stores.SECONDS)
 
 
-def test_the_host_check_agrees_with_the_server_and_a_key_ends_the_rejections(tmp_path):
-    server = stores.standalone(tmp_path, {"dataDir": tmp_path / "volume", "paddock.store": "memory", "autopurge.purgeInterval": "1"})
+@pytest.mark.parametrize("store", ["memory", "disk"])
+def test_the_host_check_agrees_with_the_server_and_a_key_ends_the_rejections(tmp_path, store):
+    settings = {"dataDir": tmp_path / "volume", "paddock.store": store, "autopurge.purgeInterval": "1", "snapCount": "100000"}
+    server = stores.standalone(tmp_path, settings)
     volume = small_disk(server, tmp_path / "volume", VOLUME_MIB)
 
     def is_approved():
         server.stop()
-        checked = subprocess.run([*server.prefix, stage.paddock_binary(), "config", "--strict-host", server.config_path], check=False)
+        command = [*server.prefix, server.program or stage.paddock_binary(), "config", "--strict-host", server.config_path]
+        status = subprocess.run(command, check=False).returncode
         server.start()
-        return not checked.returncode
+        # The upgrade guide runs the check beside the running server.
+        assert subprocess.run(command, check=False).returncode == status
+        return not status
 
     with zk.Client(server.start().host, server.port) as client:
         assert not any(refusal(client, "/n-") for _ in range(400))

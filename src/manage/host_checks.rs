@@ -31,7 +31,6 @@ pub(super) fn obstacles(settings: &Settings) -> Vec<String> {
     let mut found = own_ports(settings);
     found.extend(peer_ports(settings));
     found.extend(directories(settings));
-    found.extend(shortages_at_start(settings));
     found
 }
 
@@ -124,8 +123,9 @@ fn shortages(measured: &Measurement) -> Vec<String> {
     measured.plan().shortages.into_iter().map(|(.., text)| text).collect()
 }
 
-/// The shortages that the server would report once it has loaded its data.
-fn shortages_at_start(settings: &Settings) -> Vec<String> {
+/// The shortages that the server would report once it has loaded its data. Beside a running server, the check loads no tree, because
+/// both may share a memory limit.
+pub(super) fn shortages_at_start(settings: &Settings, is_running: bool) -> Vec<String> {
     let storage = &settings.storage;
     let options = RecoveryOptions::new(&storage.data_dir, &storage.data_log_dir, false);
     let mut measured = Measurement::of_volumes(storage);
@@ -144,7 +144,8 @@ fn shortages_at_start(settings: &Settings) -> Vec<String> {
     if !shortages(&measured).is_empty() {
         // The log does not tell how much of it has added to the tree.
         let load = || inspect_either(&RealFileSystem, &options, &DatabaseSettings::for_tools(false), Extent::All).ok();
-        let loaded = (most_bytes < LOADED_BYTES_MAX && storage.snapshot_compression == SnapshotCompression::Plain).then(load).flatten();
+        let may_load = !is_running && most_bytes < LOADED_BYTES_MAX && storage.snapshot_compression == SnapshotCompression::Plain;
+        let loaded = may_load.then(load).flatten();
         measured.tree_bytes = loaded.map_or(newest_bytes, |loaded| loaded.tree.snapshot_bytes() as i64);
         measured.compressed_bytes = newest_bytes.min(measured.tree_bytes);
     }

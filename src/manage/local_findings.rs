@@ -82,6 +82,7 @@ fn start_problems(examined: &Examined) -> Vec<String> {
         problems.extend(check_nearby(&examined.settings.storage).err().map(|error| error.to_string()));
         problems.extend(Credentials::load(&examined.config()).err().map(|error| error.to_string()));
         problems.extend(host_checks::obstacles(&examined.settings));
+        problems.extend(host_checks::shortages_at_start(&examined.settings, false));
     }
     problems
 }

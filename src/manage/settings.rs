@@ -119,25 +119,24 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
     }
 }
 
-/// Skips the checks if a server is running, because it holds the ports. That may be the ZooKeeper server that Paddock will replace.
+/// A running server holds the ports, so only its disk space is checked. It may be the ZooKeeper server or the release that this binary will
+/// replace, and may accept writes that this binary would reject.
 fn passes_host_checks(settings: &Settings, is_strict: bool) -> bool {
-    if local_findings::is_running(&settings.storage.data_dir) == Some(true) {
-        return true;
-    }
-    let obstacles = host_checks::obstacles(settings);
-    if obstacles.is_empty() {
-        return true;
-    }
-    if let Some((host, false)) = &LocalPorts::of(settings).choose(false)
+    let mut is_running = local_findings::is_running(&settings.storage.data_dir) == Some(true);
+    let mut obstacles = if is_running { Vec::new() } else { host_checks::obstacles(settings) };
+    if !obstacles.is_empty()
+        && let Some((host, false)) = &LocalPorts::of(settings).choose(false)
         && is_zookeeper(&words::ask_host(host, &Transport::default(), "srvr"))
     {
         console::message(format_args!("a server is already running on {host}, so ports and directories were not checked"));
-        return true;
+        obstacles.clear();
+        is_running = true;
     }
+    obstacles.extend(host_checks::shortages_at_start(settings, is_running));
     // The file may be meant for another host.
     let prefix = if is_strict { "" } else { "warning: " };
     obstacles.iter().for_each(|obstacle| console::message(format_args!("{prefix}{obstacle}")));
-    !is_strict
+    obstacles.is_empty() || !is_strict
 }
 
 fn is_zookeeper(answer: &Answer) -> bool {
