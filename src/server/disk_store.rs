@@ -28,6 +28,8 @@ use crate::storage::space::has_snapshot_schedule;
 use crate::storage::{ForbidFileCalls, RealFileSystem, StorageError};
 use crate::{time_limit, zab};
 
+/// How long a stopped server waits for its other threads to release the engine.
+const CLOSE_WAIT: Duration = Duration::from_millis(100);
 const FLUSH_BYTES: u64 = 64 << 20;
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between checks whether a flush or a quota count is due.
@@ -231,5 +233,34 @@ fn answer_request(node: &Node, snapshots: &Snapshots) {
     };
     if let Err(error) = SNAPSHOTS.answer(snapshots.fs.as_ref(), snapshots.directories.snap_dir(), &take) {
         tracing::warn!(%error, "cannot answer a request for a snapshot");
+    }
+}
+
+/// Closes the engine on this thread, or never. If another thread closed RocksDB while the process exits, it would use a destroyed static
+/// mutex, and abort the process. The store is flushed by now, so it needs no close.
+pub(super) fn close_before_exit<T: ?Sized>(engine: Arc<T>) {
+    let deadline = Instant::now() + CLOSE_WAIT;
+    while Arc::strong_count(&engine) > 1 {
+        if Instant::now() >= deadline {
+            return std::mem::forget(engine);
+        }
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_thread_that_outlasts_the_stop_never_closes_the_engine() {
+        let engine = Arc::new(());
+        let of_thread = Arc::clone(&engine);
+        close_before_exit(engine);
+        assert!(Arc::into_inner(of_thread).is_none());
+        let unshared = Arc::new(());
+        let observer = Arc::downgrade(&unshared);
+        close_before_exit(unshared);
+        assert!(observer.upgrade().is_none());
     }
 }

@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use paddock_engine::Engine;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::signal::unix::Signal;
@@ -66,10 +67,14 @@ pub fn run(settings: Settings) -> Result<(), StartError> {
 /// # Errors
 /// Fails if the server cannot start.
 pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
-    run_until_stopped(loaded, file).inspect_err(|error| findings::file::record_exit(error))
+    let mut engine = None;
+    let result = run_until_stopped(loaded, file, &mut engine);
+    engine.into_iter().for_each(disk_store::close_before_exit);
+    result.inspect_err(|error| findings::file::record_exit(error))
 }
 
-fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
+/// `engine` receives the disk store's engine when the server stops.
+fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>, engine: &mut Option<Arc<dyn Engine>>) -> Result<(), StartError> {
     let settings = loaded.config();
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
@@ -105,6 +110,7 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartE
     join::leave(&server.node);
     ForbidFileCalls::begin_shutdown();
     runtime.shutdown_background();
+    *engine = server.snapshots.store.as_ref().map(|store| store.engine());
     server.stop();
     served
 }
