@@ -164,7 +164,7 @@ def test_agents_without_health_checks_take_over_and_publish_health(scene):
 
 
 def reloading(host, file, template):
-    return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "test ! -e {host}.{file}.typo"\n"""
+    return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "echo >>{host}.{file}.runs; test ! -e {host}.{file}.typo"\n"""
 
 
 def start_reloading(scene, host):
@@ -203,6 +203,20 @@ def test_a_host_whose_reload_fails_leaves_service_unless_no_other_can_serve(scen
     (scene.folder / "web1.site.typo").unlink()
     scene.put("/a", "1")
     wait_status(scene, "db1", "serve web on: web1 off: web2 hosts")
+
+
+@pytest.mark.slow
+def test_a_reload_that_keeps_a_host_out_of_service_is_retried_often(scene):
+    """With pauses that double, ten attempts would take four minutes."""
+    scene.put("/a", "0")
+    scene.agent("db1", ROLE)
+    start_reloading(scene, "web1")
+    start_reloading(scene, "web2")
+    (scene.folder / "web1.site.runs").unlink()
+    break_reloads(scene, "web1.site")
+    wait_for(lambda: (read(scene.folder / "web1.site.runs") or "").count("\n") >= 10, "ten attempts", 90)
+    (scene.folder / "web1.site.typo").unlink()
+    wait_status(scene, "db1", "serve web on: web1 web2 hosts")
 
 
 def test_a_stop_fails_the_health_check_before_it_applies_stale(scene):

@@ -25,6 +25,12 @@ struct ReloadFailure {
     roles: BTreeSet<String>,
 }
 
+impl ReloadFailure {
+    fn affects(&self, rules: &ServeRules) -> bool {
+        rules.base.needs.iter().any(|role| self.roles.contains(role))
+    }
+}
+
 pub(crate) struct FailedReloads {
     /// The failures by the path of the rendered file.
     failures: Mutex<BTreeMap<String, ReloadFailure>>,
@@ -58,7 +64,12 @@ impl FailedReloads {
         self.failed_by(rules, Moment(u64::MAX)).is_some()
     }
 
-    /// Returns such a file if its failure has lasted.
+    /// Whether `file` is such a file.
+    pub fn is_failing_for(&self, file: &Path, rules: &ServeRules) -> bool {
+        self.failures.lock().get(&*file.to_string_lossy()).is_some_and(|failure| failure.affects(rules))
+    }
+
+    /// Returns any such file if its failure has lasted.
     pub fn lasting(&self, rules: &ServeRules) -> Option<String> {
         self.failed_by(rules, Moment::now())
     }
@@ -66,6 +77,6 @@ impl FailedReloads {
     fn failed_by(&self, rules: &ServeRules, moment: Moment) -> Option<String> {
         let failures = self.failures.lock();
         let mut lasting = failures.iter().filter(|(_, failure)| failure.since + PATIENCE <= moment);
-        lasting.find(|(_, failure)| rules.base.needs.iter().any(|role| failure.roles.contains(role))).map(|(file, _)| file.clone())
+        lasting.find(|(_, failure)| failure.affects(rules)).map(|(file, _)| file.clone())
     }
 }

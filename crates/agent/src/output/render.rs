@@ -17,6 +17,8 @@ use crate::system::clock::Moment;
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The longest pause while a failing `reload` can keep the host out of service. The application may only have been stopped for a while.
+const RETRY_FOR_SERVICE_MAX: Duration = Duration::from_secs(2);
 /// After this many renderings in a row that needed further znodes, and a session timeout, the template counts as unable to keep up.
 const MISSES_MAX: u32 = 10;
 
@@ -222,7 +224,7 @@ impl<'a> Renderer<'a> {
                     }
                     self.note_reload(render, &result, is_over());
                     let result = result.map_err(|failure| failure.to_string());
-                    backoff = if failed.as_ref() == Some(&content) { RETRY_MAX.min(backoff * 2) } else { RETRY_FIRST };
+                    backoff = if failed.as_ref() == Some(&content) { self.retry_max(render).min(backoff * 2) } else { RETRY_FIRST };
                     failed = result.is_err().then_some(content);
                     retry_at = if failed.is_some() { Moment::now() + backoff } else { Moment(0) };
                     let has_acted = result != Ok(false);
@@ -238,6 +240,12 @@ impl<'a> Renderer<'a> {
             }
             self.wait(is_stale, retry_at);
         }
+    }
+
+    fn retry_max(&self, render: &Render) -> Duration {
+        let affects_service =
+            |agent: &Agent| agent.config.serve_rules.values().any(|rules| agent.failed_reloads.is_failing_for(&render.target.path, rules));
+        if self.agent.is_some_and(affects_service) { RETRY_FOR_SERVICE_MAX } else { RETRY_MAX }
     }
 
     fn note_reload(&self, render: &Render, result: &Result<bool, RenderError>, is_cancelled: bool) {
