@@ -40,6 +40,7 @@ def play_step(world, step, deletions):
     deployment = world.deployment
     promises.forget_shortened_history(world, deletions)
     world.effects = Effects(has_destroyed_disk=any(events.EVENTS[event.name].destroys for event in step))
+    world.effects.may_lack_space |= promises.crowded_members(world)
     world.is_overlapping = len(step) > 1
     snapshots = promises.snapshots_sent(world)
     deletions.append(promises.Deletion(world, f"deleted-{len(deletions)}"))

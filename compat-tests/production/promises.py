@@ -38,9 +38,20 @@ def monitor(world):
                 member.measure()
             if world.deployment.shape.has_autopurge and any(own_share(volume) > HISTORY_SHARE for volume in member.volumes):
                 effects.may_lose_history.add(member)
+        effects.may_lack_space |= crowded_members(world)
         for client in world.application.clients:
             if time.monotonic() - client.progress_at > FAILOVER_SECONDS and effects is world.effects:
                 world.expect_outage(f"the {client.name} paused for more than {FAILOVER_SECONDS} s")
+
+
+def crowded_members(world):
+    """The members whose volume has corrupt files in quarantine, and less free space than eight snapshots take."""
+    needed = 8 * world.deployment.shape.tree_bytes
+
+    def is_crowded(volume):
+        return any(volume.glob("version-2.damaged*")) and shutil.disk_usage(volume).free < needed
+
+    return {member for member in world.members if any(map(is_crowded, member.volumes))}
 
 
 def own_share(volume):

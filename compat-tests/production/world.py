@@ -39,6 +39,8 @@ class Effects:
     may_synchronize: set = dataclasses.field(default_factory=set)
     may_exit: set = dataclasses.field(default_factory=set)
     may_lose_history: set = dataclasses.field(default_factory=set)
+    # The members on whose tight volume a repair has quarantined files. These count as another program's until the operator deletes them.
+    may_lack_space: set = dataclasses.field(default_factory=set)
 
 
 class World:
@@ -76,7 +78,8 @@ class World:
             self.violate(f"{what}, although a healthy quorum existed")
 
     def rejected(self, who, is_growth):
-        if not (is_growth and self.effects.rejects_growth):
+        lacks_space = not self.is_quorum_without(self.disturbed | self.effects.may_lack_space)
+        if not (is_growth and (self.effects.rejects_growth or lacks_space)):
             self.expect_outage(f"a write of the {who} that {'adds' if is_growth else 'adds no'} data was rejected")
 
     def is_quorum_without(self, members):
