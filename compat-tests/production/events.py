@@ -170,12 +170,16 @@ def new_address(world, event, member):
 @kind(weight=3)
 def leak(world, event, _):
     """A client creates znodes at half the link's rate. Once rejected, it keeps trying, and in the odd variants it overwrites too."""
+    def has_parent(client):
+        return ask(client, [(zk.CREATE, zk.create_body("/leak", value))])[0].error in (0, zk.NODE_EXISTS)
+
     shape, effects = world.deployment.shape, world.effects
     value = noise("leak", LEAK_VALUE_BYTES)
     create = (zk.CREATE, zk.create_body("/leak/entry-", value, flags=zk.SEQUENTIAL))
     overwrite = (zk.SET_DATA, zk.set_data_body("/leak", value))
-    world.session(lambda client: ask(client, [(zk.CREATE, zk.create_body("/leak", value))]))
     effects.rejects_growth = True
+    # Another event may have filled the volumes.
+    world.wait(lambda: world.session(has_parent), "the creation of /leak")
     # Without a limit in reach, a longer leak would only make the test slower.
     end = time.monotonic() + (LEAK_SECONDS if shape.tree_limit_bytes or shape.volume_bytes < 20 * shape.tree_bytes else event.seconds)
     rejected_at = None
