@@ -69,6 +69,7 @@ class Member(Server):
             (self.data_dir / "myid").write_text(f"{sid}\n")
         # Whether a supervisor would restart the process.
         self.is_enabled = False
+        self.was_corrupted = False
         self.snapshots_sent = 0
         self._counted = 0
         self._lock = threading.RLock()
@@ -126,6 +127,12 @@ class Member(Server):
     def wipe(self):
         for path in [path for volume in self.volumes for path in volume.iterdir() if path.name != "myid"]:
             shutil.rmtree(path) if path.is_dir() else path.unlink()
+
+    def history_restarts(self):
+        """Counts the snapshots that the member has installed, and its repairs of corruption that an event caused. Each begins a new
+        history. A sender's `snap_count` misses a transfer shortly before its restart, and the scrub may find corruption steps later."""
+        text = self.log_text()
+        return text.count("snapshot of the leader installed") + self.was_corrupted * text.count("the data files are repaired")
 
     def record_files(self):
         """The volumes vanish with the namespace, so their contents are listed for whoever examines a failure."""

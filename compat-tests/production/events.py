@@ -141,6 +141,7 @@ def corruption(world, event, member):
             disks.flip(path)
 
     world.effects.may_lose_history.add(member)
+    member.was_corrupted = True
     with world.disturbing(member):
         if is_ensemble(world.deployment.shape) and event.variant % 3:
             with world.cause(member):

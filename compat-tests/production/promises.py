@@ -89,15 +89,18 @@ def expect_honest_status(world):
 
 
 def findings(world, ignored):
-    """The unexpected findings by member. The operator follows the advice to review quarantined files if space is short."""
+    """The unexpected findings by member. The operator follows the manual's advice about quarantined files and a missing base."""
     found = {}
     for member in world.members:
         values = member.measure()
-        codes = (monitoring.findings(values) if values else {"not serving"}) - ignored - OWN_FINDINGS - world.lasting_findings
+        codes = (monitoring.findings(values) if values else {"not serving"}) - ignored - OWN_FINDINGS
         if "disk-space-low" in codes:
             for folder in [folder for volume in member.volumes for pattern in QUARANTINES for folder in volume.glob(pattern)]:
                 world.note(f"the operator deletes {folder.name} on {member}")
                 shutil.rmtree(folder, ignore_errors=True)
+        if "no-history-base" in codes and not world.deployment.shape.has_autopurge:
+            world.note(f"the operator takes a snapshot on {member}")
+            world.run(member.machine, "snapshot", "take", "--config", member.config_path)
         if codes:
             found[member] = f"{sorted(codes)} {member.findings_text()}"
     return found
@@ -190,6 +193,7 @@ class Deletion:
         self.path = f"/{name}"
         self.values = {f"{self.path}/{number}": noise(f"{name}{number}", 100) for number in range(20)}
         self.keepers = set(world.members)
+        self._restarts = {member: member.history_restarts() for member in world.members}
         creates = [(zk.CREATE, zk.create_body(*item)) for item in [(self.path,), *self.values.items()]]
         deletes = [(zk.DELETE, zk.delete_body(path)) for path in [*self.values, self.path]]
         for requests in (creates, deletes):
@@ -219,7 +223,8 @@ class Deletion:
     def expect_history(self, member, *options):
         """Returns whether the undo succeeded."""
         is_undone = self.undo(member, *options)
-        if not is_undone and member in self.keepers - self.world.effects.may_lose_history:
+        is_keeper = member in self.keepers - self.world.effects.may_lose_history
+        if not is_undone and is_keeper and member.history_restarts() == self._restarts[member]:
             self.world.violate(f"{member} can no longer undo the deletion of {self.path}, although no event shortens its history")
         return is_undone
 

@@ -52,8 +52,6 @@ class World:
         self.effects = Effects()
         # The text of each violation, and whether a stall of the machine could explain it.
         self.violations = {}
-        # The findings that the manual keeps for days after an event.
-        self.lasting_findings = set()
         # The members that have not yet recovered from an event, and the member or None of each cause that is still active.
         self.disturbed = set()
         self.causes = []
