@@ -164,7 +164,8 @@ def test_agents_without_health_checks_take_over_and_publish_health(scene):
 
 
 def reloading(host, file, template):
-    return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "echo >>{host}.{file}.runs; test ! -e {host}.{file}.typo"\n"""
+    reload = f"echo >>{host}.{file}.runs; test ! -e {host}.{file}.typo"
+    return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "{reload}"\n"""
 
 
 def start_reloading(scene, host):
