@@ -147,7 +147,7 @@ spec:
               weight: 100
       containers:
         - name: paddock
-          image: "paddock:0.8.0"
+          image: "paddock:0.9.0"
           imagePullPolicy: IfNotPresent
           command:
             - sh
