@@ -3,24 +3,12 @@ import pathlib
 import shutil
 import subprocess
 
-from released import COMMIT
+from released import COMMIT, copy_dependencies
 
 from . import languages, stage
 
-OWN_CRATES = ("paddock", "jute")
 # The last release without `identity`, `whoi`, marker sessions and connection checks. Only slow tests may use it, since the gate lacks it.
 COMMIT_0_5_0 = "4c90948f"
-
-
-def copy_dependencies(target: pathlib.Path) -> None:
-    """Copies what the debug build of this repository has compiled of other crates, so that only the release's own crates are compiled."""
-    def left_out(folder: str, names: list[str]) -> list[str]:
-        tests = [name for name in names if "." not in name] if pathlib.Path(folder).name == "deps" else []
-        return tests + [name for name in names if name.removeprefix("lib").startswith(OWN_CRATES)]
-
-    for part in (".fingerprint", "build", "deps"):
-        if (built := stage.ROOT / "target" / "debug" / part).is_dir():
-            shutil.copytree(built, target / "debug" / part, ignore=left_out)
 
 
 def build(folder: pathlib.Path, commit: str) -> None:
@@ -33,7 +21,7 @@ def build(folder: pathlib.Path, commit: str) -> None:
     files = subprocess.run(["git", "archive", commit], cwd=stage.ROOT, stdout=subprocess.PIPE, check=True).stdout
     subprocess.run(["tar", "-x"], cwd=source, input=files, check=True)
     target = source / "target"
-    copy_dependencies(target)
+    copy_dependencies(target, "debug")
     # Selecting a test gives the dependencies the features that they have in `make test`, so that cargo can reuse the copies.
     selection = ["--workspace", "--test", "links"]
     subprocess.run(["cargo", "build", "--locked", "--target-dir", target, *selection], cwd=source, check=True)
