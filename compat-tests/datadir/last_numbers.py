@@ -54,7 +54,9 @@ def check(journey):
     with journey.source("source-again", digest=False) as source, connect(source) as client:
         expect([create_all(client, name) for name in "abcd"], [[2147483645], [2147483646], [2147483647], [2147483647]])
         # Those in flight together get the numbers that the documentation promises, until they are applied.
-        expect(min(create_all(client, "efghijkl")) < 0, True)
+        # Only a multi ensures that the first is not yet applied.
+        client.multi([(zk.CREATE, zk.create_body(f"{PARENT}/{name}-", flags=zk.EPHEMERAL_SEQUENTIAL)) for name in "ef"])
+        expect("f--2147483648" in client.children(PARENT), True)
     if journey.kind == "java":
         return
     with journey.target(data=copy) as target:
