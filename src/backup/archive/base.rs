@@ -157,10 +157,18 @@ impl Read for PartReader<'_> {
     }
 }
 
+/// Whether retention has removed a base since it was listed. The manifest disappears before the parts and the log.
+pub(super) fn has_expired(store: &ObjectStore, line: LineId, base: &Base) -> Result<bool> {
+    Ok(store.get(&line.manifest(base))?.is_none())
+}
+
 /// Replaces the state of `target` with the content of a base snapshot.
 pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut impl Restore) -> Result<()> {
     let manifest = line.manifest(base);
     let parts = store.get_json(&manifest)?["parts"].as_u64().filter(|parts| *parts > 0);
+    if parts.is_none() && has_expired(store, line, base)? {
+        return Err(BackupError::Damaged(format!("{store}/{manifest} was just removed, probably because its retention period has ended")));
+    }
     let parts = parts.ok_or_else(|| store.damaged(&manifest, "the manifest lists no snapshot parts"))?;
     let names = &mut (0..parts).map(|index| line.part(base.snapshot, index));
     let mut reader = PartReader { store, names, part: io::Cursor::default(), failure: None };

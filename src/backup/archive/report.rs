@@ -1,5 +1,6 @@
 //! `paddock archive list` and `paddock archive verify`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -63,20 +64,32 @@ fn contents(archive: &Archive) -> Result<BackupReport> {
     })
 }
 
-/// Restores each base, replays the log up to the next base, and checks that the result matches that base.
 pub(super) fn verify(location: &Path) -> Result<BackupReport> {
-    let archive = open(location)?;
+    verify_listed(open(location)?)
+}
+
+/// Restores each base, replays the log up to the next base, and checks that the result matches that base.
+pub(super) fn verify_listed(mut archive: Archive) -> Result<BackupReport> {
     let mut findings = archive.unreadable.clone();
     findings.extend(archive.check_newest().err().map(|error| error.to_string()));
     archive.lines.iter().try_for_each(|(line, end)| archive.check_single(line, *end))?;
+    // Retention removes the oldest bases first, so a count for each timeline identifies them.
+    let mut expired = BTreeMap::new();
     for (line, end) in &archive.lines {
         for (index, base) in line.bases.iter().enumerate() {
             console::status(format_args!("verifying {} from transaction {}", line.id, base.snapshot.zxid));
             match verify_period(&archive, (line, *end), base, line.bases.get(index + 1)) {
+                Err(BackupError::Damaged(_)) if base::has_expired(&archive.store, line.id, base)? => {
+                    expired.insert(line.id, index + 1);
+                }
                 Err(BackupError::Damaged(finding) | BackupError::Other(finding)) => findings.push(finding),
                 other => other?,
             }
         }
+    }
+    archive.lines.retain(|(line, _)| expired.get(&line.id) != Some(&line.bases.len()));
+    for (line, _) in &mut archive.lines {
+        line.bases.drain(..expired.get(&line.id).copied().unwrap_or(0));
     }
     if archive.lines.iter().all(|(line, _)| line.bases.is_empty()) {
         findings.push("the archive has no base snapshot, so nothing can be restored. See the log of `paddock archive`".to_owned());

@@ -250,6 +250,30 @@ fn pruning_keeps_every_restore_point_in_the_retention_period() {
 }
 
 #[test]
+fn verify_does_not_report_concurrent_pruning_as_corruption() {
+    let continued = Written::new().segment(1, 3).new_line(3, Zxid(3)).segment(4, 5);
+    for (written, remaining) in [(archive_of_twelve_txns(), "transactions 0x200000000 to"), (continued, "line-000002 covers")] {
+        let listed = report::open(written.dir.path()).expect("readable");
+        assert!(prune(&written.store, written.time_ms).expect("removable") > 0);
+        let refusal = listed.state_at(time_of(1)).err().expect("refused").to_string();
+        assert!(refusal.contains("retention period has ended") && !refusal.contains("corrupt"), "{refusal}");
+        let report = report::verify_listed(listed).expect("intact");
+        assert!(report.text.lines().next().is_some_and(|line| line.contains(remaining)), "{}", report.text);
+        assert_eq!(report.notes, Vec::<String>::new());
+    }
+}
+
+#[test]
+fn verify_reports_corruption_in_a_period_that_concurrent_pruning_keeps() {
+    let written = archive_of_twelve_txns();
+    let listed = report::open(written.dir.path()).expect("readable");
+    prune(&written.store, written.time_ms).expect("removable");
+    written.store.remove(&LineId(1).segment(Zxid(SECOND_EPOCH + 2))).expect("removable");
+    let said = report::verify_listed(listed).err().expect("a gap").to_string();
+    assert!(said.contains("is incomplete") && !said.contains("manifest"), "{said}");
+}
+
+#[test]
 fn timelines_stay_separate_and_the_last_state_before_a_loss_is_kept() {
     let restored = Written::new().segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     assert_eq!([Moment::End, Moment::Zxid(Zxid(4)), time_of(5)].map(|moment| restored.count(moment)), [Ok(3), Ok(4), Ok(5)]);
