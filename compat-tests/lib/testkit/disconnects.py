@@ -10,7 +10,7 @@ from . import Server, wait_for, zk
 
 # Paddock and ZooKeeper log the first text when an election begins. Paddock logs the second when it loses its quorum before that.
 # Only ZooKeeper logs the third: it sometimes closes the connection of an expired session without sending the response that says so.
-REASONS = (b"LOOKING", b"no quorum renews the lease", b"for client null, probably expired")
+REASONS = (b"LOOKING", b"no quorum renews the lease", b"ZooKeeperServer: Invalid session")
 # A server closes its connections before it logs the reason.
 LOG_DELAY_SECONDS = 5
 
