@@ -104,7 +104,8 @@ impl Requests {
         }
         let mut has_content = false;
         for [request, answer] in &paths {
-            if fs.len(request).context("stat", request)? > 0 {
+            // An entry that cannot be examined must be answered too, or it would block every later request.
+            if fs.len(request).is_ok_and(|bytes| bytes > 0) {
                 has_content = true;
                 whole_file::write(fs, request, &[])?;
             }
@@ -136,4 +137,22 @@ fn collect(fs: &dyn FileSystem, dir: &Path, [request, answer]: &[PathBuf; 2]) ->
     }
     remove_files(fs, dir, [answer])?;
     Ok(Some(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::RealFileSystem;
+
+    #[test]
+    fn an_unreadable_request_does_not_block_the_others() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let [unreadable, _] = SCRUBS.paths(dir.path(), 1);
+        let paths = SCRUBS.paths(dir.path(), 2);
+        std::os::unix::fs::symlink(&unreadable, &unreadable).expect("a link to itself");
+        std::fs::write(&paths[0], "").expect("writable");
+        SCRUBS.answer(&RealFileSystem, dir.path(), &|has_content| has_content.to_string()).expect("answered");
+        assert_eq!(collect(&RealFileSystem, dir.path(), &paths).expect("readable").as_deref(), Some("false"));
+        assert!(SCRUBS.waiting(&RealFileSystem, dir.path()).expect("readable").is_empty());
+    }
 }
