@@ -13,6 +13,8 @@ fn the_file_of_a_read_only_container_is_named() {
     for words in [["history", "/app"], ["backup", "backups"]] {
         let mut command = Command::new(PADDOCK);
         command.args(words).current_dir(&data).env_clear().env("ZOOCFGDIR", data.path()).env("ZOO_DATA_DIR", data.path());
+        // tests/mistakes/run selects its mistake with this variable.
+        command.envs(std::env::var_os("MISTAKE").map(|number| ("MISTAKE", number)));
         let output = command.output().expect("the binary runs");
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && said.contains(&format!("add --config {}", file.display())), "{said}");
