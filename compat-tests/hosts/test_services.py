@@ -215,7 +215,7 @@ def test_a_reload_that_keeps_a_host_out_of_service_is_retried_often(scene):
     start_reloading(scene, "web2")
     (scene.folder / "web1.site.runs").unlink()
     break_reloads(scene, "web1.site")
-    wait_for(lambda: (read(scene.folder / "web1.site.runs") or "").count("\n") >= 10, "ten attempts", 90)
+    wait_for(lambda: read(scene.folder / "web1.site.runs").count("\n") >= 10, "ten attempts")
     (scene.folder / "web1.site.typo").unlink()
     wait_status(scene, "db1", "serve web on: web1 web2 hosts")
 
