@@ -69,7 +69,8 @@ def test_an_interrupted_first_build_loses_no_write(tmp_path, options):
 
 @pytest.mark.slow
 def test_an_interrupted_snapshot_transfer_loses_no_write(tmp_path, options):
-    members = stores.ensemble(tmp_path, settings={"forceSnapshotSync": "true"}).start()
+    # After repeated interruptions, the leader pauses for initLimit before each further attempt.
+    members = stores.ensemble(tmp_path, settings={"forceSnapshotSync": "true", "initLimit": "2"}).start()
     leader, follower = members.servers[members.leader()], members.servers[members.followers()[0]]
     ledger = Ledger(follower, options.seed, names=10)
     ledger.write(follower, 100)
