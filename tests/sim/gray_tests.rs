@@ -263,8 +263,11 @@ fn a_formerly_partitioned_leader_does_not_delay_later_elections() {
 #[test]
 fn no_server_reports_a_replaced_leader_that_has_returned() {
     Scene::some(with_health, |scene| {
-        scene.pause(scene.leader, 2500);
+        scene.unplug_leader();
         scene.expect_leader_among(&scene.followers(), 2400);
+        scene.pass(500);
+        // The connections have survived, so the observer gets neither a vote nor a new connection from the old leader.
+        scene.world.network.heal();
         scene.pass(10_000);
         for node in 0..scene.world.nodes.len() {
             assert_eq!(scene.ailments(node), [], "server {}", node + 1);
