@@ -100,13 +100,18 @@ def test_the_checks_warn_about_a_client_certificate_for_another_host(site):
 
 
 @pytest.mark.slow
+def test_a_member_logs_the_certificate_of_each_direction(site):
+    server = site.ensemble("PPP", Stores(site).settings).start().servers[1]
+    assert re.findall(r'certificates loaded ports="quorum".* subject="CN=(\w+)', server.log_text()) == ["incoming", "member"]
+
+
+@pytest.mark.slow
 def test_commands_and_the_admin_server_use_the_stores_of_their_direction(site):
     stores = Stores(site)
     port = free_port()
     https = {**admin_settings(), "admin.serverPort": str(port), "admin.forceHttps": "true", "admin.needClientAuth": "true"}
     server = site.server({**stores.settings, **https, "X509AuthenticationProvider.superUser": "CN=application,O=Paddock"}).start()
     secure = f"{HOST}:{server.secure_port}"
-    assert re.search(r'certificates loaded ports="admin".* subject="CN=member', server.log_text()), server.log_tail()
     assert "Client SSL: true" in run_paddock("status", server.config_path, "--tls").stdout
     properties = site.folder / "client.properties"
     keys = {"client.secure": "true", **server.settings}
