@@ -19,6 +19,7 @@ mod subtree;
 #[cfg(test)]
 mod tests;
 pub(crate) mod time_search;
+mod undo_check;
 pub mod writers;
 
 pub use moment::{Moment, parse_time, parse_zxid};

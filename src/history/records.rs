@@ -153,6 +153,8 @@ pub(crate) struct DeletionRecord {
     pub(crate) is_sequential: bool,
     /// Whether the deletion looks like routine cleanup by an application.
     pub(crate) is_routine: bool,
+    /// Whether this history lacks the last state of a deleted znode, so that `undo` needs another source.
+    pub(crate) is_beyond_history: bool,
 }
 
 /// A summary of the deletions below one znode that look like routine cleanup by an application.

@@ -20,7 +20,7 @@ pub(super) const RANGES_MAX: usize = 100;
 /// The subtree that the servers manage themselves.
 pub(crate) const SYSTEM: &str = "/zookeeper";
 /// The approximate memory overhead of a stored path, excluding its text.
-const PATH_BYTES: usize = 100;
+pub(super) const PATH_BYTES: usize = 100;
 
 /// Identifies a deletion by zxid ranges. A range selects the deletes within it that were requested by the session of its first txn.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,30 +48,34 @@ impl fmt::Display for DeletionId {
 }
 
 impl DeletionId {
-    fn first(&self) -> Zxid {
+    pub(super) fn first(&self) -> Zxid {
         self.0[0].0
     }
 
-    fn last(&self) -> Zxid {
+    pub(super) fn last(&self) -> Zxid {
         self.0.iter().map(|(_, last)| *last).max().unwrap_or_default()
     }
 }
 
 /// Decides which deletes belong to a deletion. Call `begin` for every txn in zxid order, before calling `has` for its changes.
-struct Selector<'a> {
+pub(super) struct Selector<'a> {
     id: &'a DeletionId,
     root: &'a str,
     /// The session and last zxid of each range that has started.
     sessions: Vec<(i64, Zxid)>,
 }
 
-impl Selector<'_> {
-    fn begin(&mut self, header: &TxnHeader) {
+impl<'a> Selector<'a> {
+    pub(super) fn new(id: &'a DeletionId, root: &'a str) -> Self {
+        Self { id, root, sessions: Vec::new() }
+    }
+
+    pub(super) fn begin(&mut self, header: &TxnHeader) {
         let begun = self.id.0.iter().filter(|(first, _)| first.0 == header.zxid);
         self.sessions.extend(begun.map(|(_, last)| (header.client_id, *last)));
     }
 
-    fn has(&self, header: &TxnHeader, change: &Change<'_>) -> bool {
+    pub(super) fn has(&self, header: &TxnHeader, change: &Change<'_>) -> bool {
         matches!(change.action, ZnodeAction::Delete { cause: None })
             && is_within(change.path, self.root)
             && !is_within(change.path, SYSTEM)
@@ -95,7 +99,7 @@ pub(crate) struct Removed {
 
 /// The paths that the deletion has removed.
 fn paths(source: &mut dyn HistorySource, root: &str, id: &DeletionId, bytes_max: usize) -> Result<BTreeSet<String>, String> {
-    let mut selector = Selector { id, root, sessions: Vec::new() };
+    let mut selector = Selector::new(id, root);
     let mut paths = BTreeSet::new();
     let mut bytes = 0;
     let mut reached = Zxid::ZERO;
@@ -130,7 +134,7 @@ impl Removed {
         let ancestors = ancestors_of(&paths);
         let mut state = Subtree::of_paths(paths.union(&ancestors).cloned().collect(), bytes_max);
         source.rebuild(Moment::Before(id.first()), &mut state)?;
-        let mut selector = Selector { id, root, sessions: Vec::new() };
+        let mut selector = Selector::new(id, root);
         let mut znodes = Subtree::below("/", bytes_max);
         let mut deleted_ancestors = Subtree::below("/", bytes_max);
         let mut deleted_again = BTreeSet::new();

@@ -11,7 +11,7 @@ use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
 use super::deletions::{DeletionFinder, FoundDeletions};
 use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData, to_json};
 use super::time_search::{TimeCandidate, TimeSearch, TxnStamp};
-use super::{HistorySource, Moment, Subtree};
+use super::{HistorySource, Moment, Subtree, undo_check};
 use crate::ids::Zxid;
 use crate::proto::path::is_within;
 use crate::proto::txn::Txn;
@@ -56,7 +56,9 @@ struct Findings<'a> {
     first_ms: Option<i64>,
     /// The latest matching txns.
     txns: VecDeque<MatchingTxn>,
-    gaps: usize,
+    /// The first txn after each gap.
+    resumptions: Vec<Zxid>,
+    is_in_gap: bool,
     kept_changes: usize,
     kept_bytes: usize,
     total: usize,
@@ -68,6 +70,9 @@ struct Findings<'a> {
 impl Findings<'_> {
     fn take(&mut self, payload: &[u8]) -> Result<(), String> {
         let txn = decode(payload)?;
+        if std::mem::take(&mut self.is_in_gap) {
+            self.resumptions.push(Zxid(txn.header.zxid));
+        }
         let changes = changes(&txn);
         self.search.iter_mut().for_each(|search| search.add(TxnStamp::of(Zxid(txn.header.zxid), payload)));
         self.deletions.take(&txn.header, &changes);
@@ -77,7 +82,7 @@ impl Findings<'_> {
         self.first_ms.get_or_insert(txn.header.time);
         let listed = changes.iter().filter(|change| self.query.lists(change)).count();
         if listed > 0 {
-            self.txns.push_back(MatchingTxn { payload: payload.to_vec(), changes: listed, gaps: self.gaps });
+            self.txns.push_back(MatchingTxn { payload: payload.to_vec(), changes: listed, gaps: self.resumptions.len() });
             self.total += listed;
             self.kept_changes += listed;
             self.kept_bytes += payload.len();
@@ -118,17 +123,28 @@ pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value
 pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
     let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
     let search = query.since_ms.map(|since_ms| TimeSearch::new(since_ms.saturating_sub(1)));
-    let mut found =
-        Findings { query, first_ms: None, txns: VecDeque::new(), gaps: 0, kept_changes: 0, kept_bytes: 0, total: 0, deletions, search };
+    let mut found = Findings {
+        query,
+        first_ms: None,
+        txns: VecDeque::new(),
+        resumptions: Vec::new(),
+        is_in_gap: false,
+        kept_changes: 0,
+        kept_bytes: 0,
+        total: 0,
+        deletions,
+        search,
+    };
     let from_ms = query.since_ms.map(|since_ms| since_ms.saturating_sub(LOOKBACK_MS));
     let mut failure = None;
     let mut notes = source.replay_with_gaps(from_ms, &mut |item| match item {
         Some(payload) => failure = found.take(payload).err().or(failure.take()),
-        None => found.gaps += 1,
+        None => found.is_in_gap = true,
     })?;
     notes.extend(failure);
     notes.extend(found.search.and_then(|search| ambiguity_note(&search.finish())));
-    let FoundDeletions { listed: deletions, omitted, routines, omitted_routines } = found.deletions.finish(query.limit);
+    let FoundDeletions { listed: mut deletions, omitted, routines, omitted_routines } = found.deletions.finish(query.limit);
+    notes.extend(undo_check::mark(source, &mut deletions, &found.resumptions, VALUE_BYTES_MAX));
     let mut skipped = found.kept_changes.saturating_sub(query.limit);
     let mut listed = Vec::new();
     for run in found.txns.make_contiguous().chunk_by(|earlier, later| earlier.gaps == later.gaps) {

@@ -201,21 +201,6 @@ impl Files {
         })
     }
 
-    /// Returns a note if no snapshot has the state at which the log resumes after a gap. `last` is the last txn before that gap.
-    fn undo_note(&self, last: Zxid, resumed: LogStart) -> Result<Option<String>, StorageError> {
-        // If the log resumes at the start of an epoch, the snapshot can have any zxid within the gap.
-        let lowest = if resumed.after.counter() == 0 { last.next() } else { resumed.after };
-        let snapshots = list_snapshots(&RealFileSystem, &self.snap_dir)?;
-        let is_covered = snapshots.iter().any(|snapshot| (lowest..=resumed.after).contains(&snapshot.zxid));
-        Ok((!is_covered).then(|| {
-            format!(
-                "no snapshot covers that gap. For deletions from transaction {} until the next snapshot, `undo` can restore only the \
-                 znodes that were created after the gap",
-                resumed.after.next()
-            )
-        }))
-    }
-
     /// Returns the log file at which a replay starts, and whether older log files exist.
     fn replay_start(&self, since_ms: Option<i64>) -> Result<(Option<LogStart>, bool), StorageError> {
         if let Some(since_ms) = since_ms {
@@ -297,9 +282,6 @@ impl HistorySource for Files {
             next = self.log.behind_gap(last).map_err(text)?;
             let until = next.map_or_else(String::new, |start| format!(" and before {}", start.after.next()));
             notes.push(format!("this log lacks transactions after {last}{until}; another member may have them"));
-            if let Some(start) = next {
-                notes.extend(self.undo_note(last, start).map_err(text)?);
-            }
         }
         Ok(notes)
     }

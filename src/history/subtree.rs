@@ -116,6 +116,11 @@ impl Subtree {
         self.get(path).filter(|znode| self.is_whole || znode.created_ms != 0)
     }
 
+    /// Whether every znode in scope is known, and not only those whose creation was replayed.
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_whole
+    }
+
     /// Whether the subtree is exactly the state after `last`, which must be the last txn applied.
     #[must_use]
     pub fn is_exact(&self, last: Zxid) -> bool {

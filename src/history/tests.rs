@@ -14,7 +14,9 @@ use crate::proto::open_acl;
 use crate::proto::records::data::StatPersisted;
 use crate::proto::records::txn::{CloseSessionTxn, CreateTxn, DeleteTxn, ErrorTxn, SetDataTxn};
 use crate::proto::txn::{self, Body, TxnHeader};
-use crate::storage::{LogScanner, RealFileSystem, Restore, Sections, SnapshotVisitor, log_header, log_name, put_record};
+use crate::storage::{
+    Compression, LogScanner, RealFileSystem, Restore, Sections, SnapshotVisitor, SnapshotWriter, log_header, log_name, put_record,
+};
 
 type Part = (OpCode, Body<'static>);
 
@@ -69,6 +71,38 @@ impl Log {
             (3, (OpCode::CLOSE_SESSION, Body::CloseSession(Some(CloseSessionTxn { paths2_delete: Some(vec![Some("/e".into())]) })))),
             (2, multi(vec![delete("/app/b"), delete("/app")])),
         ])
+    }
+
+    fn add_log(&self, first: i64, txns: Vec<(i64, Part)>) {
+        let mut bytes = log_header().to_vec();
+        for (zxid, (client_id, (op, body))) in (first..).zip(txns) {
+            put_record(&mut bytes, &txn::encode(&TxnHeader { client_id, cxid: 1, zxid, time: zxid * 1000, type_: op.0 }, &body, None));
+        }
+        std::fs::write(self.0.path().join(log_name(Zxid(first))), bytes).expect("writable");
+    }
+
+    /// Writes a snapshot with the root and `paths`, all without data and with the open ACL.
+    fn add_snapshot(&self, zxid: i64, paths: &[&str]) -> std::path::PathBuf {
+        let string = |text: &str| [&(text.len() as i32).to_be_bytes(), text.as_bytes()].concat();
+        let no_sessions_or_acls = vec![0; 8];
+        let znodes = [""].iter().chain(paths).map(|path| [string(path), string(""), vec![0xff; 8], vec![0; 60]].concat());
+        let bytes: Vec<_> = [no_sessions_or_acls].into_iter().chain(znodes).chain([string("/")]).flatten().collect();
+        let mut writer = SnapshotWriter::new(Arc::new(RealFileSystem), self.0.path(), Zxid(zxid), Compression::None).expect("writable");
+        writer.write(&bytes).expect("writable");
+        writer.finish(Sections { digest: None, last_zxid: None }).expect("writable")
+    }
+
+    /// Whether an undo is offered, for each deletion. Asserts that `undo` agrees.
+    fn offers(&self) -> Vec<bool> {
+        let query = ReportQuery { path: "/".to_owned(), is_recursive: false, since_ms: None, limit: 20 };
+        let report = report::collect(&mut self.files(), &query, true).expect("readable");
+        let offer = |deletion: &super::records::DeletionRecord| {
+            let id = deletion.id.parse().expect("a deletion");
+            let failure = Removed::find(&mut self.files(), &deletion.path, &id, 10_000).err();
+            assert_eq!(deletion.is_beyond_history, failure.is_some(), "{}: {failure:?}", deletion.path);
+            failure.is_none()
+        };
+        report.deletions.iter().map(|entry| offer(&entry.what)).collect()
     }
 
     fn files(&self) -> Files {
@@ -147,7 +181,7 @@ fn a_report_takes_no_earlier_value_from_before_a_gap() {
 #[test]
 fn a_gap_without_a_snapshot_is_named_as_the_obstacle_to_an_undo() {
     const EPOCH: i64 = 1 << 32;
-    for (first, useless, covering) in [(20, 18, 19), (EPOCH + 1, 1, 7)] {
+    for first in [20, EPOCH + 1] {
         let log = Log::new(vec![(1, create("/app", "one")), (1, create("/other", ""))]);
         let (op, body) = delete("/app");
         let mut bytes = log_header().to_vec();
@@ -160,12 +194,36 @@ fn a_gap_without_a_snapshot_is_named_as_the_obstacle_to_an_undo() {
         let id = first.to_string().parse().expect("a deletion");
         let refusal = Removed::find(&mut log.files(), "/app", &id, 10_000).err().expect("refused");
         assert!(refusal.contains("has a gap between their creation and the deletion"), "{refusal}");
-        for (zxid, has_note) in [(useless, true), (covering, false)] {
-            write(format!("snapshot.{zxid:x}"), b"");
-            let notes = log.report(false, 9)["notes"].to_string();
-            assert!(notes.contains("this log lacks") && notes.contains("no snapshot covers that gap") == has_note, "{zxid}: {notes}");
-        }
+        assert_eq!(log.offers(), [false]);
+        log.add_snapshot(first - 1, &["/app"]);
+        assert_eq!(log.offers(), [true]);
     }
+}
+
+#[test]
+fn an_undo_is_offered_only_if_a_snapshot_or_the_log_has_the_earlier_state() {
+    let log = Log::new(Vec::new());
+    std::fs::remove_file(log.0.path().join("log.1")).expect("removable");
+    let new = create("/new", "");
+    log.add_log(20, vec![(2, delete("/a")), (3, delete("/b")), (1, new), (4, delete("/new")), (5, delete("/c")), (6, delete("/d"))]);
+    assert_eq!(log.offers(), [false, false, true, false, false], "without a snapshot");
+    log.add_snapshot(24, &["/d"]);
+    assert_eq!(log.offers(), [false, false, true, false, true]);
+    // A member that has received a snapshot can have the snapshot's last txn at the start of its log.
+    let received = log.add_snapshot(20, &["/b", "/c", "/d"]);
+    assert_eq!(log.offers(), [false, true, true, true, true]);
+    std::fs::write(received, b"corrupt").expect("writable");
+    assert_eq!(log.offers(), [false, false, true, false, true], "with a corrupt snapshot");
+    log.add_snapshot(19, &["/a", "/b", "/c", "/d"]);
+    assert_eq!(log.offers(), [true; 5]);
+}
+
+#[test]
+fn no_undo_is_offered_for_a_deletion_that_a_gap_interrupts() {
+    let log = Log::new(vec![(1, create("/app", "")), (1, create("/app/a", "")), (1, create("/x", "")), (2, delete("/app/a"))]);
+    log.add_log(20, vec![(2, delete("/app")), (3, delete("/x"))]);
+    log.add_snapshot(19, &["/app", "/x"]);
+    assert_eq!(log.offers(), [false, true]);
 }
 
 #[test]
@@ -227,7 +285,10 @@ fn a_report_has_the_documented_keys_and_reads_back_unchanged() {
     assert_eq!(keys(first("create")), "acl data op path session time xid zxid");
     assert_eq!(keys(first("set")), "base64 before op path session time version xid zxid");
     assert_eq!(keys(first("delete")), "before op path session time xid zxid");
-    assert_eq!(keys(&report["deletions"][0]), "count id isRoutine isSequential isWhole lastTime lastZxid path session time undo xid zxid");
+    assert_eq!(
+        keys(&report["deletions"][0]),
+        "count id isBeyondHistory isRoutine isSequential isWhole lastTime lastZxid path session time undo xid zxid"
+    );
     let mut report = report.clone();
     report["changes"][0]["data"] = Value::Null;
     report["changes"][0]["ttl"] = 5.into();

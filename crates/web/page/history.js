@@ -49,7 +49,10 @@ function showHistory({ changes, deletions, omitted, omittedDeletions, routines, 
       : lineDifference(valueLines(change.before), valueLines(change)))),
     ...deletions.map((deletion) => row(deletion, "deletion", "bad", [
       `${counted(deletion.count, deletion.isSequential ? "sequential znode" : "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path),
-      ". To undo it, run on this server's host:", element("div", {}, code(deletion.undo)),
+      ...(deletion.isBeyondHistory
+        ? [". This server's history lacks the state before it. To undo it, use another member, a backup or an archive with:",
+          element("div", {}, code(`--deletion ${deletion.id}`))]
+        : [". To undo it, run on this server's host:", element("div", {}, code(deletion.undo))]),
     ])),
   ].sort(([one], [other]) => Number(BigInt(other.zxid) - BigInt(one.zxid)));
   const head = element("thead", {}, element("tr", {}, columns.map((name) => element("th", {}, name))));

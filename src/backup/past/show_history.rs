@@ -142,7 +142,7 @@ fn render(report: &ReportRecord) -> String {
 }
 
 fn deletion(entry: &TxnEntry<DeletionRecord>, times: &Times) -> String {
-    let DeletionRecord { count, is_whole, is_routine, last_time, ref id, ref path, ref undo, .. } = entry.what;
+    let DeletionRecord { count, is_whole, is_routine, is_beyond_history, last_time, ref id, ref path, ref undo, .. } = entry.what;
     let path = text(path);
     let what = match is_whole {
         true if count <= 1 => format!("{path} was"),
@@ -154,7 +154,15 @@ fn deletion(entry: &TxnEntry<DeletionRecord>, times: &Times) -> String {
     let when = if first == last { format!("at {first}") } else { format!("from {first} to {last}") };
     let routine = if is_routine { ", probably as a routine cleanup" } else { "" };
     let calls = Some(id.matches(',').count()).filter(|more| *more > 0).map(|more| format!(", and in {more} further calls"));
-    format!("\n{what} deleted {when}{routine}\n    {}{}\n    undo: {}\n", author(entry, None), calls.unwrap_or_default(), text(undo))
+    let advice = if is_beyond_history {
+        format!(
+            "this history lacks the state before the deletion; to undo it, use another member, a backup or an archive with --deletion {}",
+            text(id)
+        )
+    } else {
+        format!("undo: {}", text(undo))
+    };
+    format!("\n{what} deleted {when}{routine}\n    {}{}\n    {advice}\n", author(entry, None), calls.unwrap_or_default())
 }
 
 pub(in crate::backup) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
@@ -200,5 +208,14 @@ mod tests {
         let lines: Vec<_> = shown.lines().skip(3).collect();
         let by = "    by digest:eve\u{fffd}    undo: rm from 192.0.2.1:5, session 0x1 on member 2";
         assert_eq!(lines, [by, r#"    undo: paddock undo "/a'; rm x" --deletion '0x7..0x9;' --config z"#]);
+    }
+
+    #[test]
+    fn a_deletion_beyond_the_history_has_its_id_but_no_command() {
+        let deletion = json!({"path": "/a", "count": 1, "id": "0x7..0x9", "isBeyondHistory": true});
+        let mut report: ReportRecord = serde_json::from_value(json!({"path": "/", "deletions": [deletion]})).expect("a report");
+        report.add_undo_commands("--config z");
+        let shown = render(&report);
+        assert!(shown.contains("a backup or an archive with --deletion 0x7..0x9") && !shown.contains("--config z"), "{shown}");
     }
 }
