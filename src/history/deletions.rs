@@ -73,6 +73,8 @@ struct Deletion {
     last_create: i64,
     /// Whether this deletion is the only one that its session made between `first` and `last`.
     is_whole_run: bool,
+    /// Whether the session may already have been deleting before the first txn that was read, or during a gap.
+    may_lack_start: bool,
 }
 
 impl Deletion {
@@ -181,7 +183,7 @@ struct SessionWork {
     /// The session's deletes since its last pause, by top-level path.
     run: BTreeMap<String, Deletion>,
     last_delete_ms: i64,
-    /// When the session was opened, or `None` if that was before the scanned part of the log.
+    /// When the session was opened, or `None` if that was before the scanned part of the log, or before a gap.
     began_ms: Option<i64>,
 }
 
@@ -194,6 +196,8 @@ pub(super) struct FoundDeletions {
     /// Summaries of the recurring cleanups that deleted znodes most recently.
     pub(super) routines: Vec<RoutineRecord>,
     pub(super) omitted_routines: usize,
+    /// Warnings about listed deletions that may be incomplete.
+    pub(super) notes: Vec<String>,
 }
 
 /// Collects the deletions at or below a path while the log is scanned.
@@ -204,6 +208,8 @@ pub(super) struct DeletionFinder {
     /// The first txn at or after `since_ms`. Later txns are listed whatever their timestamps, because a clock may have been behind.
     first_listed: Option<i64>,
     lists_routine: bool,
+    /// The time of the first txn that was read after the last gap, or at all.
+    start_ms: Option<i64>,
     sessions: HashMap<i64, SessionWork>,
     ephemerals: HashSet<u64>,
     /// The zxid of the last create below each top-level path, keyed by the path's hash.
@@ -220,7 +226,14 @@ impl DeletionFinder {
         Self { path: path.to_owned(), since_ms: since_ms.unwrap_or(i64::MIN), lists_routine, ..Self::default() }
     }
 
+    /// Records a gap in the history, during which any session may have deleted znodes.
+    pub(super) fn take_gap(&mut self) {
+        self.start_ms = None;
+        self.sessions.values_mut().for_each(|work| work.began_ms = None);
+    }
+
     pub(super) fn take(&mut self, header: &TxnHeader, changes: &[Change<'_>]) {
+        self.start_ms.get_or_insert(header.time);
         self.first_listed = self.first_listed.or((header.time >= self.since_ms).then_some(header.zxid));
         // Ignore a znode that a multi creates and immediately deletes: no client saw it. An undo does this to raise a sequence counter.
         let is_unseen =
@@ -285,6 +298,7 @@ impl DeletionFinder {
             is_call: work.began_ms.is_some_and(|began_ms| header.time.saturating_sub(began_ms) <= PAUSE_MS_MAX),
             last_create: self.last_creates.get(&hash(top)).copied().unwrap_or(0),
             is_whole_run: false,
+            may_lack_start: work.began_ms.is_none() && self.start_ms.is_some_and(|ms| header.time.saturating_sub(ms) <= PAUSE_MS_MAX),
         };
         work.run.entry(top.to_owned()).or_insert_with(new).add(header, path, self.ephemerals.remove(&hash(path)));
     }
@@ -365,8 +379,20 @@ impl DeletionFinder {
         let omitted_routines = routines.len().saturating_sub(ROUTINES_MAX);
         routines.truncate(ROUTINES_MAX);
         let omitted = self.omitted + listed.len();
-        FoundDeletions { listed: latest.into_iter().map(Deletion::into_entry).collect(), omitted, routines, omitted_routines }
+        let notes = Vec::from_iter(missing_start_note(&latest));
+        FoundDeletions { listed: latest.into_iter().map(Deletion::into_entry).collect(), omitted, routines, omitted_routines, notes }
     }
+}
+
+/// An undo of a deletion whose start is missing would succeed, but restore only some of the znodes.
+fn missing_start_note(listed: &[Deletion]) -> Option<String> {
+    let mut affected = listed.iter().filter(|deletion| deletion.may_lack_start && !deletion.record.is_routine);
+    let first = Zxid(affected.next()?.first.zxid);
+    let others = Some(affected.count()).filter(|count| *count > 0).map(|count| format!(" and {count} more")).unwrap_or_default();
+    Some(format!(
+        "the deletion at transaction {first}{others} may have begun earlier, in transactions that this output lacks. An undo would then \
+         restore only a part. Compare with `paddock history` on another member or an archive"
+    ))
 }
 
 /// Merges the deletions that a script made below one znode, each in its own session. `deletions` must be sorted by first zxid.

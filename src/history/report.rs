@@ -68,6 +68,11 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
+    fn take_gap(&mut self) {
+        self.is_in_gap = true;
+        self.deletions.take_gap();
+    }
+
     fn take(&mut self, payload: &[u8]) -> Result<(), String> {
         let txn = decode(payload)?;
         if std::mem::take(&mut self.is_in_gap) {
@@ -139,11 +144,13 @@ pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists
     let mut failure = None;
     let mut notes = source.replay_with_gaps(from_ms, &mut |item| match item {
         Some(payload) => failure = found.take(payload).err().or(failure.take()),
-        None => found.is_in_gap = true,
+        None => found.take_gap(),
     })?;
     notes.extend(failure);
     notes.extend(found.search.and_then(|search| ambiguity_note(&search.finish())));
-    let FoundDeletions { listed: mut deletions, omitted, routines, omitted_routines } = found.deletions.finish(query.limit);
+    let FoundDeletions { listed: mut deletions, omitted, routines, omitted_routines, notes: warnings } =
+        found.deletions.finish(query.limit);
+    notes.extend(warnings);
     notes.extend(undo_check::mark(source, &mut deletions, &found.resumptions, VALUE_BYTES_MAX));
     let mut skipped = found.kept_changes.saturating_sub(query.limit);
     let mut listed = Vec::new();

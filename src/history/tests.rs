@@ -12,7 +12,7 @@ use crate::ids::Zxid;
 use crate::proto::op_code::OpCode;
 use crate::proto::open_acl;
 use crate::proto::records::data::StatPersisted;
-use crate::proto::records::txn::{CloseSessionTxn, CreateTxn, DeleteTxn, ErrorTxn, SetDataTxn};
+use crate::proto::records::txn::{CloseSessionTxn, CreateSessionTxn, CreateTxn, DeleteTxn, ErrorTxn, SetDataTxn};
 use crate::proto::txn::{self, Body, TxnHeader};
 use crate::storage::{
     Compression, LogScanner, RealFileSystem, Restore, Sections, SnapshotVisitor, SnapshotWriter, log_header, log_name, put_record,
@@ -216,6 +216,18 @@ fn an_undo_is_offered_only_if_a_snapshot_or_the_log_has_the_earlier_state() {
     assert_eq!(log.offers(), [false, false, true, false, true], "with a corrupt snapshot");
     log.add_snapshot(19, &["/a", "/b", "/c", "/d"]);
     assert_eq!(log.offers(), [true; 5]);
+}
+
+#[test]
+fn a_report_warns_if_the_log_may_lack_the_start_of_a_deletion() {
+    let open = || (OpCode::CREATE_SESSION, Body::CreateSession(CreateSessionTxn { time_out: 30_000 }));
+    let warns = |log: &Log| log.report(false, 9)["notes"].to_string().contains("may have begun earlier");
+    assert!(warns(&Log::new(vec![(1, error()), (2, delete("/app"))])));
+    assert!(!warns(&Log::new(vec![(2, open()), (2, delete("/app"))])), "the log has the whole session");
+    assert!(!warns(&Log::with_clock(vec![(1, error()), (2, delete("/app"))], |zxid| zxid * 31_000)), "a pause precedes the deletion");
+    let log = Log::new(vec![(2, open())]);
+    log.add_log(200, vec![(2, delete("/app"))]);
+    assert!(warns(&log), "a gap precedes the deletion");
 }
 
 #[test]

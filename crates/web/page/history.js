@@ -50,8 +50,7 @@ function showHistory({ changes, deletions, omitted, omittedDeletions, routines, 
     ...deletions.map((deletion) => row(deletion, "deletion", "bad", [
       `${counted(deletion.count, deletion.isSequential ? "sequential znode" : "znode")} ${deletion.isWhole ? "of" : "below"} `, pathLink(deletion.path),
       ...(deletion.isBeyondHistory
-        ? [". This server's history lacks the state before it. To undo it, use another member, a backup or an archive with:",
-          element("div", {}, code(`--deletion ${deletion.id}`))]
+        ? [". This server's history lacks the state before it. To undo it, look at the history of another member."]
         : [". To undo it, run on this server's host:", element("div", {}, code(deletion.undo))]),
     ])),
   ].sort(([one], [other]) => Number(BigInt(other.zxid) - BigInt(one.zxid)));

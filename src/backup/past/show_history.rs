@@ -155,10 +155,10 @@ fn deletion(entry: &TxnEntry<DeletionRecord>, times: &Times) -> String {
     let routine = if is_routine { ", probably as a routine cleanup" } else { "" };
     let calls = Some(id.matches(',').count()).filter(|more| *more > 0).map(|more| format!(", and in {more} further calls"));
     let advice = if is_beyond_history {
-        format!(
-            "this history lacks the state before the deletion; to undo it, use another member, a backup or an archive with --deletion {}",
-            text(id)
-        )
+        // This history may also lack the start of the deletion, so its id could select too little from another source.
+        "this history lacks the state before the deletion: run `paddock history` on another member or an archive, or use \
+         `paddock restore --path` with a backup"
+            .to_owned()
     } else {
         format!("undo: {}", text(undo))
     };
@@ -211,11 +211,11 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_beyond_the_history_has_its_id_but_no_command() {
+    fn a_deletion_beyond_the_history_gets_advice_instead_of_a_command() {
         let deletion = json!({"path": "/a", "count": 1, "id": "0x7..0x9", "isBeyondHistory": true});
         let mut report: ReportRecord = serde_json::from_value(json!({"path": "/", "deletions": [deletion]})).expect("a report");
         report.add_undo_commands("--config z");
         let shown = render(&report);
-        assert!(shown.contains("a backup or an archive with --deletion 0x7..0x9") && !shown.contains("--config z"), "{shown}");
+        assert!(shown.contains("run `paddock history` on another member") && !shown.contains("--deletion"), "{shown}");
     }
 }
