@@ -367,8 +367,8 @@ years: build build-disk-store ## servers, agents and archivers through MONTHS (1
 	MONTHS=$(MONTHS) compat-tests/pytest compat-tests/years --long -n 2
 
 .PHONY: production
-production: build build-disk-store ## PRODUCTION_SEEDS (100) random deployments under random events, eight at a time; as root, 20 minutes
-	PRODUCTION_SEEDS=$(PRODUCTION_SEEDS) $(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/pytest compat-tests/production --long -m long -n 8
+production: build build-disk-store ## PRODUCTION_SEEDS (100) random deployments under random events, six at a time; as root, 35 minutes
+	PRODUCTION_SEEDS=$(PRODUCTION_SEEDS) $(if $(RELEASED),RELEASED=$(RELEASED)) compat-tests/pytest compat-tests/production --long -m long -n 6
 
 .PHONY: memory-long
 memory-long: build build-disk-store ## memory-exhausting loads, alone and combined, in cgroups of MEMORY_MIB (192), with both stores

@@ -17,6 +17,8 @@ from .world import Abandoned, Effects, World
 PASSED, FAILED, NOT_JUDGED = 0, 1, 75
 # A longer stall of the machine can cause an election.
 STALL_SECONDS = 1
+# No promise binds ZooKeeper, and several JVMs that start beside other seeds compete for the CPU.
+JAVA_START_SECONDS = 240
 
 
 def choose_members(world, step):
@@ -67,7 +69,8 @@ def set_up(world, origin, deletions):
     for member in world.members:
         events.use_origin(member, origin)
         member.power_on()
-    world.wait(lambda: all(member.mode() for member in world.members), "the first start", servers.START_SECONDS)
+    seconds = JAVA_START_SECONDS if origin == "migration" else servers.START_SECONDS
+    world.wait(lambda: all(member.mode() for member in world.members), "the first start", seconds)
     world.session(world.application.install)
     # The promises about the history do not bind an earlier program.
     if origin not in events.ORIGINS:
