@@ -87,7 +87,8 @@ class BusyPair(AdministeredPair):
             self.restart_standby_agent(signal.SIGKILL)
             self.master.end_agent(signal.SIGKILL)
             self.master.start_agent()
-            wait("the master's agent", self.master.is_active)
+            # The agent inherits its lease, so it answers as the master before its first report about the database.
+            wait("the master's agent", lambda: self.master.is_active() and "synchronous" in self.master.own())
             self.stays_in_sync(4)
             self.fails_over_with_its_server()
         else:
