@@ -58,18 +58,19 @@ def ordinary_writes(running, value_bytes):
         yield writer
 
 
-def refusal(client, path):
+def refusal(client, path, value_bytes=VALUE_BYTES):
     """Creates a znode with data, and returns the error code or 0."""
     try:
-        client.create(path, random.randbytes(VALUE_BYTES), flags=zk.SEQUENTIAL)
+        client.create(path, random.randbytes(value_bytes), flags=zk.SEQUENTIAL)
     except zk.Refused as refused:
         return refused.code
     return 0
 
 
 def is_accepted(members, sid):
+    """Other files count only after 5 s. The probes of that time must fit into the rest of the volume, in the log and in the store."""
     with connect(members, sid) as client:
-        return not refusal(client, "/probe-")
+        return not refusal(client, "/probe-", value_bytes=1000)
 
 
 def leak(client, code):
