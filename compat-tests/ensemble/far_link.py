@@ -1,5 +1,6 @@
 """A link of little bandwidth and long delay between two places: each way carries so many bytes a second, for all connections together."""
 import asyncio
+import socket
 import threading
 
 import servers
@@ -8,6 +9,8 @@ CHUNK = 4096
 # What a link holds back before its sender is not read any more, as a router's buffer does.
 QUEUE_SECONDS = 0.2
 ANSWER_SECONDS = 10
+# With loopback's large segments and growing buffers, the kernel would hold back many more megabytes than the link's queue.
+SEGMENT_BYTES, RECEIVE_BYTES = 1460, 128 << 10
 
 
 class Way:
@@ -40,9 +43,15 @@ class FarLink:
         return listener.sockets[0].getsockname()[1]
 
     async def serve(self, reader, writer, target, ways):
+        far = socket.socket(proto=socket.IPPROTO_TCP)
+        far.setblocking(False)
+        far.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, SEGMENT_BYTES)
+        far.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BYTES)
         try:
-            far_reader, far_writer = await asyncio.open_connection(servers.HOST, target)
+            await self.loop.sock_connect(far, (servers.HOST, target))
+            far_reader, far_writer = await asyncio.open_connection(sock=far)
         except OSError:
+            far.close()
             writer.transport.abort()
             return
         await asyncio.gather(self.carry(reader, far_writer, ways[0]), self.carry(far_reader, writer, ways[1]))
