@@ -172,6 +172,24 @@ def test_three_damaged_members_wait_until_one_gives_up(tmp_path, store):
         c.wait_for(lambda: not (others[0].data_dir / "paddock.accept-loss").exists(), "the removal of paddock.accept-loss")
 
 
+def test_two_members_that_lost_the_log_of_an_epoch_do_not_outvote_the_third(tmp_path):
+    """Each restart begins an epoch and a log file, so the remaining zxids show no gap, and both members would load the same wrong tree."""
+    with Cluster(tmp_path) as cluster:
+        written = {}
+        for run in range(3):
+            written |= c.create(cluster.started()[0], c.values(f"run-{run}", 5))
+            c.await_logged(written, *cluster.all)
+            c.kill(*cluster.all)
+        healthy, *damaged = cluster.all
+        for server in damaged:
+            # This includes the snapshot of the last start, which a kill can also interrupt.
+            for path in disks.history(server):
+                if written["/run-1-0"] in path.read_bytes():
+                    path.unlink()
+        c.start(*damaged, healthy)
+        c.expect_values(written, *cluster.all)
+
+
 def expect_refusal(server, files):
     server.launch()
     assert server.wait_end(c.SECONDS) == REFUSED, server.log_tail()

@@ -121,6 +121,7 @@ impl Journal {
             if self.current_epoch.is_some_and(|current| zxid.epoch().0 > current) {
                 self.begin_epoch(zxid.epoch())?;
             }
+            self.log.record_epoch_end(zxid, payload)?;
             self.log.append_shared(zxid, payload)?;
             last = Some(zxid);
             if let Some((_, flush)) = &mut self.store {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use paddock::database::StoreSettings;
 use paddock::ids::Zxid;
 use paddock::replica::Now;
-use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions};
+use paddock::storage::{Compression, FileSystem, StorageError, TxnLogOptions, list_snapshots};
 
 use super::history::{History, State};
 use super::random::Random;
@@ -284,7 +284,31 @@ fn a_directory_in_use_is_refused() {
     assert_eq!(rest.judge(&sim, "free again").0, Outcome::Served);
 }
 
-/// Zxids cannot reveal that the log is missing a whole epoch. The store still has that epoch, and must be kept.
+#[test]
+fn a_missing_log_with_a_whole_epoch_is_reported() {
+    let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };
+    let setup = Setup { is_member: true, ..Setup::new(log, Compression::None, 1000) };
+    let sim = SimFileSystem::new();
+    let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
+    let mut history = History::new();
+    let mut random = Random(7);
+    for _ in 1..=3 {
+        let (mut server, _) = Server::start(Arc::clone(&fs), &setup, Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 }).expect("sound");
+        server.lead(&mut history).expect("a sound disk");
+        server.client(&mut random, &mut history);
+        server.log(&mut history).expect("a sound disk");
+    }
+    // The snapshot of the last start has the epoch too, unless a crash interrupts it.
+    let dir = Path::new("/data/version-2");
+    let newest = list_snapshots(fs.as_ref(), dir).expect("readable").remove(0);
+    fs.remove(&dir.join(newest.name)).expect("there");
+    assert_eq!(inspect_and_recover(&setup, &sim).expect("the log is complete").1.report.last_zxid, history.last());
+    fs.remove(&dir.join("log.200000001")).expect("there");
+    let refusal = inspect_and_recover(&setup, &sim).map(drop).expect_err("acknowledged txns are missing");
+    assert!(matches!(refusal, StorageError::LogHole { found: Zxid(0x3_0000_0001), .. }), "{refusal}");
+}
+
+/// In the log of an older release, nothing reveals that a whole epoch is missing. The store still has that epoch, and must be kept.
 #[test]
 fn a_store_is_not_replaced_by_a_tree_that_lacks_an_epoch() {
     let log = TxnLogOptions { prealloc_size_bytes: 600, size_limit_bytes: None, force_sync: true };
@@ -304,6 +328,7 @@ fn a_store_is_not_replaced_by_a_tree_that_lacks_an_epoch() {
         }
     }
     fs.remove(Path::new("/data/version-2/log.200000001")).expect("there");
+    fs.remove(Path::new("/data/version-2/paddock.epoch-ends")).expect("there");
     let refusal = setup.recover(&fs).map(drop).expect_err("the files give another tree");
     assert!(matches!(refusal, StorageError::StoreDamaged { .. }) && refusal.to_string().contains("digest"), "{refusal}");
 }

@@ -110,7 +110,7 @@ fn copy_log(logs: Vec<(LogReader, u64)>, base: Zxid, last: Zxid, dir: &Path) -> 
     let mut target = TxnLog::new(Arc::new(RealFileSystem), dir.to_owned(), LOG_OPTIONS, Zxid::ZERO);
     let fatal = |error: StorageError| CopyError::Fatal(BackupError::new(error));
     let mut waiting = 0;
-    walk_log::<CopyError>(logs.into_iter().map(|(log, _)| Ok(log)), base, |_, _, step| {
+    walk_log::<CopyError>(&RealFileSystem, logs.into_iter().map(|(log, _)| Ok(log)), base, |_, _, step| {
         match step {
             LogStep::Txn(zxid, _) if zxid > last => return Ok(false),
             LogStep::Txn(zxid, payload) => {
@@ -167,7 +167,7 @@ pub(in crate::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zx
     let mut last = None;
     let mut next = None;
     let mut search = if let Moment::Time(time_ms) = moment { Some(TimeSearch::new(time_ms)) } else { None };
-    walk_log::<StorageError>(files, Zxid::ZERO, |_, _, step| {
+    walk_log::<StorageError>(&RealFileSystem, files, Zxid::ZERO, |_, _, step| {
         if let LogStep::Txn(zxid, payload) = step {
             let stamp = TxnStamp::of(zxid, payload);
             search.iter_mut().for_each(|search| search.add(stamp));

@@ -98,7 +98,7 @@ impl PartialReplay<'_> {
         let logs = list_logs(&RealFileSystem, &self.options.log_dir)?;
         let first = logs.iter().rposition(|(name, _)| *name <= base.next()).unwrap_or(0);
         let files = logs[first..].iter().map(|(_, name)| LogReader::open(&RealFileSystem, &self.options.log_dir.join(name)));
-        let walked = walk_log::<StorageError>(files, base, |_, _, step| {
+        let walked = walk_log::<StorageError>(&RealFileSystem, files, base, |_, _, step| {
             Ok(match step {
                 LogStep::Txn(zxid, payload) => zxid <= base || Txn::decode(payload).is_ok_and(|txn| visit(&txn)),
                 LogStep::End => true,

@@ -75,6 +75,7 @@ table! {
     ELECTION_LOCK = "paddock.election.lock", [Snapshots], Lasting, [], HARMLESS, "Locked while there is no leader";
     SYNCED = "paddock.synced", [Logs], Lasting, [CopiedIfCorrupt], DAMAGE, "How much of the log is durable";
     MARKED = "paddock.marked", [Logs], Lasting, [], HARMLESS, "This member had a log";
+    EPOCH_ENDS = "paddock.epoch-ends", [Logs], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], IGNORED, "Reveals missing log files";
     STORE_LINK = "paddock.store", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], DAMAGE, "Link to the disk store";
     ACCEPTED_EPOCH = "acceptedEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], DAMAGE, "Last promised epoch";
     CURRENT_EPOCH = "currentEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], DAMAGE, "Last adopted epoch";

@@ -5,9 +5,11 @@
 
 use std::path::Path;
 
+use super::epoch_ends;
 use super::reader::{LogEnd, LogEntry, LogReader};
 use crate::ids::Zxid;
 use crate::storage::error::StorageError;
+use crate::storage::fs::FileSystem;
 use crate::storage::layout::FILE_HEADER_BYTES;
 use crate::zab::follows;
 
@@ -26,6 +28,7 @@ pub(crate) enum LogStep<'a> {
 /// Reads log files in order, and calls `visit` with the path and offset of each txn, gap, corrupt record and file end, until `visit`
 /// returns false. Txns up to `after` are visited too, but gaps among them are not reported. Returns whether all files were read to the end.
 pub(crate) fn walk_log<E: From<StorageError>>(
+    fs: &dyn FileSystem,
     files: impl IntoIterator<Item = Result<LogReader, StorageError>>,
     after: Zxid,
     mut visit: impl FnMut(&Path, u64, LogStep<'_>) -> Result<bool, E>,
@@ -34,6 +37,7 @@ pub(crate) fn walk_log<E: From<StorageError>>(
     for log in files {
         let mut log = log?;
         let path = log.path.clone();
+        let dir = path.parent().unwrap_or(&path);
         let is_at_beginning = log.position() == FILE_HEADER_BYTES as u64;
         if is_at_beginning && !log.has_magic()? && !visit(&path, 0, LogStep::Damage("it has no header"))? {
             return Ok(false);
@@ -46,7 +50,7 @@ pub(crate) fn walk_log<E: From<StorageError>>(
                 LogEntry::End(end) => break end,
             };
             let reached = last.replace(zxid).unwrap_or(after).max(after);
-            let is_gap = zxid > reached && !follows(reached, zxid);
+            let is_gap = zxid > reached && (!follows(reached, zxid) || epoch_ends::has_gap(fs, dir, reached, zxid, payload));
             if (is_gap && !visit(&path, offset, LogStep::Gap(reached, zxid))?) || !visit(&path, offset, LogStep::Txn(zxid, payload))? {
                 return Ok(false);
             }

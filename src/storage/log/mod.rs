@@ -3,6 +3,7 @@
 mod copy_end;
 pub(super) mod cursor;
 pub(super) mod end_marker;
+pub(super) mod epoch_ends;
 pub(super) mod for_learners;
 pub(super) mod mark;
 pub(super) mod needed;

@@ -171,7 +171,7 @@ impl LogScanner {
         };
         let mut index = first;
         let mut end = ScanEnd::Complete;
-        walk_log::<StorageError>(logs[first..].iter().map(open), scan.at, |_, offset, step| {
+        walk_log::<StorageError>(self.fs.as_ref(), logs[first..].iter().map(open), scan.at, |_, offset, step| {
             match step {
                 LogStep::Gap(..) => end = ScanEnd::Gap,
                 LogStep::Txn(zxid, _) if zxid > scan.at.next() && !self.has_ended_epoch(scan, zxid)? => end = ScanEnd::Gap,

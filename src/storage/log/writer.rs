@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::end_marker::closed_len;
+use super::epoch_ends;
 use super::mark::{Checkpoint, MarkFile, read_mark, replace_mark};
 use super::zeroing::{Zeroing, Zeros};
 use crate::ids::Zxid;
@@ -185,6 +186,18 @@ impl TxnLog {
         self.count_in_batch(zxid, payload)?;
         splice_record(&mut self.batch, payload);
         Ok(())
+    }
+
+    /// Call this before appending a txn. If the txn begins both an epoch and a file, records its predecessor in `paddock.epoch-ends`.
+    pub(crate) fn record_epoch_end(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), StorageError> {
+        self.check()?;
+        let begins_file = self.open.is_none() && self.batch_first.is_none();
+        // A zxid with counter 0 names a snapshot rather than a txn, so a complete log need not reach it.
+        if !begins_file || zxid.epoch() <= self.last.epoch() || self.last.counter() == 0 {
+            return Ok(());
+        }
+        let added = self.retry_if_full(|log| epoch_ends::add(log.fs.as_ref(), &log.dir, log.last, zxid, payload));
+        added.or_else(|error| self.fail(error))
     }
 
     fn count_in_batch(&mut self, zxid: Zxid, payload: &[u8]) -> Result<(), StorageError> {

@@ -26,6 +26,7 @@ use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::{File, FileSystem};
 use crate::storage::layout::{FILE_HEADER_BYTES, Mark};
 use crate::storage::log::end_marker::{closed_len, cut_log_at};
+use crate::storage::log::epoch_ends;
 use crate::storage::log::mark::{WITNESS_NAME, ensure_witness, is_at_rest, is_of_other_files, read_mark, replace_mark};
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{MARK_NAME, SnapshotName, is_bridged, list_logs, list_snapshots, log_name, temporary_log_name};
@@ -220,7 +221,7 @@ impl<'a> Replay<'a> {
             match log.read_next()? {
                 LogEntry::Record { zxid, .. } if self.limit.is_some_and(|limit| zxid > limit) => return Ok(()),
                 LogEntry::Record { offset, zxid, payload } => {
-                    if last_valid.is_none() && self.follows_incomplete_copy(zxid) {
+                    if last_valid.is_none() && self.follows_incomplete_copy(zxid, payload) {
                         if self.options.is_member {
                             return Err(self.hole(path, offset, zxid));
                         }
@@ -246,11 +247,11 @@ impl<'a> Replay<'a> {
 
     /// Whether there is a gap before the log file that starts with `first`, because the previous file was copied while it was being
     /// written.
-    fn follows_incomplete_copy(&self, first: Zxid) -> bool {
+    fn follows_incomplete_copy(&self, first: Zxid, payload: &[u8]) -> bool {
         let is_new_epoch = first.epoch() > self.recovered.last_zxid.epoch();
         first > self.recovered.last_zxid
             && self.was_being_written
-            && (!self.follows(first) || (is_new_epoch && !self.invalid_regions.is_empty()))
+            && (!self.follows(first, payload) || (is_new_epoch && !self.invalid_regions.is_empty()))
     }
 
     /// Remembers the part of a log file after the last synced position in `paddock.synced`, so that it can be made durable later. Log files
@@ -270,7 +271,7 @@ impl<'a> Replay<'a> {
     fn txn(&mut self, path: &Path, offset: u64, zxid: Zxid, payload: &[u8], target: &mut impl Restore) -> Result<(), StorageError> {
         let last = self.recovered.last_zxid;
         let path = || path.to_path_buf();
-        if !self.follows(zxid) {
+        if !self.follows(zxid, payload) {
             return Err(self.hole(path(), offset, zxid));
         }
         if zxid.epoch() > last.epoch() {
@@ -291,9 +292,9 @@ impl<'a> Replay<'a> {
         self.invalid_regions.first().map_or(StorageError::LogHole { path, offset, last, found }, |first| damaged(first, last))
     }
 
-    /// Whether no txn is missing before `next`: counters increase by one, an epoch begins at one, and no skipped snapshot contains txns
-    /// between the two. Without a snapshot (`trust_empty`) the log may begin anywhere.
-    fn follows(&self, next: Zxid) -> bool {
+    /// Whether no txn is missing before `next`: counters increase by one, an epoch begins at one, and neither a skipped snapshot nor
+    /// `paddock.epoch-ends` shows txns between the two. Without a snapshot (`trust_empty`) the log may begin anywhere.
+    fn follows(&self, next: Zxid, payload: &[u8]) -> bool {
         let last = self.recovered.last_zxid;
         if self.recovered.snapshot.is_none() && self.options.trust_empty && self.recovered.txn_count == 0 {
             return true;
@@ -301,7 +302,8 @@ impl<'a> Replay<'a> {
         if next.epoch() == last.epoch() {
             return next == last.next();
         }
-        next.epoch() > last.epoch() && next.counter() <= 1 && !is_bridged(&self.snapshots, last, next)
+        let is_gap = is_bridged(&self.snapshots, last, next) || epoch_ends::has_gap(self.fs, &self.options.log_dir, last, next, payload);
+        next.epoch() > last.epoch() && next.counter() <= 1 && !is_gap
     }
 
     /// Checks how a log file ends. Fails if durable records are missing, and saves other invalid bytes for [`Self::check_invalid_regions`].

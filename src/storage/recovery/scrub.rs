@@ -101,7 +101,7 @@ fn check_log(fs: &dyn FileSystem, dir: &Path, base: Zxid, last: Zxid) -> Result<
     let mut reached = base;
     let first = logs.iter().rposition(|(name, _)| *name <= base.next()).unwrap_or(0);
     let files = logs[first..].iter().take_while(|(name, _)| *name <= last).map(|(_, name)| LogReader::open(fs, &dir.join(name)));
-    walk_log(files, base, |path, offset, step| {
+    walk_log(fs, files, base, |path, offset, step| {
         let damaged = |reason| Err(StorageError::LogDamaged { path: path.to_path_buf(), offset, last: base, reason });
         match step {
             LogStep::Damage(reason) => damaged(reason.to_owned()),
