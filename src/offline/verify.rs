@@ -15,8 +15,8 @@ use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
 use crate::storage::directory::{VERSION_DIR, log_dir_of_last_run};
 use crate::storage::{
-    FileSystem, LogEnd, LogEntry, LogReader, Sections, SnapshotVisitor, StorageError, compression_of, parse_log_name, parse_snapshot_name,
-    read_snapshot, torn_batch,
+    FileSystem, LogEnd, LogEntry, LogReader, LogStep, Sections, SnapshotVisitor, StorageError, compression_of, parse_log_name,
+    parse_snapshot_name, read_snapshot, torn_batch, walk_log,
 };
 use crate::tree::charset::CharsetOffsets;
 use crate::tree::digest::{DIGEST_VERSION, node_digest};
@@ -229,7 +229,9 @@ pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Pr
     }
     for file in &files {
         let mut facts = log(fs, file)?;
-        if let Some((before, (first, _))) = last.zip(facts.zxids).filter(|&(before, (first, _))| !follows(before, first)) {
+        if let Some((before, (first, _))) = last.zip(facts.zxids)
+            && (!follows(before, first) || begins_after_gap(fs, file, before)?)
+        {
             let problem = if first > before { "transactions are missing, unless a snapshot holds them" } else { "the files overlap" };
             facts.faults.insert(0, Fault { offset: 16, reason: format!("{first} follows {before} in the previous file: {problem}") });
         }
@@ -241,6 +243,16 @@ pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Pr
         printer.print(&if arguments.json { json_line(&log_json(&name, &facts)) } else { log_text(&name, &facts) })?;
     }
     Ok(code)
+}
+
+/// Whether txns are missing between `last` and the file's first txn, which zxids alone do not show if that txn begins an epoch.
+fn begins_after_gap(fs: &dyn FileSystem, file: &Path, last: Zxid) -> Result<bool, StorageError> {
+    let mut is_gap = false;
+    walk_log::<StorageError>(fs, [LogReader::open(fs, file)], last, |_, _, step| {
+        is_gap = matches!(step, LogStep::Gap(..));
+        Ok(matches!(step, LogStep::Damage(_)))
+    })?;
+    Ok(is_gap)
 }
 
 fn log_text(name: &str, facts: &LogFacts) -> String {
