@@ -172,21 +172,43 @@ def test_three_damaged_members_wait_until_one_gives_up(tmp_path, store):
         c.wait_for(lambda: not (others[0].data_dir / "paddock.accept-loss").exists(), "the removal of paddock.accept-loss")
 
 
+def write_three_epochs(cluster):
+    """Each epoch begins a log file. The stops flush a disk store, which therefore has the first two epochs. Returns the writes."""
+    written = {}
+    for run, end in enumerate([c.stop, c.stop, c.kill]):
+        written |= c.create(cluster.started()[0], c.values(f"run-{run}", 5))
+        c.await_logged(written, *cluster.all)
+        end(*cluster.all)
+    return written
+
+
+def lose_second_epoch(server, written):
+    """Also deletes the snapshot of the last start, which a kill can interrupt. The remaining zxids show no gap."""
+    for path in disks.history(server):
+        if written["/run-1-0"] in path.read_bytes():
+            path.unlink()
+
+
 def test_two_members_that_lost_the_log_of_an_epoch_do_not_outvote_the_third(tmp_path):
-    """Each restart begins an epoch and a log file, so the remaining zxids show no gap, and both members would load the same wrong tree."""
     with Cluster(tmp_path) as cluster:
-        written = {}
-        for run in range(3):
-            written |= c.create(cluster.started()[0], c.values(f"run-{run}", 5))
-            c.await_logged(written, *cluster.all)
-            c.kill(*cluster.all)
+        written = write_three_epochs(cluster)
         healthy, *damaged = cluster.all
+        c.succeed(healthy, "log", "verify", *disks.files(healthy, "log"))
         for server in damaged:
-            # This includes the snapshot of the last start, which a kill can also interrupt.
-            for path in disks.history(server):
-                if written["/run-1-0"] in path.read_bytes():
-                    path.unlink()
+            lose_second_epoch(server, written)
+            verified = c.command(server, "log", "verify", *disks.files(server, "log"))
+            assert verified.returncode == 1 and "transactions are missing" in verified.stdout, verified.stdout
         c.start(*damaged, healthy)
+        c.expect_values(written, *cluster.all)
+
+
+def test_repair_does_not_truncate_at_a_gap_that_the_disk_store_covers(tmp_path):
+    with Cluster(tmp_path, "disk") as cluster:
+        written = write_three_epochs(cluster)
+        for server in cluster.all:
+            lose_second_epoch(server, written)
+            c.succeed(server, "repair", "--config", server.config_path, "--yes", "--accept-loss")
+        c.start(*cluster.all)
         c.expect_values(written, *cluster.all)
 
 

@@ -184,16 +184,12 @@ fn explain(fs: &dyn FileSystem, place: &DataFolders, error: StorageError) -> Res
             let loss = "all transactions after the newest snapshot or the disk store. Check first that the log disk is mounted";
             step(FileAction::Create(lock), "a new, empty transaction log is started".to_owned(), Some(loss.to_owned()))
         }
-        StorageError::LogDamaged { path, offset, last, .. } => {
-            Ok(Diagnosis::Repairable(match whole_record(fs, &path, offset, last, &problem)? {
-                Some(step) => step,
-                None => cut(fs, place, &path, offset, last, problem)?,
-            }))
-        }
-        StorageError::LogHole { path, offset, last, .. } => Ok(Diagnosis::Repairable(cut(fs, place, &path, offset, last, problem)?)),
-        StorageError::TxnRejected { path, offset, zxid, .. } => {
-            Ok(Diagnosis::Repairable(cut(fs, place, &path, offset, zxid.previous(), problem)?))
-        }
+        StorageError::LogDamaged { path, offset, last, .. } => match whole_record(fs, &path, offset, last, &problem)? {
+            Some(step) => Ok(Diagnosis::Repairable(step)),
+            None => unreadable_after(fs, place, &path, offset, last, problem),
+        },
+        StorageError::LogHole { path, offset, last, .. } => unreadable_after(fs, place, &path, offset, last, problem),
+        StorageError::TxnRejected { path, offset, zxid, .. } => unreadable_after(fs, place, &path, offset, zxid.previous(), problem),
         StorageError::LogMissing { reached, needed, .. } => {
             let loss = format!("transactions after {reached} up to {needed}, unless the log was restored from a backup on purpose");
             without_mark(reached, loss)
@@ -254,6 +250,22 @@ fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, probl
             step(offset, checksum.to_be_bytes().to_vec(), remedy, Some(loss))
         }
         (_, None) => None,
+    })
+}
+
+/// Diagnoses a log that cannot be replayed after `last`. If a disk store has the missing txns, a truncation would discard the log after
+/// the store, which the server can still replay.
+fn unreadable_after(
+    fs: &dyn FileSystem,
+    place: &DataFolders,
+    path: &Path,
+    offset: u64,
+    last: Zxid,
+    problem: String,
+) -> Result<Diagnosis, ToolError> {
+    Ok(match end_of_best_copy(&place.options, &place.settings).filter(|end| *end > last) {
+        Some(end) => Diagnosis::Salvageable(problem, end),
+        None => Diagnosis::Repairable(cut(fs, place, path, offset, last, problem)?),
     })
 }
 
