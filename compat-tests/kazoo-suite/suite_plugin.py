@@ -16,6 +16,7 @@ sys.modules["kazoo.testing.common"] = one_server
 # Worse wins when set-up, test and tear-down disagree.
 RANK = {"skipped": 1, "passed": 2, "failed": 3}
 DROP_TEST = "test_connection.py::TestConnectionDrop::test_connection_dropped"
+HANDOVER_TESTS = ("test_lock.py::KazooLockTests::test_lock", "test_lock.py::KazooLockTests::test_rw_lock")
 
 outcomes = {}
 
@@ -91,11 +92,11 @@ def log_in_after_the_start(request, monkeypatch):
 
 @pytest.fixture(autouse=True)
 def wait_between_lock_holders(request, monkeypatch):
-    """Removes the race of `test_lock`, which waits for the moment between two holders, and hangs if its thread misses that moment.
+    """Removes the race of HANDOVER_TESTS, which wait for the moment between two holders, and hang if their thread misses that moment.
 
     Here each contender reports that it has the lock only after the test has seen that the previous holder is gone.
     """
-    if short(request.node.nodeid) != "test_lock.py::KazooLockTests::test_lock":
+    if short(request.node.nodeid) not in HANDOVER_TESTS:
         return
     from kazoo.recipe.lock import Lock
 
