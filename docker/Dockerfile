@@ -1,7 +1,7 @@
 # The image of a server, in the place of the official ZooKeeper image, Confluent's or Bitnami's: docs/operating/containers.md.
 
 # `make packages` replaces this stage by a folder (--build-context build=…), and so needs no registry.
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /src
 RUN apt-get update && apt-get install -y --no-install-recommends maven unzip libclang1
 COPY . .

@@ -77,7 +77,6 @@ pub fn list_by_task(program: Command, tasks: &[(&str, &[&str])]) -> Command {
 }
 
 /// Prints completions for `command`.
-#[must_use]
 pub fn completions(mut command: Command, arguments: &Completions) -> ExitCode {
     let name = command.get_name().to_owned();
     let mut script = Vec::new();
@@ -86,7 +85,6 @@ pub fn completions(mut command: Command, arguments: &Completions) -> ExitCode {
 }
 
 /// Prints or writes man pages of `command`.
-#[must_use]
 pub fn pages(command: Command, arguments: &Pages) -> ExitCode {
     let command = command.disable_help_subcommand(true);
     if let Some(directory) = &arguments.directory {

@@ -83,8 +83,8 @@ use_profile() {
 # check_profile FOLDER: fails unless the build in this folder has any of the profile's busy functions. The compiler ignores other names.
 check_profile() {
   local names
-  names=$(llvm-profdata show --topn=200 "$profile" | sed -n 's/.*\(_ZN7paddock[^,]*\),.*/\1/p')
-  [ -n "$names" ] && grep -qaF "$names" "$1"/deps/libpaddock-*.rlib && return
+  names=$(llvm-profdata show --topn=200 "$profile" | sed -n 's/.*[ ;]\(_R[^,]*_7paddock[^,]*\),.*/\1/p')
+  [ -n "$names" ] && grep -qaF "$names" "$1"/build/paddock/*/out/libpaddock-*.rlib && return
   echo "the profile does not fit the program in $1: its functions have other names" >&2
   return 1
 }

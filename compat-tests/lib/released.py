@@ -13,18 +13,13 @@ COMMIT_0_7_0 = "4d933583"
 # The last release without `paddock.restored`, `paddock.alone` and the agent's second watchdog. Only slow tests may use it, since the gate
 # lacks it.
 COMMIT_0_6_0 = "300af313"
-OWN_CRATES = ("paddock", "jute")
+OWN_CRATES = ("paddock*", "jute")
 
 
 def copy_dependencies(target: pathlib.Path, profile: str) -> None:
     """Copies what a build of this repository has compiled of other crates, so that only the release's own crates are compiled."""
-    def left_out(folder: str, names: list[str]) -> list[str]:
-        tests = [name for name in names if "." not in name] if pathlib.Path(folder).name == "deps" else []
-        return tests + [name for name in names if name.removeprefix("lib").startswith(OWN_CRATES)]
-
-    for part in (".fingerprint", "build", "deps"):
-        if (built := stage.ROOT / "target" / profile / part).is_dir():
-            shutil.copytree(built, target / profile / part, ignore=left_out)
+    if (built := stage.ROOT / "target" / profile / "build").is_dir():
+        shutil.copytree(built, target / profile / "build", ignore=shutil.ignore_patterns(*OWN_CRATES))
 
 
 def build(folder, commit):

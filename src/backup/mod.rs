@@ -109,7 +109,6 @@ struct SourceDetails {
 }
 
 /// Makes a backup and prints where it is. Exit codes: 0 done, 1 failed, 2 wrong arguments.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     // Znode data often contains secrets, so only the owner may read the backup.
     rustix::process::umask(Mode::from_raw_mode(0o077));
@@ -117,19 +116,16 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 /// Restores a backup and prints up to which zxid. Exit codes as for [`run`].
-#[must_use]
 pub fn run_restore(arguments: &RestoreArguments) -> ExitCode {
     finish(restore::restore(arguments), arguments.json)
 }
 
 /// Prints the history of a znode. Exit codes as for [`run`].
-#[must_use]
 pub fn run_history(arguments: &HistoryArguments) -> ExitCode {
     finish(past::show_history::show(arguments), arguments.json)
 }
 
 /// Recreates the znodes that a deletion removed. Exit codes as for [`run`], and 3 for a partial undo.
-#[must_use]
 pub fn run_undo(arguments: &UndoArguments) -> ExitCode {
     match past::undo::undo(arguments) {
         Ok((report, status)) => report.print(arguments.json, status),
@@ -138,7 +134,6 @@ pub fn run_undo(arguments: &UndoArguments) -> ExitCode {
 }
 
 /// Prints changes as they come. Exit codes as for [`run`], and 3 for a gap.
-#[must_use]
 pub fn run_changes(arguments: &ChangesArguments) -> ExitCode {
     past::changes::follow(arguments).map_or_else(|failure| finish(Err(failure), false), |()| ExitCode::SUCCESS)
 }

@@ -50,7 +50,6 @@ pub enum LocateError {
 
 impl LocateError {
     /// Prints the error, and returns the command's exit status.
-    #[must_use]
     pub fn report(&self) -> ExitCode {
         console::message(format_args!("paddock: {self}"));
         match self {

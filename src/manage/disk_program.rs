@@ -37,7 +37,6 @@ impl DiskProgram {
     }
 
     /// Replaces this process with the binary, passing the same arguments. Returns only if that fails.
-    #[must_use]
     pub fn exec(&self) -> ExitCode {
         let mut arguments = std::env::args_os();
         let error = Command::new(&self.0).arg0(arguments.next().unwrap_or_default()).args(arguments).exec();

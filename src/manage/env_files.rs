@@ -55,7 +55,6 @@ impl EnvFiles {
     }
 
     /// Sources the files in a shell, which then re-executes this command. Returns only if that fails.
-    #[must_use]
     pub fn exec(&self) -> ExitCode {
         let error = self.check_owners().err().unwrap_or_else(|| self.exec_shell());
         let names = names_in(&self.folder).join(" and ");

@@ -52,7 +52,6 @@ pub(super) fn roots_values() -> String {
 }
 
 /// Runs the command. `file` is the file that the script is about to source.
-#[must_use]
 pub fn print_foreign_env(file: &Path) -> ExitCode {
     identity::protect_root();
     match assignments(file) {
@@ -130,7 +129,7 @@ fn accepted(results: &EnvVariables, roots: &EnvVariables) -> EnvVariables {
 fn shortfall(variables: &EnvVariables, messages: &str) -> Option<String> {
     let only_stops = env::var_os(STOPS_VARIABLE).is_some();
     let mut needed = variables.iter().filter(|(name, _)| !only_stops || *name == "ZOOPIDFILE");
-    let of_fault = Some(messages).filter(|_| !only_stops && variables.get(FAULT_VARIABLE).is_some_and(|fault| !fault.is_empty()));
+    let of_fault = (!only_stops && variables.get(FAULT_VARIABLE).is_some_and(|fault| !fault.is_empty())).then_some(messages);
     match needed.find_map(|(name, value)| foreign_settings::withheld_in_setting(name, value)).or(of_fault.and_then(withheld_in)) {
         Some(name) => Some(format!("and so cannot see root's variable {}", console::characters::replaced(name, false))),
         None => of_fault.filter(|text| text.contains("Permission denied")).map(|_| "but that user lacks a permission".to_owned()),

@@ -32,7 +32,6 @@ pub struct Initialize {
 }
 
 /// Creates the directories, and prints what was done.
-#[must_use]
 pub fn initialize(arguments: &Initialize) -> ExitCode {
     let Some(storage) = examine(&arguments.config).map(|examined| examined.settings.storage) else { return ExitCode::FAILURE };
     if storage.data_dir.as_os_str().is_empty() {

@@ -52,7 +52,6 @@ fn examine(file: &std::path::Path) -> Option<Examined> {
 }
 
 /// Prints this binary's optional features, one per line. If the disk store is installed but cannot be loaded, reports why.
-#[must_use]
 pub fn features() -> ExitCode {
     if paddock_engine::load_failure().is_some() {
         console::message(format_args!("paddock: no disk store: {}", paddock_engine::EngineError::Unavailable));
@@ -61,7 +60,6 @@ pub fn features() -> ExitCode {
 }
 
 /// Prints the release of ZooKeeper with which this server is compatible, and its own version, as `zkServer.sh version` does.
-#[must_use]
 pub fn version() -> ExitCode {
     console::finish(format_args!("Apache ZooKeeper, version {}\n", crate::admin::full_version()), ExitCode::SUCCESS)
 }

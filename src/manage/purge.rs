@@ -57,7 +57,6 @@ impl Purge {
 }
 
 /// Removes the files and prints their names.
-#[must_use]
 pub fn purge(arguments: &Purge) -> ExitCode {
     if arguments.count < COUNT_MIN {
         console::message("count should be greater than or equal to 3");

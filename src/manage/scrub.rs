@@ -41,7 +41,6 @@ pub struct Scrub {
 }
 
 /// Waits for the answer of each server, and prints it.
-#[must_use]
 pub fn scrub(arguments: &Scrub) -> ExitCode {
     if let Some(file) = arguments.config.path() {
         return scrub_by_files(file);

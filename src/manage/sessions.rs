@@ -77,7 +77,6 @@ pub struct ExpireSession {
 
 impl ExpireSession {
     /// Expires the session, and waits until the expiry is committed.
-    #[must_use]
     pub fn run(&self) -> ExitCode {
         let id = self.id;
         let send = |addresses: Vec<_>| admin_request::send(&addresses, "POST", &format!("expire_session?session={id}"));
@@ -91,7 +90,6 @@ impl ExpireSession {
 
 impl Sessions {
     /// Prints the matching sessions, one page at a time.
-    #[must_use]
     pub fn run(&self) -> ExitCode {
         match self.admin.addresses(self.config.path()) {
             Ok(addresses) => self.print(&addresses).unwrap_or_else(|reason| console::fail(reason, ExitCode::FAILURE)),

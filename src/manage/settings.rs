@@ -49,7 +49,6 @@ pub struct ShowSettings {
 }
 
 /// Prints one setting or the memory limits, or checks the configuration as startup would.
-#[must_use]
 pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
     let Some(file) = &arguments.config else {
         let options = [

@@ -128,7 +128,6 @@ struct Asked {
 }
 
 /// Prints where each server is, its version and its mode.
-#[must_use]
 pub fn status(arguments: &Status) -> ExitCode {
     if arguments.ensemble.is_on {
         return arguments.ensemble.run(arguments.config.path(), arguments.server.clone(), &arguments.tls, arguments.json);

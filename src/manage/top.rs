@@ -103,7 +103,6 @@ impl Top {
 }
 
 /// Prints the tables once, or with `--every` until standard output is closed.
-#[must_use]
 pub fn top(arguments: &Top) -> ExitCode {
     let command = match arguments.command() {
         Ok(command) => command,

@@ -35,7 +35,6 @@ pub struct TransferLeader {
 }
 
 /// Requests a leadership transfer, and prints the new leader or the reason for the failure.
-#[must_use]
 pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
     let addresses = match arguments.admin.addresses(arguments.config.path()) {
         Ok(addresses) => addresses,

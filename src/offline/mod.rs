@@ -36,7 +36,6 @@ use crate::console;
 use crate::storage::FileSystem;
 
 /// Runs `paddock log`. Exit codes: 0 success, 1 corruption, 2 wrong arguments, 3 a file cannot be read.
-#[must_use]
 pub fn run_log(arguments: &LogArguments) -> ExitCode {
     let prints = !matches!(arguments.action, LogAction::Verify(_));
     run(prints, |fs, printer| match &arguments.action {
@@ -47,7 +46,6 @@ pub fn run_log(arguments: &LogArguments) -> ExitCode {
 }
 
 /// Runs `paddock snapshot`. Exit codes: as for [`run_log`], and 1 also where two trees differ.
-#[must_use]
 pub fn run_snapshot(arguments: &SnapshotArguments) -> ExitCode {
     let prints = matches!(arguments.action, SnapshotAction::Print(_) | SnapshotAction::Toolkit(_));
     run(prints, |fs, printer| match &arguments.action {
@@ -64,7 +62,6 @@ pub fn run_snapshot(arguments: &SnapshotArguments) -> ExitCode {
 }
 
 /// Runs `paddock repair`. Exit codes: 0 a server can start, 1 it cannot, 2 wrong arguments, 3 a file cannot be read or written.
-#[must_use]
 pub fn run_repair(arguments: &RepairArguments) -> ExitCode {
     run(false, |fs, printer| repair::run(fs, arguments, printer))
 }

@@ -132,7 +132,7 @@ pub(super) fn touches(sessions: impl Iterator<Item = (SessionId, i32)>) -> Bytes
 /// Decodes the session ids and timeouts (in ms) in a PING or in a learner's REVALIDATE. A truncated last entry is ignored.
 pub(super) fn read_touches(packet: &SessionPacket) -> impl Iterator<Item = (SessionId, i32)> {
     let data = packet.data.as_deref().unwrap_or_default();
-    data.chunks_exact(TOUCH_BYTES).filter_map(|chunk| {
+    data.as_chunks::<TOUCH_BYTES>().0.iter().filter_map(|chunk| {
         let (session, timeout_ms) = chunk.split_first_chunk::<8>()?;
         Some((SessionId(i64::from_be_bytes(*session)), i32::from_be_bytes(*timeout_ms.first_chunk()?)))
     })

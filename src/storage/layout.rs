@@ -265,8 +265,8 @@ pub fn marked_files_bytes(files: MarkedFiles) -> [u8; MARKED_FILES_BYTES] {
     let mut out = [0; MARKED_FILES_BYTES];
     out[..8].copy_from_slice(&MAGIC_MARKED_FILES);
     let numbers = [files.mark.inode, files.mark.born_ns, files.log_name.0.cast_unsigned(), files.log.inode, files.log.born_ns];
-    for (place, number) in out[8..48].chunks_exact_mut(8).zip(numbers) {
-        place.copy_from_slice(&number.to_be_bytes());
+    for (place, number) in out[8..48].as_chunks_mut().0.iter_mut().zip(numbers) {
+        *place = number.to_be_bytes();
     }
     let checksum = adler32(&out[..48]);
     out[48..].copy_from_slice(&checksum.to_be_bytes());

@@ -51,7 +51,6 @@ const INVALID_INVOCATION: u8 = 2;
 const FILES_BESIDES: u64 = 64;
 
 /// Runs the benchmark and prints the result; errors go to standard error.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     match run_all(arguments) {
         Ok((result, is_sound)) => console::finish(result, if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }),

@@ -249,7 +249,7 @@ impl Builder {
 
     fn refuse_value(&mut self, key: &str, value: &Value, reason: Reason) {
         let is_secret = may_be_secret(key) || may_be_secret(&value.typed);
-        let shown = Some(value.typed.clone()).filter(|_| !is_secret);
+        let shown = (!is_secret).then(|| value.typed.clone());
         self.problems.push(Problem { origin: value.origin.clone(), key: as_typed(key).into_owned(), value: shown, reason });
     }
 

@@ -39,7 +39,6 @@ pub fn print_bytes(bytes: &[u8]) -> io::Result<bool> {
 }
 
 /// Writes a command's result to standard output. Returns `code`, even if the reader has closed the pipe, or 1 after any other write error.
-#[must_use]
 pub fn finish(result: impl Display, code: ExitCode) -> ExitCode {
     match print(result) {
         Ok(_) => code,
@@ -68,7 +67,6 @@ pub fn message(text: impl Display) {
 }
 
 /// Prints a command's error to standard error, and returns `code` as its exit status.
-#[must_use]
 pub fn fail(why: impl Display, code: impl Into<ExitCode>) -> ExitCode {
     message(format_args!("paddock: {why}"));
     code.into()

@@ -70,7 +70,7 @@ impl Times {
             _ => Date::strptime("%Y-%m-%d", day).ok().filter(|date| clock.is_empty() && date.year() >= 1970)?,
         };
         if clock.is_empty() {
-            return Some((ms(date, Time::midnight())?, ms(date.tomorrow().ok()?, Time::midnight())? - 1)).filter(|_| !day.is_empty());
+            return (!day.is_empty()).then_some((ms(date, Time::midnight())?, ms(date.tomorrow().ok()?, Time::midnight())? - 1));
         }
         let forms = [("%H:%M", 59_999), ("%H:%M:%S", 999)];
         let (time, rest_ms) = forms.into_iter().find_map(|(form, rest_ms)| Some((Time::strptime(form, clock).ok()?, rest_ms)))?;

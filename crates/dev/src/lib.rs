@@ -28,7 +28,6 @@ pub use arguments::Arguments;
 use failure::Failure;
 
 /// Runs the command.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     let result = match (arguments.supervisor_of, arguments.child_of) {
         (Some(parent), _) => supervisor::run(arguments, parent),

@@ -46,7 +46,6 @@ pub struct Arguments {
 }
 
 /// Runs the entry point. Returns only if it does not replace this process with a command.
-#[must_use]
 pub fn enter(arguments: &Arguments) -> ExitCode {
     run(arguments).unwrap_or_else(|stop| stop.report())
 }

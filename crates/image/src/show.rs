@@ -12,7 +12,6 @@ use crate::plan::{Plan, Request};
 use crate::{Stop, files, official, say, user};
 
 /// Prints the configuration of this container. `options` are for the `paddock config` that checks it.
-#[must_use]
 pub fn show(options: &[&str]) -> ExitCode {
     let container = Container::current();
     if container.get("ZOO_CONF_DIR").is_none() {

@@ -64,13 +64,11 @@ const PAUSE: Duration = Duration::from_millis(250);
 const DENIALS_MAX: u32 = 3;
 
 /// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     run_with_files(&arguments.action, |_| DigestCharset::Unchecked("this program cannot read data files".to_owned()))
 }
 
 /// Like [`run`]. `read_files` examines the data files of the member that `--config` names.
-#[must_use]
 pub fn run_with_files(action: &Action, read_files: fn(&Settings) -> DigestCharset) -> ExitCode {
     let common = action.common();
     let report = Plan::new(common).and_then(|plan| match action {

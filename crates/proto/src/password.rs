@@ -15,9 +15,9 @@ const MASK: u64 = (1 << 48) - 1;
 pub fn generate(session: SessionId) -> [u8; PASSWORD_BYTES] {
     let mut state = ((session.0 ^ SUPER_SECRET) as u64 ^ MULTIPLIER) & MASK;
     let mut password = [0; PASSWORD_BYTES];
-    for word in password.chunks_exact_mut(4) {
+    for word in password.as_chunks_mut::<4>().0 {
         state = (state.wrapping_mul(MULTIPLIER).wrapping_add(0xB)) & MASK;
-        word.copy_from_slice(&((state >> 16) as u32).to_le_bytes());
+        *word = ((state >> 16) as u32).to_le_bytes();
     }
     password
 }

@@ -5,9 +5,9 @@
 const COMPATIBLE_RELEASE: &str = "3.9.6";
 
 /// When this version was released, in the form of ZooKeeper 3.9 (`yyyy-MM-dd HH:mm zone`).
-const RELEASE_DATE: &str = "2027-01-05 00:00 UTC";
+const RELEASE_DATE: &str = "2027-01-08 00:00 UTC";
 
-/// The full version, e.g. `3.9.6-paddock-0.9.0, built on 2027-01-05 00:00 UTC`. Paddock's name and version replace ZooKeeper's commit hash.
+/// The full version, e.g. `3.9.6-paddock-0.9.0, built on 2027-01-08 00:00 UTC`. Paddock's name and version replace ZooKeeper's commit hash.
 /// They may contain only letters, digits, dots and dashes, because go-zookeeper parses them with that pattern.
 #[must_use]
 pub fn full_version() -> String {

@@ -68,7 +68,6 @@ pub struct Shell {
 
 /// Runs the shell, and returns the exit status of its last command: 0 for success, 1 for a failure, or 127 for an unknown command. Status 2
 /// means that the shell's own arguments are invalid.
-#[must_use]
 pub fn run(arguments: &Arguments) -> ExitCode {
     let context = match Context::new(arguments) {
         Ok(context) => context,

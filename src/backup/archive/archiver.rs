@@ -344,7 +344,7 @@ impl Archiver<'_> {
         };
         self.members.forget_failures();
         // If this process has already read the timeline from these members, they were rolled back and are not a clone.
-        self.end_line(tail.line, why, Some(tail.cursor.zxid).filter(|_| !tail.is_confirmed))
+        self.end_line(tail.line, why, (!tail.is_confirmed).then_some(tail.cursor.zxid))
     }
 
     /// Reads the next page of the change feed into `tail`, and returns its size in bytes.

@@ -38,7 +38,6 @@ use rustix::fs::Mode;
 use super::{BackupError, finish};
 
 /// Archives until SIGTERM or SIGINT, or lists or verifies an archive. Exit codes: 0 done, 1 failed, 2 wrong arguments.
-#[must_use]
 pub fn run_archive(arguments: &ArchiveArguments) -> ExitCode {
     // Znode data often contains secrets, so only the owner may read the archive.
     rustix::process::umask(Mode::from_raw_mode(0o077));

@@ -61,7 +61,6 @@ enum Target {
 }
 
 /// Lists the changes, and applies them after confirmation.
-#[must_use]
 pub fn switch(arguments: &Switch) -> ExitCode {
     match run(arguments) {
         Ok(result) => console::finish(format_args!("{result}\n"), ExitCode::SUCCESS),

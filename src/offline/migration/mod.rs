@@ -78,7 +78,6 @@ struct FilesArguments {
 }
 
 /// Runs `paddock migrate`.
-#[must_use]
 pub fn run_migrate(arguments: &MigrateArguments) -> ExitCode {
     match &arguments.action {
         MigrateAction::Ensemble(action) => migrate::run_with_files(action, digest_charset::find),

@@ -732,7 +732,7 @@ impl Planner<'_> {
         }
         term.changes.push(term.as_change(Some(self.cause(intent))));
         term.changes.drain(..term.changes.len().saturating_sub(CHANGES_MAX));
-        self.unused_term = Some(term.number).filter(|_| !self.is_adopted_writer);
+        self.unused_term = (!self.is_adopted_writer).then_some(term.number);
         state.claim = Some((self.stamp, term));
         self.effects.push(Effect::WakeSession);
     }

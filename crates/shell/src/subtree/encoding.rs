@@ -43,7 +43,7 @@ impl<R: Read> Utf16<R> {
     /// Decodes the next bytes; `true` at the end of the file.
     fn fill(&mut self) -> io::Result<bool> {
         let is_end = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.bytes)? == 0;
-        let mut units: Vec<u16> = self.bytes.chunks_exact(2).map(|pair| (self.unit)([pair[0], pair[1]])).collect();
+        let mut units: Vec<u16> = self.bytes.as_chunks().0.iter().copied().map(self.unit).collect();
         let is_torn = self.bytes.len() % 2 == 1;
         let is_half = matches!(units.last(), Some(0xd800..=0xdbff)) && !is_end;
         units.truncate(units.len() - usize::from(is_half));

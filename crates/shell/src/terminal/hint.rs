@@ -27,7 +27,7 @@ pub fn hint(line: &str) -> Option<String> {
         Some(value) => vec![value.name.to_owned()],
         None => command.arguments.iter().skip(given).map(shown).collect(),
     };
-    Some(format!("{blank}{}", names.join(" "))).filter(|_| !names.is_empty())
+    (!names.is_empty()).then(|| format!("{blank}{}", names.join(" ")))
 }
 
 fn shown(argument: &Argument) -> String {

@@ -34,7 +34,7 @@ pub(super) struct Row(pub BTreeMap<String, String>);
 impl Row {
     fn parse(text: &str) -> Self {
         let lines: Vec<&str> = text.lines().collect();
-        let pairs = lines.chunks_exact(2).flat_map(|result| result[0].split('\t').zip(result[1].split('\t')));
+        let pairs = lines.as_chunks().0.iter().flat_map(|[names, values]| names.split('\t').zip(values.split('\t')));
         Self(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
