@@ -14,7 +14,7 @@ jobs:
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v6
         with:
@@ -41,6 +41,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make book
       - uses: actions/upload-pages-artifact@v5
         with:
@@ -91,7 +94,7 @@ jobs:
     env:
       FUZZ_SECONDS: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       # The tests keep container storage in /tmp, and an overlay cannot be written on top of the container's own overlay.
       volumes: [/tmp]

@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The image is made of packages of Debian 12.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     env:
       # Podman's own overlay cannot lie on that of the container.
@@ -83,6 +83,9 @@ jobs:
         with:
           name: packages
           path: target/packages
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: packaging/release publish "$GITHUB_REF_NAME" target/packages
         env:
           REGISTRY: ghcr.io

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 90
     # The stages unpack packages of Debian 12, and make network namespaces and mounts as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6

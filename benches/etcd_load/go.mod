@@ -1,3 +1,3 @@
 module paddock/benches/etcd_load
 
-go 1.24
+go 1.27

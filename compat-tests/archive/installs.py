@@ -50,9 +50,8 @@ def rclone() -> pathlib.Path:
 
 
 def azurite() -> pathlib.Path:
-    """The last version for Node 20."""
-    install = ["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "azurite@3.35.0", "--prefix"]
-    return installed("azurite-3.35.0", "npm", lambda folder: [*install, str(folder)]) / "node_modules/.bin/azurite-blob"
+    install = ["npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "azurite@3.38.0", "--prefix"]
+    return installed("azurite-3.38.0", "npm", lambda folder: [*install, str(folder)]) / "node_modules/.bin/azurite-blob"
 
 
 def fake_gcs() -> pathlib.Path:

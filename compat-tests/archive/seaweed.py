@@ -52,7 +52,7 @@ class Seaweed:
     def launch(self) -> subprocess.Popen[bytes]:
         return servers.launch(self.command, self.folder, self.folder / "weed.log")  # type: ignore[no-any-return]
 
-    def wait_ready(self) -> "Seaweed":
+    def wait_ready(self) -> Seaweed:
         def is_ready() -> bool:
             assert self.process.poll() is None, (self.folder / "weed.log").read_text()[-2000:]
             with socket.socket() as probe:
@@ -61,7 +61,7 @@ class Seaweed:
         wait_for(is_ready, "the S3 server", START_SECONDS)
         return self
 
-    def make_bucket(self) -> "Seaweed":
+    def make_bucket(self) -> Seaweed:
         self.wait_ready()
         request = urllib.request.Request(f"http://{servers.HOST}:{self.ports['filer.port']}/buckets/{BUCKET}/", method="POST")
         urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=START_SECONDS).close()

@@ -75,7 +75,7 @@ def c(source, name="scenario"):
     build = HOME / "c-build"
     build.mkdir(parents=True, exist_ok=True)
     program = build / name
-    command(["cc", "-std=c11", "-D_GNU_SOURCE", "-DTHREADED", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-o", program,
+    command(["cc", "-std=c23", "-D_GNU_SOURCE", "-DTHREADED", "-O1", "-g", "-Wall", "-Wextra", "-Werror", "-o", program,
              *sorted(source.glob("*.c")), *flags, "-lzookeeper_mt", "-lpthread"])
     return [str(program)], dict(os.environ)
 

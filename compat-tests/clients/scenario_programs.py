@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
-from testkit import commands, debian, languages
+from testkit import commands, languages, python_sasl
 
 HERE = pathlib.Path(__file__).resolve().parent
 
@@ -33,13 +33,13 @@ def kazoo(handler):
     requirements = HERE / "python" / "handlers.txt"
     pip = [command[0], "-m", "pip", "--disable-pip-version-check", "-q", "install", "-r", requirements, "--target"]
     handlers = languages.once("kazoo-handlers", requirements.read_text() + sys.version, lambda folder: languages.command([*pip, folder]))
-    sasl = debian.unpacked("python-sasl", "python3-pure-sasl", "python3-kerberos") / "usr/lib/python3/dist-packages"
+    sasl = python_sasl.folder()
     return command, environment | {"KAZOO_HANDLER": handler, "PYTHONPATH": f"{handlers}{os.pathsep}{sasl}"}
 
 
 def c():
     text = "".join(path.read_text() for path in sorted(HERE.glob("c/*.[ch]")))
-    arguments = [*sorted(HERE.glob("c/*.c")), "-std=c11", "-O1", "-g", "-Wall", "-Wextra", "-Werror"]
+    arguments = [*sorted(HERE.glob("c/*.c")), "-std=c23", "-O1", "-g", "-Wall", "-Wextra", "-Werror"]
     folder = languages.once("c-scenario", commands.C_SOURCE + text, lambda folder: commands.build_c(folder, *arguments))
     return [str(folder / "attempt")], os.environ | commands.c_sasl_environment()
 

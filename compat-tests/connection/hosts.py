@@ -114,10 +114,10 @@ class Shell:
     # Some commands report a refusal only after a timeout, which is shortened if the test expects the refusal.
     expects_refusal: bool = False
 
-    def exporting(self, **variables: str) -> "Shell":
+    def exporting(self, **variables: str) -> Shell:
         return dataclasses.replace(self, variables={**self.variables, **variables})
 
-    def with_options(self, options: str) -> "Shell":
+    def with_options(self, options: str) -> Shell:
         return dataclasses.replace(self, options=options)
 
     def start(self, line: str, **streams: int) -> tuple[subprocess.Popen, pathlib.Path]:

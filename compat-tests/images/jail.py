@@ -90,7 +90,7 @@ class Container:
         variables = [f"{name}={value}" for name, value in self.variables.items()]
         return ["chroot", f"--userspec={self.user}:0", "--groups=", str(self.root), "/usr/bin/env", "-i", *variables, *words]
 
-    def start(self, *command: str, entrypoint: bool = True) -> "Container":
+    def start(self, *command: str, entrypoint: bool = True) -> Container:
         self.process = servers.launch(self._command((*(ENTRYPOINT if entrypoint else ()), *(command or CMD))), HOME, self.log)
         return self
 
@@ -105,7 +105,7 @@ class Container:
         assert done.returncode == code, f"{script}: code {done.returncode}\n{done.stdout}"
         return done.stdout
 
-    def until(self, script: str) -> "Container":
+    def until(self, script: str) -> Container:
         def succeeds() -> bool:
             assert self.process.poll() is None, self.log.read_text()
             return self.attempt(script).returncode == 0
@@ -113,7 +113,7 @@ class Container:
         wait_for(succeeds, script, SECONDS, pause=0.2)
         return self
 
-    def served(self) -> "Container":
+    def served(self) -> Container:
         return self.until("zkServer.sh status")
 
     def server_user(self) -> str:

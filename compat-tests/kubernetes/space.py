@@ -24,7 +24,7 @@ class Space:
         (folder / "packaging").symlink_to(stage.ROOT / "packaging")
         self.api.request("api/v1/namespaces", {"metadata": {"name": self.name, "labels": {"pod-security.kubernetes.io/enforce": standard}}})
 
-    def __enter__(self) -> "Space":
+    def __enter__(self) -> Space:
         return self
 
     def __exit__(self, failure: type | None, *_: object) -> None:

@@ -89,14 +89,14 @@ default = FILE:{self.log}
         self.run("kinit", "-k", "-t", self.keytab(f"{name}.keytab", principal), "-c", cache, *options, principal)
         return cache
 
-    def trust(self, other: "Kdc") -> None:
+    def trust(self, other: Kdc) -> None:
         """Lets the principals of `other` get tickets for the services of this realm."""
         for kdc in (self, other):
             kdc.admin("addprinc", "-pw", "shared", f"krbtgt/{self.realm}@{other.realm}")
             kdc.ports.update({self.realm: self.port, other.realm: other.port})
             kdc.write_conf()
 
-    def start(self) -> "Kdc":
+    def start(self) -> Kdc:
         self.process = process = servers.launch(["krb5kdc", "-n"], self.folder, self.log, env=self.env)
         deadline = time.monotonic() + SECONDS
         while process.poll() is None and time.monotonic() < deadline:
@@ -111,7 +111,7 @@ default = FILE:{self.log}
             self.process.kill()
             self.process.wait(SECONDS)
 
-    def __enter__(self) -> "Kdc":
+    def __enter__(self) -> Kdc:
         return self.start()
 
     def __exit__(self, *_: object) -> None:

@@ -1,18 +1,16 @@
 """Waiting for a condition, with a limit."""
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 import stage
 
 SECONDS = 20
 PAUSE_SECONDS = 0.05
 
-T = TypeVar("T")
 Errors = tuple[type[Exception], ...]
 
 
-def wait_for(question: Callable[[], T], what: str, seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = ()) -> T:
+def wait_for[T](question: Callable[[], T], what: str, seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = ()) -> T:
     """Asks until the answer is true, and returns it. One of `errors` counts as a no, and is shown if it was the last answer."""
     deadline = time.monotonic() + seconds
     while True:
@@ -27,7 +25,7 @@ def wait_for(question: Callable[[], T], what: str, seconds: float = SECONDS, pau
         time.sleep(pause)
 
 
-def retry(attempt: Callable[[], T], what: str, seconds: float = SECONDS) -> T:
+def retry[T](attempt: Callable[[], T], what: str, seconds: float = SECONDS) -> T:
     """Like `wait_for`, for an operation that should succeed at once. If it does not, the summary of the gate counts that."""
     if answer := attempt():
         return answer
@@ -35,7 +33,7 @@ def retry(attempt: Callable[[], T], what: str, seconds: float = SECONDS) -> T:
     return wait_for(attempt, what, seconds)
 
 
-def eventually(check: Callable[[], T], seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = (AssertionError,)) -> T:
+def eventually[T](check: Callable[[], T], seconds: float = SECONDS, pause: float = PAUSE_SECONDS, errors: Errors = (AssertionError,)) -> T:
     """Returns the result of the first call that neither raises one of `errors` nor returns False."""
     def results() -> list[T]:
         result = check()

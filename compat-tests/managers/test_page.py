@@ -1,7 +1,6 @@
 """The blocks of docs/operating/hadoop.md, word for word, on three hosts."""
 import collections
 import functools
-import pathlib
 import re
 import types
 import urllib.request
@@ -106,7 +105,7 @@ class Cluster(hadoop.Hadoop):
         self.launch("DataNode", "org.apache.hadoop.hdfs.server.datanode.DataNode")
         # Its containers end with its namespace.
         unshare = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        java = ["env", f"JAVA_HOME={pathlib.Path(layouts.JAVA).parents[1]}", "java", *jvm.FLAGS, "-cp", f"{folder}:{self.jars}/*"]
+        java = ["env", f"JAVA_HOME={self.java_home}", self.java_home / "bin/java", *jvm.FLAGS, "-cp", f"{folder}:{self.jars}/*"]
         init = ["bash", "-c", '"$@"; exit', "init"]
         servers.launch([*unshare, *init, *java, NODE_MANAGER], folder, folder / "NodeManager.log")
         self.job = self.start_user("JobUser")
@@ -194,7 +193,7 @@ def test_the_zookeeper_of_hbase_moves(tmp_path):
         host.variables |= {"MEMBER": str(number - 1), "HBASE_CONF_DIR": "/etc/hbase"}
         host.write("/etc/hbase/hbase-site.xml", f"<configuration>{site}</configuration>")
         host.write("/etc/hbase/java.env", f'SERVER_JVMFLAGS="{flags}"\n')
-        java = f"{layouts.JAVA} {flags} -cp '/etc/hbase:{inside(jvm.jars('hbase'))}/*'"
+        java = f"{inside(jvm.java_home('hbase'))}/bin/java {flags} -cp '/etc/hbase:{inside(jvm.jars('hbase'))}/*'"
         host.write("/usr/bin/hbase-daemon.sh", HBASE_DAEMON.format(java=java), 755)
         host.run("mkdir /var/log/hbase; hbase-daemon.sh start zookeeper")
     await_quorum(hosts)

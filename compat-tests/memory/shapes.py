@@ -42,7 +42,7 @@ class Link:
         self.socket.sendall(zk.buffer(struct.pack(">iqi", 0, 0, SESSION_MS) + session + b"\0"))
         self.session, self.rest, self.skipped = session, b"", 0
 
-    def opened(self) -> "Link":
+    def opened(self) -> Link:
         answer = self.socket.recv(41, socket.MSG_WAITALL)
         while 0 < len(answer) < 41 and (more := self.socket.recv(41 - len(answer))):
             answer += more

@@ -16,7 +16,7 @@ from testkit.deployment.commands import run
 from .release_site import Site
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-VALIDATOR = ("cyclonedx-python-lib==11.6.0", "jsonschema==4.25.1")
+VALIDATOR = ("cyclonedx-python-lib==11.14.0", "jsonschema==4.26.0")
 # Answers the commands that packaging/build runs, like a binary with a pre-release version.
 PRE_RELEASE_PROGRAM = r"""
 #include <stdio.h>

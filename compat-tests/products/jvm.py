@@ -1,9 +1,11 @@
 """What the products have in common: they are JVMs with jars from Maven, somebody uses them, and their ZooKeeper is an ensemble."""
 import contextlib
 import pathlib
+import shutil
 import subprocess
 
 import deps
+import installs
 import servers
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -23,8 +25,16 @@ def superuser(ensemble):
     return client
 
 
+def java_home(product):
+    """Hadoop, HBase and Kafka 3.9 call `Subject.getSubject`, which fails since Java 24. All the servers support Java 17."""
+    if product == "curator":
+        return pathlib.Path(shutil.which("java")).resolve().parents[1]
+    return installs.conda("openjdk=17.0.18") / "lib/jvm"
+
+
 def jars(product):
-    """The folder with the jars of one profile of pom.xml."""
+    """The folder with the jars of one profile of pom.xml. It also installs the product's JDK, before a test loses its network."""
+    java_home(product)
     copy = ["-f", str(HERE / "pom.xml"), "-P", product, "dependency:copy-dependencies", f"-DexcludeArtifactIds={OTHER_LOGGERS}"]
     return deps.fetched(product, lambda folder: deps.maven(*copy, f"-DoutputDirectory={folder}"))
 
@@ -38,11 +48,12 @@ class Product:
         self.ensemble = ensemble
         self.quorum = ",".join(server.address for server in ensemble.servers.values())
         self.jars = jars(name)
+        self.java_home = java_home(name)
         folder.mkdir(parents=True)
 
     def launch(self, name, *arguments, **streams):
         """Starts a main class with its arguments; NAME.log has what it says."""
-        command = ["java", *FLAGS, "-cp", f"{self.folder}:{self.jars}/*", *arguments]
+        command = [self.java_home / "bin/java", *FLAGS, "-cp", f"{self.folder}:{self.jars}/*", *arguments]
         return servers.launch(command, self.folder, self.folder / f"{name}.log", **streams)
 
     def write_settings(self, names, settings):
@@ -55,7 +66,7 @@ class Product:
     def start_user(self, name, *arguments):
         """Compiles java/NAME.java, and starts it as a `User`."""
         sources = HERE / "java"
-        compiler = ["javac", "-proc:none", "-d", self.folder, "-cp", f"{self.jars}/*", "-sourcepath", sources]
+        compiler = [self.java_home / "bin/javac", "-proc:none", "-d", self.folder, "-cp", f"{self.jars}/*", "-sourcepath", sources]
         subprocess.run([*compiler, sources / f"{name}.java", sources / "Hand.java"], check=True)
         return User(self.launch("user", "Hand", name, *arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
 

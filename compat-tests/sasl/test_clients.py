@@ -12,7 +12,7 @@ import time
 from typing import NamedTuple
 
 import pytest
-from testkit import Kdc, commands, debian, deps, languages, servers, stage, zk
+from testkit import Kdc, commands, deps, languages, python_sasl, servers, stage, zk
 from testkit.secured import PATIENCE, error_of, wait_for_log
 
 from .logins import JAAS, KERBEROS_MODULE, KRB5, PASSWORD, REQUIRED, SASL, SASL_REQUIRED, Client, password, shifted_clock, users
@@ -57,7 +57,7 @@ def paddock(site, address, login):
 
 
 def python_path():
-    return {"PYTHONPATH": str(debian.unpacked("python-sasl", "python3-pure-sasl", "python3-kerberos") / "usr/lib/python3/dist-packages")}
+    return {"PYTHONPATH": str(python_sasl.folder())}
 
 
 def kazoo(_, address, login):

@@ -1,6 +1,6 @@
 module chaos
 
-go 1.23
+go 1.27
 
 require (
 	github.com/anishathalye/porcupine v1.3.1

@@ -20,6 +20,7 @@ import languages
 import mock_dns
 import monitoring
 import profiles
+import python_sasl
 import released
 import servers
 import zkwire as zk
@@ -39,6 +40,6 @@ from .writer import Writer
 __all__ = [
     "HOST", "CustomEnsemble", "Ensemble", "Kdc", "Server", "ServerError", "Writer", "admin_http", "admin_settings", "certificates",
     "code_blocks", "debian", "deps", "digest", "digests", "eventually", "fences", "fetch", "four_letter", "free_port", "installs", "kdc",
-    "labelled_blocks", "languages", "memory_limit", "mntr", "mock_dns", "monitoring", "profiles", "released", "retry", "run_paddock",
-    "same", "servers", "stage", "sync", "url", "wait_for", "zk",
+    "labelled_blocks", "languages", "memory_limit", "mntr", "mock_dns", "monitoring", "profiles", "python_sasl", "released", "retry",
+    "run_paddock", "same", "servers", "stage", "sync", "url", "wait_for", "zk",
 ]

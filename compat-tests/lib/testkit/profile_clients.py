@@ -14,7 +14,7 @@ import time
 import kazoo.client
 import kazoo.protocol.connection
 
-from . import HOST, admin_http, debian, kdc, zk
+from . import HOST, admin_http, debian, kdc, python_sasl, zk
 from .testbed import SESSION_SECONDS, STEP_SECONDS, Testbed
 
 SASL = 102
@@ -28,7 +28,7 @@ def install_sasl():
     libraries = debian.unpacked("kerberos", *kdc.PACKAGES)
     for name in KERBEROS_LIBRARIES:
         ctypes.CDLL(str(next(libraries.rglob(name))))
-    sys.path.append(str(debian.unpacked("python-sasl", "python3-pure-sasl", "python3-kerberos") / "usr/lib/python3/dist-packages"))
+    sys.path.append(str(python_sasl.folder()))
     # kazoo looks for pure-sasl only when it is imported.
     importlib.reload(kazoo.protocol.connection)
     return importlib.import_module("puresasl.client").SASLClient

@@ -13,7 +13,7 @@ MYSQL = {"mysql-8.0": "8.0.33", "mysql-8.4": "8.4.2", "mysql-9": "9.6.0"}
 NEWER_MARIADB = "mariadb-11.8"
 KINDS = ("mariadb", NEWER_MARIADB, *MYSQL)
 POSTGRESQL = ("postgresql-15", "postgresql-client-15", "libpq5", "libxslt1.1")
-PATRONI = ("patroni[zookeeper]==4.1.5", "psycopg2-binary==2.9.13")
+PATRONI = ("patroni[zookeeper]==4.1.6", "psycopg2-binary==2.9.13")
 ROOT = stage.DEPS / "debian-agent"
 
 
