@@ -5,9 +5,8 @@
 
 use std::num::NonZeroUsize;
 use std::path::Path;
-use std::{env, fs, io, panic, process, thread};
+use std::{env, fs, io, thread};
 
-use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use tokio::runtime::Builder;
 
@@ -18,7 +17,6 @@ const MEMORY_BYTES_PER_THREAD: u64 = 128 << 20;
 
 /// Prepares a runtime with `configured` workers, or the default number. Each client event loop gets as many threads.
 pub(crate) fn runtime(configured: Option<u32>, memory_bytes: Option<u64>) -> Builder {
-    exit_if_a_worker_is_refused();
     // Before `paddock.threads` existed, this variable was the only way to set the size.
     let inherited = env::var("TOKIO_WORKER_THREADS").ok().and_then(|count| count.parse().ok()).map(NonZeroUsize::get);
     let cores = thread::available_parallelism().map_or(1, NonZeroUsize::get);
@@ -26,24 +24,6 @@ pub(crate) fn runtime(configured: Option<u32>, memory_bytes: Option<u64>) -> Bui
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(configured.map(|count| count as usize).or(inherited).unwrap_or(cores.min(affordable as usize)));
     builder
-}
-
-/// Tokio panics if it cannot start a worker, and a release build cannot catch a panic. This reports such a panic on the current thread
-/// like any other startup error.
-fn exit_if_a_worker_is_refused() {
-    let starter = thread::current().id();
-    let previous = panic::take_hook();
-    panic::set_hook(Box::new(move |panic| {
-        if thread::current().id() == starter && panic.payload_as_str().is_some_and(is_refused_tokio_worker) {
-            crate::console::message(format_args!("paddock: cannot start: {}", explain(&Errno::AGAIN.into())));
-            process::exit(1);
-        }
-        previous(panic);
-    }));
-}
-
-fn is_refused_tokio_worker(panic_message: &str) -> bool {
-    panic_message.contains("can't spawn worker thread")
 }
 
 /// The text of `error`, followed by the thread limits if it is the error with which the kernel refuses a thread.

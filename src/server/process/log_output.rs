@@ -14,7 +14,8 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 /// How long [`finish_log`] waits before retrying while the queue is full.
 const RETRY: Duration = Duration::from_millis(10);
 
-static LINES: OnceLock<SyncSender<Line>> = OnceLock::new();
+/// `None` if the system refused the thread. Lines are then written directly, so that the operator learns why the server cannot start.
+static LINES: OnceLock<Option<SyncSender<Line>>> = OnceLock::new();
 static LOST: AtomicU64 = AtomicU64::new(0);
 static QUEUED: AtomicUsize = AtomicUsize::new(0);
 
@@ -30,8 +31,9 @@ pub struct LogOutput;
 
 impl Write for LogOutput {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let Some(lines) = LINES.get_or_init(start) else { return io::stderr().write(line) };
         QUEUED.fetch_add(1, Relaxed);
-        if LINES.get_or_init(start).try_send(Line::Text(line.to_vec())).is_err() {
+        if lines.try_send(Line::Text(line.to_vec())).is_err() {
             QUEUED.fetch_sub(1, Relaxed);
             LOST.fetch_add(1, Relaxed);
         }
@@ -48,11 +50,10 @@ pub(in crate::server) fn queue() -> (usize, usize) {
     (QUEUED.load(Relaxed), LINES_MAX)
 }
 
-fn start() -> SyncSender<Line> {
+fn start() -> Option<SyncSender<Line>> {
     let (sender, lines) = sync_channel(LINES_MAX);
-    // Ignore a failure to spawn: log lines are then dropped, and the server will fail to start its other threads anyway.
-    let _ = thread::Builder::new().name("log output".to_owned()).spawn(move || write_all(&lines));
-    sender
+    thread::Builder::new().name("log output".to_owned()).spawn(move || write_all(&lines)).ok()?;
+    Some(sender)
 }
 
 /// Writes lines until the process ends. A line that cannot be written is dropped.
@@ -75,7 +76,7 @@ fn write_all(lines: &Receiver<Line>) {
 
 /// Waits until all queued lines are written, but no longer than a second. Returns whether they are. Call it before the process ends.
 pub fn finish_log() -> bool {
-    let Some(lines) = LINES.get() else { return true };
+    let Some(Some(lines)) = LINES.get() else { return true };
     let deadline = Instant::now() + LAST_LINES;
     let (written, waits) = sync_channel(1);
     let mut mark = Line::Mark(written);
