@@ -61,7 +61,9 @@ class Authority:
             "rand_serial=yes\ndefault_md=sha256\nunique_subject=no\npolicy=any\n[any]\nO=optional\nCN=optional\n"
         )
         files: list[str | Path] = ["-keyout", self.key, "-out", self.pem]
-        openssl("req", "-x509", "-newkey", *KEYS[key], "-nodes", *files, "-subj", f"/O=Paddock/CN={name}", "-days", str(days))
+        # Python's default context rejects a CA without this extension.
+        usage = ["-addext", "keyUsage=critical,keyCertSign,cRLSign"]
+        openssl("req", "-x509", "-newkey", *KEYS[key], "-nodes", *usage, *files, "-subj", f"/O=Paddock/CN={name}", "-days", str(days))
 
     def _ca(self, *arguments: str | Path) -> None:
         openssl("ca", "-batch", "-config", self._config, "-cert", self.pem, "-keyfile", self.key, *arguments)

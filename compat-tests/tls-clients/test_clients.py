@@ -136,3 +136,5 @@ def test_status_works_with_only_a_secure_port(matrix):
 def test_the_commands_of_the_manual_work(tmp_path, address):
     stage.need("openssl", "keytool", "curl")
     run_blocks((stage.ROOT / "docs/operating/tls-setup.md").read_text(), tmp_path, os.environ, address)
+    # Python's default context applies these checks.
+    certificates.openssl("verify", "-x509_strict", "-CAfile", *(next(tmp_path.rglob(name)) for name in ("ca.pem", "zk1.crt")))
