@@ -12,7 +12,7 @@ ALIASES = ("conf", "config", "cons", "env", "envi", "gtmk", "icfg", "isro", "lsn
 SAME_BYTES = ("ruok", "isro", "gtmk", "stmk?traceMask=7", "gtmk", "stmk", "stmk?traceMask=x", "nope", "ruok/", "wchs", "srst", "snap")
 # Properties that describe a JVM, or that the test gives to it.
 OF_JVM = re.compile(
-    r"/(java\.|jdk\.|sun\.|native\.|std(out|err)\.|user\.(country|language|timezone)|logback|compat\.|jetty\.|zookeeper\.jmx)"
+    r"/(java\.|jdk\.|sun\.|native\.|std(in|out|err)\.|user\.(country|language|timezone)|logback|compat\.|jetty\.|zookeeper\.jmx)"
 )
 # Sessions that must last through a comparison without a ping.
 SETTINGS = {"minSessionTimeout": 600_000, "maxSessionTimeout": 600_000}

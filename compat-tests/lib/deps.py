@@ -100,7 +100,8 @@ SMALL_JVM = ("-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 
 def java_command(version, *arguments, jvm=SMALL_JVM, properties=(), log_level="INFO"):
     """The start of a `java` command line with the class path and logging of one server version."""
-    command = ["java", *jvm]
+    # Netty and Snappy otherwise print warnings, which tests would take for ZooKeeper's output.
+    command = ["java", *jvm, "--sun-misc-unsafe-memory-access=allow", "--enable-native-access=ALL-UNNAMED"]
     command += [f"-Dlogback.configurationFile={HERE / 'logback.xml'}", f"-Dcompat.log={log_level}"]
     if version.startswith(("3.4.", "3.5.", "3.6.", "3.7.")):
         command += [f"-Dlog4j.configuration=file:{HERE / 'log4j.properties'}"]

@@ -85,6 +85,8 @@ class Call:
         command, comparable = DIFFERENCES[self.tool]
         done = run(*command, *self.arguments, typed=self.typed)
         theirs, ours = self.output.read_bytes().decode(errors="replace"), done.stdout.decode(errors="replace")
+        # Since Java 20, a narrow no-break space precedes AM and PM. Paddock prints an ordinary space, as older versions do.
+        theirs = re.sub(r"(?<=\d)\u202f(?=[AP]M)", " ", theirs)
         if done.returncode != 0 or comparable(theirs) != comparable(ours):
             ours_file = self.output.with_suffix(".ours")
             ours_file.write_text(ours)

@@ -3,6 +3,7 @@
 These processes have lost their parent and may have their own session, so an inherited environment variable identifies them.
 """
 import contextlib
+import ctypes
 import os
 import pathlib
 import signal
@@ -10,6 +11,8 @@ import uuid
 
 # A nested run adds its own variable, and keeps that of the outer run.
 VARIABLE = f"PYTEST_RUN_{uuid.uuid4().hex}"
+# The system call's number on x86-64 and arm64. A Python that was built for an old glibc lacks `signal.pidfd_send_signal`.
+PIDFD_SEND_SIGNAL = 424
 
 
 def pytest_configure() -> None:
@@ -23,6 +26,6 @@ def pytest_unconfigure() -> None:
             descriptor = os.open(process, os.O_RDONLY)
             try:
                 if VARIABLE.encode() in (process / "environ").read_bytes():
-                    signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+                    ctypes.CDLL(None).syscall(PIDFD_SEND_SIGNAL, descriptor, signal.SIGKILL, None, 0)
             finally:
                 os.close(descriptor)
