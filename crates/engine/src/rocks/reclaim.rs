@@ -117,7 +117,11 @@ mod tests {
             std::fs::remove_file(path).unwrap();
         }
         tables.scan();
-        std::iter::from_fn(|| Some(tables.removed.len()).filter(|_| tables.free_step())).collect()
+        let step = || {
+            let before = tables.removed.len();
+            tables.free_step().then_some(before)
+        };
+        std::iter::from_fn(step).collect()
     }
 
     #[test]
