@@ -379,7 +379,9 @@ fn a_leaderless_member_refuses_a_backup_and_can_accept_data_loss() {
     let dir = with_limit(false);
     assert_ends(&dir, "repair --config zoo.cfg --give-up --yes --accept-loss", 2, "standalone");
     configure(&dir, true);
-    let (member, file) = (start(&dir), dir.path().join("paddock.accept-loss"));
+    let (mut member, file) = (start(&dir), dir.path().join("paddock.accept-loss"));
+    // Without --config, only an epoch file distinguishes a member's data. The log thread may write the first one after the port opens.
+    member.wait_until(|_| dir.path().join("version-2/currentEpoch").exists());
     assert_ends(&dir, "repair .", 1, "in use");
     assert_ends(&dir, "backup --data-dir . backups", 1, "without a leader");
     assert_ends(&dir, "repair --config zoo.cfg --give-up --yes", 1, "that no running member can read");
