@@ -10,7 +10,7 @@ import installs
 import jvm
 import servers
 
-VERSION = "26.9.0"
+VERSION = "26.12.0"
 SETTINGS = """\
 <clickhouse>
   <send_crash_reports><enabled>false</enabled></send_crash_reports>
