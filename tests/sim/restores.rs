@@ -56,6 +56,11 @@ pub fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) 
     run_seeding(seed, trace, World::play_silence)
 }
 
+/// The operator forces a recovery while a restored quorum waits for a silent voter. That voter then reaches all members but one.
+pub fn run_with_a_partly_heard_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_seeding(seed, trace, World::play_partial_return)
+}
+
 /// All servers return to a backup, but one is restored only after the others have started. Its high epoch leaves a gap for another server,
 /// which is down at that time. Neither of the two loses a write.
 pub fn run_late_restores(seed: u64, trace: bool) -> (u64, usize, usize) {
@@ -225,6 +230,27 @@ impl World {
             faults::heal(self);
         }
         self.restart(silent);
+        self.await_service(&all);
+        self.await_writes();
+    }
+
+    fn play_partial_return(&mut self, silent: usize, seeded: &[usize], backups: &[State]) {
+        let all: Vec<usize> = (0..self.nodes.len()).collect();
+        let actions: Vec<Action> = all.iter().map(|&node| if node == silent { Action::Keep } else { Action::Restore(0) }).collect();
+        self.change_disks(&actions, backups, false);
+        self.crash(silent, true);
+        self.checkers.forget_all_but(&[self.nodes[silent].disk.readable()]);
+        seeded.iter().for_each(|&node| self.restart(node));
+        self.report_port(silent, seeded, true);
+        self.expect_no_service(&all, 5000);
+        self.give_up_on_one_of(seeded);
+        self.expect_no_service(&all, 5000);
+        let cut_off = self.random.pick(seeded).expect("they are a quorum");
+        self.network.cut_paths(&[silent], &[cut_off]);
+        self.network.cut_paths(&[cut_off], &[silent]);
+        self.restart(silent);
+        self.run_until(self.now + 10_000);
+        faults::heal(self);
         self.await_service(&all);
         self.await_writes();
     }

@@ -182,7 +182,10 @@ impl Election {
                 // The winner may restart, and would forget that an operator ran `repair --give-up`, so all waiting voters must know first.
                 let is_told =
                     |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.holding.has_given_up);
-                self.is_best = sid == context.own && (!holding.has_given_up || others.iter().all(is_told));
+                // The voter to whose txns another member yields must be among those that this ranking has left out.
+                let yields = |other: &Present| matches!(other.claim, Candidacy::Copy(theirs) if context.eligibility.is_yielded_by(other.sid, &theirs));
+                let lacks_newer_voter = claims.len() < context.membership.participants().len() && others.iter().any(yields);
+                self.is_best = sid == context.own && !lacks_newer_voter && (!holding.has_given_up || others.iter().all(is_told));
                 None
             }
             Winner::Back(_) if context.eligibility.is_diverged() => None,

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::super::core::Core;
 use super::super::output::Output;
 use super::super::wire::notification::Vote;
-use super::{Candidacy, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
+use super::{Candidacy, DataReport, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// What a restore left in a member's data directory. Times are wall clock times in ms.
@@ -100,6 +100,16 @@ impl VoteEligibility {
     /// chooses the most recent data.
     pub(in crate::zab) fn yields_restore(&self) -> bool {
         self.has_given_up && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
+    }
+
+    /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter, which this member has not.
+    pub(in crate::zab) fn is_yielded_by(&self, sid: ServerId, report: &DataReport) -> bool {
+        let is_unaware = self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_none());
+        let claim = self.restored.as_ref().and_then(|restore| restore.peers.get(&sid));
+        is_unaware
+            && claim.is_some_and(|claim| claim.started_ms.is_none())
+            && report.current_epoch >= Epoch(0)
+            && report.holding.hidden < Zxid::ZERO
     }
 
     /// A voter whose txns an unconfirmed restore would discard. `claims` are those of the reachable voters. A voter that was newer before
