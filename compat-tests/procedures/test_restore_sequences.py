@@ -99,6 +99,27 @@ def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
     site.expect(backup.state, keeps_sessions=False, may_diverge=[intact])
 
 
+@pytest.mark.parametrize("choice", ["keep", "rollback", "restore_all"])
+def test_two_seeded_members_wait_for_an_intact_member_that_only_one_has_heard(site, choice):
+    backup, intact, seeded = seed(site, 2)
+    before = site.state
+    first, second = seeded
+    site.start([first])
+    loss = first.data_dir / "paddock.waiting-loss"
+    wait_for(lambda: f"(member {intact.sid})" in loss.read_text(), "the intact member's vote", SECONDS, errors=(FileNotFoundError,))
+    site.kill([intact])
+    site.start([second])
+    site.await_newer_writes(seeded)
+    if choice == "keep":
+        cluster.give_up(second)
+        site.start([intact])
+        site.expect(before, keeps_sessions=False)
+        return
+    site.restore(*((seeded, backup._replace(options=("--rollback",))) if choice == "rollback" else ([intact], backup)))
+    site.start(seeded if choice == "rollback" else [intact])
+    site.expect(backup.state, keeps_sessions=False)
+
+
 @pytest.mark.parametrize("intact_is", ["later", "gone"])
 def test_two_seeded_members_do_not_wait_for_an_absent_member(site, intact_is):
     backup, intact, seeded = seed(site, 2)

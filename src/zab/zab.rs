@@ -436,6 +436,9 @@ impl Zab {
                 return self.vote_changed(now_ms);
             }
             Message::Restored(claim) => self.core.eligibility.hears_of_restore(from, claim),
+            Message::NewerVoter { restore, voter } if self.core.unused_restore() == Some(restore) && voter != self.core.own => {
+                self.review_newer_voter(Some(voter), now_ms, outputs);
+            }
             Message::Differs(_) => self.core.digest_vote.note_report(),
             // Older Paddock servers found this leader's tree digest wrong, but would elect it again unless it delays its vote.
             Message::Upheld(_) if has_led && self.core.digest_vote.suspect() => {
@@ -547,12 +550,21 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use Message::{Check, Checked, Differs, Holds, Loss, OtherHistory, Pulse, Resigns, Restored, SoleVoter, Upheld, WasStandalone};
+        use Message::{
+            Check, Checked, Differs, Holds, Loss, NewerVoter, OtherHistory, Pulse, Resigns, Restored, SoleVoter, Upheld, WasStandalone,
+        };
         if let Pulse { .. } | Resigns | Check { .. } | Checked { .. } = message {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
-        if let Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | OtherHistory { .. } | Differs(_) | Upheld(_) =
-            message
+        if let Holds { .. }
+        | SoleVoter { .. }
+        | WasStandalone
+        | Loss(_)
+        | Restored(_)
+        | NewerVoter { .. }
+        | OtherHistory { .. }
+        | Differs(_)
+        | Upheld(_) = message
         {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
         }
@@ -737,9 +749,8 @@ impl Zab {
     }
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
+        self.review_newer_voter(None, now_ms, outputs);
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
-        let newer_voter = election.newer_voter(&self.core.election_context());
-        self.core.store_newer_voter(newer_voter, outputs);
         self.core.eligibility.clock.now_ms = now_ms;
         let is_pending = self.core.eligibility.is_pending();
         let accepted = self.core.accepted_epoch;

@@ -50,10 +50,11 @@ impl World {
             return;
         }
         let Some((_, notification)) = mailbox.due.take() else { return };
-        if self.network.drops_votes(from, to) {
+        let is_dropped = self.network.drops_votes(from, to);
+        if is_dropped && !self.network.rejects_connections {
             return;
         }
-        if self.nodes[to].zab.is_some() {
+        if self.nodes[to].zab.is_some() && !is_dropped {
             let from = self.nodes[from].id;
             self.input(to, Input::Notification { from, notification });
         } else if self.nodes[from].zab.is_some() {

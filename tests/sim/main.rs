@@ -216,6 +216,11 @@ fn a_restored_quorum_waits_for_consent_beside_a_voter_with_later_txns() {
 }
 
 #[test]
+fn a_restored_quorum_waits_for_consent_if_one_member_has_heard_the_newer_voter() {
+    check_seed_count(40, world::survivor::restores::run_with_one_informed_member);
+}
+
+#[test]
 fn a_restored_quorum_waits_for_a_silent_voter_while_its_port_is_open() {
     check_seed_count(30, world::survivor::restores::run_beside_a_silent_voter);
 }
@@ -223,13 +228,14 @@ fn a_restored_quorum_waits_for_a_silent_voter_while_its_port_is_open() {
 #[test]
 fn a_forced_recovery_keeps_the_txns_of_a_voter_that_only_some_restored_members_hear() {
     check_seed_count(30, world::survivor::restores::run_with_a_partly_heard_voter);
+    check_seed_count(30, world::survivor::restores::run_with_an_unreported_voter);
 }
 
 /// With the first seed, the other members' reports overtake the vote of the newer voter. With the second, that vote is blocked.
 #[test]
 fn a_restored_member_that_hears_the_newer_voter_last_does_not_lead() {
     world::survivor::restores::run_beside_a_silent_voter(61_019_233_834_946, false);
-    world::survivor::restores::run_with_a_partly_heard_voter(110_726_751_128_011, false);
+    world::survivor::restores::run_with_an_unreported_voter(110_726_751_128_011, false);
 }
 
 #[test]

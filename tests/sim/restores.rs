@@ -33,6 +33,11 @@ pub fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_seeding)
 }
 
+/// Like [`run_seeded`], but only one restored member hears the voter with later txns, which is partitioned from the others or stops early.
+pub fn run_with_one_informed_member(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_seeding(seed, trace, World::play_one_informed_member)
+}
+
 fn run_seeding(seed: u64, trace: bool, play: fn(&mut World, usize, &[usize], &[State])) -> (u64, usize, usize) {
     let mut world = World::with_survivors(seed, trace);
     world.network.keeps_order = true;
@@ -59,6 +64,14 @@ pub fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) 
 /// The operator forces a recovery while a restored quorum waits for a silent voter. That voter then reaches all members but one.
 pub fn run_with_a_partly_heard_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_partial_return)
+}
+
+/// The same, but the members do not tell each other of that voter, like those that run 0.8.0.
+pub fn run_with_an_unreported_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_seeding(seed, trace, |world, silent, seeded, backups| {
+        world.network.drops_newer_voters = true;
+        world.play_partial_return(silent, seeded, backups);
+    })
 }
 
 /// All servers return to a backup, but one is restored only after the others have started. Its high epoch leaves a gap for another server,
@@ -135,10 +148,37 @@ impl World {
     }
 
     fn play_seeding(&mut self, survivor: usize, seeded: &[usize], backups: &[State]) {
-        let all: Vec<usize> = (0..self.nodes.len()).collect();
-        let actions: Vec<Action> = all.iter().map(|&node| if node == survivor { Action::Keep } else { Action::Restore(0) }).collect();
-        self.change_disks(&actions, backups, false);
+        self.restore_all_but(survivor, backups, false);
         self.restart(survivor);
+        self.expect_wait_for_consent(survivor, seeded, backups);
+    }
+
+    fn play_one_informed_member(&mut self, survivor: usize, seeded: &[usize], backups: &[State]) {
+        self.restore_all_but(survivor, backups, false);
+        let voters: Vec<usize> = seeded.iter().copied().filter(|&node| self.may_lead(node)).collect();
+        let informed = self.random.pick(&voters).expect("they are a quorum");
+        let uninformed: Vec<usize> = seeded.iter().copied().filter(|&node| node != informed).collect();
+        self.network.rejects_connections = true;
+        self.network.cut_paths(&[survivor], &uninformed);
+        self.network.cut_paths(&uninformed, &[survivor]);
+        self.restart(survivor);
+        self.restart(informed);
+        self.run_until(self.now + 2000);
+        if self.random.chance(50) {
+            self.crash(survivor, true);
+            self.run_until(self.now + 2000);
+        }
+        self.expect_wait_for_consent(survivor, seeded, backups);
+    }
+
+    fn restore_all_but(&mut self, kept: usize, backups: &[State], is_rollback: bool) {
+        let actions: Vec<Action> = (0..self.nodes.len()).map(|node| if node == kept { Action::Keep } else { Action::Restore(0) }).collect();
+        self.change_disks(&actions, backups, is_rollback);
+    }
+
+    /// Starts the `seeded` servers, which must not serve until the operator has decided about the survivor's later txns.
+    fn expect_wait_for_consent(&mut self, survivor: usize, seeded: &[usize], backups: &[State]) {
+        let all: Vec<usize> = (0..self.nodes.len()).collect();
         let history = self.nodes[survivor].disk.readable();
         assert!(history.len() > backups[0].len(), "the survivor has later txns");
         let spread_ms = self.random.pick(&[1, 50, 3000]).expect("there are some");
@@ -151,6 +191,11 @@ impl World {
         self.crash(survivor, true);
         self.restart_some_of(seeded);
         self.expect_no_service(&all, 6000);
+        for node in seeded.iter().filter(|&&node| self.may_lead(node)) {
+            let newer_voter = self.nodes[*node].disk.restore.and_then(|record| record.newer_voter);
+            assert_eq!(newer_voter, Some(self.nodes[survivor].id), "server index {node} can name the newer voter to the operator");
+        }
+        faults::heal(self);
         match self.random.between(0, 2) {
             0 => {
                 self.restart(survivor);
@@ -177,8 +222,7 @@ impl World {
 
     fn play_silence(&mut self, silent: usize, seeded: &[usize], backups: &[State]) {
         let all: Vec<usize> = (0..self.nodes.len()).collect();
-        let actions: Vec<Action> = all.iter().map(|&node| if node == silent { Action::Keep } else { Action::Restore(0) }).collect();
-        self.change_disks(&actions, backups, false);
+        self.restore_all_but(silent, backups, false);
         self.crash(silent, true);
         let history = self.nodes[silent].disk.readable();
         // Either the voter runs but does not connect back, or each connection to its port fails after it was accepted.
@@ -214,7 +258,7 @@ impl World {
         } else {
             self.checkers.restore(&backups[0]);
             if outcome == 1 {
-                self.change_disks(&actions, backups, true);
+                self.restore_all_but(silent, backups, true);
                 seeded.iter().for_each(|&node| self.restart(node));
                 self.report_port(silent, seeded, true);
             } else {
@@ -236,8 +280,7 @@ impl World {
 
     fn play_partial_return(&mut self, silent: usize, seeded: &[usize], backups: &[State]) {
         let all: Vec<usize> = (0..self.nodes.len()).collect();
-        let actions: Vec<Action> = all.iter().map(|&node| if node == silent { Action::Keep } else { Action::Restore(0) }).collect();
-        self.change_disks(&actions, backups, false);
+        self.restore_all_but(silent, backups, false);
         self.crash(silent, true);
         self.checkers.forget_all_but(&[self.nodes[silent].disk.readable()]);
         seeded.iter().for_each(|&node| self.restart(node));

@@ -2,8 +2,8 @@
 //! "Restored members").
 //!
 //! An operator who repairs two failed disks from a backup performs the same steps as one who rolls the ensemble back. Unless the restore
-//! recorded that intent, a member that has met a *newer voter* therefore casts no vote for its restore. Each member decides this alone, so
-//! a rollback needs a quorum of members that either have the consent or have met no such voter.
+//! recorded that intent, a member that has met a *newer voter* therefore casts no vote for its restore. The member also names that voter
+//! to the other members with its restore, because those that cannot reach the voter may be a quorum by themselves.
 //!
 //! A *silent voter* accepts connections but has not voted, so it may be a newer voter. The member waits for it without a time limit,
 //! because a timeout is not consent.
@@ -18,18 +18,17 @@ use crate::zab::wire::notification::{ServerState, Vote};
 const SILENT_AFTER_MS: i64 = 1000;
 
 impl Election {
-    /// The voter whose later txns keep this server from voting for its restore.
-    pub(in crate::zab) fn newer_voter(&self, context: &ElectionContext<'_>) -> Option<ServerId> {
+    /// The voter whose later txns keep this server from voting for its restore. `reported` is the newer voter of another member.
+    pub(in crate::zab) fn newer_voter(&self, reported: Option<ServerId>, context: &ElectionContext<'_>) -> Option<ServerId> {
         let record = context.eligibility.unconfirmed_restore()?;
         match self.matching_quorum(context) {
             // A history has already started from the restore, and this server will vote for that history.
             Some(matching) if matching.iter().any(|(_, ballot)| ballot.has_history()) => return None,
-            None if record.newer_voter.is_none() => return None,
+            None if record.newer_voter.or(reported).is_none() => return None,
             _ => {}
         }
-        let reachable = self.heard.iter().filter(|(sid, _)| !context.unreachable.contains(sid));
-        let claims: Vec<_> = reachable.filter_map(|(&sid, (_, ballot))| Some((sid, self.claim_of(sid, ballot)?))).collect();
-        context.eligibility.newer_voter(&claims)
+        let claims: Vec<_> = self.heard.iter().filter_map(|(&sid, (_, ballot))| Some((sid, self.claim_of(sid, ballot)?))).collect();
+        context.eligibility.newer_voter(&claims, reported, context.unreachable)
     }
 
     fn claim_of(&self, sid: ServerId, ballot: &Ballot) -> Option<Candidacy> {
@@ -57,7 +56,7 @@ impl Election {
         }
         let mut awaited = context.membership.participants();
         awaited.retain(|&sid| sid != context.own && self.may_still_answer(sid, now_ms, context));
-        if self.newer_voter(context).is_some() {
+        if self.newer_voter(None, context).is_some() {
             return true;
         }
         if now_ms - self.started_ms >= SILENT_AFTER_MS {

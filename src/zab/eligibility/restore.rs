@@ -6,10 +6,11 @@
 //! A pending member may also support a history that started from its restore, but only one that started after this member was restored.
 //! Otherwise the restore may have erased txns of that history which this member had acknowledged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::core::Core;
 use super::super::output::Output;
+use super::super::wire::message::Message;
 use super::super::wire::notification::Vote;
 use super::{Candidacy, DataReport, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -102,7 +103,8 @@ impl VoteEligibility {
         self.has_given_up && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
     }
 
-    /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter, which this member has not.
+    /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter without naming it, as
+    /// 0.8.0 does.
     pub(in crate::zab) fn is_yielded_by(&self, sid: ServerId, report: &DataReport) -> bool {
         let is_unaware = self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_none());
         let claim = self.restored.as_ref().and_then(|restore| restore.peers.get(&sid));
@@ -112,21 +114,33 @@ impl VoteEligibility {
             && report.holding.hidden < Zxid::ZERO
     }
 
-    /// A voter whose txns an unconfirmed restore would discard. `claims` are those of the reachable voters. A voter that was newer before
-    /// remains so until its own claim shows otherwise.
+    /// A voter whose txns an unconfirmed restore would discard. `claims` are the voters' last claims, and `reported` is the newer
+    /// voter of another member. A voter that was newer before remains so until it is reachable and its own claim shows otherwise.
     ///
     /// Any higher zxid counts, because only the voter's old logs could show that its history is unrelated to the restore.
-    pub(in crate::zab) fn newer_voter(&self, claims: &[(ServerId, Candidacy)]) -> Option<ServerId> {
+    pub(in crate::zab) fn newer_voter(
+        &self,
+        claims: &[(ServerId, Candidacy)],
+        reported: Option<ServerId>,
+        unreachable: &BTreeSet<ServerId>,
+    ) -> Option<ServerId> {
         let record = self.unconfirmed_restore()?;
         let holder = |(sid, claim): &(ServerId, Candidacy)| match claim {
             Candidacy::Vote(vote) => (vote.zxid > record.data.zxid && !self.is_continued_by(vote)).then_some(vote.leader),
             // Diverged and restored voters report the zxid 1.
             Candidacy::Copy(report) => (report.holding.last > record.data.zxid.max(Zxid(1))).then_some(*sid),
         };
-        let is_disproved = |voter: &ServerId| claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
+        let is_disproved =
+            |voter: &ServerId| !unreachable.contains(voter) && claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
         // A vote may name a candidate that has lost its data since. Such a vote hides the sender's own txns, which may be later too.
         let holders = claims.iter().filter_map(|claim| Some([holder(claim)?, claim.0])).flatten();
-        record.newer_voter.into_iter().chain(holders).find(|voter| !is_disproved(voter))
+        record.newer_voter.into_iter().chain(holders).chain(reported).find(|voter| !is_disproved(voter))
+    }
+
+    /// The signal that makes the other members with this restore wait for this member's newer voter too.
+    pub(in crate::zab) fn newer_voter_signal(&self) -> Option<Message> {
+        let record = self.unconfirmed_restore()?;
+        Some(Message::NewerVoter { restore: record.data, voter: record.newer_voter? })
     }
 
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
@@ -234,9 +248,25 @@ mod tests {
         let holding = Holding { last: EMPTY, hidden: Zxid::ZERO, has_given_up: false };
         let empty = (ServerId(5), Candidacy::Copy(DataReport { holding, current_epoch: Epoch(0) }));
         let vote = |leader, zxid| (ServerId(4), Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) }));
-        assert_eq!(eligibility.newer_voter(&[vote(5, 20)]), Some(ServerId(5)));
-        assert_eq!(eligibility.newer_voter(&[vote(5, 20), empty]), Some(ServerId(4)));
-        assert_eq!(eligibility.newer_voter(&[vote(4, 20), empty]), Some(ServerId(4)));
-        assert_eq!(eligibility.newer_voter(&[vote(4, 9), empty]), None);
+        let newer_voter = |claims: &[_]| eligibility.newer_voter(claims, None, &BTreeSet::new());
+        assert_eq!(newer_voter(&[vote(5, 20)]), Some(ServerId(5)));
+        assert_eq!(newer_voter(&[vote(5, 20), empty]), Some(ServerId(4)));
+        assert_eq!(newer_voter(&[vote(4, 20), empty]), Some(ServerId(4)));
+        assert_eq!(newer_voter(&[vote(4, 9), empty]), None);
+    }
+
+    #[test]
+    fn only_a_reachable_voter_can_disprove_that_it_is_newer() {
+        let record = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0);
+        let mut eligibility = VoteEligibility::new(&Recovered::default());
+        eligibility.note_restore(record, 0);
+        eligibility.enter(Eligibility::Pending);
+        let voter = ServerId(5);
+        let vote = |zxid| [(voter, Candidacy::Vote(Vote { leader: voter, zxid: Zxid(zxid), peer_epoch: Epoch(0) }))];
+        let unreachable = BTreeSet::from([voter]);
+        assert_eq!(eligibility.newer_voter(&vote(9), Some(voter), &BTreeSet::new()), None);
+        assert_eq!(eligibility.newer_voter(&vote(9), Some(voter), &unreachable), Some(voter));
+        assert_eq!(eligibility.newer_voter(&vote(9), None, &unreachable), None);
+        assert_eq!(eligibility.newer_voter(&vote(20), None, &unreachable), Some(voter));
     }
 }

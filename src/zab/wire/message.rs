@@ -116,6 +116,11 @@ pub(in crate::zab) enum Message {
     UnusedRestore(TreeDigest),
     /// A voter names the restore from which its history starts.
     Restored(RestoreClaim),
+    /// A pending member reports that its restore would discard the later txns of `voter`.
+    NewerVoter {
+        restore: TreeDigest,
+        voter: ServerId,
+    },
     Differs(Difference),
     Upheld(Difference),
     Ceiling(ServerId, Option<Ceiling>),
@@ -205,6 +210,7 @@ impl Message {
             (23, _) => Self::SoleVoter { round: stamp },
             (24, Route::FromLeader) => Self::Counts,
             (24, _) => Self::CountRequest,
+            (25, Route::ElectionPort) => Self::NewerVoter { restore: digest, voter: ServerId(stamp) },
             (25 | 26, _) => Self::Objects(Objection { digest, is_suspect: code == 26 }),
             (27, _) => Self::Pulse { pulse: Pulse::decode(value, zxid.0), sent_ms: stamp },
             (28, _) => Self::Resigns,
@@ -241,6 +247,7 @@ impl Message {
             Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
                 SignalFields { epoch, ..digest(8, started_ms.unwrap_or(NOT_STARTED), data) }
             }
+            Self::NewerVoter { restore, voter } => digest(25, voter.0, restore),
             Self::Differs(Difference { own, leader }) => digest(9, leader as i64, own),
             Self::Upheld(Difference { own, leader }) => digest(10, leader as i64, own),
             Self::Willing(is_willing) => number(11, 0, is_willing.into()),

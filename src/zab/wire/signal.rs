@@ -1,6 +1,6 @@
 //! [`Signal`], the released form in which a [`Message`] passes between Zab and the election port. `message.rs` has the encoding.
 //!
-//! `SignalKind` cannot gain a variant, so a new message needs no change here, and must use the quorum port.
+//! `SignalKind` cannot gain a variant, so a new message uses the quorum port, or a kind that older releases ignore on the election port.
 
 use super::message::{Message, NOT_STARTED, Route, SIGNAL_BYTES, SignalFields, start_time};
 use super::pulse::Pulse;
@@ -88,7 +88,8 @@ pub enum SignalKind {
     /// A leader sends this to announce that it resolves digest mismatches by comparing all voters' digests, so a learner may answer
     /// NEWLEADER with [`Self::Objects`]. A learner with a digest mismatch sends this before ACKEPOCH to request that comparison.
     Counts,
-    /// The learner has stored the new epoch, but its tree digest differs from the leader's.
+    /// The learner has stored the new epoch, but its tree digest differs from the leader's. On the election port, the sender has restored
+    /// this tree, but the voter whose id is in `stamp_ms` has later txns.
     Objects(Objection),
     /// The sender's health report. The signal's epoch is the sender's `currentEpoch`.
     Pulse(Pulse),
@@ -153,6 +154,9 @@ impl Signal {
             SignalKind::SoleVoter => Message::SoleVoter { round: stamp },
             SignalKind::Counts if route == Route::FromLeader => Message::Counts,
             SignalKind::Counts => Message::CountRequest,
+            SignalKind::Objects(Objection { digest, is_suspect: false }) if route == Route::ElectionPort => {
+                Message::NewerVoter { restore: digest, voter: ServerId(stamp) }
+            }
             SignalKind::Objects(objection) => Message::Objects(objection),
             SignalKind::Pulse(pulse) => Message::Pulse { pulse, sent_ms: stamp },
             SignalKind::Resigns => Message::Resigns,
@@ -167,10 +171,8 @@ impl Signal {
 
     /// Whether this signal describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
     pub(crate) fn precedes_vote(&self) -> bool {
-        matches!(
-            self.kind,
-            SignalKind::Holds(_) | SignalKind::SoleVoter | SignalKind::WasStandalone | SignalKind::Loss(_) | SignalKind::Tree(_)
-        )
+        use SignalKind::{Holds, Loss, Objects, SoleVoter, Tree, WasStandalone};
+        matches!(self.kind, Holds(_) | SoleVoter | WasStandalone | Loss(_) | Tree(_) | Objects(_))
     }
 
     /// Wraps the signal in a packet for the quorum port.
@@ -196,6 +198,7 @@ impl Message {
             Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
                 return Some(Signal { kind: SignalKind::Tree(data), epoch, stamp_ms: started_ms.unwrap_or(NOT_STARTED) });
             }
+            Self::NewerVoter { restore, voter } => (SignalKind::Objects(Objection { digest: restore, is_suspect: false }), voter.0),
             Self::Differs(difference) => (SignalKind::Differs(difference), difference.leader as i64),
             Self::Upheld(difference) => (SignalKind::Upheld(difference), difference.leader as i64),
             Self::Ceiling(server, ceiling) => (SignalKind::Ceiling(server, ceiling), 0),
@@ -284,6 +287,19 @@ mod tests {
             assert!((0..SIGNAL_BYTES).all(|length| Signal::decode(&bytes[..length]).is_none()));
             assert_eq!(Notification::decode(&Bytes::copy_from_slice(&bytes)), Err(NotificationError::UnknownState { code: MARK }));
         }
+    }
+
+    #[test]
+    fn a_newer_voter_shares_its_kind_with_a_learners_objection() {
+        let digest = TreeDigest { zxid: Zxid(5), value: 9 };
+        let objection = Objection { digest, is_suspect: false };
+        let message = Message::NewerVoter { restore: digest, voter: ServerId(3) };
+        let signal = Signal::decode(&message.encode(Epoch(0)).encode()).expect("a known kind");
+        assert_eq!(signal, Signal { kind: Objects(objection), epoch: Epoch(0), stamp_ms: 3 });
+        assert_eq!(message.signal(Epoch(0)), Some(signal));
+        assert_eq!(signal.message(Route::ElectionPort), message);
+        assert_eq!(signal.message(Route::FromLearner), Message::Objects(objection));
+        assert!(signal.precedes_vote());
     }
 
     /// The expected signals are those that 0.7.0 sends.
