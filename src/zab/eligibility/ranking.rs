@@ -183,7 +183,10 @@ impl Election {
                 let is_told =
                     |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.holding.has_given_up);
                 // The voter to whose txns another member yields must be among those that this ranking has left out.
-                let yields = |other: &Present| matches!(other.claim, Candidacy::Copy(theirs) if context.eligibility.is_yielded_by(other.sid, &theirs));
+                let yields = |other: &Present| match other.claim {
+                    Candidacy::Copy(theirs) => context.eligibility.is_yielded_by(other.sid, &theirs),
+                    Candidacy::Vote(_) => false,
+                };
                 let lacks_newer_voter = claims.len() < context.membership.participants().len() && others.iter().any(yields);
                 self.is_best = sid == context.own && !lacks_newer_voter && (!holding.has_given_up || others.iter().all(is_told));
                 None
