@@ -107,8 +107,11 @@ def test_two_seeded_members_wait_for_an_intact_member_that_only_one_has_heard(si
     site.start([first])
     loss = first.data_dir / "paddock.waiting-loss"
     wait_for(lambda: f"(member {intact.sid})" in loss.read_text(), "the intact member's vote", SECONDS, errors=(FileNotFoundError,))
+    assert "has newer writes" not in cluster.waiting_line(first), "starting the absent member may suffice"
     site.kill([intact])
-    site.start([second])
+    site.await_newer_writes([first])
+    site.kill([first])
+    site.start(seeded)
     site.await_newer_writes(seeded)
     if choice == "keep":
         cluster.give_up(second)

@@ -166,6 +166,8 @@ pub(super) struct Election {
     pub(super) may_lose_txns: bool,
     /// The voters that keep this restored server from voting, because they accept connections but have not voted.
     pub(super) silent_voters: Vec<ServerId>,
+    /// This restored server waits because of its newer voter, and not merely for a quorum or for other voters.
+    pub(super) is_held_by_newer_voter: bool,
     round_began_ms: i64,
     pub(super) started_ms: i64,
     interval_ms: i64,

@@ -164,11 +164,28 @@ impl World {
         self.restart(survivor);
         self.restart(informed);
         self.run_until(self.now + 2000);
-        if self.random.chance(50) {
+        let mishap = self.random.between(0, 3);
+        if mishap > 0 {
             self.crash(survivor, true);
             self.run_until(self.now + 2000);
         }
-        self.expect_wait_for_consent(survivor, seeded, backups);
+        if mishap == 2 {
+            self.crash(informed, true);
+            self.restart(informed);
+        }
+        if mishap < 3 {
+            return self.expect_wait_for_consent(survivor, seeded, backups);
+        }
+        // The operator wants the survivor's txns before the other members have started.
+        let all: Vec<usize> = (0..self.nodes.len()).collect();
+        self.checkers.forget_all_but(&[self.nodes[survivor].disk.readable()]);
+        self.input(informed, Input::GiveUp);
+        uninformed.iter().for_each(|&node| self.restart(node));
+        self.expect_no_service(&all, 8000);
+        faults::heal(self);
+        self.restart(survivor);
+        self.await_service(&all);
+        self.await_writes();
     }
 
     fn restore_all_but(&mut self, kept: usize, backups: &[State], is_rollback: bool) {

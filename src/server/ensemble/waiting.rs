@@ -32,11 +32,11 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     let awaited = replica.ordering().voters_awaited()?;
     let stake = replica.ordering().stake();
     let give_up = format!("`{repair_command} --give-up`");
-    if let Some(newer) = newer_voter(replica) {
-        if replica.ordering().state() == ServerState::Following {
-            let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
-            return Some(("lost", WaitingNote::new(text.to_owned(), None)));
-        }
+    if newer_voter(replica).is_some() && replica.ordering().state() == ServerState::Following {
+        let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
+        return Some(("lost", WaitingNote::new(text.to_owned(), None)));
+    }
+    if let Some(newer) = blocking_voter(replica) {
         return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up)));
     }
     if let silent @ [_, ..] = replica.ordering().silent_voters() {
@@ -93,6 +93,11 @@ fn newer_voter(replica: &Replica) -> Option<ServerId> {
     replica.ordering().restore_record().filter(|_| replica.ordering().has_pending_restore())?.newer_voter
 }
 
+/// The newer voter, if it is the reason for the wait. Otherwise starting the absent voters may suffice, and needs no forced recovery.
+fn blocking_voter(replica: &Replica) -> Option<ServerId> {
+    newer_voter(replica).filter(|_| replica.ordering().is_held_by_newer_voter())
+}
+
 /// Whether the stored restore record does not name a newer voter yet.
 fn lacks_newer_voter(snap_dir: &Path) -> bool {
     matches!(restore_record::read(&RealFileSystem, snap_dir), Ok(Stored::Intact(record)) if record.newer_voter.is_none())
@@ -101,7 +106,7 @@ fn lacks_newer_voter(snap_dir: &Path) -> bool {
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
 fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up: &str) -> WaitingNote {
     let keep = match stake.best {
-        _ if awaited.contains(&newer) => format!("start member {newer}, and run {give_up}"),
+        _ if awaited.contains(&newer) => format!("start member {newer} or repair the connection to it, and run {give_up}"),
         Some((_, last)) if last > stake.own => format!("run {give_up}"),
         // The voter cannot become the leader, because it has no weight.
         _ => format!("back up member {newer}, and restore that backup; do not run {give_up}"),
@@ -205,7 +210,7 @@ fn watch(node: &Node, data_dir: &Path) {
         // `repair --give-up` acts on the divergence marker, so the advice to run that command must wait until the log thread has stored it.
         let is_unmarked = waiting.as_ref().is_some_and(|(reason, _)| *reason == DIVERGED) && !has_marker();
         // Likewise, the advice about a newer voter promises a wait that survives a restart.
-        if is_unmarked || (node.view_replica(newer_voter).is_some() && lacks_newer_voter(&snap_dir)) {
+        if is_unmarked || (node.view_replica(blocking_voter).is_some() && lacks_newer_voter(&snap_dir)) {
             thread::sleep(POLL);
             continue;
         }

@@ -3,7 +3,8 @@
 //!
 //! An operator who repairs two failed disks from a backup performs the same steps as one who rolls the ensemble back. Unless the restore
 //! recorded that intent, a member that has met a *newer voter* therefore casts no vote for its restore. The member also names that voter
-//! to the other members with its restore, because those that cannot reach the voter may be a quorum by themselves.
+//! to the other members with its restore, because those that cannot reach the voter may be a quorum by themselves. It stores the
+//! voter at once, because either server may stop before the other members start.
 //!
 //! A *silent voter* accepts connections but has not voted, so it may be a newer voter. The member waits for it without a time limit,
 //! because a timeout is not consent.
@@ -20,12 +21,11 @@ const SILENT_AFTER_MS: i64 = 1000;
 impl Election {
     /// The voter whose later txns keep this server from voting for its restore. `reported` is the newer voter of another member.
     pub(in crate::zab) fn newer_voter(&self, reported: Option<ServerId>, context: &ElectionContext<'_>) -> Option<ServerId> {
-        let record = context.eligibility.unconfirmed_restore()?;
-        match self.matching_quorum(context) {
-            // A history has already started from the restore, and this server will vote for that history.
-            Some(matching) if matching.iter().any(|(_, ballot)| ballot.has_history()) => return None,
-            None if record.newer_voter.or(reported).is_none() => return None,
-            _ => {}
+        // An observer gets no reports, so it could not notice that a voter has lost its later txns.
+        context.eligibility.unconfirmed_restore().filter(|_| self.initial != Vote::NONE)?;
+        // A history has already started from the restore, and this server will vote for that history.
+        if self.matching_quorum(context).is_some_and(|matching| matching.iter().any(|(_, ballot)| ballot.has_history())) {
+            return None;
         }
         let claims: Vec<_> = self.heard.iter().filter_map(|(&sid, (_, ballot))| Some((sid, self.claim_of(sid, ballot)?))).collect();
         context.eligibility.newer_voter(&claims, reported, context.unreachable)
@@ -56,7 +56,8 @@ impl Election {
         }
         let mut awaited = context.membership.participants();
         awaited.retain(|&sid| sid != context.own && self.may_still_answer(sid, now_ms, context));
-        if self.newer_voter(None, context).is_some() {
+        self.is_held_by_newer_voter = self.newer_voter(None, context).is_some();
+        if self.is_held_by_newer_voter {
             return true;
         }
         if now_ms - self.started_ms >= SILENT_AFTER_MS {
@@ -73,6 +74,7 @@ impl Election {
     pub(super) fn waits_for_newer_voter(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> bool {
         let newer = context.eligibility.unconfirmed_restore().and_then(|record| record.newer_voter);
         let is_awaited = newer.is_some_and(|sid| self.missing_voters(context.own, context.membership, context.unreachable).contains(&sid));
+        self.is_held_by_newer_voter = is_awaited;
         if is_awaited && context.eligibility.yields_restore() {
             self.request_votes(now_ms, context, outputs);
         }

@@ -139,6 +139,7 @@ impl Election {
 
     pub(super) fn rank_replicas(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
         self.silent_voters.clear();
+        self.is_held_by_newer_voter = false;
         if let Some(matching) = self.matching_quorum(context) {
             return self.vote_for_restore(matching, now_ms, context, outputs);
         }

@@ -174,6 +174,11 @@ impl Zab {
         if let ZabRole::Looking(election) = &self.role { &election.silent_voters } else { &[] }
     }
 
+    /// Whether this restored member cannot proceed until its newer voter returns, or the operator decides about that voter's txns.
+    pub(crate) fn is_held_by_newer_voter(&self) -> bool {
+        matches!(&self.role, ZabRole::Looking(election) if election.is_held_by_newer_voter)
+    }
+
     /// The voters that were found to have a conflicting history since this server last synchronized.
     pub(crate) fn conflicting_voters(&self) -> &BTreeSet<ServerId> {
         &self.core.eligibility.diverged_peers

@@ -128,8 +128,12 @@ struct State {
     old_epoch: Epoch,
 }
 
+fn knows_newer_voter(members: &[Member; 3]) -> bool {
+    members.iter().any(|member| member.has_newer_voter)
+}
+
 fn forget_unnamed_voter(members: &mut [Member; 3]) {
-    if members.iter().all(|member| !member.has_newer_voter) {
+    if !knows_newer_voter(members) {
         members.iter_mut().for_each(|member| member.is_newer_voter = false);
     }
 }
@@ -165,7 +169,7 @@ impl State {
         let has_consent = of_majority(0).is_some() && !self.lacks_consent();
         self.on_survivor = if has_consent || self.on_survivor == 0 { 0 } else { held[0] };
         // Restoring both members again erases what they knew.
-        self.has_met_newer &= self.lacks_consent() && self.members.iter().any(|member| member.has_newer_voter);
+        self.has_met_newer &= self.lacks_consent() && knows_newer_voter(&self.members);
         self.wanted = of_majority(self.incidents).unwrap_or_default();
         self.may_end_sessions |= intact.len() < 2;
     }
@@ -289,10 +293,14 @@ impl Model {
         own.is_continued_by(&vote) && !self.makes(Mistake::MatchesNoStartedMember)
     }
 
-    /// Lets each running member that has a matching partner, or a stored newer voter, look for a voter with later txns.
+    /// Lets each running member look for a voter with later txns.
     fn review_newer_voters(&self, members: &mut [Member; 3], running: &[usize]) {
         let sid = |index: usize| ServerId(index as i64 + 1);
         let before = members.clone();
+        // The running members name their newer voters again below. An obsolete name must not stand in for another member's newer voter.
+        if (0..3).all(|index| running.contains(&index) || !before[index].has_newer_voter) {
+            members.iter_mut().for_each(|member| member.is_newer_voter = false);
+        }
         for &own in running {
             let member = &before[own];
             let others = || running.iter().copied().filter(move |&other| other != own);
@@ -302,7 +310,7 @@ impl Model {
             let absent = (0..3).find(|other| !running.contains(other) && self.makes(Mistake::AwaitsEveryVoter));
             let claims: Vec<_> = others().map(|other| (sid(other), self.claim(&before[other], other))).collect();
             let has_started = partners.iter().any(|&other| !before[other].eligibility().is_pending());
-            let looks = !has_started && (stored.is_some() || !partners.is_empty()) && !self.makes(Mistake::MajorityIsConsent);
+            let looks = !has_started && !self.makes(Mistake::MajorityIsConsent);
             let newer = member.eligibility_with(stored.or(absent).map(sid)).newer_voter(&claims, None, &BTreeSet::new()).filter(|_| looks);
             members[own].has_newer_voter = newer.is_some();
             newer.into_iter().for_each(|newer| members[newer.0 as usize - 1].is_newer_voter = true);
@@ -456,7 +464,10 @@ impl Model {
         for running in QUORUMS {
             let mut before = state.clone();
             self.review_newer_voters(&mut before.members, running);
-            before.has_met_newer |= running == ALL && state.lacks_consent() && before.members.iter().any(|member| member.has_newer_voter);
+            // A member may have stored the intact voter while no other seeded member was running.
+            let is_intact_and_named = |member: &Member| member.is_newer_voter && member.restored_in.is_none() && !member.log.is_empty();
+            let has_met = running == ALL || (knows_newer_voter(&state.members) && state.members.iter().any(is_intact_and_named));
+            before.has_met_newer |= has_met && state.lacks_consent() && knows_newer_voter(&before.members);
             let are_seeded = state.lacks_consent() && running.iter().all(|&index| state.members[index].restored_in.is_some());
             let is_unopposed = are_seeded && !before.has_met_newer;
             let mut elections = self.elect(&before.members, running, false);
