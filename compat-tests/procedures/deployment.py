@@ -230,8 +230,8 @@ class Deployment:
             directories.wipe(machine, "everything")
         self.protected -= self.without_copy()
 
-    def back_up(self, *options):
-        machine = wait_for(self.leader, "a leader", SECONDS)
+    def back_up(self, *options, machine=None):
+        machine = machine or wait_for(self.leader, "a leader", SECONDS)
         output = self.succeed("backup", "--config", machine.config_path, "--json", *options, self.backups)
         report, _ = json.JSONDecoder().raw_decode(output, output.index("{"))
         return Source(self.backups / report["path"], (), self.state)
