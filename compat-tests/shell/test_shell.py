@@ -42,6 +42,8 @@ class Member(servers.Server):
         client, quorum, election = self.ports
         line = f"{servers.HOST}:{quorum}:{election}:participant;{servers.HOST}:{client}"
         settings = {"standaloneEnabled": "false", "reconfigEnabled": "true", "initLimit": "10", "syncLimit": "5", "server.1": line}
+        # A shell that has ended leaves its ephemeral znodes, which must not expire in the middle of only one shell's transcript.
+        settings |= {"minSessionTimeout": "900000", "maxSessionTimeout": "900000"}
         super().__init__(kind, folder, settings=settings, properties=PROPERTIES, **more)
         self.settings.update(clientPort=None, clientPortAddress=None)
         self.host, self.port = servers.HOST, client
