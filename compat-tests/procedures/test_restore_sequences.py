@@ -123,6 +123,31 @@ def test_two_seeded_members_wait_for_an_intact_member_that_only_one_has_heard(si
     site.expect(backup.state, keeps_sessions=False)
 
 
+def test_seeded_members_remember_a_second_intact_member_when_the_first_is_lost(tmp_path):
+    with Deployment(tmp_path, voters=5) as site:
+        site.begin()
+        backup = outdated_backup(site)
+        site.expect(site.state, keeps_sessions=True)
+        before = site.state
+        seeded, intact = site.members[:3], site.members[3:]
+        site.restore(seeded, backup)
+        site.start(seeded)
+        site.await_newer_writes(seeded)
+        for machine in seeded:
+            wait_for((machine.data_dir / "version-2/paddock.newer-voters").exists, "both intact members in the record", SECONDS)
+        named = re.search(r"member (\d) has newer writes", cluster.waiting_line(seeded[0]))[1]
+        lost, kept = sorted(intact, key=lambda machine: str(machine.sid) != named)
+        site.kill(site.members)
+        site.lose_disks([lost])
+        site.start([*seeded, lost])
+        advice = f"member {kept.sid} has newer writes"
+        for machine in seeded:
+            wait_for(lambda machine=machine: advice in cluster.waiting_line(machine), "the wait for the second intact member", SECONDS)
+        cluster.give_up(seeded[0])
+        site.start([kept])
+        site.expect(before, keeps_sessions=False)
+
+
 @pytest.mark.parametrize("intact_is", ["later", "gone"])
 def test_two_seeded_members_do_not_wait_for_an_absent_member(site, intact_is):
     backup, intact, seeded = seed(site, 2)

@@ -234,7 +234,7 @@ impl Election {
         {
             outputs.push(message.output_before_vote(to, round));
         }
-        outputs.extend(context.eligibility.newer_voter_signal().map(|message| message.output(to, Epoch(0))));
+        outputs.extend(context.eligibility.newer_voter_signals().map(|message| message.output(to, Epoch(0))));
         outputs.extend(context.restore_claim.map(|claim| Message::Restored(claim).output(to, Epoch(0))));
         outputs.push(Output::Network(NetworkOp::Notify { to, notification: self.notification(context) }));
     }
@@ -294,7 +294,7 @@ impl Election {
         let awaits_signals =
             context.eligibility.is_pending() && !self.heard.contains_key(&from) && !context.eligibility.is_continued_by(&ballot.vote);
         self.heard.entry(from).or_insert((ballot.election_epoch, ballot)).1 = ballot;
-        if self.matched_ms.is_some() && self.newer_voter(None, context).is_some() {
+        if self.matched_ms.is_some() && !self.newer_voters(None, context).is_empty() {
             self.begin_round(*context.round + 1, self.initial, now_ms, context, outputs);
         }
         // Members that cannot reach the newer voter may have chosen this server, which must not lead without its own consent.

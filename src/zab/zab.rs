@@ -437,7 +437,7 @@ impl Zab {
             }
             Message::Restored(claim) => self.core.eligibility.hears_of_restore(from, claim),
             Message::NewerVoter { restore, voter } if self.core.unused_restore() == Some(restore) && voter != self.core.own => {
-                self.review_newer_voter(Some(voter), now_ms, outputs);
+                self.review_newer_voters(Some(voter), now_ms, outputs);
             }
             Message::Differs(_) => self.core.digest_vote.note_report(),
             // Older Paddock servers found this leader's tree digest wrong, but would elect it again unless it delays its vote.
@@ -749,7 +749,7 @@ impl Zab {
     }
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
-        self.review_newer_voter(None, now_ms, outputs);
+        self.review_newer_voters(None, now_ms, outputs);
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
         self.core.eligibility.clock.now_ms = now_ms;
         let is_pending = self.core.eligibility.is_pending();

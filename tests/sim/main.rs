@@ -221,6 +221,11 @@ fn a_restored_quorum_waits_for_consent_if_one_member_has_heard_the_newer_voter()
 }
 
 #[test]
+fn a_restored_quorum_remembers_a_second_newer_voter_when_the_first_is_restored() {
+    check_seed_count(60, world::survivor::restores::run_with_two_newer_voters);
+}
+
+#[test]
 fn a_restored_quorum_waits_for_a_silent_voter_while_its_port_is_open() {
     check_seed_count(30, world::survivor::restores::run_beside_a_silent_voter);
 }

@@ -56,6 +56,11 @@ fn run_seeding(seed: u64, trace: bool, play: fn(&mut World, usize, &[usize], &[S
     world.finish_restores(&all)
 }
 
+/// Two voters have later txns, and only one restored member hears them. Both stop, and the operator restores only one of them.
+pub fn run_with_two_newer_voters(seed: u64, trace: bool) -> (u64, usize, usize) {
+    run_seeding(seed, trace, World::play_two_newer_voters)
+}
+
 /// A quorum is restored from an old backup without consent to a rollback. The remaining voter's port is open, but no vote arrives.
 pub fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_silence)
@@ -184,6 +189,47 @@ impl World {
         self.expect_no_service(&all, 8000);
         faults::heal(self);
         self.restart(survivor);
+        self.await_service(&all);
+        self.await_writes();
+    }
+
+    fn play_two_newer_voters(&mut self, survivor: usize, others: &[usize], backups: &[State]) {
+        let all: Vec<usize> = (0..self.nodes.len()).collect();
+        let voters: Vec<usize> = others.iter().copied().filter(|&node| self.may_lead(node)).collect();
+        let [second, informed, ..] = voters[..] else { return };
+        let intact = [survivor, second];
+        let seeded: Vec<usize> = others.iter().copied().filter(|&node| node != second).collect();
+        if !self.is_quorum(&seeded) {
+            return;
+        }
+        let actions: Vec<Action> = all.iter().map(|node| if intact.contains(node) { Action::Keep } else { Action::Restore(0) }).collect();
+        self.change_disks(&actions, backups, false);
+        let uninformed: Vec<usize> = seeded.iter().copied().filter(|&node| node != informed).collect();
+        self.network.rejects_connections = true;
+        self.network.cut_paths(&intact, &uninformed);
+        self.network.cut_paths(&uninformed, &intact);
+        [survivor, second, informed].iter().for_each(|&node| self.restart(node));
+        self.run_until(self.now + 2000);
+        uninformed.iter().for_each(|&node| self.restart(node));
+        self.expect_no_service(&all, 4000);
+        all.iter().for_each(|&node| self.crash(node, true));
+        faults::heal(self);
+        let named = self.nodes[informed].disk.restore.and_then(|record| record.newer_voter);
+        let (lost, kept) = if named == Some(self.nodes[survivor].id) { (survivor, second) } else { (second, survivor) };
+        let history = self.nodes[kept].disk.readable();
+        assert!(history.len() > backups[0].len(), "the second voter has later txns");
+        self.nodes[lost].disk = Disk::restored(&backups[0], &self.nodes[lost].disk, 0, self.now);
+        // The other members must know the second voter even if the informed member is absent.
+        let absent = self.random.chance(50).then_some(informed);
+        seeded.iter().filter(|&&node| Some(node) != absent).for_each(|&node| self.restart(node));
+        self.run_until(self.now + 2000);
+        self.restart(lost);
+        self.expect_no_service(&all, 8000);
+        self.restart(informed);
+        self.restart(kept);
+        self.expect_no_service(&all, 3000);
+        self.checkers.forget_all_but(&[history]);
+        self.give_up_on_one_of(&seeded);
         self.await_service(&all);
         self.await_writes();
     }

@@ -14,7 +14,7 @@ use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WA
 use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, DoubtCause, ReadableCopy, ServerState, Stake};
+use crate::zab::{self, DoubtCause, ReadableCopy, RestoreRecord, ServerState, Stake};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -98,9 +98,10 @@ fn blocking_voter(replica: &Replica) -> Option<ServerId> {
     newer_voter(replica).filter(|_| replica.ordering().is_held_by_newer_voter())
 }
 
-/// Whether the stored restore record does not name a newer voter yet.
-fn lacks_newer_voter(snap_dir: &Path) -> bool {
-    matches!(restore_record::read(&RealFileSystem, snap_dir), Ok(Stored::Intact(record)) if record.newer_voter.is_none())
+/// Whether the stored restore record does not name all newer voters of `known` yet.
+fn lacks_newer_voter(snap_dir: &Path, known: &RestoreRecord) -> bool {
+    let Ok(Stored::Intact(stored)) = restore_record::read(&RealFileSystem, snap_dir) else { return false };
+    known.newer_voters().any(|voter| stored.newer_voters().all(|named| named != voter))
 }
 
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
@@ -210,7 +211,8 @@ fn watch(node: &Node, data_dir: &Path) {
         // `repair --give-up` acts on the divergence marker, so the advice to run that command must wait until the log thread has stored it.
         let is_unmarked = waiting.as_ref().is_some_and(|(reason, _)| *reason == DIVERGED) && !has_marker();
         // Likewise, the advice about a newer voter promises a wait that survives a restart.
-        if is_unmarked || (node.view_replica(blocking_voter).is_some() && lacks_newer_voter(&snap_dir)) {
+        let blocked = node.view_replica(|replica| blocking_voter(replica).and(replica.ordering().restore_record()));
+        if is_unmarked || blocked.is_some_and(|known| lacks_newer_voter(&snap_dir, &known)) {
             thread::sleep(POLL);
             continue;
         }

@@ -3,8 +3,8 @@
 //!
 //! An operator who repairs two failed disks from a backup performs the same steps as one who rolls the ensemble back. Unless the restore
 //! recorded that intent, a member that has met a *newer voter* therefore casts no vote for its restore. The member also names that voter
-//! to the other members with its restore, because those that cannot reach the voter may be a quorum by themselves. It stores the
-//! voter at once, because either server may stop before the other members start.
+//! to the other members with its restore, because those that cannot reach the voter may be a quorum by themselves. It stores every
+//! such voter at once, because any of these servers may stop before the other members start.
 //!
 //! A *silent voter* accepts connections but has not voted, so it may be a newer voter. The member waits for it without a time limit,
 //! because a timeout is not consent.
@@ -19,16 +19,18 @@ use crate::zab::wire::notification::{ServerState, Vote};
 const SILENT_AFTER_MS: i64 = 1000;
 
 impl Election {
-    /// The voter whose later txns keep this server from voting for its restore. `reported` is the newer voter of another member.
-    pub(in crate::zab) fn newer_voter(&self, reported: Option<ServerId>, context: &ElectionContext<'_>) -> Option<ServerId> {
+    /// The voters whose later txns keep this server from voting for its restore. `reported` is a newer voter of another member.
+    pub(in crate::zab) fn newer_voters(&self, reported: Option<ServerId>, context: &ElectionContext<'_>) -> Vec<ServerId> {
         // An observer gets no reports, so it could not notice that a voter has lost its later txns.
-        context.eligibility.unconfirmed_restore().filter(|_| self.initial != Vote::NONE)?;
+        if context.eligibility.unconfirmed_restore().is_none() || self.initial == Vote::NONE {
+            return Vec::new();
+        }
         // A history has already started from the restore, and this server will vote for that history.
         if self.matching_quorum(context).is_some_and(|matching| matching.iter().any(|(_, ballot)| ballot.has_history())) {
-            return None;
+            return Vec::new();
         }
         let claims: Vec<_> = self.heard.iter().filter_map(|(&sid, (_, ballot))| Some((sid, self.claim_of(sid, ballot)?))).collect();
-        context.eligibility.newer_voter(&claims, reported, context.unreachable)
+        context.eligibility.newer_voters(context.own, &claims, reported, context.unreachable)
     }
 
     fn claim_of(&self, sid: ServerId, ballot: &Ballot) -> Option<Candidacy> {
@@ -56,7 +58,7 @@ impl Election {
         }
         let mut awaited = context.membership.participants();
         awaited.retain(|&sid| sid != context.own && self.may_still_answer(sid, now_ms, context));
-        self.is_held_by_newer_voter = self.newer_voter(None, context).is_some();
+        self.is_held_by_newer_voter = !self.newer_voters(None, context).is_empty();
         if self.is_held_by_newer_voter {
             return true;
         }
@@ -69,7 +71,7 @@ impl Election {
         !awaited.is_empty()
     }
 
-    /// Whether the ranking must wait for the newer voter. Even a forced recovery waits, because the operator forces it to keep that
+    /// Whether the ranking must wait for the first newer voter. Even a forced recovery waits, because the operator forces it to keep that
     /// voter's txns, and the voter may stop at any time after that decision.
     pub(super) fn waits_for_newer_voter(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> bool {
         let newer = context.eligibility.unconfirmed_restore().and_then(|record| record.newer_voter);

@@ -120,23 +120,23 @@ impl Zab {
         zab
     }
 
-    /// Stores the voter that keeps this restored member from voting, or that there is none. `reported` is another member's newer voter.
-    pub(super) fn review_newer_voter(&mut self, reported: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
+    /// Stores the voters that keep this restored member from voting, or that there are none. `reported` is another member's newer voter.
+    pub(super) fn review_newer_voters(&mut self, reported: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
         let Some(record) = self.core.eligibility.unconfirmed_restore() else { return };
-        let newer_voter = match &mut self.role {
+        let voters = match &mut self.role {
             ZabRole::Looking(election) => {
-                let found = election.newer_voter(reported, &self.core.election_context());
+                let found = election.newer_voters(reported, &self.core.election_context());
                 // The other members may be about to elect a leader.
-                if record.newer_voter.is_none() && found.is_some() {
+                if found.iter().any(|&voter| record.newer_voters().all(|stored| stored != voter)) {
                     election.resend_now(now_ms);
                 }
                 found
             }
             // The next election replays the vote that follows this report, but not the report.
-            ZabRole::Pausing { .. } => record.newer_voter.or(reported),
+            ZabRole::Pausing { .. } => record.newer_voters().chain(reported).collect(),
             ZabRole::Leading(_) | ZabRole::Learning(_) | ZabRole::Stopped => return,
         };
-        self.core.store_newer_voter(newer_voter, outputs);
+        self.core.store_newer_voters(voters, outputs);
     }
 
     /// Whether acknowledged txns may have been lost after the last logged txn.

@@ -15,6 +15,9 @@ use super::super::wire::notification::Vote;
 use super::{Candidacy, DataReport, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
 
+/// How many newer voters a record holds: all that are outside a restored majority of up to 17 voters.
+const NEWER_VOTERS_MAX: usize = 8;
+
 /// What a restore left in a member's data directory. Times are wall clock times in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -29,8 +32,9 @@ pub struct RestoreRecord {
     pub started_ms: Option<i64>,
     /// The operator has shown that the restore may discard the later txns of other voters.
     pub is_rollback: bool,
-    /// A voter that had later txns when a quorum with this restore met it. It is stored, so that no restart ends the wait for consent.
+    /// The first of [`Self::newer_voters`]. A forced recovery waits for this voter.
     pub newer_voter: Option<ServerId>,
+    pub(crate) further_newer_voters: [Option<ServerId>; NEWER_VOTERS_MAX - 1],
 }
 
 impl RestoreRecord {
@@ -38,7 +42,22 @@ impl RestoreRecord {
     #[must_use]
     pub fn new(data: TreeDigest, current_epoch: Epoch, restored_ms: i64) -> Self {
         let current_epoch = current_epoch.max(data.zxid.epoch());
-        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false, newer_voter: None }
+        let further_newer_voters = Default::default();
+        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false, newer_voter: None, further_newer_voters }
+    }
+
+    /// The voters that are known to have later txns. They are stored, so that no restart ends the wait for consent.
+    pub fn newer_voters(&self) -> impl Iterator<Item = ServerId> + use<> {
+        self.newer_voter.into_iter().chain(self.further_newer_voters.into_iter().flatten())
+    }
+
+    /// This record with other newer voters. It keeps the first eight that are distinct.
+    #[must_use]
+    pub fn with_newer_voters(self, voters: impl IntoIterator<Item = ServerId>) -> Self {
+        let mut seen = BTreeSet::new();
+        let mut distinct = voters.into_iter().filter(|&voter| seen.insert(voter)).fuse();
+        let newer_voter = distinct.next();
+        Self { newer_voter, further_newer_voters: std::array::from_fn(|_| distinct.next()), ..self }
     }
 
     /// Whether a member with this history has not synchronized since the restore. The answer must follow from the data, because ZooKeeper
@@ -114,17 +133,18 @@ impl VoteEligibility {
             && report.holding.hidden < Zxid::ZERO
     }
 
-    /// A voter whose txns an unconfirmed restore would discard. `claims` are the voters' last claims, and `reported` is the newer
+    /// The voters whose txns an unconfirmed restore would discard. `claims` are the voters' last claims, and `reported` is a newer
     /// voter of another member. A voter that was newer before remains so until it is reachable and its own claim shows otherwise.
     ///
     /// Any higher zxid counts, because only the voter's old logs could show that its history is unrelated to the restore.
-    pub(in crate::zab) fn newer_voter(
+    pub(in crate::zab) fn newer_voters(
         &self,
+        own: ServerId,
         claims: &[(ServerId, Candidacy)],
         reported: Option<ServerId>,
         unreachable: &BTreeSet<ServerId>,
-    ) -> Option<ServerId> {
-        let record = self.unconfirmed_restore()?;
+    ) -> Vec<ServerId> {
+        let Some(record) = self.unconfirmed_restore() else { return Vec::new() };
         let holder = |(sid, claim): &(ServerId, Candidacy)| match claim {
             Candidacy::Vote(vote) => (vote.zxid > record.data.zxid && !self.is_continued_by(vote)).then_some(vote.leader),
             // Diverged and restored voters report the zxid 1.
@@ -132,15 +152,16 @@ impl VoteEligibility {
         };
         let is_disproved =
             |voter: &ServerId| !unreachable.contains(voter) && claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
-        // A vote may name a candidate that has lost its data since. Such a vote hides the sender's own txns, which may be later too.
+        // A vote may name a candidate that has lost its data since, such as this member. It hides the sender's txns, which may be later too.
         let holders = claims.iter().filter_map(|claim| Some([holder(claim)?, claim.0])).flatten();
-        record.newer_voter.into_iter().chain(holders).chain(reported).find(|voter| !is_disproved(voter))
+        let newer = record.newer_voters().chain(holders).chain(reported).filter(|voter| *voter != own && !is_disproved(voter));
+        record.with_newer_voters(newer).newer_voters().collect()
     }
 
-    /// The signal that makes the other members with this restore wait for this member's newer voter too.
-    pub(in crate::zab) fn newer_voter_signal(&self) -> Option<Message> {
-        let record = self.unconfirmed_restore()?;
-        Some(Message::NewerVoter { restore: record.data, voter: record.newer_voter? })
+    /// The signals that make the other members with this restore wait for this member's newer voters too.
+    pub(in crate::zab) fn newer_voter_signals(&self) -> impl Iterator<Item = Message> + use<> {
+        let signals = |record: RestoreRecord| record.newer_voters().map(move |voter| Message::NewerVoter { restore: record.data, voter });
+        self.unconfirmed_restore().into_iter().flat_map(signals)
     }
 
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
@@ -204,10 +225,10 @@ impl Core {
         record.is_pending(self.history.last(), self.current_epoch).then_some(record.data)
     }
 
-    /// Stores the voter that keeps this member from voting for its restore, or that there is none any more.
-    pub(in crate::zab) fn store_newer_voter(&mut self, newer_voter: Option<ServerId>, outputs: &mut Vec<Output>) {
+    /// Stores the voters that keep this member from voting for its restore, or that there are none any more.
+    pub(in crate::zab) fn store_newer_voters(&mut self, voters: Vec<ServerId>, outputs: &mut Vec<Output>) {
         if let Some(record) = self.eligibility.unconfirmed_restore() {
-            self.store_restore(RestoreRecord { newer_voter, ..record }, outputs);
+            self.store_restore(record.with_newer_voters(voters), outputs);
         }
     }
 
@@ -224,8 +245,8 @@ impl Core {
     pub(in crate::zab) fn settle_restore(&mut self, takes_effect: bool, now_ms: i64, outputs: &mut Vec<Output>) {
         let Some(restore) = &self.eligibility.restored else { return };
         let started_ms = takes_effect.then_some(now_ms + restore.wall_offset_ms);
-        let newer_voter = restore.record.newer_voter.filter(|_| !takes_effect);
-        self.store_restore(RestoreRecord { started_ms, newer_voter, ..restore.record }, outputs);
+        let record = if takes_effect { restore.record.with_newer_voters([]) } else { restore.record };
+        self.store_restore(RestoreRecord { started_ms, ..record }, outputs);
         if takes_effect {
             self.eligibility.enter(Eligibility::Eligible);
         }
@@ -238,6 +259,16 @@ mod tests {
     use super::*;
     use crate::zab::Recovered;
 
+    const OWN: ServerId = ServerId(1);
+
+    #[test]
+    fn a_record_keeps_the_first_distinct_newer_voters_in_order() {
+        let record = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0);
+        let record = record.with_newer_voters([5, 5, 4, 5].into_iter().chain(1..).map(ServerId));
+        assert_eq!(record.newer_voter, Some(ServerId(5)));
+        assert_eq!(record.newer_voters().collect::<Vec<_>>(), [5, 4, 1, 2, 3, 6, 7, 8].map(ServerId));
+    }
+
     /// Voter 5 had the newest txns and was replaced by an empty server. Voter 4 still proposes voter 5.
     #[test]
     fn a_vote_for_a_lost_newer_voter_makes_its_sender_the_newer_voter() {
@@ -248,11 +279,12 @@ mod tests {
         let holding = Holding { last: EMPTY, hidden: Zxid::ZERO, has_given_up: false };
         let empty = (ServerId(5), Candidacy::Copy(DataReport { holding, current_epoch: Epoch(0) }));
         let vote = |leader, zxid| (ServerId(4), Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) }));
-        let newer_voter = |claims: &[_]| eligibility.newer_voter(claims, None, &BTreeSet::new());
-        assert_eq!(newer_voter(&[vote(5, 20)]), Some(ServerId(5)));
-        assert_eq!(newer_voter(&[vote(5, 20), empty]), Some(ServerId(4)));
-        assert_eq!(newer_voter(&[vote(4, 20), empty]), Some(ServerId(4)));
-        assert_eq!(newer_voter(&[vote(4, 9), empty]), None);
+        let newer_voters = |claims: &[_]| eligibility.newer_voters(OWN, claims, None, &BTreeSet::new());
+        assert_eq!(newer_voters(&[vote(5, 20)]), [ServerId(5), ServerId(4)]);
+        assert_eq!(newer_voters(&[vote(5, 20), empty]), [ServerId(4)]);
+        assert_eq!(newer_voters(&[vote(4, 20), empty]), [ServerId(4)]);
+        assert_eq!(newer_voters(&[vote(OWN.0, 20), empty]), [ServerId(4)], "a member never waits for its own lost txns");
+        assert_eq!(newer_voters(&[vote(4, 9), empty]), []);
     }
 
     #[test]
@@ -264,9 +296,9 @@ mod tests {
         let voter = ServerId(5);
         let vote = |zxid| [(voter, Candidacy::Vote(Vote { leader: voter, zxid: Zxid(zxid), peer_epoch: Epoch(0) }))];
         let unreachable = BTreeSet::from([voter]);
-        assert_eq!(eligibility.newer_voter(&vote(9), Some(voter), &BTreeSet::new()), None);
-        assert_eq!(eligibility.newer_voter(&vote(9), Some(voter), &unreachable), Some(voter));
-        assert_eq!(eligibility.newer_voter(&vote(9), None, &unreachable), None);
-        assert_eq!(eligibility.newer_voter(&vote(20), None, &unreachable), Some(voter));
+        assert_eq!(eligibility.newer_voters(OWN, &vote(9), Some(voter), &BTreeSet::new()), []);
+        assert_eq!(eligibility.newer_voters(OWN, &vote(9), Some(voter), &unreachable), [voter]);
+        assert_eq!(eligibility.newer_voters(OWN, &vote(9), None, &unreachable), []);
+        assert_eq!(eligibility.newer_voters(OWN, &vote(20), None, &unreachable), [voter]);
     }
 }

@@ -311,7 +311,8 @@ impl Model {
             let claims: Vec<_> = others().map(|other| (sid(other), self.claim(&before[other], other))).collect();
             let has_started = partners.iter().any(|&other| !before[other].eligibility().is_pending());
             let looks = !has_started && !self.makes(Mistake::MajorityIsConsent);
-            let newer = member.eligibility_with(stored.or(absent).map(sid)).newer_voter(&claims, None, &BTreeSet::new()).filter(|_| looks);
+            let voters = member.eligibility_with(stored.or(absent).map(sid)).newer_voters(sid(own), &claims, None, &BTreeSet::new());
+            let newer = voters.first().filter(|_| looks);
             members[own].has_newer_voter = newer.is_some();
             newer.into_iter().for_each(|newer| members[newer.0 as usize - 1].is_newer_voter = true);
         }

@@ -7,14 +7,17 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::inquiries::Inquiry;
 use crate::net::peers::limits::ELECTION_FRAME_BYTES_MAX;
-use crate::zab::{Notification, NotificationError, Signal};
+use crate::zab::{Notification, NotificationError, Signal, SignalKind};
+
+/// Bounds the work for one buffer. A correct peer sends fewer distinct signals.
+const SIGNALS_MAX: usize = 64;
 
 /// The messages that [`take_notifications`] decoded from a buffer.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Notifications {
     /// The last notification, which replaces those before it.
     pub newest: Option<Notification>,
-    /// The last Paddock-only control message of each kind, such as the last heartbeat.
+    /// The last Paddock-only control message on each subject, such as the last heartbeat.
     pub signals: Vec<Signal>,
     /// Questions and answers that members exchange to serve operator commands.
     pub inquiries: Vec<Inquiry>,
@@ -39,8 +42,9 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
         if let Some(signal) = Signal::decode(&frame) {
-            taken.signals.retain(|earlier| discriminant(&earlier.kind) != discriminant(&signal.kind));
+            taken.signals.retain(|earlier| !replaces(&signal, earlier));
             taken.signals.push(signal);
+            taken.signals.truncate(SIGNALS_MAX);
             continue;
         }
         if let Some(inquiry) = Inquiry::decode(&frame) {
@@ -53,6 +57,12 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
         }
     }
     taken
+}
+
+/// A restored member sends one `Objects` signal for each newer voter, whose ID is the stamp.
+fn replaces(later: &Signal, earlier: &Signal) -> bool {
+    let names_another_voter = matches!(later.kind, SignalKind::Objects(_)) && later.stamp_ms != earlier.stamp_ms;
+    discriminant(&later.kind) == discriminant(&earlier.kind) && !names_another_voter
 }
 
 /// Encodes a notification as a length-prefixed frame.
@@ -76,7 +86,7 @@ pub(super) fn put_signal(signal: &Signal, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::ids::{Epoch, ServerId, Zxid};
-    use crate::zab::{NOTIFICATION_VERSION, ServerState, Vote};
+    use crate::zab::{NOTIFICATION_VERSION, Objection, ServerState, TreeDigest, Vote};
 
     fn notification(round: i64) -> Notification {
         Notification {
@@ -96,6 +106,20 @@ mod tests {
         let taken = take_notifications(&mut buffer);
         assert_eq!(taken, Notifications { newest: Some(notification(2)), ..Notifications::default() });
         assert_eq!(&buffer[..], [0, 0, 0, 40, 1]);
+    }
+
+    #[test]
+    fn only_the_last_heartbeat_is_returned_but_every_newer_voter() {
+        let heartbeat = |stamp_ms| Signal { kind: SignalKind::Heartbeat(100), epoch: Epoch(0), stamp_ms };
+        let objection = Objection { digest: TreeDigest { zxid: Zxid(9), value: 1 }, is_suspect: false };
+        let voter = |stamp_ms| Signal { kind: SignalKind::Objects(objection), epoch: Epoch(0), stamp_ms };
+        let take = |signals: &[Signal]| {
+            let mut bytes = Vec::new();
+            signals.iter().for_each(|signal| put_signal(signal, &mut bytes));
+            take_notifications(&mut BytesMut::from(&bytes[..])).signals
+        };
+        assert_eq!(take(&[heartbeat(1), voter(5), voter(4), heartbeat(2), voter(5), voter(4)]), [heartbeat(2), voter(5), voter(4)]);
+        assert_eq!(take(&(0..1000).map(voter).collect::<Vec<_>>()).len(), SIGNALS_MAX);
     }
 
     #[test]
