@@ -243,6 +243,12 @@ fn a_restored_member_that_hears_the_newer_voter_last_does_not_lead() {
     world::survivor::restores::run_with_an_unreported_voter(110_726_751_128_011, false);
 }
 
+/// With this seed, two members that have just elected a leader stop between a repeated vote and the signals of their restore.
+#[test]
+fn a_member_of_the_same_restore_is_not_stored_as_a_newer_voter() {
+    world::survivor::restores::run_with_least_consent(173_361_427_902_217, false);
+}
+
 #[test]
 fn neither_a_late_restore_nor_its_epoch_gap_is_reported_as_a_loss() {
     check_seed_count(30, world::survivor::restores::run_late_restores);

@@ -29,7 +29,8 @@ impl Election {
         if self.matching_quorum(context).is_some_and(|matching| matching.iter().any(|(_, ballot)| ballot.has_history())) {
             return Vec::new();
         }
-        let claims: Vec<_> = self.heard.iter().filter_map(|(&sid, (_, ballot))| Some((sid, self.claim_of(sid, ballot)?))).collect();
+        let conclusive = self.heard.iter().filter(|&(&sid, (_, ballot))| !self.is_inconclusive(sid, ballot, context));
+        let claims: Vec<_> = conclusive.filter_map(|(&sid, (_, ballot))| Some((sid, self.claim_of(sid, ballot)?))).collect();
         context.eligibility.newer_voters(context.own, &claims, reported, context.unreachable)
     }
 
@@ -40,6 +41,14 @@ impl Election {
         // A voter that has a leader repeats the zxid of its last election, and may have logged any number of txns since.
         let is_intact = ballot.has_history() && !self.not_intact.contains(&sid);
         is_intact.then_some(Candidacy::Vote(Vote { leader: sid, zxid: Zxid(i64::MAX), ..ballot.vote }))
+    }
+
+    /// Whether a voter has a leader that was elected at the restored zxid, and nothing shows yet that this history starts from the restore.
+    /// A new connection repeats such a vote before the signals that would show it, so the voter counts as silent instead of newer.
+    fn is_inconclusive(&self, sid: ServerId, ballot: &Ballot, context: &ElectionContext<'_>) -> bool {
+        let has_restored_zxid = context.eligibility.unconfirmed_restore().is_some_and(|record| record.data.zxid == ballot.vote.zxid);
+        let seems_newer = matches!(self.claim_of(sid, ballot), Some(Candidacy::Vote(vote)) if !context.eligibility.is_continued_by(&vote));
+        ballot.state != ServerState::Looking && has_restored_zxid && seems_newer
     }
 
     /// Whether this server must not vote for its restore, because a voter has later txns or may still report them. `matching` are the
@@ -92,7 +101,7 @@ impl Election {
     }
 
     fn may_still_answer(&self, sid: ServerId, now_ms: i64, context: &ElectionContext<'_>) -> bool {
-        let is_unheard = !self.heard.contains_key(&sid);
+        let is_unheard = self.heard.get(&sid).is_none_or(|(_, ballot)| self.is_inconclusive(sid, ballot, context));
         if !context.unreachable.contains(&sid) {
             return is_unheard;
         }
