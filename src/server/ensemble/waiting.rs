@@ -31,13 +31,14 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
 fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
     let awaited = replica.ordering().voters_awaited()?;
     let stake = replica.ordering().stake();
+    let loss = forced_loss(&stake, replica.ordering().own_id(), &awaited);
     let give_up = format!("`{repair_command} --give-up`");
     if newer_voter(replica).is_some() && replica.ordering().state() == ServerState::Following {
         let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
         return Some(("lost", WaitingNote::new(text.to_owned(), None)));
     }
     if let Some(newer) = blocking_voter(replica) {
-        return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up)));
+        return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up, loss)));
     }
     if let silent @ [_, ..] = replica.ordering().silent_voters() {
         return Some(("lost", silent_voter_advice(silent, stake.own)));
@@ -85,7 +86,7 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             return Some((DIVERGED, WaitingNote::new(text, Some(loss))));
         }
     };
-    let (advice, loss) = recovery_advice(&awaited, &stake, &give_up);
+    let (advice, loss) = recovery_advice(&awaited, &stake, &give_up, loss);
     Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
 }
 
@@ -105,7 +106,7 @@ fn lacks_newer_voter(snap_dir: &Path, known: &RestoreRecord) -> bool {
 }
 
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
-fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up: &str) -> WaitingNote {
+fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up: &str, loss: String) -> WaitingNote {
     let keep = match stake.best {
         _ if awaited.contains(&newer) => format!("start member {newer} or repair the connection to it, and run {give_up}"),
         Some((_, last)) if last > stake.own => format!("run {give_up}"),
@@ -117,7 +118,7 @@ fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up
          restore with --rollback on each restored member. To keep the newer writes, {keep}.",
         stake.own
     );
-    let loss = if awaited.contains(&newer) { format!("any write that member {newer} does not have") } else { forced_loss(stake) };
+    let loss = if awaited.contains(&newer) { format!("any write that member {newer} does not have") } else { loss };
     WaitingNote::new(text, Some(loss))
 }
 
@@ -138,14 +139,18 @@ fn name_members(sids: &[ServerId]) -> String {
     if sids.len() == 1 { format!("member {ids}") } else { format!("members {ids}") }
 }
 
-fn forced_loss(stake: &Stake) -> String {
+/// What `repair --give-up` may discard. The operator consents to this text, so it must never understate the loss.
+fn forced_loss(stake: &Stake, own: ServerId, awaited: &[ServerId]) -> String {
+    // An intact voter keeps proposing a candidate that has since stopped or lost its data. That vote hides how much the voter itself has.
+    if let Some((sid, last)) = stake.best.filter(|&(sid, last)| awaited.contains(&sid) || (sid == own && last > stake.own)) {
+        return format!("any write that no running member has, even before transaction {last}, the last that member {sid} had");
+    }
     let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
     format!("any write after transaction {last}, the last on the most up-to-date replica ({best})")
 }
 
 /// Returns the advice, and the possible loss if the advice offers to force recovery.
-fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str) -> (String, Option<String>) {
-    let loss = forced_loss(stake);
+fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str, loss: String) -> (String, Option<String>) {
     if !awaited.is_empty() {
         let members = name_members(awaited);
         let advice = format!(
@@ -255,6 +260,19 @@ fn watch(node: &Node, data_dir: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_announced_loss_names_a_limit_only_if_a_running_member_has_that_txn() {
+        let (own, other) = (ServerId(1), ServerId(5));
+        let has_limit = |best, last, awaited: &[ServerId]| {
+            let stake = Stake { own: Zxid(9), best: Some((best, Zxid(last))), hidden: None };
+            forced_loss(&stake, own, awaited).starts_with("any write after transaction")
+        };
+        assert!(has_limit(other, 20, &[ServerId(4)]));
+        assert!(has_limit(own, 9, &[other]));
+        assert!(!has_limit(other, 20, &[other]));
+        assert!(!has_limit(own, 20, &[other]));
+    }
 
     #[test]
     fn the_loss_is_published_and_removed_with_the_line() {
