@@ -114,7 +114,7 @@ impl Disk {
         let &(zxid, id) = backup.last().expect("a backup has txns");
         let current_epoch = Epoch(zxid.epoch().0 + idle_epochs);
         Self {
-            accepted_epoch: Some(Epoch(200.max((old.accepted_epoch.unwrap_or_default().0 / 100 + 1) * 100))),
+            accepted_epoch: Some(Epoch((old.accepted_epoch.unwrap_or_default().0 / 100 + 2) * 100)),
             current_epoch: Some(current_epoch),
             snapshots: [(zxid, backup.clone())].into(),
             was_lost: true,
