@@ -107,8 +107,8 @@ pub enum DigestCheck {
     Right,
     /// The digest does not match the tree, or differs from the digest that the server's log has for the same zxid.
     Wrong,
-    /// The digest belongs to this later txn, because ZooKeeper kept applying txns while it wrote the snapshot. Checking the digest would
-    /// require the log.
+    /// The digest or a znode belongs to this later txn, because ZooKeeper kept applying txns while it wrote the snapshot. Checking the
+    /// digest would require the log.
     Later(Zxid),
     /// The snapshot has no usable digest.
     Missing,
@@ -136,7 +136,8 @@ pub struct SnapshotFacts {
 /// # Errors
 /// Fails if the file is corrupt or cannot be read. A digest mismatch is reported in the result instead.
 pub fn snapshot(fs: &dyn FileSystem, path: &Path) -> Result<SnapshotFacts, StorageError> {
-    let mut tree = Digested { outline: Outline::new(), session_count: 0, data_bytes: 0, digest: 0, offsets: CharsetOffsets::default() };
+    let offsets = CharsetOffsets::default();
+    let mut tree = Digested { outline: Outline::new(), session_count: 0, data_bytes: 0, digest: 0, last_zxid: Zxid::ZERO, offsets };
     let sections = read_snapshot(fs, path, compression_of(fs, path)?, &mut tree)?;
     let zxid = zxid_in_name(path);
     let digest_check = match (check_digest(sections, zxid, &tree), sections.digest) {
@@ -174,6 +175,8 @@ fn check_digest(sections: Sections, zxid: Option<Zxid>, tree: &Digested) -> Dige
         Some((_, version, _)) if version != DIGEST_VERSION => DigestCheck::Missing,
         Some((_, _, value)) if tree.matches(value as u64) => DigestCheck::Right,
         Some((at, ..)) if zxid.is_none_or(|zxid| at != zxid) => DigestCheck::Later(at),
+        // ZooKeeper changes a znode before it updates the digest, so the snapshot can include the txn that was being applied.
+        Some((at, ..)) if tree.last_zxid.0.checked_sub(at.0) == Some(1) => DigestCheck::Later(tree.last_zxid),
         Some(_) => DigestCheck::Wrong,
     }
 }
@@ -183,6 +186,8 @@ struct Digested {
     session_count: u64,
     data_bytes: u64,
     digest: u64,
+    /// The last txn that changed any znode.
+    last_zxid: Zxid,
     offsets: CharsetOffsets,
 }
 
@@ -202,6 +207,7 @@ impl SnapshotVisitor for Digested {
         let bytes = data.map_or(0, <[u8]>::len);
         self.outline.add(path, bytes)?;
         self.data_bytes += bytes as u64;
+        self.last_zxid = self.last_zxid.max(Zxid(stat.mzxid.max(stat.pzxid)));
         if !is_excluded_from_digest(path) {
             let StatPersisted { czxid, mzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner, pzxid } = stat;
             let stat = StatFields { czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, ephemeral_owner };

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use paddock::database::{DatabaseSettings, restore};
+use paddock::ids::Zxid;
 use paddock::offline::verify::{self, DigestCheck};
 use paddock::storage::{Directories, FileSystem, LogEntry, LogReader, RealFileSystem, StorageError};
 use paddock_test_ports::free_port;
@@ -74,6 +75,13 @@ fn log_corruption_is_reported_at_the_affected_record() {
         let is_sound = sound[behind..len as usize].iter().all(|byte| *byte == 0);
         assert_eq!((facts.txn_count, facts.faults.is_empty()), (whole, is_sound), "{len} bytes");
     }
+}
+
+/// ZooKeeper 3.10.0 wrote this file while it applied txn 0x3b. A znode has that txn, but the name and the digest belong to txn 0x3a.
+#[test]
+fn a_snapshot_that_includes_the_txn_in_progress_is_sound() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/fuzzy/snapshot.3a");
+    assert_eq!(verify::snapshot(&RealFileSystem, &path).expect("sound").digest_check, DigestCheck::Later(Zxid(0x3b)));
 }
 
 #[test]
