@@ -123,6 +123,24 @@ def test_two_seeded_members_wait_for_an_intact_member_that_only_one_has_heard(si
     site.expect(backup.state, keeps_sessions=False)
 
 
+@pytest.mark.parametrize("choice", ["keep", "restore_all"])
+def test_a_repeated_restore_waits_for_an_intact_member_that_has_stopped_since(site, choice):
+    backup, intact, seeded = seed(site, 2)
+    before = site.state
+    site.start(seeded)
+    site.await_newer_writes(seeded)
+    site.kill(site.members)
+    site.restore(seeded, backup)
+    site.start(seeded)
+    waiting = site.await_newer_writes(seeded)
+    if choice == "keep":
+        cluster.give_up(waiting)
+    else:
+        site.restore([intact], backup)
+    site.start([intact])
+    site.expect(before if choice == "keep" else backup.state, keeps_sessions=False)
+
+
 def test_seeded_members_remember_a_second_intact_member_when_the_first_is_lost(tmp_path):
     with Deployment(tmp_path, voters=5) as site:
         site.begin()

@@ -11,6 +11,7 @@
 mod archive;
 mod args;
 mod choice;
+mod earlier_wait;
 mod folder;
 mod large_snapshot;
 mod lost_writes;
