@@ -31,6 +31,8 @@ class Pair:
     def __init__(self, network, kind, mode, database, fakes_time=False, tables=None):
         self.network, self.mode, self.named, self.excused, self.figures = network, mode, set(), [], {}
         self.lossless, self.acknowledged = mode != "async", 0
+        # The hosts whose binary log was written while their disk was full.
+        self.was_full = set()
         network.start_ensemble(kind=kind)
         self.both = self.master, self.standby = [Database(network, number, kind=database) for number in (1, 2)]
         for host, peer in (self.both, self.both[::-1]):
@@ -100,11 +102,14 @@ class Pair:
         """The transactions that the agent names must have all rows that the master lacks. It has the others from repeated writes."""
         reason = self.standby.own()["reason"]
         named, rows = self.standby.diverged_rows(reason), self.standby.rows()
-        assert named and rows - self.master.rows() <= named <= rows, reason
+        assert named and rows - self.master.rows() <= named, reason
+        # MariaDB rolls back a transaction whose write to the binary log fails, although the log may keep its events.
+        assert named <= rows or self.standby.name in self.was_full, reason
         assert self.standby.get("/role/db/readable")[0] == 503
-        self.named |= named
+        self.named |= named & rows
         self.figures["diverged rows"] = len(named)
         self.standby.command("rebuild", "db")
+        self.was_full.discard(self.standby.name)
 
     def verify(self):
         both = [span for span in overlaps(*self.watchers) if not any(a <= span[0] and span[1] <= b for a, b in self.excused)]
@@ -293,6 +298,7 @@ class Pair:
             member.wait_serving()
 
     def disk_full(self):
+        self.was_full.add(self.master.name)
         with contextlib.suppress(OSError), open(self.master.disk / "filler", "wb", buffering=0) as filler:
             while True:
                 filler.write(bytes(1 << 20))
