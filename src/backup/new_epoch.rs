@@ -9,18 +9,16 @@ use std::path::{Path, PathBuf};
 
 use super::args::DataPaths;
 use super::folder;
+use super::running_server::old_data;
 use crate::console::{guarded, identity};
 use crate::ids::Epoch;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};
-use crate::storage::inventory;
 use crate::storage::restored_epoch::{after_gap, beyond_lost_history, of_repeated_restore};
 use crate::storage::{RealFileSystem, list_logs, list_snapshots, whole_file};
 
 /// The file that lists the last restore's epoch, followed by one line for each data directory restored with that epoch.
 const LIST_NAME: &str = ".restores";
 const LIST_BYTES_MAX: usize = 1 << 20;
-/// The name prefix of old data that was moved aside within the data directory, which may be a mount point. Servers ignore this data.
-const MOVED_AWAY: &str = inventory::MOVED_AWAY;
 
 /// The epoch of a restore.
 pub(super) struct NewEpoch {
@@ -67,13 +65,11 @@ fn name_of(target: &DataPaths) -> String {
 
 /// Returns the highest epoch in the old `version-2.*` directories that were moved aside within `data_dir`.
 fn moved_away(data_dir: &Path) -> Epoch {
-    let entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
-    let dirs = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(MOVED_AWAY)).map(|entry| entry.path());
     let highest = |dir: PathBuf| {
         let snapshots = list_snapshots(&RealFileSystem, &dir).unwrap_or_default().into_iter().map(|snapshot| snapshot.zxid);
         let logs = list_logs(&RealFileSystem, &dir).unwrap_or_default().into_iter().map(|(zxid, _)| zxid);
         let accepted = epoch_file::read(&RealFileSystem, &dir, ACCEPTED_EPOCH).ok().flatten().map(Epoch);
         snapshots.chain(logs).map(|zxid| zxid.epoch()).chain(accepted).max()
     };
-    dirs.filter_map(highest).max().unwrap_or_default()
+    old_data(data_dir).filter_map(highest).max().unwrap_or_default()
 }

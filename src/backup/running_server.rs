@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::args::DataPaths;
 use super::{BackupError, Result};
 use crate::storage::directory::VERSION_DIR;
+use crate::storage::inventory::MOVED_AWAY;
 use crate::storage::{File, FileSystem, LOCK_NAME, RealFileSystem};
 use crate::{console, time_limit};
 
@@ -60,9 +61,13 @@ fn find_server(dirs: &[PathBuf], target: &DataPaths) -> Option<PathBuf> {
     })
 }
 
-/// The `version-2` directories in `dir`, including those that were moved aside.
+/// The `version-2` directories in `dir`, including those that were moved aside. A second `mv version-2 version-2.before` puts the data
+/// inside the first one's target, and a third fails.
 pub(super) fn old_data(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    entries(dir).filter(|path| name(path).starts_with(VERSION_DIR))
+    entries(dir).filter(|path| name(path).starts_with(VERSION_DIR)).flat_map(|path| {
+        let nested = Some(path.join(VERSION_DIR)).filter(|nested| name(&path).starts_with(MOVED_AWAY) && nested.is_dir());
+        std::iter::once(path).chain(nested)
+    })
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {

@@ -271,22 +271,22 @@ fn a_repeated_restore_keeps_the_newer_voters_unless_the_wait_has_ended() {
         assert_eq!(report.notes.iter().filter(|note| note.contains("had newer writes")).count(), voters.len(), "{line}");
         voters
     };
-    let start_waiting = || {
-        restore(&same);
-        restore_record::store(&RealFileSystem, &own, &record().with_newer_voters([5, 4].map(ServerId))).expect("writable");
-    };
-    start_waiting();
-    for line in [&same, &same, &older] {
+    assert_eq!(restore(&same), [0; 0]);
+    restore_record::store(&RealFileSystem, &own, &record().with_newer_voters([5, 4].map(ServerId))).expect("writable");
+    // The result of `mv version-2 version-2.before` if that directory exists.
+    fs::create_dir(place.path("new/version-2.before")).expect("writable");
+    fs::rename(&own, place.path("new/version-2.before/version-2")).expect("movable");
+    for line in [&same, &older, &same] {
         assert_eq!(restore(line), [5, 4], "{line}");
     }
     for line in [format!("{same} --rollback"), format!("{same} --to-zxid 6"), later] {
-        start_waiting();
         assert_eq!(restore(&line), [0; 0], "{line}");
-        assert_eq!(restore(&same), [0; 0], "only the latest record counts, which is from {line}");
+        assert_eq!(restore(&same), [5, 4], "the restore with {line} never took effect");
     }
-    start_waiting();
     place.write("new/version-2/currentEpoch", "1000");
-    assert_eq!(restore(&same), [0; 0], "the member has synchronized");
+    for _ in 0..2 {
+        assert_eq!(restore(&same), [0; 0], "the member has synchronized");
+    }
 }
 
 #[test]
@@ -566,20 +566,22 @@ fn a_backup_of_restored_data_warns_unless_the_sessions_were_kept() {
 
 #[test]
 fn a_restore_skips_the_epochs_of_a_separate_old_log() {
-    let place = Place::new(3);
-    place.back_up(None).expect("an intact source");
-    let old = place.path("log/version-2.before");
-    let used = Zxid((100_000_000 << 32) + 1);
-    fs::create_dir_all(&old).expect("writable");
-    fs::write(old.join(format!("log.{:x}", used.0)), b"").expect("writable");
-    restore::restore(&place.parse("@backups --data-dir @new --data-log-dir @log")).expect("restored");
-    let snapshots = crate::storage::list_snapshots(&RealFileSystem, &place.path("new/version-2")).expect("readable");
-    assert!(snapshots.iter().any(|snapshot| snapshot.zxid.epoch() > used.epoch()));
+    for old in ["log/version-2.before", "log/version-2.before/version-2"] {
+        let place = Place::new(3);
+        place.back_up(None).expect("an intact source");
+        let old = place.path(old);
+        let used = Zxid((100_000_000 << 32) + 1);
+        fs::create_dir_all(&old).expect("writable");
+        fs::write(old.join(format!("log.{:x}", used.0)), b"").expect("writable");
+        restore::restore(&place.parse("@backups --data-dir @new --data-log-dir @log")).expect("restored");
+        let snapshots = crate::storage::list_snapshots(&RealFileSystem, &place.path("new/version-2")).expect("readable");
+        assert!(snapshots.iter().any(|snapshot| snapshot.zxid.epoch() > used.epoch()));
+    }
 }
 
 #[test]
 fn keeping_the_sessions_is_refused_if_the_old_data_is_newer_than_the_backup() {
-    for (has_run_since, force_sync) in [(false, true), (true, true), (true, false)] {
+    for (has_run_since, force_sync, is_nested) in [(false, true, false), (true, true, false), (true, false, false), (true, true, true)] {
         let place = Place::new(3);
         place.back_up(None).expect("an intact source");
         if has_run_since {
@@ -589,7 +591,9 @@ fn keeping_the_sessions_is_refused_if_the_old_data_is_newer_than_the_backup() {
             log.append(Zxid(4), &create(4, b"x")).expect("in order");
             log.roll().expect("writable");
         }
-        fs::rename(place.path("data/version-2"), place.path("data/version-2.before")).expect("movable");
+        let old = place.path(if is_nested { "data/version-2.before/version-2" } else { "data/version-2.before" });
+        fs::create_dir_all(&old).expect("writable");
+        fs::rename(place.path("data/version-2"), old).expect("movable");
         match restore::restore(&place.parse("@backups --data-dir @data --keep-sessions")) {
             result if has_run_since => assert_refused(result, "needs a backup with all writes"),
             result => drop(result.expect("the backup is complete")),
