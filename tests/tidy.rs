@@ -2,8 +2,6 @@
 //!
 //! `make tidy` compiles this file without cargo, so it may use only the standard library.
 
-#[path = "tidy/growth.rs"]
-mod growth;
 #[path = "tidy/reading.rs"]
 mod reading;
 

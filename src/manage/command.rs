@@ -5,7 +5,6 @@ use clap::Subcommand;
 use crate::{backup, bench, manage, manual, offline, shell};
 
 // This enum has no doc comment: clap would show it as the description of the program. It is not part of the library's interface.
-#[doc(hidden)]
 #[derive(Subcommand)]
 pub enum ProgramCommand {
     /// Runs a server.

@@ -151,7 +151,6 @@ impl Replica {
     }
 
     /// Makes this server propose one session close at a time, so that a simulation with few znodes exercises the queue of closes.
-    #[doc(hidden)]
     pub fn close_sessions_one_by_one(&mut self) {
         self.common.close_batch_bytes = 1;
     }

@@ -31,7 +31,6 @@ pub(crate) use ports::certificates::tls_options;
 pub(crate) use ports::credentials::Credentials;
 pub use process::log_filter::{WrongLevel, log_filter, reloadable};
 pub use process::log_output::{LogOutput, finish_log};
-#[doc(hidden)]
 pub use process::log_priority::{WithPriority, logs_to_journal};
 pub(crate) use repair::notices::stored_notices;
 pub(crate) use settings::database as database_settings;

@@ -13,7 +13,6 @@ const FETCH: &str = "move log.*, snapshot.* and paddock.synced of its data direc
 
 /// An error while reading or writing the transaction log, a snapshot, an epoch file or the disk store.
 #[derive(Clone, Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StorageError {
     /// A file system operation failed.
     #[error("cannot {operation} {path}: {source}{}", hint(source))]

@@ -9,7 +9,6 @@ use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Disk operations, which must be executed in order. A disk error terminates the process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DiskOp {
     /// Append a txn to the log. Several appends may share one fsync. Only after that fsync, answer with `Input::Persisted` and the last
     /// durable zxid.
@@ -53,7 +52,6 @@ pub enum DiskOp {
 
 /// A new `currentEpoch`, and what adopting it means for the other records in the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AdoptedEpoch {
     /// The epoch.
     pub epoch: Epoch,
@@ -67,7 +65,6 @@ pub struct AdoptedEpoch {
 
 /// Why the data files are kept when a snapshot replaces them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum KeepReason {
     /// The leader has not confirmed the files' last txn. The next files that are kept for this reason may replace them.
     Unconfirmed,
@@ -83,7 +80,6 @@ pub enum KeepReason {
 
 /// Data that a leader's snapshot replaces, with the zxid of its last txn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Discarded {
     /// A restore that has not taken effect.
     Restore(Zxid),

@@ -313,7 +313,6 @@ pub enum FailoverEvent {
 }
 
 /// An effect that the caller must execute. The first four variants request IO. The others go to the replica layer, which owns the tree.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CoreOutput {
     /// A disk operation.

@@ -142,7 +142,6 @@ impl Zab {
     }
 
     /// The zxid from which synchronizing learners still need the log on disk. No purge should delete those txns.
-    #[doc(hidden)]
     #[must_use]
     pub fn oldest_needed_zxid(&self) -> Option<Zxid> {
         self.learners().filter_map(LearnerHandler::needed_zxid).min()

@@ -78,7 +78,6 @@ impl Zab {
     ///
     /// # Panics
     /// If an invariant is broken, or `input` reports a disk operation that was never requested. Continuing would be unsafe.
-    #[doc(hidden)]
     pub fn step(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) {
         if matches!(self.role, ZabRole::Stopped) {
             return;
@@ -271,7 +270,6 @@ impl Zab {
     }
 
     /// Records that the installation of a snapshot has advanced. The leader is told after a later input.
-    #[doc(hidden)]
     pub fn note_load_progress(&mut self) {
         if let ZabRole::Learning(learner) = &mut self.role {
             learner.has_advanced = true;
@@ -383,14 +381,12 @@ impl Zab {
     }
 
     /// Why this server cannot rely on its data. `None` if the data is intact.
-    #[doc(hidden)]
     #[must_use]
     pub fn doubt_cause(&self) -> Option<DoubtCause> {
         self.core.doubt_cause()
     }
 
     /// The voters that this server waits for because they are unreachable or have not reported their data. `None` if its data is intact.
-    #[doc(hidden)]
     #[must_use]
     pub fn voters_awaited(&self) -> Option<Vec<ServerId>> {
         let Core { own, membership, unreachable, .. } = &self.core;
@@ -874,7 +870,6 @@ impl Zab {
     ///
     /// # Panics
     /// If this server is not a leader that may propose now ([`Self::can_propose`]).
-    #[doc(hidden)]
     pub fn propose_txn(&mut self, payload: Bytes, outputs: &mut Vec<Output>) -> Zxid {
         match &mut self.role {
             ZabRole::Leading(leader) => leader.propose(payload, &mut self.core, outputs),

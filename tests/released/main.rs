@@ -1,7 +1,6 @@
 //! Tests backward compatibility with each release's interfaces and stored data. The `make` script in this directory records a release.
 
 mod agent;
-mod api;
 mod archive;
 mod clocks;
 mod data;

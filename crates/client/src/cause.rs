@@ -7,7 +7,6 @@ use paddock_tls::rustls::{self, AlertDescription as Alert};
 
 /// Why a connection that was accepted has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ConnectionCause {
     /// The server closed the connection during the TLS handshake.
     ClosedInHandshake,

@@ -36,7 +36,6 @@ type Properties = BTreeMap<String, String>;
 
 /// What a `zoo.cfg` says about one port of the server on this host.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct LocalServer {
     /// Whether to connect with TLS.
     pub is_tls: bool,
@@ -65,7 +64,6 @@ impl LocalServer {
 
 /// What a command does on a client port.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Usage<'a> {
     /// Replaces `zkCli.sh`, and so obeys these properties even if the server refuses them. The duration limits a Kerberos login.
     Shell(&'a Properties, Duration),

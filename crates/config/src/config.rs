@@ -12,7 +12,6 @@ use super::tls::DirectedStores;
 
 /// The values of all keys, as returned by [`Loaded::config`](crate::Loaded::config). It dereferences to [`Settings`].
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
-#[non_exhaustive]
 pub struct Config {
     /// The keys that have a field in [`Settings`].
     pub base: Settings,

@@ -163,7 +163,6 @@ pub fn has_jvm_option(environment: &[(String, String)], name: &str) -> bool {
 }
 
 /// Explains why Paddock ignores this JVM flag, if an operator may rely on the flag.
-#[doc(hidden)]
 #[must_use]
 pub fn why_flag_is_ignored(flag: &str) -> Option<&'static str> {
     WITHOUT_EFFECT.iter().find(|(beginning, _)| flag.starts_with(beginning)).map(|(_, why)| *why)

@@ -36,7 +36,6 @@ pub use config::{Config, CurrentConfig};
 pub use ensemble::MembersTextError;
 pub use error::{ConfigError, Problem, Reason, Refusal};
 pub use http::{HttpSettings, Written};
-#[doc(hidden)]
 pub use jvm_flags::why_flag_is_ignored;
 pub use jvm_flags::{environment, has_jvm_option, is_flag_difference, jvm_properties, key_of_property};
 pub use keys::RELOADABLE_KEYS;

@@ -132,7 +132,6 @@ pub enum MemberError {
 
 impl Members {
     /// The members of these lines, for tests.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_lines(lines: &[(&str, &str)]) -> Self {
         let mut members = Self::default();

@@ -91,7 +91,6 @@ pub struct SslSettings {
 
 /// The stores that replace those of [`SslSettings`] in one direction, if they have a location.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DirectedStores {
     /// `client.keyStore.*`: the certificate and key for outgoing connections.
     pub client_key_store: StoreSettings,

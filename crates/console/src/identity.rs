@@ -48,7 +48,6 @@ pub(crate) fn is_searching() -> bool {
 
 /// A user and a primary group. Neither needs a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct User {
     /// The user ID.
     pub uid: u32,

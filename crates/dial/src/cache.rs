@@ -53,7 +53,6 @@ pub trait Source: Send + Sync + 'static {
 
 /// What is known about one name.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Entry<T> {
     /// The result of the last successful lookup.
     pub answer: Option<T>,

@@ -15,7 +15,6 @@ use crate::LOOKUP_LIMIT;
 
 /// Both the resolver and the TCP connector of a `ureq` agent. An agent must use it in both roles, and must have a connect timeout.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct HttpDialer {}
 
 /// The host of `uri`, without the brackets of an IPv6 address.

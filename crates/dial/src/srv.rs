@@ -54,7 +54,6 @@ pub fn targets(name: &str, deadline: Instant) -> io::Result<Targets> {
 
 /// The settings of resolv.conf.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Resolver {
     /// The name servers, in the order in which they are asked.
     pub name_servers: Vec<SocketAddr>,

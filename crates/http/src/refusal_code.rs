@@ -2,7 +2,6 @@
 
 /// Why a server has refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RefusalCode {
     /// The port takes only HTTPS.
     HttpsOnly,

@@ -11,7 +11,6 @@ mod der;
 mod dns;
 mod error;
 mod files;
-#[doc(hidden)]
 pub mod fuzz;
 mod gss;
 mod initiator;

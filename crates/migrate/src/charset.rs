@@ -12,7 +12,6 @@ const JAVA_WITH_UTF8: u32 = 18;
 
 /// What a member's files show about the character set of their newest digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DigestCharset {
     /// All names are ASCII, or the files have no digest.
     Irrelevant,

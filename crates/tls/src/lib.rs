@@ -7,7 +7,6 @@
 
 mod alternatives;
 // Shared with paddock-kerberos; not an interface for others.
-#[doc(hidden)]
 pub mod asn1;
 mod certificate;
 mod client;
@@ -21,7 +20,6 @@ mod fetch;
 mod files;
 mod hosts;
 // For the fuzz targets; not an interface for others.
-#[doc(hidden)]
 pub mod fuzz;
 mod key;
 mod lists;

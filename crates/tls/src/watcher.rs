@@ -27,7 +27,6 @@ struct Watched {
 
 /// A line for a program's log.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum StoreNotice<'a> {
     /// Changed files are now in use.
     Renewed(&'a str),

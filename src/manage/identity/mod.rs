@@ -184,7 +184,6 @@ impl ServiceUser {
 }
 
 /// `paddock --trusted-users`: prints the IDs of the users whose files `zkServer.sh` may follow, or `all`.
-#[doc(hidden)]
 pub fn print_trusted_users() -> ExitCode {
     identity::protect_root();
     let owners: Vec<_> = trust::program_owners().iter().map(u32::to_string).collect();

@@ -23,7 +23,6 @@ pub trait PeerInbox: Send + Sync {
 
     /// Reports whether a member's election port accepted the last connection, even if the handshake then failed. Like [`Self::submit`],
     /// this may run the replica.
-    #[doc(hidden)]
     fn note_election_port(&self, _sid: ServerId, _is_open: bool) {}
 }
 

@@ -16,7 +16,6 @@ pub fn logs_to_journal() -> bool {
 
 /// Adds the journal's priorities to a log output that leads to standard error.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct WithPriority<M> {
     output: M,
     is_journal: bool,
@@ -49,7 +48,6 @@ impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for WithPriority<M> {
 
 /// The writer of one log event, which arrives in a single write.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct PrefixedLines<W> {
     output: W,
     prefix: Option<&'static str>,

@@ -125,7 +125,6 @@ pub(super) fn is_unlisted_data_file(path: &Path) -> bool {
 }
 
 /// The entries of a server's directories that the table lacks, for tests. The disk store is expected in its default directory.
-#[doc(hidden)]
 #[must_use]
 pub fn unlisted_files(data_dir: &Path, data_log_dir: &Path) -> Vec<PathBuf> {
     let dirs = [

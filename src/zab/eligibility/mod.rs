@@ -45,7 +45,6 @@ pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
 pub(super) const ABANDONED_UNUSED: Zxid = Zxid(-1);
 
 /// Why a server cannot rely on its data, and therefore serves no clients.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DoubtCause {
     /// The server is empty but the ensemble is not. The server may be new, or may have lost its disk.

@@ -16,7 +16,6 @@ use crate::zab::wire::notification::ServerState;
 
 /// Everything that a server has read from its data directory at startup.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct DurableState {
     /// The epochs and the history.
     pub recovered: Recovered,
@@ -80,7 +79,6 @@ impl Zab {
     ///
     /// # Panics
     /// If the findings describe corrupt files, but `Recovered::is_damaged` is not set.
-    #[doc(hidden)]
     #[must_use]
     pub fn from_durable(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         let DurableState { recovered, findings, has_data, loss, restore, ran_alone } = durable;
@@ -158,7 +156,6 @@ impl Zab {
 
     /// Records whether a member's election port accepted the last connection, even if the handshake then failed. A driver must report an
     /// open port before the `Input::PeerUnreachable` of the same attempt. The change takes effect with the next input.
-    #[doc(hidden)]
     pub fn note_election_port(&mut self, sid: ServerId, is_open: bool) {
         if is_open {
             self.core.open_ports.insert(sid);
@@ -168,7 +165,6 @@ impl Zab {
     }
 
     /// The voters that keep this restored member from voting, because they accept connections but have not voted.
-    #[doc(hidden)]
     #[must_use]
     pub fn silent_voters(&self) -> &[ServerId] {
         if let ZabRole::Looking(election) = &self.role { &election.silent_voters } else { &[] }

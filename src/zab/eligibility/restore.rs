@@ -20,7 +20,6 @@ const NEWER_VOTERS_MAX: usize = 8;
 
 /// What a restore left in a member's data directory. Times are wall clock times in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RestoreRecord {
     /// The last zxid and the digest of the restored tree.
     pub data: TreeDigest,

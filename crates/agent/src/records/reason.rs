@@ -17,7 +17,6 @@ pub(crate) const UNCOPIED: &str = "no copy can be made while these tables are no
 /// The kind of a candidate's [`Candidate::reason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum ReasonCode {
     /// A rebuild was interrupted, so the host's data is incomplete.
     UnfinishedRebuild,
@@ -57,7 +56,6 @@ impl Reason {
 /// What prevents rebuilds in one role, according to one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RebuildFaults {
     /// Whether the host's database has tables that prevent other hosts from copying it.
     #[serde(rename = "uncopied_tables")]

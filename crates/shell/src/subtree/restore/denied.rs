@@ -16,7 +16,6 @@ use crate::subtree::walk::full_path;
 
 /// What an undo has no permission to restore.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct DeniedWrites {
     /// The znodes that stay missing.
     pub znodes: BTreeSet<String>,
