@@ -1,4 +1,12 @@
-//! The grammar of sizes in options and configuration files: a number, which may have a fraction, and a unit.
+//! Sizes in options, configuration files and messages: a number, which may have a fraction, and a unit.
+
+use bytesize::ByteSize;
+
+/// Formats a size in the binary unit that fits it, such as `900 B`, `1.5 KiB` or `512 MiB`.
+#[must_use]
+pub fn format(bytes: u64) -> String {
+    ByteSize(bytes).to_string().replace(".0 ", " ")
+}
 
 /// Parses a size such as `4096`, `512MiB`, `512 MB` or `1.5g` into bytes. Units are powers of 1024 in every spelling, as in the JVM's `-Xmx`.
 ///
@@ -31,6 +39,12 @@ fn bytes(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_size_is_formatted_in_a_fitting_unit() {
+        let texts = [0, 900, 1536, 512 << 20, 3 << 29].map(format);
+        assert_eq!(texts, ["0 B", "900 B", "1.5 KiB", "512 MiB", "1.5 GiB"]);
+    }
 
     #[test]
     fn a_number_with_a_unit_is_parsed() {

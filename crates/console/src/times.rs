@@ -62,6 +62,12 @@ impl Times {
     }
 }
 
+/// The wall clock, in ms since 1970.
+#[must_use]
+pub fn now_ms() -> i64 {
+    Timestamp::now().as_millisecond()
+}
+
 /// A time in ms since 1970 in UTC, to the second: `2026-12-21T09:30:00Z`.
 #[must_use]
 pub fn utc(ms: i64) -> String {
