@@ -59,7 +59,7 @@ fn members() -> Addresses {
 }
 
 fn start(runtime: &Runtime, sid: i64, members: &Addresses) -> (Arc<Peers>, Arc<Counter>) {
-    let config = paddock::config::Settings::embedded_default(std::path::Path::new("unused"));
+    let config = paddock::config::Config::embedded_default(std::path::Path::new("unused"));
     let mut settings = PeerSettings::new(&config, ServerId(sid));
     settings.members = members.clone();
     settings.silence_limit_ms = 60_000;

@@ -4,13 +4,13 @@
 use std::io::BufRead;
 use std::path::Path;
 
-use paddock::config::{self, Role, Settings};
+use paddock::config::{self, Config, Role};
 
 fn main() {
     for path in std::io::stdin().lock().lines().map_while(Result::ok) {
         println!("file\t{path}");
         match config::load(Path::new(&path), &[]) {
-            Ok(loaded) => print_settings(&loaded.settings),
+            Ok(loaded) => print_settings(&loaded.config),
             Err(error) => print("refused", &error.to_string()),
         }
         if let Ok(examined) = config::examine(Path::new(&path), &[]) {
@@ -19,8 +19,8 @@ fn main() {
     }
 }
 
-fn print_settings(settings: &Settings) {
-    let Settings { storage, network, session, ensemble, peers, .. } = settings;
+fn print_settings(settings: &Config) {
+    let Config { storage, network, session, ensemble, peers, .. } = settings;
     let number = |value: Option<u32>, none: i64| value.map_or(none, i64::from).to_string();
     let own = ensemble.members.servers.iter().find(|(id, _)| id.0 == ensemble.server_id).map(|(_, own)| own.role);
     for (name, value) in [

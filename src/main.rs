@@ -149,7 +149,7 @@ fn may_need_disk_store(command: &ProgramCommand) -> bool {
     match command {
         // A pipe can be read only once.
         ProgramCommand::Server { arguments, .. } if matches!(&arguments[..], [file] if !Path::new(file).is_file()) => true,
-        ProgramCommand::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.settings.storage.store.on_disk),
+        ProgramCommand::Server { arguments, .. } => load(arguments).is_ok_and(|loaded| loaded.config.storage.store.on_disk),
         ProgramCommand::Archive(arguments) => arguments.rebuilds_tree(),
         ProgramCommand::Agent(_) | ProgramCommand::Tool(_) | ProgramCommand::Cli(_) | ProgramCommand::Bench(_) => false,
         ProgramCommand::Status(_)
@@ -193,7 +193,7 @@ fn serve(arguments: &[String]) -> ExitCode {
         report(notice);
     }
     let file = if let [file] = arguments { Some(file.into()) } else { None };
-    let code = match server::run_reloadable(loaded, file) {
+    let code = match server::run(loaded, file) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "cannot run");

@@ -15,10 +15,10 @@ pub fn run(data: &[u8]) {
     let file = Scratch::new(text);
     match load(&file.0, &environment) {
         Ok(loaded) => {
-            let _ = format!("{:?}", loaded.settings);
+            let _ = format!("{:?}", loaded.config);
             loaded.notices.iter().for_each(|notice| assert!(!notice.to_string().is_empty()));
-            assert!(loaded.settings.session.min_session_timeout_ms() <= loaded.settings.session.max_session_timeout_ms());
-            assert!(loaded.settings.session.tick_time_ms > 0);
+            assert!(loaded.config.session.min_session_timeout_ms() <= loaded.config.session.max_session_timeout_ms());
+            assert!(loaded.config.session.tick_time_ms > 0);
         }
         Err(error) => assert!(!error.to_string().is_empty()),
     }

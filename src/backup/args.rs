@@ -202,7 +202,7 @@ impl DataPaths {
     /// Reads the directories from a zoo.cfg, even if the file has settings that only ZooKeeper accepts.
     pub(super) fn of_config(file: &Path) -> Result<Self> {
         let examined = config::examine(file, &config::environment()).map_err(BackupError::new)?;
-        let config::Settings { storage, ensemble, logs, .. } = &examined.settings;
+        let config::Config { storage, ensemble, logs, .. } = &examined.config;
         if storage.data_dir.as_os_str().is_empty() {
             return Err(BackupError::new(format!("{} has no dataDir", file.display())));
         }
@@ -212,7 +212,7 @@ impl DataPaths {
             config_file: Some(file.to_path_buf()),
             store_dir: storage.store.on_disk.then(|| storage.store_dir()),
             is_member: Some(ensemble.is_member),
-            settings: Some(examined.config().into()),
+            settings: Some(examined.config.clone().into()),
             leader_serves: ensemble.leader_serves,
             member_count: examined.members.servers.len(),
             trust_empty: storage.trust_empty_snapshot,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{DatabaseSettings, Journal, SnapshotJob};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::ids::{Epoch, Zxid};
 use crate::proto::records::data::StatPersisted;
 use crate::replica::Shared;
@@ -140,7 +140,7 @@ struct Member {
 impl Member {
     fn new() -> Self {
         let (dir, failing) = (tempfile::tempdir().expect("a directory"), Failing(Arc::new(Mutex::new(Box::new(|_| Ok(()))))));
-        let (fs, mut settings) = (Arc::new(failing.clone()) as Arc<dyn FileSystem>, Settings::embedded_default(dir.path()));
+        let (fs, mut settings) = (Arc::new(failing.clone()) as Arc<dyn FileSystem>, Config::embedded_default(dir.path()));
         (settings.ensemble.is_member, settings.storage.prealloc_size_bytes) = (true, 4096);
         let settings = crate::server::database_settings(&settings);
         let directories = Directories::open(&fs, &dir.path().join("data"), &dir.path().join("log"), true).expect("free");

@@ -11,7 +11,7 @@ use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::Host;
 use crate::client::target::{self, LocalServer, Usage};
 use crate::client::transport::Transport;
-use crate::config::{Config, Settings};
+use crate::config::Config;
 use crate::server::tls_options;
 use crate::time_limit;
 
@@ -36,11 +36,11 @@ pub(super) fn describe(settings: Option<&Config>, host: &Host, is_tls: bool) -> 
     let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let mut names = Vec::from_iter((!target::is_loopback(&host.name)).then(|| host.name.clone()));
     let mut server = LocalServer::default();
-    if let Some(Config { base: Settings { ensemble, sasl, tls, .. }, client_stores, quorum_stores, .. }) = settings {
+    if let Some(Config { ensemble, sasl, tls, .. }) = settings {
         names.extend(sasl.principal_host());
         names.extend(ensemble.own_hosts().iter().filter_map(|name| Some(bound_host(Some(name), 0)?.name)));
-        let client = tls_options(&tls.client, client_stores);
-        let quorum = tls_options(&tls.quorum, quorum_stores);
+        let client = tls_options(&tls.client);
+        let quorum = tls_options(&tls.quorum);
         server.own = Some(client.clone());
         // A trust store verifies the server's peers, and may lack the server's own CA.
         for store in [client.trust_store, quorum.trust_store, client.key_store, quorum.key_store].into_iter().flatten() {
@@ -86,7 +86,7 @@ pub(crate) struct LocalPorts {
 }
 
 impl LocalPorts {
-    pub(crate) fn of(Settings { network, tls, .. }: &Settings) -> Self {
+    pub(crate) fn of(Config { network, tls, .. }: &Config) -> Self {
         let host =
             |address: &Option<String>, port| bound_host(address.as_deref(), port).unwrap_or(Host { name: "localhost".to_owned(), port });
         let has_plain = network.has_client_port && network.client_port != 0;
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_wildcard_address_is_contacted_through_localhost() {
-        let mut settings = Settings::new(Path::new("/data"), 2190);
+        let mut settings = Config::new(Path::new("/data"), 2190);
         let mut asked = |address: Option<&str>| {
             settings.network.client_port_address = address.map(str::to_owned);
             LocalPorts::of(&settings).plain.map(|host| host.to_string())
@@ -124,8 +124,8 @@ mod tests {
 
     #[test]
     fn the_secure_port_is_chosen_for_tls_or_when_there_is_no_other() {
-        let mut settings = Settings::new(Path::new("/data"), 2190);
-        let chosen = |settings: &Settings, wants_tls| LocalPorts::of(settings).choose(wants_tls).map(|(host, is_tls)| (host.port, is_tls));
+        let mut settings = Config::new(Path::new("/data"), 2190);
+        let chosen = |settings: &Config, wants_tls| LocalPorts::of(settings).choose(wants_tls).map(|(host, is_tls)| (host.port, is_tls));
         assert_eq!(chosen(&settings, true), Some((2190, false)));
         settings.tls.client_port_unification = true;
         assert_eq!([chosen(&settings, false), chosen(&settings, true)], [Some((2190, false)), Some((2190, true))]);

@@ -169,7 +169,7 @@ impl AdminArguments {
         if let Some(file) = config {
             let examined = examine(file)?;
             let mut address = address_in(file, &examined, &session)?;
-            let hosts = Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()).map(|(host, _)| host));
+            let hosts = Vec::from_iter(LocalPorts::of(&examined.config).choose(self.tls.is_on()).map(|(host, _)| host));
             let verdict = same_ensemble::compare(&address, &hosts, Some(&examined), &self.tls);
             enforce(verdict, &address.origin(), &file.display().to_string(), NAME_THE_ADMIN_SERVER)?;
             if verdict != EnsembleMatch::Accepted {
@@ -218,7 +218,7 @@ fn default_address(session: &SessionArguments) -> Result<Address, String> {
 
 /// Prefers the local socket, unless the user has chosen an identity for the AdminServer.
 fn address_in(file: &Path, examined: &Examined, session: &SessionArguments) -> Result<Address, LocateError> {
-    let http = &examined.settings.http;
+    let http = &examined.config.http;
     if http.port.is_none() {
         // An invalid port leaves the default in effect.
         let notices = examined.notices.iter().filter(|notice| notice.key == "admin.serverPort").map(ToString::to_string);
@@ -229,9 +229,9 @@ fn address_in(file: &Path, examined: &Examined, session: &SessionArguments) -> R
     let bound = bound_host(http.address.as_deref(), port);
     let mut obstacle = None;
     if !http.enabled || variable(AUTHORIZATION).is_none() {
-        let client = LocalPorts::of(&examined.settings).choose(false).map(|(host, _)| host);
+        let client = LocalPorts::of(&examined.config).choose(false).map(|(host, _)| host);
         let remote = bound.iter().chain(&client).find(|host| local::is_elsewhere(host));
-        match remote.map_or_else(|| local_socket(&examined.settings.storage.data_dir), |host| Err(format!("{host} is on another host"))) {
+        match remote.map_or_else(|| local_socket(&examined.config.storage.data_dir), |host| Err(format!("{host} is on another host"))) {
             Ok(address) => return Ok(address),
             Err(why) if http.enabled => obstacle = Some(why),
             Err(why) => {
@@ -246,7 +246,7 @@ fn address_in(file: &Path, examined: &Examined, session: &SessionArguments) -> R
     let host = bound.unwrap_or_else(|| Host::loopback(port));
     let is_tls = http.force_https || (http.port_unification && session.connect.tls.is_on());
     let url = format!("{}://{host}{}", if is_tls { "https" } else { "http" }, http.command_url);
-    let server = local::describe(Some(&examined.config()), &host, is_tls);
+    let server = local::describe(Some(&examined.config), &host, is_tls);
     let mut address = target::admin_server(&url, session, Some(&server)).map_err(LocateError::Arguments)?;
     address.local_obstacle = obstacle;
     Ok(address)
@@ -334,7 +334,7 @@ pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateErr
     }
     let tls = TlsArguments::from_arg_matches(matches).unwrap_or_default();
     let wants_tls = if name == "cli" { tls.is_on_with(&paddock_properties::flags::client_properties()) } else { tls.is_on() };
-    let settings = examine(file)?.config();
+    let settings = examine(file)?.config.clone();
     let Some((host, is_tls)) = LocalPorts::of(&settings).choose(wants_tls) else {
         return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
     };

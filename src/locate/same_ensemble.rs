@@ -50,7 +50,7 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
     let askable: Vec<_> = hosts.iter().filter(|host| tls.is_on() || Some(host.port) != identity.secure_client_port).cloned().collect();
     let id = value_of(&askable, tls, "whoi", INSTANCE_PREFIX);
     let data_dir_id = file.and_then(|file| {
-        let data_dir = file.settings.storage.data_dir.clone();
+        let data_dir = file.config.storage.data_dir.clone();
         time_limit::run(MEMBER_LIMIT, move || directory_id(&data_dir))?
     });
     let has_same_data = data_dir_id.zip(identity.data_dir_id).map(|(named, found)| named == found);

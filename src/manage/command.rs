@@ -4,7 +4,7 @@ use clap::Subcommand;
 
 use crate::{backup, bench, manage, manual, offline, shell};
 
-// This enum has no doc comment: clap would show it as the description of the program. It is not part of the library's interface.
+#[expect(missing_docs, reason = "clap would show doc comments in place of the help of the program and of each command")]
 #[derive(Subcommand)]
 pub enum ProgramCommand {
     /// Runs a server.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::fs::Access;
 use socket2::{Domain, Socket, Type};
 
-use crate::config::{HostPort, MemoryPlan, Settings, SnapshotCompression, StorageSettings};
+use crate::config::{Config, HostPort, MemoryPlan, SnapshotCompression, StorageSettings};
 use crate::database::{DatabaseSettings, Extent, inspect_either};
 use crate::history::records::quoted;
 use crate::ids::ServerId;
@@ -27,14 +27,14 @@ const LOADED_BYTES_MAX: i64 = 512 << 20;
 const ANY_ADDRESS: &str = "0.0.0.0";
 
 /// Describes each reason why the server may not start here.
-pub(super) fn obstacles(settings: &Settings) -> Vec<String> {
+pub(super) fn obstacles(settings: &Config) -> Vec<String> {
     let mut found = own_ports(settings);
     found.extend(peer_ports(settings));
     found.extend(directories(settings));
     found
 }
 
-fn own_ports(Settings { network, tls, http, metrics, .. }: &Settings) -> Vec<String> {
+fn own_ports(Config { network, tls, http, metrics, .. }: &Config) -> Vec<String> {
     let ports = [
         ("clientPort", network.client_port_address.as_deref(), network.has_client_port.then_some(network.client_port)),
         ("secureClientPort", tls.secure_client_port_address.as_deref(), tls.secure_client_port),
@@ -55,7 +55,7 @@ fn own_ports(Settings { network, tls, http, metrics, .. }: &Settings) -> Vec<Str
     ports.into_iter().filter_map(check).collect()
 }
 
-fn peer_ports(Settings { ensemble, peers, storage, .. }: &Settings) -> Option<String> {
+fn peer_ports(Config { ensemble, peers, storage, .. }: &Config) -> Option<String> {
     let id = ensemble.server_id;
     let own = ensemble.members.servers.get(&ServerId(id)).filter(|_| ensemble.is_member)?;
     let mut obstacle = None;
@@ -94,7 +94,7 @@ fn try_bind(address: &HostPort) -> io::Result<()> {
     Err(failure)
 }
 
-fn directories(Settings { storage, .. }: &Settings) -> Vec<String> {
+fn directories(Config { storage, .. }: &Config) -> Vec<String> {
     let snap_dir = storage.data_dir.join(VERSION_DIR);
     let log_dir = storage.data_log_dir.join(VERSION_DIR);
     let mut found = Vec::from_iter(directory("dataDir", &snap_dir, storage.datadir_autocreate));
@@ -125,7 +125,7 @@ fn shortages(measured: &Measurement) -> Vec<String> {
 
 /// The shortages that the server would report once it has loaded its data. Beside a running server, the check loads no tree, because
 /// both may share a memory limit.
-pub(super) fn shortages_at_start(settings: &Settings, is_running: bool) -> Vec<String> {
+pub(super) fn shortages_at_start(settings: &Config, is_running: bool) -> Vec<String> {
     let storage = &settings.storage;
     let options = RecoveryOptions::new(&storage.data_dir, &storage.data_log_dir, false);
     let mut measured = Measurement::of_volumes(storage);

@@ -33,7 +33,7 @@ pub struct Initialize {
 
 /// Creates the directories, and prints what was done.
 pub fn initialize(arguments: &Initialize) -> ExitCode {
-    let Some(storage) = examine(&arguments.config).map(|examined| examined.settings.storage) else { return ExitCode::FAILURE };
+    let Some(storage) = examine(&arguments.config).map(|examined| examined.config.storage) else { return ExitCode::FAILURE };
     if storage.data_dir.as_os_str().is_empty() {
         return console::finish(format_args!("Unable to determine dataDir from {}\n", arguments.config.display()), ExitCode::FAILURE);
     }

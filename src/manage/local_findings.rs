@@ -30,7 +30,7 @@ pub(super) fn is_running(data_dir: &Path) -> Option<bool> {
 /// Returns the findings of a running server, or the reasons why a stopped server would not start. `port_error` says why the client port
 /// did not answer.
 pub(super) fn collect(examined: &Examined, port_error: Option<&str>) -> Vec<String> {
-    let data_dir = &examined.settings.storage.data_dir;
+    let data_dir = &examined.config.storage.data_dir;
     let dir = data_dir.clone();
     let Some((is_locked, read)) = time_limit::run(DISK_WAIT, move || (is_running(&dir), file::read(&dir))) else {
         let text = format!("the disk of dataDir {} does not respond. Check the kernel log and the server log", data_dir.display());
@@ -43,11 +43,11 @@ pub(super) fn collect(examined: &Examined, port_error: Option<&str>) -> Vec<Stri
     });
     // On a full copy-on-write file system, the server cannot record that the disk is full.
     if !recorded.iter().any(|line| Code::DiskSpaceLow.marks(line)) {
-        let storage = examined.settings.storage.clone();
+        let storage = examined.config.storage.clone();
         let shortages = time_limit::run(DISK_WAIT, move || host_checks::space_shortages(&storage)).unwrap_or_default();
         recorded.extend(shortages.iter().map(|text| Finding::new(Code::DiskSpaceLow, text).to_string()));
     }
-    let storage = examined.settings.storage.clone();
+    let storage = examined.config.storage.clone();
     for notice in time_limit::run(DISK_WAIT, move || stored_notices(&storage)).unwrap_or_default() {
         if !recorded.iter().any(|line| notice.code.marks(line)) {
             recorded.push(notice.to_string());
@@ -79,10 +79,10 @@ fn start_problems(examined: &Examined) -> Vec<String> {
     let mut problems: Vec<_> = examined.problems.iter().map(ToString::to_string).collect();
     // The other checks need valid settings.
     if problems.is_empty() {
-        problems.extend(check_nearby(&examined.settings.storage).err().map(|error| error.to_string()));
-        problems.extend(Credentials::load(&examined.config()).err().map(|error| error.to_string()));
-        problems.extend(host_checks::obstacles(&examined.settings));
-        problems.extend(host_checks::shortages_at_start(&examined.settings, false));
+        problems.extend(check_nearby(&examined.config.storage).err().map(|error| error.to_string()));
+        problems.extend(Credentials::load(&examined.config).err().map(|error| error.to_string()));
+        problems.extend(host_checks::obstacles(&examined.config));
+        problems.extend(host_checks::shortages_at_start(&examined.config, false));
     }
     problems
 }

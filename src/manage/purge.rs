@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Args;
 
 use super::{INVALID_INVOCATION, examine};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::console;
 use crate::storage::directory::{self, VERSION_DIR};
 use crate::storage::kept_history::KeptHistory;
@@ -62,12 +62,12 @@ pub fn purge(arguments: &Purge) -> ExitCode {
         console::message("count should be greater than or equal to 3");
         return ExitCode::from(INVALID_INVOCATION);
     }
-    let mut history_age_ms = Settings::new(Path::new("."), 0).storage.history_age_ms;
+    let mut history_age_ms = Config::new(Path::new("."), 0).storage.history_age_ms;
     let (log_dir, data_dir) = match (arguments.zoo_cfg(), &arguments.directories[..]) {
         (Some(file), _) => match examine(file) {
             Some(examined) => {
-                history_age_ms = examined.settings.storage.history_age_ms;
-                (examined.settings.storage.data_log_dir, examined.settings.storage.data_dir)
+                history_age_ms = examined.config.storage.history_age_ms;
+                (examined.config.storage.data_log_dir, examined.config.storage.data_dir)
             }
             None => return ExitCode::FAILURE,
         },

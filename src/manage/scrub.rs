@@ -66,7 +66,7 @@ pub fn scrub(arguments: &Scrub) -> ExitCode {
 
 /// Requests the scrub through a file in the data directory, so that no AdminServer is needed.
 fn scrub_by_files(config: &Path) -> ExitCode {
-    let Some(data_dir) = examine(config).map(|examined| examined.settings.storage.data_dir) else { return ExitCode::FAILURE };
+    let Some(data_dir) = examine(config).map(|examined| examined.config.storage.data_dir) else { return ExitCode::FAILURE };
     let answer = SCRUBS.ask(&RealFileSystem, &data_dir, &[], Duration::MAX).map_err(|error| match error {
         RequestError::NotRunning => "The server is not running; `paddock repair` checks the files of a stopped server".to_owned(),
         error => error.to_string(),

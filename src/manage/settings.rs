@@ -11,7 +11,7 @@ use super::{INVALID_INVOCATION, examine, host_checks, local_findings};
 use crate::client::target::{self, Usage};
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
-use crate::config::{self, Examined, Level, MemoryPlan, Settings, as_typed, check_nearby};
+use crate::config::{self, Config, Examined, Level, MemoryPlan, as_typed, check_nearby};
 use crate::console;
 use crate::locate::{LocalPorts, client_port};
 use crate::server::Credentials;
@@ -71,14 +71,14 @@ pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
             None => ExitCode::FAILURE,
         },
         None if arguments.memory && examined.problems.is_empty() => {
-            console::finish(format_args!("{}", memory_table(&examined.settings)), ExitCode::SUCCESS)
+            console::finish(format_args!("{}", memory_table(&examined.config)), ExitCode::SUCCESS)
         }
         None => check(&examined, arguments),
     }
 }
 
 /// Formats a table with the key, effective value and meaning of each memory limit.
-fn memory_table(settings: &Settings) -> String {
+fn memory_table(settings: &Config) -> String {
     let plan = MemoryPlan::of(settings);
     let size = |key, bytes: u64, what: &str| (key, bytes, format!("{:.1} MiB: {what}", bytes as f64 / f64::from(1 << 20)));
     let or_none = |key, bytes: Option<u64>, what, none: &str| bytes.map_or((key, 0, none.to_owned()), |bytes| size(key, bytes, what));
@@ -106,12 +106,12 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
         console::message(problem);
     }
     let warn = |loaded: &Credentials| loaded.logins.warnings.iter().chain(&loaded.certificates.admin_warning).for_each(console::message);
-    let load = || Credentials::load(&examined.config()).inspect(warn).map_err(console::message);
+    let load = || Credentials::load(&examined.config).inspect(warn).map_err(console::message);
     let passes = |loaded| (!tries_certificates || passes_certificate_trial(&loaded)) & passes_kdc_trial(&loaded, examined);
-    let has_its_data = || check_nearby(&examined.settings.storage).map_err(console::message).is_ok();
+    let has_its_data = || check_nearby(&examined.config.storage).map_err(console::message).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
     let compares = tries_certificates && !arguments.no_comparison;
-    if is_usable && (!compares || (passes_host_checks(&examined.settings, arguments.strict_host) & passes_comparison(examined))) {
+    if is_usable && (!compares || (passes_host_checks(&examined.config, arguments.strict_host) & passes_comparison(examined))) {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(INVALID_INVOCATION)
@@ -120,7 +120,7 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
 
 /// A running server holds the ports, so only its disk space is checked. It may be the ZooKeeper server or the release that this binary will
 /// replace, and may accept writes that this binary would reject.
-fn passes_host_checks(settings: &Settings, is_strict: bool) -> bool {
+fn passes_host_checks(settings: &Config, is_strict: bool) -> bool {
     let mut is_running = local_findings::is_running(&settings.storage.data_dir) == Some(true);
     let mut obstacles = if is_running { Vec::new() } else { host_checks::obstacles(settings) };
     if !obstacles.is_empty()
@@ -147,8 +147,8 @@ fn is_zookeeper(answer: &Answer) -> bool {
 }
 
 fn passes_comparison(examined: &Examined) -> bool {
-    let is_tls_only = matches!(LocalPorts::of(&examined.settings).choose(false), Some((_, true)));
-    let comparison = match is_tls_only.then(|| client_port(&examined.config(), &target::from_variables().connect, Usage::Words)) {
+    let is_tls_only = matches!(LocalPorts::of(&examined.config).choose(false), Some((_, true)));
+    let comparison = match is_tls_only.then(|| client_port(&examined.config, &target::from_variables().connect, Usage::Words)) {
         None => paddock_migrate::compare_with_running(examined),
         Some(Ok((host, transport))) => paddock_migrate::compare_through(examined, host, &transport),
         Some(Err(why)) => {

@@ -84,7 +84,7 @@ struct HistoryReach(Option<i64>);
 impl HistoryReach {
     fn of_files(examined: &Examined) -> Option<Self> {
         let [snap_dir, log_dir] =
-            [&examined.settings.storage.data_dir, &examined.settings.storage.data_log_dir].map(|dir| dir.join(directory::VERSION_DIR));
+            [&examined.config.storage.data_dir, &examined.config.storage.data_log_dir].map(|dir| dir.join(directory::VERSION_DIR));
         time_limit::run(local_findings::DISK_WAIT, move || KeptHistory::since(&RealFileSystem, &snap_dir, &log_dir).ok())?.map(Self)
     }
 
@@ -149,7 +149,7 @@ pub fn status(arguments: &Status) -> ExitCode {
     }
     let all_serve = all.iter().all(|asked| matches!(asked.answer, Ok(SrvrAnswer::Serves { .. })));
     if let Some(why) = examined.as_ref().filter(|_| !all_serve).and_then(|examined| {
-        let data_dir = examined.settings.storage.data_dir.clone();
+        let data_dir = examined.config.storage.data_dir.clone();
         time_limit::run(local_findings::DISK_WAIT, move || waiting(&data_dir))?
     }) {
         console::message(format_args!("paddock: {why}"));
@@ -176,7 +176,7 @@ impl Status {
         let connect = ConnectArguments { server: self.server.clone(), ..ConnectArguments::default() };
         match examined {
             Some(_) if connect.has_server_option() => Err(LocateError::Arguments(GIVEN_TWICE.to_owned())),
-            Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.settings).choose(self.tls.is_on()))),
+            Some(examined) => Ok(Vec::from_iter(LocalPorts::of(&examined.config).choose(self.tls.is_on()))),
             None => {
                 if self.server.is_none() && self.wants_details() {
                     check_default_client_port(&self.tls)?;
@@ -193,7 +193,7 @@ impl Asked {
         let mut findings = Vec::new();
         let connect = ConnectArguments { tls: arguments.tls.clone(), ..ConnectArguments::default() };
         let transport = match examined {
-            Some(examined) => client_port(&examined.config(), &connect, Usage::Words).map(|(_, transport)| transport),
+            Some(examined) => client_port(&examined.config, &connect, Usage::Words).map(|(_, transport)| transport),
             None => target::transport(&connect, std::slice::from_ref(&host), None, Usage::Words),
         };
         let is_tls = transport.as_ref().map_or(is_tls, Transport::is_tls);
@@ -315,9 +315,9 @@ fn without_port(arguments: &Status, examined: Option<&Examined>) -> ExitCode {
 /// For a client port that does not accept the server's own certificate, because clients have a separate CA.
 fn ask_local_socket(examined: &Examined) -> Option<SrvrAnswer> {
     let state =
-        admin_request::send_within(&[local_socket(&examined.settings.storage.data_dir).ok()?], "GET", "mode", CONNECT_TIMEOUT).ok()?;
+        admin_request::send_within(&[local_socket(&examined.config.storage.data_dir).ok()?], "GET", "mode", CONNECT_TIMEOUT).ok()?;
     Some(match state["mode"].as_str()? {
-        "leader" if !examined.settings.ensemble.leader_serves => SrvrAnswer::Refuses(NOT_SERVING),
+        "leader" if !examined.config.ensemble.leader_serves => SrvrAnswer::Refuses(NOT_SERVING),
         mode @ ("leader" | "follower" | "observer" | "standalone" | "read-only") => {
             SrvrAnswer::Serves { mode: mode.to_owned(), kind: Kind::Paddock(state["version"].as_str()?.to_owned()) }
         }

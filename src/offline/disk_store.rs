@@ -24,7 +24,7 @@ use crate::tree::disk::Head;
 pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let (data_dir, data_log_dir, settings) = match (&arguments.config, &arguments.data_dir) {
         (Some(file), _) => {
-            let settings = config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?.settings;
+            let settings = config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?.config;
             let database = crate::server::database_settings(&settings);
             (settings.storage.data_dir, settings.storage.data_log_dir, database)
         }

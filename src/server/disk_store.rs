@@ -16,7 +16,7 @@ use super::node::Node;
 use super::process::fatal::fatal;
 use super::repair::recover::Data;
 use super::repair::{self, Repairs};
-use crate::config::{MemoryPlan, Settings};
+use crate::config::{Config, MemoryPlan};
 use crate::database::{
     DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
     note_read_error,
@@ -42,7 +42,7 @@ const PURGE_TIME_MAX: Duration = Duration::from_secs(2);
 const REREAD_PAUSE: Duration = Duration::from_secs(5);
 
 /// Rejects `paddock.store=disk` if this binary was built without RocksDB.
-pub(super) fn check_available(settings: &Settings) -> Result<(), StorageError> {
+pub(super) fn check_available(settings: &Config) -> Result<(), StorageError> {
     if settings.storage.store.on_disk && !paddock_engine::IS_AVAILABLE {
         return Err(StorageError::store(&settings.storage.store_dir(), "paddock.store=disk is set", &EngineError::Unavailable.to_string()));
     }
@@ -53,7 +53,7 @@ pub(super) fn check_available(settings: &Settings) -> Result<(), StorageError> {
 pub(super) fn restore(
     how: StoreStart,
     data: &Data,
-    settings: &Settings,
+    settings: &Config,
     seed: u64,
 ) -> Result<(Arc<DiskStore>, RestoredDatabase), StorageError> {
     let Data { fs, directories, settings: database, .. } = data;
@@ -66,7 +66,7 @@ pub(super) fn restore(
     DiskStore::start(how, fs, directories, database, store, engines, seed)
 }
 
-pub(super) fn parts(data: &Data, settings: &Settings) -> (StoreSettings, Arc<dyn Engines>) {
+pub(super) fn parts(data: &Data, settings: &Config) -> (StoreSettings, Arc<dyn Engines>) {
     let storage = &settings.storage;
     let ensemble = &settings.ensemble;
     let budget = Budget::split(MemoryPlan::of(settings).cache_bytes);
@@ -137,7 +137,7 @@ pub(super) fn watch_unreadable(store: &Arc<DiskStore>, repairs: &Arc<Repairs>) -
 }
 
 /// Starts the thread that flushes the disk store and starts its snapshots and quota counts. The thread runs until the process ends.
-pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots, settings: &Settings) -> std::io::Result<()> {
+pub(super) fn start(store: Arc<DiskStore>, node: Arc<Node>, snapshots: Snapshots, settings: &Config) -> std::io::Result<()> {
     let interval = settings.storage.store.snapshot_interval_ms.map(Duration::from_millis);
     let purging = snapshots.clone();
     node.repairs.on_full_store.get_or_init(|| Arc::new(move |error| _ = purging.purge_after(error)));

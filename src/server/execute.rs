@@ -413,7 +413,7 @@ mod tests {
 
     use super::*;
     use crate::admin::{FourLetterWords, Word};
-    use crate::config::Settings;
+    use crate::config::Config;
     use crate::net::{self, Context};
     use crate::server::settings;
     use crate::server::testing::TestNode;
@@ -438,7 +438,7 @@ mod tests {
             Arc::new(NoWords),
             Arc::clone(&node.table),
             Arc::clone(&node.stats),
-            settings::net(&Settings::embedded_default(dir.path())),
+            settings::net(&Config::embedded_default(dir.path())),
             node.clock.monotonic(),
         );
         let listener = net::reserve(([127, 0, 0, 1], 0).into()).and_then(|port| port.listen(1)).expect("a free port");

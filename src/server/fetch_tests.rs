@@ -18,7 +18,7 @@ use super::node::Node;
 use super::repair::Repairs;
 use super::{settings, sweep};
 use crate::admin::{FourLetterWords, Word};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{FetchingInbox, PeerInbox, QueueingInbox};
 use crate::net::{BRAKED_LAYER_BYTES_MAX, Connection, Context, Fetcher, IdleConnections, NetSettings};
@@ -116,7 +116,7 @@ struct DiskNode {
     engine: Stalling<Model>,
     node: Arc<Node>,
     context: Arc<Context>,
-    settings: Settings,
+    settings: Config,
     runtime: Runtime,
     waits_at_start: u64,
 }
@@ -137,7 +137,7 @@ impl DiskNode {
         let options = DiskOptions { cache_bytes: 64 << 20, ..DiskOptions::default() };
         let tree = DataTree::open(Arc::new(engine.clone()), options).expect("a store").0;
         let waits_at_start = tree.disk_figures().expect("on disk").waits;
-        let (settings, shared, clock) = (Settings::embedded_default("data".as_ref()), Arc::new(Shared::new(tree, 1)), Clock::new(false));
+        let (settings, shared, clock) = (Config::embedded_default("data".as_ref()), Arc::new(Shared::new(tree, 1)), Clock::new(false));
         let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &[], clock.now());
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
         let node =

@@ -34,4 +34,4 @@ pub use process::log_output::{LogOutput, finish_log};
 pub use process::log_priority::{WithPriority, logs_to_journal};
 pub(crate) use repair::notices::stored_notices;
 pub(crate) use settings::database as database_settings;
-pub use start::{run, run_reloadable};
+pub use start::run;

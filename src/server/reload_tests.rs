@@ -128,7 +128,7 @@ impl Member {
         let base = format!("{BASE}server.1=127.0.0.1:{own}:{election_port}\nserver.2=127.0.0.1:{other}:{other_election}\n");
         fs::write(dir.path().join("myid"), "1").expect("writable");
         let (file, running) = write_config(&dir, &base, lines);
-        let config = running.config();
+        let config = running.config.clone();
         let started = Instant::now();
         let credentials = Credentials::load(&config).expect("there are none");
         let data = Data::open(&config, Repairs::new(&config, None)).expect("an empty directory");
@@ -146,7 +146,7 @@ impl Member {
         let report = self.reloader.reload(Operator::Signal);
         assert_eq!((report.errors, report.changes.needs_restart), (vec![], vec![]), "{lines}");
         for current in [&self.reloader.node.config, &self.reloader.context.config] {
-            assert_eq!(*current.get(), written.config(), "{lines}");
+            assert_eq!(*current.get(), written.config, "{lines}");
         }
     }
 

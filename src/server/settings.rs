@@ -2,7 +2,7 @@
 
 use super::process::open_files;
 use crate::admin::Whitelist;
-use crate::config::{MemoryPlan, Settings, SnapshotCompression};
+use crate::config::{Config, MemoryPlan, SnapshotCompression};
 use crate::database::DatabaseSettings;
 use crate::net::{DropSettings, NetSettings, ThrottleSettings};
 use crate::proto::limits::{WATCH_BYTES_PER_CONNECTION_MAX, WATCHES_PER_CONNECTION_MAX};
@@ -23,7 +23,7 @@ const READ_ONLY_DELAY_MS_MIN: i64 = 2000;
 /// Bytes of znodes that a snapshot copies under one lock of the tree, which delays writes.
 pub(super) const SNAPSHOT_SLICE_BYTES: usize = 256 << 10;
 
-pub(super) fn auth_rules(settings: &Settings) -> AuthRules {
+pub(super) fn auth_rules(settings: &Config) -> AuthRules {
     let tls = &settings.tls;
     AuthRules {
         sasl_enabled: settings.sasl.has_scheme,
@@ -35,11 +35,11 @@ pub(super) fn auth_rules(settings: &Settings) -> AuthRules {
     }
 }
 
-pub(super) fn whitelist(settings: &Settings) -> Whitelist {
+pub(super) fn whitelist(settings: &Config) -> Whitelist {
     Whitelist::parse(&settings.admin.four_letter_whitelist, settings.ensemble.read_only_mode_enabled)
 }
 
-fn write_rules(settings: &Settings) -> WriteRules {
+fn write_rules(settings: &Config) -> WriteRules {
     WriteRules {
         auth: auth_rules(settings),
         skip_acl: settings.tree.skip_acl,
@@ -55,7 +55,7 @@ fn write_rules(settings: &Settings) -> WriteRules {
 }
 
 /// Separate size limits for ZooKeeper and Paddock peers, because ZooKeeper ignores `jute.maxbuffer` in `zoo.cfg`.
-pub(super) fn size_limits(settings: &Settings) -> SizeLimits {
+pub(super) fn size_limits(settings: &Config) -> SizeLimits {
     let limits = &settings.limits;
     let java = Sizes::new(limits.java_max_buffer_bytes as usize, limits.java_record_bytes_max());
     let request = limits.jute_max_buffer_bytes as usize;
@@ -65,14 +65,14 @@ pub(super) fn size_limits(settings: &Settings) -> SizeLimits {
 }
 
 /// The largest request that clients of this server may send at any time.
-pub(super) fn frame_bytes_max(settings: &Settings) -> u32 {
+pub(super) fn frame_bytes_max(settings: &Config) -> u32 {
     let limits = &settings.limits;
     let java = if settings.ensemble.is_member { limits.java_max_buffer_bytes } else { 0 };
     limits.jute_max_buffer_bytes.max(java)
 }
 
 /// `server_id` becomes a part of session ids.
-pub(super) fn replica(settings: &Settings, server_id: u8, seed: u64) -> ReplicaSettings {
+pub(super) fn replica(settings: &Config, server_id: u8, seed: u64) -> ReplicaSettings {
     let tick_time_ms = i64::from(settings.session.tick_time_ms);
     ReplicaSettings {
         server_id,
@@ -87,7 +87,7 @@ pub(super) fn replica(settings: &Settings, server_id: u8, seed: u64) -> ReplicaS
 }
 
 /// As in ZooKeeper, a standalone server ignores the settings for local sessions.
-fn local_sessions(settings: &Settings) -> LocalSessions {
+fn local_sessions(settings: &Config) -> LocalSessions {
     let ensemble = &settings.ensemble;
     match (ensemble.is_member && ensemble.local_sessions_enabled, ensemble.local_sessions_upgrading_enabled) {
         (false, _) => LocalSessions::Off,
@@ -111,7 +111,7 @@ fn prealloc_size_bytes(configured: u64) -> u64 {
     configured.min(PREALLOC_SIZE_BYTES_MAX)
 }
 
-pub(crate) fn database(settings: &Settings) -> DatabaseSettings {
+pub(crate) fn database(settings: &Config) -> DatabaseSettings {
     let storage = &settings.storage;
     DatabaseSettings {
         log: TxnLogOptions {
@@ -143,13 +143,13 @@ pub(super) fn replay_window_ms(timeout_ms_max: i32) -> i64 {
 }
 
 /// The limits of the in-memory cache of committed txns, from which learners are synchronized.
-pub(super) fn kept_history(settings: &Settings) -> HistoryLimits {
+pub(super) fn kept_history(settings: &Config) -> HistoryLimits {
     let delivered_bytes_max = MemoryPlan::of(settings).history_bytes_max as usize;
     HistoryLimits { delivered_count_max: settings.ensemble.commit_log_count as usize, delivered_bytes_max }
 }
 
 /// The limits on watches. Unless server-wide totals are configured, only the available memory limits those totals.
-pub(super) fn watch_limits(settings: &Settings) -> WatchLimits {
+pub(super) fn watch_limits(settings: &Config) -> WatchLimits {
     WatchLimits {
         watches_max: settings.limits.configured_watches_max.map_or(usize::MAX, |count| count as usize),
         path_bytes_max: settings.limits.configured_watch_bytes_max.map_or(usize::MAX, |bytes| bytes as usize),
@@ -158,7 +158,7 @@ pub(super) fn watch_limits(settings: &Settings) -> WatchLimits {
     }
 }
 
-fn compression(settings: &Settings) -> Compression {
+fn compression(settings: &Config) -> Compression {
     match settings.storage.snapshot_compression {
         SnapshotCompression::Plain => Compression::None,
         SnapshotCompression::Gzip => Compression::Gzip,
@@ -167,11 +167,11 @@ fn compression(settings: &Settings) -> Compression {
 }
 
 /// Limits sockets that have sent no connect request to half of the clients' file descriptors, so that they cannot lock out real clients.
-pub(super) fn sockets_before_handshake_max(settings: &Settings) -> u32 {
+pub(super) fn sockets_before_handshake_max(settings: &Config) -> u32 {
     settings.limits.sockets_before_handshake_max.min(open_files::own_descriptors_from(settings).cast_unsigned() / 2)
 }
 
-pub(super) fn net(settings: &Settings) -> NetSettings {
+pub(super) fn net(settings: &Config) -> NetSettings {
     let plan = MemoryPlan::of(settings);
     NetSettings {
         frame_bytes_max: frame_bytes_max(settings) as usize,
@@ -197,12 +197,12 @@ pub(super) fn net(settings: &Settings) -> NetSettings {
 }
 
 /// ZooKeeper limits queued requests and requests in progress separately. Paddock does not distinguish them, so the smaller limit applies.
-pub(super) fn outstanding_max(settings: &Settings) -> usize {
+pub(super) fn outstanding_max(settings: &Config) -> usize {
     let queued = settings.limits.global_outstanding_limit as usize;
     settings.request_throttle.max_requests.map_or(queued, |limit| queued.min(limit as usize))
 }
 
-fn connection_throttle(settings: &Settings) -> Option<ThrottleSettings> {
+fn connection_throttle(settings: &Config) -> Option<ThrottleSettings> {
     let throttle = &settings.connection_throttle;
     let tokens = throttle.tokens?;
     let new = if local_sessions(settings) == LocalSessions::Off { throttle.global_session_weight } else { throttle.local_session_weight };
@@ -238,24 +238,24 @@ mod tests {
         let limits = |line: &str, flags: &str| {
             std::fs::write(&file, format!("dataDir=/d\nclientPort=1\n{line}\n")).expect("writable");
             let loaded = crate::config::load(&file, &[("JVMFLAGS".to_owned(), flags.to_owned())]).expect("accepted");
-            let sizes = size_limits(&loaded.settings);
-            (sizes.java.request, sizes.paddock.request, frame_bytes_max(&loaded.settings))
+            let sizes = size_limits(&loaded.config);
+            (sizes.java.request, sizes.paddock.request, frame_bytes_max(&loaded.config))
         };
         assert_eq!(limits("", ""), (0xf_ffff, 0xf_ffff, 0xf_ffff));
         assert_eq!(limits("jute.maxbuffer=4194304", ""), (0xf_ffff, 4 << 20, 4 << 20));
         assert_eq!(limits("", "-Djute.maxbuffer=4194304"), (4 << 20, 4 << 20, 4 << 20));
-        let mut member = Settings::new(Path::new("/d"), 1);
+        let mut member = Config::new(Path::new("/d"), 1);
         (member.ensemble.is_member, member.limits.jute_max_buffer_bytes) = (true, 1000);
         assert_eq!(frame_bytes_max(&member), 0xf_ffff, "its clients may write as much as a ZooKeeper server's");
     }
 
     #[test]
     fn sessions_are_local_in_ensembles_only() {
-        let mut settings = Settings::new(Path::new("/d"), 1);
+        let mut settings = Config::new(Path::new("/d"), 1);
         settings.ensemble.local_sessions_enabled = true;
         settings.connection_throttle.tokens = Some(9);
         settings.connection_throttle.weight_enabled = true;
-        let weight = |settings: &Settings| connection_throttle(settings).expect("it is on").new_session_weight;
+        let weight = |settings: &Config| connection_throttle(settings).expect("it is on").new_session_weight;
         assert_eq!((local_sessions(&settings), weight(&settings)), (LocalSessions::Off, 3));
         settings.ensemble.is_member = true;
         assert_eq!((local_sessions(&settings), weight(&settings)), (LocalSessions::Kept, 1));

@@ -41,7 +41,7 @@ use super::repair::rewrite::RepairState;
 use super::repair::{Repairs, scrub};
 use super::{disk_store, http, memory, settings, sweep, timers};
 use crate::admin::CommandResponder;
-use crate::config::{Config, Loaded, Settings, Values, settle_nearby};
+use crate::config::{Config, Loaded, settle_nearby};
 use crate::database::{Journal, RestoredDatabase};
 use crate::findings;
 use crate::net::{Connection, Context, Fetcher, ReservedPort, peers, thread_limits};
@@ -54,19 +54,11 @@ const STANDALONE_SERVER_ID: u8 = 1;
 /// A standalone server writes a snapshot up to this size before serving, as ZooKeeper does. A larger one would double the startup time.
 const QUICK_SNAPSHOT_BYTES: u64 = 16 << 20;
 
-/// Runs a server until a signal stops it: a member of an ensemble if the configuration has one, else a standalone server.
-///
-/// # Errors
-/// Fails if the server cannot start.
-pub fn run(settings: Settings) -> Result<(), StartError> {
-    run_reloadable(Loaded { settings, notices: Vec::new(), values: Values::default() }, None)
-}
-
 /// Runs a server until a signal stops it. The server rereads its configuration from `file` on SIGHUP or the `reload` command.
 ///
 /// # Errors
 /// Fails if the server cannot start.
-pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
+pub fn run(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
     let mut engine = None;
     let result = run_until_stopped(loaded, file, &mut engine);
     engine.into_iter().for_each(disk_store::close_before_exit);
@@ -75,7 +67,7 @@ pub fn run_reloadable(loaded: Loaded, file: Option<PathBuf>) -> Result<(), Start
 
 /// `engine` receives the disk store's engine when the server stops.
 fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>, engine: &mut Option<Arc<dyn Engine>>) -> Result<(), StartError> {
-    let settings = loaded.config();
+    let settings = loaded.config.clone();
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
@@ -136,7 +128,7 @@ struct Server {
 }
 
 /// Reserves the client port before the data is touched: a process that listens there, perhaps a ZooKeeper server, may be using the data.
-fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
+fn open(settings: &Config, repairs: Arc<Repairs>) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
     disk_store::check_available(settings)?;
     let ports = ClientPorts::reserve(settings)?;
     settle_nearby(&settings.storage)?;
@@ -258,7 +250,7 @@ fn take_first_snapshot(
     node: &Arc<Node>,
     data: &Data,
     snapshots: &Snapshots,
-    settings: &Settings,
+    settings: &Config,
     report: &RecoveryReport,
     is_missing: bool,
 ) -> Result<(), StorageError> {
@@ -283,7 +275,7 @@ fn take_first_snapshot(
 }
 
 /// The configuration files that a reconfiguration rewrites; `None` if reconfiguration is off, or the server has no file.
-fn config_files(fs: &Arc<dyn FileSystem>, settings: &Settings) -> Option<ConfigFiles> {
+fn config_files(fs: &Arc<dyn FileSystem>, settings: &Config) -> Option<ConfigFiles> {
     let file = settings.ensemble.config_file.as_ref()?;
     settings.ensemble.reconfig_enabled.then(|| ConfigFiles::new(Arc::clone(fs), file, server_id(settings)))
 }
@@ -362,7 +354,7 @@ async fn serve(
     std::future::pending().await
 }
 
-fn start_timers(node: &Arc<Node>, settings: &Settings, fetcher: Option<Arc<Fetcher>>) {
+fn start_timers(node: &Arc<Node>, settings: &Config, fetcher: Option<Arc<Fetcher>>) {
     tokio::spawn(timers::tick(Arc::clone(node), i64::from(settings.session.tick_time_ms)));
     tokio::spawn(memory::watch(Arc::clone(node)));
     tokio::spawn(sweep::run(Arc::clone(node), settings.tree.clone(), fetcher));

@@ -12,7 +12,7 @@ use super::event_writer::EventWriter;
 use super::node::Node;
 use super::repair::Repairs;
 use super::settings;
-use crate::config::{self, Config, Settings};
+use crate::config::{self, Config};
 use crate::database::DatabaseSettings;
 use crate::ids::Zxid;
 use crate::net::Connection;
@@ -43,7 +43,7 @@ impl TestNode {
         let members = String::from_iter((1..=3).map(|id| format!("server.{id}=127.0.0.1:288{id}:388{id}\n")));
         let text = format!("dataDir={}\nclientPort=2181\ntickTime=2000\ninitLimit=5\nsyncLimit=5\n{members}", dir.display());
         std::fs::write(dir.join("zoo.cfg"), text).and_then(|()| std::fs::write(dir.join("myid"), "1")).expect("writable");
-        let config = config::load(&dir.join("zoo.cfg"), &config::environment()).expect("valid").config();
+        let config = config::load(&dir.join("zoo.cfg"), &config::environment()).expect("valid").config;
         let ensemble = (join::zab_settings(&config, 1, None, Zxid::ZERO), DurableState::new(recovered));
         let shared = Arc::clone(&self.node.shared);
         let member = Replica::from_durable(settings::replica(&config, 1, 1), ensemble, shared, &[], self.node.clock.now());
@@ -53,7 +53,7 @@ impl TestNode {
 
     fn new(runtime: Option<&Handle>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let settings = Config::from(Settings::embedded_default(dir.path()));
+        let settings = Config::from(Config::embedded_default(dir.path()));
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let directories = Arc::new(Directories::open(&fs, dir.path(), dir.path(), true).expect("free"));
         let (tree, sessions) = Restored::new(1, OwnerRules::default(), true).finish();

@@ -290,7 +290,7 @@ async fn zookeeper_3756_3320_unreachable_peers_do_not_delay_other_connections() 
 /// ZOOKEEPER-3188, 3720: ZooKeeper before 3.6 rejects the multi-address greeting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zookeeper_3188_3720_greetings_use_the_single_address_format_by_default() {
-    let config = paddock::config::Settings::embedded_default(std::path::Path::new("."));
+    let config = paddock::config::Config::embedded_default(std::path::Path::new("."));
     assert!(!config.peers.multi_address_enabled);
     for (is_multi_address, version) in [(false, -65_536_i64), (true, -65_535)] {
         let members = members([1, 5]);

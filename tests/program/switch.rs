@@ -85,7 +85,7 @@ fn the_switch_names_both_logs() {
 fn a_heap_limit_gets_a_warning_unless_another_limit_exists() {
     let host = Host::new();
     // Inside a cgroup with a memory limit, no command may warn.
-    let limit = paddock::config::MemoryPlan::of(&paddock::config::Settings::default()).memory_bytes.expect("Linux reports it");
+    let limit = paddock::config::MemoryPlan::of(&paddock::config::Config::default()).memory_bytes.expect("Linux reports it");
     let is_unrestricted = host.run("grep MemTotal /proc/meminfo").contains(&format!(" {} kB", limit / 1024));
     host.write("zk/bin/zkEnv.sh", "ZK_SERVER_HEAP=\"${ZK_SERVER_HEAP:-1000}\"\nexport CLIENT_JVMFLAGS=-Xmx64m\n");
     host.run("cp etc/zoo.cfg zk/conf");

@@ -44,7 +44,7 @@ fn intervals_keep_every_released_spelling() {
     for text in
         ["5400000ms", "5400000MS", "5400s", "5400S", "90m", "90M", "90 M", "90min", "90MIN", "1.5h", "1.5H", ".0625d", ".0625D", "1h30m"]
     {
-        let Examined { settings, notices, .. } =
+        let Examined { config: settings, notices, .. } =
             accepted(&format!("paddock.store=disk\nautopurge.purgeInterval={text}\npaddock.storeSnapshotInterval={text}"));
         assert_eq!(settings.storage.purge_interval(), Some(Duration::from_secs(5400)), "{text}");
         assert_eq!(settings.storage.store.snapshot_interval_ms, Some(5_400_000), "{text}");

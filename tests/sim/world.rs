@@ -516,7 +516,6 @@ impl World {
             DiskOp::StoreLoss(record) => Write::Loss(record),
             DiskOp::StoreRestore(record) => Write::Restore(*record),
             DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),
-            op => panic!("{op:?} is not simulated"),
         };
         self.nodes[node].disk.push(write);
     }

@@ -1,55 +1,80 @@
-//! The complete configuration of a server, which holds the field of every new key.
-//!
-//! [`Settings`] and its sections were released as exhaustive structs, so they cannot gain a field. [`Config`] wraps them and can.
+//! The complete configuration of a server. Each key is a field of one section.
 
-use std::ops::{Deref, DerefMut};
+use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use smart_default::SmartDefault;
+use super::http::HttpSettings;
+use super::logs::LogSettings;
+use super::metrics::MetricsSettings;
+use super::settings::{
+    AdminSettings, AuthSettings, ConnectionThrottleSettings, EnsembleSettings, LimitSettings, NetworkSettings, PeerLinkSettings,
+    RequestThrottleSettings, SessionSettings, StorageSettings, TreeSettings,
+};
+use super::tenants::TenantSettings;
+use super::tls::TlsSettings;
 
-use super::settings::Settings;
-use super::tls::DirectedStores;
-
-/// The values of all keys, as returned by [`Loaded::config`](crate::Loaded::config). It dereferences to [`Settings`].
-#[derive(Clone, Debug, PartialEq, SmartDefault)]
+/// All settings of a server. Created by [`super::load`], [`super::from_arguments`] or [`Config::embedded_default`].
+#[derive(Clone, Debug, PartialEq, Default)]
 pub struct Config {
-    /// The keys that have a field in [`Settings`].
-    pub base: Settings,
-    /// `multiRead.maxOps`.
-    pub multi_read_ops_max: Option<u32>,
-    /// `multiRead.maxResponseBytes`.
-    pub multi_read_bytes_max: Option<u64>,
-    /// `paddock.metrics.totalSuffix`.
-    pub counters_end_in_total: bool,
-    /// `paddock.volumeLimit`.
-    #[default(true)]
-    pub has_volume_limit: bool,
-    /// The `ssl.*` stores that apply to one direction.
-    pub client_stores: DirectedStores,
-    /// The `ssl.quorum.*` stores that apply to one direction.
-    pub quorum_stores: DirectedStores,
+    /// Data directories, snapshots and the transaction log.
+    pub storage: StorageSettings,
+    /// The plain client port and its connection settings.
+    pub network: NetworkSettings,
+    /// The tick time and the session timeout limits.
+    pub session: SessionSettings,
+    /// Sizes and counts that bound what clients may send.
+    pub limits: LimitSettings,
+    /// Fair sharing and limits for tenants.
+    pub tenants: TenantSettings,
+    /// The request throttler.
+    pub request_throttle: RequestThrottleSettings,
+    /// The token bucket that throttles new connections.
+    pub connection_throttle: ConnectionThrottleSettings,
+    /// Rules of the tree: node kinds, ACL, quota, containers.
+    pub tree: TreeSettings,
+    /// Client authentication.
+    pub auth: AuthSettings,
+    /// The four-letter words.
+    pub admin: AdminSettings,
+    /// The server's log and the audit log.
+    pub logs: LogSettings,
+    /// The AdminServer.
+    pub http: HttpSettings,
+    /// The Prometheus page.
+    pub metrics: MetricsSettings,
+    /// Ensemble membership and replication.
+    pub ensemble: EnsembleSettings,
+    /// The links to other servers.
+    pub peers: PeerLinkSettings,
+    /// TLS for clients and between servers.
+    pub tls: TlsSettings,
+    /// SASL for clients and between servers.
+    pub sasl: paddock_sasl::Settings,
 }
 
-impl From<Settings> for Config {
-    /// Gives all other keys their defaults.
-    fn from(base: Settings) -> Self {
-        let mut config = Self::default();
-        *config = base;
+impl Config {
+    /// The settings of a zoo.cfg that contains only `dataDir` and `clientPort`.
+    #[must_use]
+    pub fn new(data_dir: &Path, client_port: u16) -> Self {
+        Self {
+            storage: StorageSettings { data_dir: data_dir.to_owned(), data_log_dir: data_dir.to_owned(), ..StorageSettings::default() },
+            network: NetworkSettings { client_port, ..NetworkSettings::default() },
+            ..Self::default()
+        }
+    }
+
+    /// The settings for starting without a file or arguments: port 2181, and the sample file's tick time of 2000 ms.
+    ///
+    /// The whitelist is wider than ZooKeeper's default of `srvr`, because such a server is used for evaluation, and a blocked `ruok` is a
+    /// common problem in containers. It contains only cheap, read-only words. It omits those that iterate over all sessions, watches or
+    /// connections (`dump`, `wchc`, `wchp`, `cons`), those that change state (`crst`, `srst`, `stmk`), and `envi`, which reveals the
+    /// environment.
+    #[must_use]
+    pub fn embedded_default(data_dir: &Path) -> Self {
+        let mut config = Self::new(data_dir, 2181);
+        config.session.tick_time_ms = 2000;
+        config.admin.four_letter_whitelist = "conf,dirs,isro,mntr,ruok,srvr,stat,wchs".to_owned();
         config
-    }
-}
-
-impl Deref for Config {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        &self.base
-    }
-}
-
-impl DerefMut for Config {
-    fn deref_mut(&mut self) -> &mut Settings {
-        &mut self.base
     }
 }
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 use paddock_console::{guarded, identity};
 use paddock_proto::ids::ServerId;
 
+use super::config::Config;
 use super::error::Reason;
 use super::members::{HostPort, Member, MemberError, Members, Role};
 use super::properties;
-use super::settings::Settings;
 use super::text::{decode, trim};
 
 /// Only the first bytes of a `myid` are read.
@@ -62,7 +62,7 @@ fn is_comment(text: &str) -> bool {
 ///
 /// # Errors
 /// When `myid` is invalid or has no server line, or the line conflicts with the static file.
-pub(super) fn take_place(settings: &mut Settings) -> Result<Role, Reason> {
+pub(super) fn take_place(settings: &mut Config) -> Result<Role, Reason> {
     let id = read_myid(&settings.storage.data_dir)?;
     let Some(own) = settings.ensemble.members.servers.get(&id) else { return Err(Reason::NotAMember { id: id.0 }) };
     let role = own.role;
@@ -76,7 +76,7 @@ pub(super) fn take_place(settings: &mut Settings) -> Result<Role, Reason> {
 ///
 /// # Errors
 /// When `myid` is invalid, or the line conflicts with the static file.
-pub(super) fn take_only_line(settings: &mut Settings, members: &Members) -> Result<(), Reason> {
+pub(super) fn take_only_line(settings: &mut Config, members: &Members) -> Result<(), Reason> {
     let own = match read_myid(&settings.storage.data_dir) {
         // Without `myid`, ZooKeeper does not compare the line with `clientPort`.
         Err(Reason::MyIdUnreadable { .. }) if settings.network.client_port != 0 => return Ok(()),
@@ -87,7 +87,7 @@ pub(super) fn take_only_line(settings: &mut Settings, members: &Members) -> Resu
 }
 
 /// Applies the client addresses from this server's line (`QuorumPeerConfig.setupClientPort`, `setupSecureClientPort`).
-fn take_client_addresses(Settings { network, tls, .. }: &mut Settings, id: ServerId, own: &Member) -> Result<(), Reason> {
+fn take_client_addresses(Config { network, tls, .. }: &mut Config, id: ServerId, own: &Member) -> Result<(), Reason> {
     if let Some(client) = &own.client_address {
         check_agreement(id, client, network.client_port_address.as_deref(), network.client_port)?;
         network.client_port = client.port;
@@ -287,7 +287,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let members = Members::of_lines(&[("server.1", "localhost:2888:3888;h:2181")]);
         let taken = |fixed: u16| {
-            let mut settings = Settings::new(dir.path(), fixed);
+            let mut settings = Config::new(dir.path(), fixed);
             take_only_line(&mut settings, &members).map(|()| (settings.network.client_port, settings.network.client_port_address))
         };
         let own = Some((2181, Some("h".to_owned())));
@@ -306,7 +306,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("myid"), "1").expect("writable");
         let taken = |fixed: &str| {
-            let mut settings = Settings::new(dir.path(), 2181);
+            let mut settings = Config::new(dir.path(), 2181);
             settings.network.client_port_address = Some(fixed.to_owned());
             take_only_line(&mut settings, &members).map(|()| settings.network.client_port_address)
         };
@@ -317,7 +317,7 @@ mod tests {
         // One address in the static file, all addresses in the server line.
         let any = Members::of_lines(&[("server.1", "localhost:2888:3888;2181")]);
         for (data_dir, is_refused) in [(dir.path(), true), (Path::new("/nowhere"), false)] {
-            let mut settings = Settings::new(data_dir, 2181);
+            let mut settings = Config::new(data_dir, 2181);
             settings.network.client_port_address = Some("localhost".to_owned());
             assert_eq!(take_only_line(&mut settings, &any).is_err(), is_refused);
             assert_eq!(settings.network.client_port_address.as_deref(), Some("localhost"));

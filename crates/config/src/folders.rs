@@ -96,7 +96,7 @@ pub(super) fn absolute(path: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Settings;
+    use crate::Config;
 
     #[test]
     fn suspicious_paths_are_reported() {
@@ -125,7 +125,7 @@ mod tests {
     fn misplaced_and_missing_files_are_reported() {
         let dir = tempfile::tempdir().expect("a directory");
         let told = |data_dir: &Path| {
-            let found = contents(&Settings::new(data_dir, 1).storage);
+            let found = contents(&Config::new(data_dir, 1).storage);
             found.into_iter().map(|(level, _, text)| (level, text)).collect::<Vec<_>>()
         };
         let put = |name: &str| {

@@ -131,7 +131,7 @@ mod tests {
         let file = folder.path().join("zoo.cfg");
         let text = "# was hidden\nclientPort=1\nssl.keyStore.password=hidden\napi.token=hidden\nadmin.commandURL=zk/\n";
         std::fs::write(&file, text).expect("writable");
-        let http = crate::examine(&file, &[]).expect("readable").settings.http;
+        let http = crate::examine(&file, &[]).expect("readable").config.http;
         assert_eq!(http.written.lines, "clientPort=1\nssl.keyStore.password=***\napi.token=***\nadmin.commandURL=zk/\n");
         assert_eq!((http.command_url.as_str(), http.written.properties.len()), ("/zk", 3));
     }

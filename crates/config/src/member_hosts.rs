@@ -9,7 +9,7 @@ impl Examined {
     /// Returns the host of each member's last address, from which ZooKeeper derives the member's principal.
     #[must_use]
     pub fn kerberos_hosts(&self) -> Hosts {
-        let own_id = read_myid(&self.settings.storage.data_dir).ok();
+        let own_id = read_myid(&self.config.storage.data_dir).ok();
         let mut hosts = Hosts::default();
         for (id, member) in &self.members.servers {
             let Some(address) = member.addresses.last() else { continue };

@@ -5,9 +5,9 @@
 
 use paddock_proto::limits::{MULTI_READ_REPLY_BYTES_MAX, reserve_bytes};
 
+use super::config::Config;
 use super::error::Reason;
 use super::memory;
-use super::settings::Settings;
 use super::units::size_bytes;
 use super::values::Fault;
 
@@ -73,7 +73,7 @@ pub struct MemoryPlan {
 impl MemoryPlan {
     /// Computes the limits for a server in this process. Setting one limit explicitly does not change the others.
     #[must_use]
-    pub fn of(settings: &Settings) -> Self {
+    pub fn of(settings: &Config) -> Self {
         let limits = &settings.limits;
         let store = &settings.storage.store;
         let memory_bytes = limits.configured_memory_bytes.or_else(memory::limit_bytes);
@@ -119,7 +119,7 @@ impl MemoryPlan {
 }
 
 /// Warns if `paddock.memory` or `paddock.maxTreeBytes` exceeds the available memory.
-pub(super) fn complete(settings: &mut Settings) -> Vec<(&'static str, Fault)> {
+pub(super) fn complete(settings: &mut Config) -> Vec<(&'static str, Fault)> {
     let plan = MemoryPlan::of(settings);
     let Some(memory_bytes) = plan.memory_bytes else { return Vec::new() };
     if let Some(limit) = memory::limit_bytes().filter(|&limit| memory_bytes > limit) {
@@ -147,7 +147,7 @@ pub fn read_ahead_bytes_max(frame_bytes_max: usize) -> usize {
 }
 
 /// Warns if `paddock.maxInputBytes` keeps a single connection from reading ahead in full, and a higher value would help.
-pub(super) fn check_input(settings: &Settings) -> Vec<(&'static str, Fault)> {
+pub(super) fn check_input(settings: &Config) -> Vec<(&'static str, Fault)> {
     let limits = &settings.limits;
     let frame_bytes = limits.jute_max_buffer_bytes.max(limits.java_max_buffer_bytes);
     // A blocked client gets two thirds of half of the limit. The factor is 4 instead of 3, because buffers have spare capacity.
@@ -200,7 +200,7 @@ mod tests {
     use crate::store::tests::load;
 
     fn plan(lines: &str) -> MemoryPlan {
-        MemoryPlan::of(&load(lines).unwrap().settings)
+        MemoryPlan::of(&load(lines).unwrap().config)
     }
 
     #[test]

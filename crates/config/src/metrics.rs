@@ -41,6 +41,8 @@ pub struct MetricsSettings {
     pub wants_certificate: bool,
     /// `metricsProvider.prefix`: goes before ZooKeeper's names. Empty, or ends in `_`.
     pub prefix: String,
+    /// `paddock.metrics.totalSuffix`, default false: the names of counters end in `_total`.
+    pub counters_end_in_total: bool,
 }
 
 impl MetricsSettings {
@@ -114,7 +116,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let lines: String = keys.split_whitespace().map(|key| format!("metricsProvider.{key}\n")).collect();
         std::fs::write(&file, format!("dataDir=/d\nclientPort=1\nmetricsProvider.className={PROMETHEUS}\n{lines}")).expect("writable");
-        crate::load(file.path(), &[]).map(|loaded| loaded.settings.metrics).map_err(|error| error.to_string())
+        crate::load(file.path(), &[]).map(|loaded| loaded.config.metrics).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -166,7 +168,7 @@ mod tests {
 
     #[test]
     fn only_the_prometheus_provider_opens_a_port() {
-        let mut settings = crate::Config::from(crate::Settings::new(std::path::Path::new("data"), 2181));
+        let mut settings = crate::Config::new(std::path::Path::new("data"), 2181);
         for (class, is_known, has_port) in
             [(PROMETHEUS, true, true), ("org.example.Provider", false, false), (WITHOUT_PORT[0], true, false)]
         {

@@ -134,7 +134,7 @@ fn belongs_to_another(folder: &Path, data_dir: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Settings;
+    use crate::Config;
 
     fn with(files: &[&str]) -> tempfile::TempDir {
         let root = tempfile::tempdir().expect("a directory");
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn a_server_that_ran_next_to_old_files_may_be_wiped() {
         let root = with(&["version-2/snapshot.9", "data/version-2/snapshot.0"]);
-        let storage = Settings::new(root.path(), 1).storage;
+        let storage = Config::new(root.path(), 1).storage;
         assert_eq!(settle_nearby(&storage), Ok(()));
         fs::remove_dir_all(root.path().join(VERSION_DIR)).expect("removable");
         assert_eq!(settle_nearby(&storage), Ok(()));

@@ -7,7 +7,6 @@ use super::config::Config;
 use super::error::Reason;
 use super::keys::{self, inert};
 use super::members::Members;
-use super::settings::Settings;
 use super::text::as_typed;
 use super::values::Fault;
 use super::zoo_cfg::{Loaded, may_be_secret};
@@ -16,8 +15,6 @@ use super::zoo_cfg::{Loaded, may_be_secret};
 #[derive(Clone, Default)]
 pub struct Values {
     pub(super) texts: BTreeMap<String, String>,
-    /// The parsed keys that [`Settings`] has no field for, because [`Loaded`] cannot gain a field either. Its `base` is unused.
-    pub(super) added: Box<Config>,
 }
 
 impl fmt::Debug for Values {
@@ -56,12 +53,12 @@ impl Loaded {
     /// # Errors
     /// One message for each invalid value.
     pub fn reloaded(&self, new: &Self) -> Result<(Self, Changes), Vec<String>> {
-        let mut config = self.config();
-        let mut scratch = new.config();
+        let mut config = self.config.clone();
+        let mut scratch = new.config.clone();
         keys::take_reloadable(&mut config, &scratch);
-        let mut next = Self::new(config, new.notices.clone(), self.values.texts.clone());
+        let mut next = Self { config, notices: new.notices.clone(), values: self.values.clone() };
         let mut changes = Changes::default();
-        let mut errors = contradictions(&next.settings);
+        let mut errors = contradictions(&next.config);
         for key in self.values.texts.keys().chain(new.values.texts.keys()).collect::<BTreeSet<_>>() {
             let old = self.values.texts.get(key);
             let value = new.values.texts.get(key);
@@ -95,7 +92,7 @@ impl Loaded {
     fn is_reconfigured(&self, key: &str, new: &Self) -> bool {
         let is_port = matches!(key, "clientPort" | "clientPortAddress" | "secureClientPort" | "secureClientPortAddress");
         let is_moved = (Members::owns(key) || is_port) && !new.values.texts.contains_key(key);
-        self.settings.ensemble.reconfig_enabled && new.dynamic_file().is_some() && (is_moved || key == "dynamicConfigFile")
+        self.config.ensemble.reconfig_enabled && new.dynamic_file().is_some() && (is_moved || key == "dynamicConfigFile")
     }
 
     /// Detects changed members in the dynamic file, whose lines are not included in `values`.
@@ -103,7 +100,7 @@ impl Loaded {
         let file = self.dynamic_file().filter(|&file| new.dynamic_file() == Some(file))?;
         let change =
             Change { key: "dynamicConfigFile".to_owned(), old: Some(file.clone()), new: Some(format!("{file}, with other members")) };
-        (self.settings.ensemble.members != new.settings.ensemble.members).then_some(change)
+        (self.config.ensemble.members != new.config.ensemble.members).then_some(change)
     }
 
     fn dynamic_file(&self) -> Option<&String> {
@@ -112,7 +109,7 @@ impl Loaded {
 }
 
 /// Finds conflicts between reloaded values and old values that stay in effect until a restart.
-fn contradictions(settings: &Settings) -> Vec<String> {
+fn contradictions(settings: &Config) -> Vec<String> {
     let session = &settings.session;
     let ensemble = &settings.ensemble;
     let mut errors = Vec::new();
@@ -147,7 +144,7 @@ mod tests {
         let (next, first) = loaded("maxCnxns=5").reloaded(&new).expect("valid");
         assert_eq!(first.changed, [Change { key: "maxCnxns".into(), old: Some("5".into()), new: None }]);
         assert_eq!((first.unchanged.join(" "), first.no_effect.join(" ")), ("clientPort dataDir".into(), "flushDelay superDigets".into()));
-        assert_eq!(next.settings, loaded("").settings);
+        assert_eq!(next.config, loaded("").config);
         assert!(!format!("{first:?}{new:?}").contains("xyzzy"));
         let (_, second) = next.reloaded(&new).expect("valid");
         assert_eq!((second.changed.len(), second.needs_restart.len()), (0, 1));

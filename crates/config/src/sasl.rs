@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use paddock_sasl::{JAAS_KEY, Jaas};
 
+use super::config::Config;
 use super::error::Reason;
-use super::settings::Settings;
 use super::text::as_typed;
 use super::values::{Fault, Outcome, Remarked, any};
 
@@ -22,7 +22,7 @@ pub(super) fn jaas_file(value: &str) -> Remarked<Option<PathBuf>> {
     any(optional_text(value).as_deref().map(Jaas::path))
 }
 
-pub(super) fn add_super_user(settings: &mut Settings, value: &str) -> Option<Outcome> {
+pub(super) fn add_super_user(settings: &mut Config, value: &str) -> Option<Outcome> {
     settings.sasl.super_users.extend(optional_text(value));
     Some(Ok(()))
 }
@@ -35,7 +35,7 @@ pub(super) fn lower_case_bool(value: &str) -> Remarked<bool> {
 }
 
 /// Merges the two ways to require SASL, and returns a fault for each key whose prerequisite is not set.
-pub(super) fn complete(Settings { sasl, auth, .. }: &mut Settings) -> Vec<(&'static str, Fault)> {
+pub(super) fn complete(Config { sasl, auth, .. }: &mut Config) -> Vec<(&'static str, Fault)> {
     let requiring_key = if sasl.is_required { REQUIRE_CLIENTS } else { "enforce.auth.schemes" };
     if sasl.is_required {
         auth.enforce_schemes = Some(["sasl".to_owned()].into());

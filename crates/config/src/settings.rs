@@ -1,24 +1,17 @@
-//! Settings of a server: every key with an effect as a typed field with its unit in the name.
+//! The sections of [`Config`](crate::Config): every key with an effect as a typed field with its unit in the name.
 //!
 //! Fields hold what was configured; values that follow from several fields are methods, so a raw and a derived value cannot be mixed up.
 //! Defaults are those of `QuorumPeerConfig` and of the classes that read the system property `zookeeper.<key>`.
-//!
-//! These structs are released and exhaustive. The field of a new key belongs in `config.rs`.
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use smart_default::SmartDefault;
 
-use super::http::HttpSettings;
-use super::logs::LogSettings;
 use super::members::Members;
-use super::metrics::MetricsSettings;
 use super::store::ZnodeStoreSettings;
-use super::tenants::TenantSettings;
-use super::tls::TlsSettings;
 
 /// The default `minSessionTimeout`, in ticks.
 const MIN_SESSION_TICKS: i32 = 2;
@@ -32,45 +25,6 @@ const MIN_JUTE_MAX_BUFFER_EXTRA_BYTES: u32 = 1024;
 pub const DEFAULT_TICK_TIME_MS: i32 = 3000;
 /// The lowest `autopurge.snapRetainCount` (`QuorumPeerConfig.MIN_SNAP_RETAIN_COUNT`).
 pub const MIN_SNAP_RETAIN_COUNT: u32 = 3;
-
-/// All settings of a server. Created by [`super::load`], [`super::from_arguments`] or [`Settings::embedded_default`].
-#[derive(Clone, Debug, PartialEq, Default)]
-pub struct Settings {
-    /// Data directories, snapshots and the transaction log.
-    pub storage: StorageSettings,
-    /// The plain client port and its connection settings.
-    pub network: NetworkSettings,
-    /// The tick time and the session timeout limits.
-    pub session: SessionSettings,
-    /// Sizes and counts that bound what clients may send.
-    pub limits: LimitSettings,
-    /// Fair sharing and limits for tenants.
-    pub tenants: TenantSettings,
-    /// The request throttler.
-    pub request_throttle: RequestThrottleSettings,
-    /// The token bucket that throttles new connections.
-    pub connection_throttle: ConnectionThrottleSettings,
-    /// Rules of the tree: node kinds, ACL, quota, containers.
-    pub tree: TreeSettings,
-    /// Client authentication.
-    pub auth: AuthSettings,
-    /// The four-letter words.
-    pub admin: AdminSettings,
-    /// The server's log and the audit log.
-    pub logs: LogSettings,
-    /// The AdminServer.
-    pub http: HttpSettings,
-    /// The Prometheus page.
-    pub metrics: MetricsSettings,
-    /// Ensemble membership and replication.
-    pub ensemble: EnsembleSettings,
-    /// The links to other servers.
-    pub peers: PeerLinkSettings,
-    /// TLS for clients and between servers.
-    pub tls: TlsSettings,
-    /// SASL for clients and between servers.
-    pub sasl: paddock_sasl::Settings,
-}
 
 /// Settings for data directories, snapshots and the transaction log.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
@@ -140,6 +94,9 @@ pub struct StorageSettings {
     pub history_bytes: Option<u64>,
     /// Whether znodes are in memory or on disk.
     pub store: ZnodeStoreSettings,
+    /// `paddock.volumeLimit`, default true: free disk space limits the size of the tree.
+    #[default(true)]
+    pub has_volume_limit: bool,
 }
 
 /// The compression of new snapshots (`snapshot.compression.method`). Existing snapshots are read according to their file suffix.
@@ -249,6 +206,10 @@ pub struct LimitSettings {
     pub configured_output_bytes_max: Option<u64>,
     /// `largeRequestThreshold`, default off (`None`, 0 or less): size in bytes from which a request is large.
     pub large_request_threshold_bytes: Option<u32>,
+    /// `multiRead.maxOps`, default none (also 0): the most operations in one `multiRead`.
+    pub multi_read_ops_max: Option<u32>,
+    /// `multiRead.maxResponseBytes`, default none (also 0): the most data in the response to one `multiRead`.
+    pub multi_read_bytes_max: Option<u64>,
 }
 
 impl LimitSettings {
@@ -514,32 +475,6 @@ pub struct PeerLinkSettings {
     /// `observerMaster.sizeLimit`, default 32 MiB: the bytes of commits that a follower may queue for each observer.
     #[default(32 << 20)]
     pub observer_queue_bytes_max: u32,
-}
-
-impl Settings {
-    /// The settings of a zoo.cfg that contains only `dataDir` and `clientPort`.
-    #[must_use]
-    pub fn new(data_dir: &Path, client_port: u16) -> Self {
-        Self {
-            storage: StorageSettings { data_dir: data_dir.to_owned(), data_log_dir: data_dir.to_owned(), ..StorageSettings::default() },
-            network: NetworkSettings { client_port, ..NetworkSettings::default() },
-            ..Self::default()
-        }
-    }
-
-    /// The settings for starting without a file or arguments: port 2181, and the sample file's tick time of 2000 ms.
-    ///
-    /// The whitelist is wider than ZooKeeper's default of `srvr`, because such a server is used for evaluation, and a blocked `ruok` is a
-    /// common problem in containers. It contains only cheap, read-only words. It omits those that iterate over all sessions, watches or
-    /// connections (`dump`, `wchc`, `wchp`, `cons`), those that change state (`crst`, `srst`, `stmk`), and `envi`, which reveals the
-    /// environment.
-    #[must_use]
-    pub fn embedded_default(data_dir: &Path) -> Self {
-        let mut settings = Self::new(data_dir, 2181);
-        settings.session.tick_time_ms = 2000;
-        settings.admin.four_letter_whitelist = "conf,dirs,isro,mntr,ruok,srvr,stat,wchs".to_owned();
-        settings
-    }
 }
 
 impl StorageSettings {

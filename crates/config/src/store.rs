@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use paddock_console::duration;
 
+use super::config::Config;
 use super::error::Reason;
 use super::memory;
-use super::settings::{Settings, StorageSettings};
+use super::settings::StorageSettings;
 use super::values::{Fault, duration_ms};
 
 /// The memory size that is assumed if the system does not report one.
@@ -49,7 +50,7 @@ impl StorageSettings {
 }
 
 /// Checks the cache against the memory, and warns of keys without an effect. A memory store uses `paddock.storeDir` to find a former disk store.
-pub(super) fn complete(settings: &mut Settings) -> Vec<(&'static str, Fault)> {
+pub(super) fn complete(settings: &mut Config) -> Vec<(&'static str, Fault)> {
     let store = &settings.storage.store;
     let unused = || Fault::Taken("has no effect without paddock.store=disk".to_owned());
     let cache = store.configured_cache_bytes.and_then(|bytes| if store.on_disk { cache_fault(bytes) } else { Some(unused()) });
@@ -128,10 +129,10 @@ pub(crate) mod tests {
 
     #[test]
     fn store_keys_are_parsed_and_have_defaults() {
-        let storage = load("").unwrap().settings.storage;
+        let storage = load("").unwrap().config.storage;
         assert_eq!((storage.store.on_disk, storage.store_dir()), (false, storage.data_dir.join("paddock-store")));
         let lines = "paddock.store=disk\npaddock.storeDir=/ssd\npaddock.storeCache=32M\npaddock.storeSnapshotInterval=2m";
-        let storage = load(lines).unwrap().settings.storage;
+        let storage = load(lines).unwrap().config.storage;
         assert_eq!((storage.store.on_disk, storage.store_dir()), (true, "/ssd".into()));
         assert_eq!((storage.store.cache_bytes(), storage.store.snapshot_interval_ms), (32 << 20, Some(120_000)));
         for (lines, remark) in [("paddock.storeCache=1G", "no effect"), ("paddock.store=disk\npaddock.storeCache=512", "512 bytes")] {

@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use smart_default::SmartDefault;
 
+use super::config::Config;
 use super::error::Reason;
-use super::settings::Settings;
 use super::text::{Visible, as_typed, is_invisible, trim};
 use super::values::{Fault, strict};
 
@@ -120,7 +120,7 @@ impl TenantSettings {
 }
 
 /// Returns warnings for `match` entries that are valid but unlikely to match any request. They do not prevent startup.
-pub(super) fn idle_entries(settings: &Settings) -> Vec<(String, Fault)> {
+pub(super) fn idle_entries(settings: &Config) -> Vec<(String, Fault)> {
     let doubt = |entry: &TenantMatch| {
         let (TenantMatch::Subtree(text) | TenantMatch::Login(text)) = entry else { return None };
         let reason = match text.split(':').next() {
@@ -210,7 +210,7 @@ mod tests {
         let network = |text: &str, bits| TenantMatch::Network(text.parse().expect("an address"), bits);
         let logins = ["sasl:solr", "x509:CN=a b,O=c"].map(|login| TenantMatch::Login(login.into()));
         let matches = [&logins[..], &[network("192.0.2.0", 24), TenantMatch::Subtree("/solr".into()), network("::1", 128)]].concat();
-        assert_eq!(loaded.settings.tenants.named["a"], TenantLimits { matches, rate: Some(5), watches_max: Some(0) });
+        assert_eq!(loaded.config.tenants.named["a"], TenantLimits { matches, rate: Some(5), watches_max: Some(0) });
     }
 
     #[test]
@@ -263,6 +263,6 @@ mod tests {
         let (old, new) =
             (load("~a.match=/a\n~b.match=/b\n~b.rate=1").expect("valid"), load("~b.match=/b\n~b.rate=2\n~c.match=/c").expect("valid"));
         let (next, changes) = old.reloaded(&new).expect("valid");
-        assert_eq!((next.settings.tenants, changes.changed.len(), changes.needs_restart.len()), (new.settings.tenants, 3, 0));
+        assert_eq!((next.config.tenants, changes.changed.len(), changes.needs_restart.len()), (new.config.tenants, 3, 0));
     }
 }

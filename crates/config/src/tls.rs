@@ -6,7 +6,7 @@ use smart_default::SmartDefault;
 
 use super::config::Config;
 use super::error::Reason;
-use super::settings::{Secret, Settings};
+use super::settings::Secret;
 use super::text::trim;
 use super::values::{Fault, Outcome, Remarked, any, decode_u32_or_off};
 
@@ -87,6 +87,8 @@ pub struct SslSettings {
     pub detection_timeout_ms: u32,
     /// `client.certReload` or `sslQuorumReloadCertFiles`, default true (false in ZooKeeper): changed files are reloaded automatically.
     pub reloads: bool,
+    /// The stores that apply to one direction.
+    pub directed: DirectedStores,
 }
 
 /// The stores that replace those of [`SslSettings`] in one direction, if they have a location.
@@ -98,13 +100,6 @@ pub struct DirectedStores {
     pub client_key_location: Option<PathBuf>,
     /// `server.trustStore.*`: the authorities that are accepted on incoming connections.
     pub server_trust_store: StoreSettings,
-}
-
-impl Config {
-    /// The stores that a key beginning with `ssl.` belongs to.
-    pub(super) fn directed_of(&mut self, key: &str) -> &mut DirectedStores {
-        if key.starts_with(QUORUM_PREFIX) { &mut self.quorum_stores } else { &mut self.client_stores }
-    }
 }
 
 /// A key store or a trust store. Empty values count as not set, as in ZooKeeper.
@@ -216,6 +211,7 @@ impl SslSettings {
     pub(super) fn new(prefix: &'static str) -> Self {
         Self {
             prefix,
+            directed: DirectedStores::default(),
             key_store: StoreSettings::default(),
             key_location: None,
             trust_store: StoreSettings::default(),
@@ -252,12 +248,12 @@ pub(super) fn handshakes_max(value: &str) -> Result<u32, Fault> {
     Ok(decode_u32_or_off(value)?.unwrap_or(HANDSHAKES_MAX_DEFAULT))
 }
 
-pub(super) fn reverse_dns(_: &mut Settings, value: &str) -> Option<Outcome> {
+pub(super) fn reverse_dns(_: &mut Config, value: &str) -> Option<Outcome> {
     let remark = "has no effect: names from reverse DNS are never trusted; a certificate must name the host of its server line";
     Some(if value.eq_ignore_ascii_case("true") { Err(Fault::Taken(remark.to_owned())) } else { Ok(()) })
 }
 
-pub(super) fn context_supplier(_: &mut Settings, _: &str) -> Option<Outcome> {
+pub(super) fn context_supplier(_: &mut Config, _: &str) -> Option<Outcome> {
     Some(Err(Fault::Taken("has no effect: no Java class is loaded; the configured key store and trust store are used".to_owned())))
 }
 
@@ -323,8 +319,8 @@ mod tests {
             "-Dzookeeper.ssl.quorum.keyStore.location=/q.jks -Dzookeeper.ssl.clientAuth=WANT -Dzookeeper.ssl.keyStore.password=hidden";
         let found = examined(&format!("{SECURE}ssl.quorum.ciphersuites=A, B,\nssl.trustStore.location=\n"), flags);
         assert!(found.problems.is_empty() && found.notices.is_empty(), "{found:?}");
-        assert!(!found.settings.network.has_client_port);
-        let TlsSettings { client, quorum, .. } = found.settings.tls;
+        assert!(!found.config.network.has_client_port);
+        let TlsSettings { client, quorum, .. } = found.config.tls;
         assert!(!format!("{client:?}").contains("hidden"));
         assert_eq!((client.verifies_connecting_host(), quorum.verifies_connecting_host()), (false, true));
         assert_eq!((client.client_auth, quorum.client_auth), (ClientAuth::Want, ClientAuth::Need));
@@ -337,14 +333,14 @@ mod tests {
         let found = examined(&format!("{SECURE}ssl.server.trustStore.location=/t"), "-Dzookeeper.ssl.quorum.client.keyStore.location=/c");
         assert!(found.problems.is_empty() && found.notices.is_empty(), "{found:?}");
         let locations = |stores: DirectedStores| [stores.client_key_store.location, stores.server_trust_store.location];
-        assert_eq!(locations(found.config().client_stores), [None, Some("/t".into())]);
-        assert_eq!(locations(found.config().quorum_stores), [Some("/c".into()), None]);
+        assert_eq!(locations(found.config.tls.client.directed), [None, Some("/t".into())]);
+        assert_eq!(locations(found.config.tls.quorum.directed), [Some("/c".into()), None]);
     }
 
     #[test]
     fn a_port_without_a_key_store_stays_closed() {
         let found = examined("clientPort=1\nsecureClientPort=2\nportUnification=true\nssl.keystore.location=/k\n", "");
-        assert!(found.problems.is_empty() && !found.settings.tls.serves_clients() && !found.settings.tls.serves_peers());
+        assert!(found.problems.is_empty() && !found.config.tls.serves_clients() && !found.config.tls.serves_peers());
         assert!(found.notices[0].text.contains("without ssl.keyStore.location"));
         assert!(found.notices[2].text.ends_with("did you mean ssl.keyStore.location?"));
     }

@@ -62,7 +62,7 @@ mod tests {
         let others = [(&"admin.openControl", "yes", "true"), (&"scrub.intervalHours", "7d", "168")];
         for (key, written, plain) in sizes.chain(times).chain(switches).chain(others) {
             let settings = |lines: &str| {
-                let mut settings = load(lines).expect(lines).settings;
+                let mut settings = load(lines).expect(lines).config;
                 settings.storage.data_dir.clear();
                 settings.storage.data_log_dir.clear();
                 settings.ensemble.config_file = None;

@@ -1,7 +1,8 @@
 //! Parsers for individual keys whose values are keywords or numbers with a special meaning.
 
+use super::config::Config;
 use super::error::Reason;
-use super::settings::{DigestAlgorithm, Settings, SnapshotCompression};
+use super::settings::{DigestAlgorithm, SnapshotCompression};
 use super::units::milliseconds;
 use super::values::{Fault, Outcome, Remarked, assign, duration_ms, strict, strict_or_off};
 
@@ -11,7 +12,7 @@ pub(super) fn session_timeout(value: &str) -> Result<Option<i32>, Reason> {
 }
 
 /// A number without a unit is in hours. As in ZooKeeper, 0 or less disables purging, with or without a unit.
-pub(super) fn purge_interval(settings: &mut Settings, value: &str) -> Option<Outcome> {
+pub(super) fn purge_interval(settings: &mut Config, value: &str) -> Option<Outcome> {
     let storage = &mut settings.storage;
     Some(if value.ends_with(|last: char| last.is_ascii_digit()) {
         assign(&mut storage.autopurge_purge_interval_hours, value, strict_or_off)

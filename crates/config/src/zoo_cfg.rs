@@ -13,7 +13,6 @@ use super::members::{Members, Role};
 use super::notice::{Level, Notice, Origin};
 use super::properties::Entry;
 use super::reload::Values;
-use super::settings::Settings;
 use super::text::{Visible, as_typed, decode, is_invisible, trim};
 use super::values::{Fault, property_bool, strict_bool};
 use super::{ensemble, folders, jvm_flags, keys, memory, memory_plan, properties, sasl, spelling, store, tenants};
@@ -30,26 +29,11 @@ const SCHEMES: [&str; 4] = ["digest", "ip", "sasl", "world"];
 #[derive(Clone, Debug)]
 pub struct Loaded {
     /// The parsed settings.
-    pub settings: Settings,
+    pub config: Config,
     /// Notices for the operator, in line order.
     pub notices: Vec<Notice>,
     /// The values as written, which a reload compares.
     pub values: Values,
-}
-
-impl Loaded {
-    pub(super) fn new(mut config: Config, notices: Vec<Notice>, texts: BTreeMap<String, String>) -> Self {
-        let settings = std::mem::take(&mut config.base);
-        Self { settings, notices, values: Values { texts, added: Box::new(config) } }
-    }
-
-    /// Returns [`Self::settings`] together with the keys that it has no field for.
-    #[must_use]
-    pub fn config(&self) -> Config {
-        let mut config = Config::clone(&self.values.added);
-        config.base.clone_from(&self.settings);
-        config
-    }
 }
 
 /// The result of parsing a configuration file, which may be invalid.
@@ -58,26 +42,13 @@ pub struct Examined {
     /// The members that it names.
     pub members: Members,
     /// The settings, as far as they could be read.
-    pub settings: Settings,
+    pub config: Config,
     /// Every setting as it is written. Some are secrets.
     pub values: BTreeMap<String, String>,
     /// The problems that would prevent startup.
     pub problems: Vec<Problem>,
     /// Notices for the operator.
     pub notices: Vec<Notice>,
-}
-
-impl Examined {
-    /// Returns [`Self::settings`] together with the keys that it has no field for. An invalid value leaves the key's default.
-    #[must_use]
-    pub fn config(&self) -> Config {
-        let mut config = Config::default();
-        for (key, value) in &self.values {
-            keys::set(&mut config, key, value);
-        }
-        config.base.clone_from(&self.settings);
-        config
-    }
 }
 
 /// The value of a key, and where it was set.
@@ -147,15 +118,15 @@ pub fn examine_without_hanging(file: &Path, environment: &[(String, String)]) ->
 
 fn examined(mut builder: Builder) -> Examined {
     builder.complete();
-    let Builder { settings, members, seen, problems, notices, .. } = builder;
+    let Builder { config, members, seen, problems, notices, .. } = builder;
     let values = seen.into_texts();
-    Examined { members, settings: settings.base, values, problems, notices }
+    Examined { members, config, values, problems, notices }
 }
 
 /// Returns the error or notice for a setting whose effect differs from ZooKeeper's, or `None` if the effect is the same.
 #[must_use]
 pub fn remark(key: &str, value: &str) -> Option<String> {
-    let mut builder = Builder::new(Settings::default(), Origin::Arguments);
+    let mut builder = Builder::new(Config::default(), Origin::Arguments);
     builder.take(key, &Value::new(Origin::Arguments, value.to_owned()));
     let problem = builder.problems.first().map(|problem| problem.reason.to_string());
     problem.or_else(|| builder.notices.first().map(|notice| notice.text.clone()))
@@ -175,7 +146,7 @@ fn take_text(text: &[u8], file: &Path, environment: &[(String, String)]) -> Resu
         let problem = Problem { origin: Origin::line(file, bad.line), key: String::new(), value: None, reason: Reason::BadUnicodeEscape };
         ConfigError::Refused(Refusal { problems: vec![problem], notices: Vec::new() })
     })?;
-    let mut builder = Builder::new(Settings::default(), Origin::File(file.to_owned()));
+    let mut builder = Builder::new(Config::default(), Origin::File(file.to_owned()));
     let lines = builder.values(file, &entries);
     builder.take_all(lines, environment);
     Ok(builder)
@@ -187,10 +158,10 @@ fn take_text(text: &[u8], file: &Path, environment: &[(String, String)]) -> Resu
 /// When there are too few or too many arguments, or an argument is invalid.
 pub fn from_arguments(arguments: &[String], environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
     const KEYS: [&str; 4] = ["clientPort", "dataDir", "tickTime", "maxClientCnxns"];
-    let mut settings = Settings::default();
+    let mut config = Config::default();
     // Without a file ZooKeeper does not limit the connections of an address.
-    settings.network.max_client_cnxns = None;
-    let mut builder = Builder::new(settings, Origin::Arguments);
+    config.network.max_client_cnxns = None;
+    let mut builder = Builder::new(config, Origin::Arguments);
     if arguments.len() > KEYS.len() {
         builder.refuse(Origin::Arguments, "", Reason::NotOneOf { expected: "PORT DATADIR [TICKTIME] [MAXCLIENTCNXNS]" });
     }
@@ -199,22 +170,22 @@ pub fn from_arguments(arguments: &[String], environment: &[(String, String)]) ->
     builder.finish_with_folders()
 }
 
-/// Builds the configuration for a start without a file or arguments, from [`Settings::embedded_default`] and the JVM flags in
+/// Builds the configuration for a start without a file or arguments, from [`Config::embedded_default`] and the JVM flags in
 /// `environment`.
 ///
 /// # Errors
 /// When a JVM flag is invalid.
 pub fn embedded(data_dir: &Path, environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
-    let settings = Settings::embedded_default(data_dir);
-    let port = settings.network.client_port.to_string();
+    let config = Config::embedded_default(data_dir);
+    let port = config.network.client_port.to_string();
     let values = [("dataDir", data_dir.to_string_lossy().into_owned()), ("clientPort", port)];
-    let mut builder = Builder::new(settings, Origin::Arguments);
+    let mut builder = Builder::new(config, Origin::Arguments);
     builder.take_all(values.map(|(key, text)| (key.to_owned(), Value::new(Origin::Arguments, text))).into(), environment);
     builder.finish_with_folders()
 }
 
 struct Builder {
-    settings: Config,
+    config: Config,
     whole: Origin,
     members: Members,
     /// Whether the membership is in a separate `dynamicConfigFile`.
@@ -228,9 +199,9 @@ struct Builder {
 }
 
 impl Builder {
-    fn new(settings: Settings, whole: Origin) -> Self {
+    fn new(config: Config, whole: Origin) -> Self {
         Self {
-            settings: settings.into(),
+            config,
             whole,
             members: Members::default(),
             has_dynamic_file: false,
@@ -296,11 +267,11 @@ impl Builder {
             self.take(&key, &value);
             // An unknown key may be a plugin's credential, or a misspelt password.
             let is_secret = may_be_secret(&key) || may_be_secret(&value.text) || !keys::is_known(&key);
-            self.settings.http.written.add(&key, &value.text, matches!(value.origin, Origin::Line { .. }), is_secret);
+            self.config.http.written.add(&key, &value.text, matches!(value.origin, Origin::Line { .. }), is_secret);
             self.seen.0.insert(key, value);
         }
-        if self.settings.sasl.jaas_file.is_some() {
-            self.settings.sasl.secrets.properties = properties;
+        if self.config.sasl.jaas_file.is_some() {
+            self.config.sasl.secrets.properties = properties;
         }
         if let Some((variable, heap_bytes)) = heap.filter(|_| !self.seen.contains_key("paddock.memory"))
             && let Some(text) = memory::unrestricted_bytes().and_then(|host_bytes| memory_plan::heap_warning(heap_bytes, host_bytes))
@@ -335,7 +306,7 @@ impl Builder {
 
     fn take(&mut self, key: &str, value: &Value) {
         let Value { origin, text, .. } = value;
-        match keys::set(&mut self.settings, key, text) {
+        match keys::set(&mut self.config, key, text) {
             Some(Ok(())) if key == "jute.maxbuffer" => self.take_max_buffer(origin),
             Some(Ok(())) => {}
             Some(Err(fault)) => self.take_fault(key, value, fault),
@@ -360,7 +331,7 @@ impl Builder {
 
     /// Tracks the `jute.maxbuffer` of ZooKeeper servers, which read only the JVM flag and must be able to accept this server's proposals.
     fn take_max_buffer(&mut self, origin: &Origin) {
-        let limits = &mut self.settings.limits;
+        let limits = &mut self.config.limits;
         if matches!(origin, Origin::Line { .. }) {
             let text = format!(
                 "applies only while all members are Paddock servers; ZooKeeper reads only the JVM flag -Djute.maxbuffer, so \
@@ -412,7 +383,7 @@ impl Builder {
             Ok(entries) => entries,
             Err(reason) => return self.refuse_value("dynamicConfigFile", named, reason),
         };
-        self.settings.ensemble.config_version = version_in_name(file);
+        self.config.ensemble.config_version = version_in_name(file);
         let lines = self.values(file, &entries);
         for (key, value) in self.last_of_each(lines) {
             if !Members::owns(&key) {
@@ -438,7 +409,7 @@ impl Builder {
         self.check_sessions();
         // Check the members before TLS, because this server's line may set the secure port.
         self.check_members();
-        let names_secure_port = self.seen.contains_key("secureClientPort") || self.settings.tls.secure_client_port.is_some();
+        let names_secure_port = self.seen.contains_key("secureClientPort") || self.config.tls.secure_client_port.is_some();
         self.check_with(|settings| settings.tls.complete(settings.ensemble.is_member && settings.ensemble.reconfig_enabled));
         let http_port = self.seen.get("metricsProvider.httpPort").map(|value| value.text.clone());
         self.check_with(|settings| settings.metrics.complete(http_port.as_deref()));
@@ -454,8 +425,8 @@ impl Builder {
         self.check_paths();
         self.check_intervals();
         self.check_directed_stores();
-        if self.settings.storage.data_log_dir == PathBuf::new() {
-            self.settings.storage.data_log_dir = self.settings.storage.data_dir.clone();
+        if self.config.storage.data_log_dir == PathBuf::new() {
+            self.config.storage.data_log_dir = self.config.storage.data_dir.clone();
         }
         self.sort();
     }
@@ -470,7 +441,7 @@ impl Builder {
     fn finish_with_folders(mut self) -> Result<Loaded, ConfigError> {
         self.complete();
         if self.problems.is_empty() {
-            for (level, key, text) in folders::contents(&self.settings.storage) {
+            for (level, key, text) in folders::contents(&self.config.storage) {
                 let origin = self.seen.get(key).map_or_else(|| self.whole.clone(), |value| value.origin.clone());
                 self.note(level, &origin, key, text);
             }
@@ -481,9 +452,9 @@ impl Builder {
     /// Builds the result. [`Self::complete`] must have run first.
     fn finish(mut self) -> Result<Loaded, ConfigError> {
         self.sort();
-        self.settings.ensemble.members = self.members;
+        self.config.ensemble.members = self.members;
         if self.problems.is_empty() {
-            Ok(Loaded::new(self.settings, self.notices, self.seen.into_texts()))
+            Ok(Loaded { config: self.config, notices: self.notices, values: Values { texts: self.seen.into_texts() } })
         } else {
             Err(ConfigError::Refused(Refusal { problems: self.problems, notices: self.notices }))
         }
@@ -494,15 +465,15 @@ impl Builder {
         if !self.seen.contains_key("dataDir") {
             self.refuse(whole.clone(), "dataDir", Reason::Missing);
         }
-        if self.seen.contains_key("clientPort") || self.settings.network.client_port != 0 {
+        if self.seen.contains_key("clientPort") || self.config.network.client_port != 0 {
             return;
         }
-        if self.settings.tls.secure_client_port.is_some() {
-            self.settings.network.has_client_port = false;
+        if self.config.tls.secure_client_port.is_some() {
+            self.config.network.has_client_port = false;
         } else if names_secure_port {
             self.refuse(whole, "clientPort", Reason::OnlySecurePort);
-        } else if self.settings.ensemble.is_member {
-            self.settings.network.has_client_port = false;
+        } else if self.config.ensemble.is_member {
+            self.config.network.has_client_port = false;
             self.note(Level::Warn, &whole, "clientPort", "is not set: this member serves no client");
         } else if !self.has_bad_members() {
             self.refuse(whole, "clientPort", Reason::NoClientPort);
@@ -543,22 +514,22 @@ impl Builder {
     }
 
     fn check_sessions(&mut self) {
-        let min_ms = self.settings.session.min_session_timeout_ms();
-        let max_ms = self.settings.session.max_session_timeout_ms();
+        let min_ms = self.config.session.min_session_timeout_ms();
+        let max_ms = self.config.session.max_session_timeout_ms();
         if min_ms > max_ms && !self.is_bad(&["tickTime", "minSessionTimeout", "maxSessionTimeout"]) {
             self.refuse(self.whole.clone(), "", Reason::SessionClampsCross { min_ms, max_ms });
         }
     }
 
     fn check_tenants(&mut self) {
-        for (key, reason) in self.settings.tenants.problems(|key| self.is_bad(&[key])) {
+        for (key, reason) in self.config.tenants.problems(|key| self.is_bad(&[key])) {
             let origin = self.seen.get(&key).map_or_else(|| self.whole.clone(), |value| value.origin.clone());
             self.refuse(origin, &key, reason);
         }
     }
 
-    fn check_with<K: AsRef<str>>(&mut self, complete: impl FnOnce(&mut Settings) -> Vec<(K, Fault)>) {
-        for (key, fault) in complete(&mut self.settings) {
+    fn check_with<K: AsRef<str>>(&mut self, complete: impl FnOnce(&mut Config) -> Vec<(K, Fault)>) {
+        for (key, fault) in complete(&mut self.config) {
             let key = key.as_ref();
             let value = self.seen.get(key).cloned().unwrap_or_else(|| Value::new(self.whole.clone(), String::new()));
             self.take_fault(key, &value, fault);
@@ -568,7 +539,7 @@ impl Builder {
     /// Warns about values such as `yes`, or `true` followed by a comment, which count as false. If authentication is otherwise configured,
     /// such a value leaves a port unprotected by mistake.
     fn check_login_switches(&mut self) {
-        let has_jaas = self.settings.sasl.jaas_file.is_some();
+        let has_jaas = self.config.sasl.jaas_file.is_some();
         let has_schemes = self.seen.contains_key("enforce.auth.schemes");
         for (key, is_set_up) in [(sasl::REQUIRE_CLIENTS, has_jaas), (sasl::ENABLE, has_jaas), ("enforce.auth.enabled", has_schemes)] {
             if let Some(value) = self.seen.get(key).filter(|_| is_set_up).cloned()
@@ -581,7 +552,7 @@ impl Builder {
 
     fn check_enforced_auth(&mut self) {
         // `sessionRequireClientSASLAuth` overrides both `enforce.auth.*` keys.
-        if self.settings.sasl.is_required
+        if self.config.sasl.is_required
             || !self.seen.get("enforce.auth.enabled").is_some_and(|value| value.text.eq_ignore_ascii_case("true"))
         {
             return;
@@ -589,7 +560,7 @@ impl Builder {
         let named = self.seen.get("enforce.auth.schemes").cloned();
         let named = named.unwrap_or_else(|| Value::new(self.whole.clone(), String::new()));
         let schemes: Vec<&str> = named.text.split(',').map(trim).filter(|scheme| !scheme.is_empty()).collect();
-        let is_served = |scheme: &str| SCHEMES.contains(&scheme) || (scheme == "x509" && self.settings.tls.serves_clients());
+        let is_served = |scheme: &str| SCHEMES.contains(&scheme) || (scheme == "x509" && self.config.tls.serves_clients());
         if schemes.is_empty() {
             self.refuse(named.origin.clone(), "enforce.auth.schemes", Reason::NoEnforcedScheme);
         } else if let Some(scheme) = schemes.iter().find(|scheme| !is_served(scheme)) {
@@ -599,7 +570,7 @@ impl Builder {
             };
             self.refuse_value("enforce.auth.schemes", &named, reason);
         } else {
-            self.settings.auth.enforce_schemes = Some(schemes.into_iter().map(str::to_owned).collect());
+            self.config.auth.enforce_schemes = Some(schemes.into_iter().map(str::to_owned).collect());
         }
     }
 
@@ -624,13 +595,13 @@ impl Builder {
             self.refuse(whole.clone(), "", Reason::Member(error));
         }
         match (voters, observers) {
-            (0, 0) if !self.settings.ensemble.standalone_enabled => self.refuse(whole, "", Reason::NoParticipant),
+            (0, 0) if !self.config.ensemble.standalone_enabled => self.refuse(whole, "", Reason::NoParticipant),
             (0, 0) => {}
             (0, _) => self.refuse(whole, "", Reason::OnlyObservers),
-            (1, 1..) if self.settings.ensemble.standalone_enabled => self.refuse(whole, "", Reason::OnlyObservers),
-            (1, 0) if self.settings.ensemble.standalone_enabled => {
+            (1, 1..) if self.config.ensemble.standalone_enabled => self.refuse(whole, "", Reason::OnlyObservers),
+            (1, 0) if self.config.ensemble.standalone_enabled => {
                 self.note(Level::Warn, &whole, "", "one server in the list: running standalone");
-                if let Err(reason) = self.await_disk().and_then(|()| ensemble::take_only_line(&mut self.settings, &self.members)) {
+                if let Err(reason) = self.await_disk().and_then(|()| ensemble::take_only_line(&mut self.config, &self.members)) {
                     self.refuse(whole, "", reason);
                 }
             }
@@ -639,11 +610,11 @@ impl Builder {
     }
 
     fn await_disk(&self) -> Result<(), Reason> {
-        if self.limits_disk_wait { ensemble::await_myid(&self.settings.storage.data_dir) } else { Ok(()) }
+        if self.limits_disk_wait { ensemble::await_myid(&self.config.storage.data_dir) } else { Ok(()) }
     }
 
     fn check_limits(&mut self) {
-        let ensemble = &self.settings.ensemble;
+        let ensemble = &self.config.ensemble;
         for (key, ticks) in [("initLimit", ensemble.init_limit_ticks), ("syncLimit", ensemble.sync_limit_ticks)] {
             if ticks == 0 && !self.is_bad(&[key]) {
                 self.refuse(self.whole.clone(), key, Reason::MissingInEnsemble);
@@ -659,14 +630,14 @@ impl Builder {
         if voters.is_multiple_of(2) {
             self.note(Level::Warn, &whole, "", format!("{voters} voters tolerate no more failures than {}", voters - 1));
         }
-        self.settings.ensemble.config_file = if let Origin::File(file) = &whole { Some(file.clone()) } else { None };
-        self.settings.ensemble.members = self.members.clone();
-        self.settings.ensemble.is_member = true;
+        self.config.ensemble.config_file = if let Origin::File(file) = &whole { Some(file.clone()) } else { None };
+        self.config.ensemble.members = self.members.clone();
+        self.config.ensemble.is_member = true;
         if !self.seen.contains_key("dataDir") || self.is_bad(&["dataDir"]) {
             // `myid` cannot be read without a valid `dataDir`.
             return;
         }
-        match self.await_disk().and_then(|()| ensemble::take_place(&mut self.settings)) {
+        match self.await_disk().and_then(|()| ensemble::take_place(&mut self.config)) {
             Ok(own) => self.check_peer_type(own),
             Err(reason) => self.refuse(whole, "", reason),
         }
@@ -674,7 +645,7 @@ impl Builder {
 
     /// Rejects server ids whose session ids would be mistaken for TTLs (`EphemeralType.validateServerId`).
     fn check_ids(&mut self) {
-        let Some((max, key)) = self.settings.tree.server_id_max() else { return };
+        let Some((max, key)) = self.config.tree.server_id_max() else { return };
         if let Some(id) = self.members.servers.keys().next_back().map(|id| id.0).filter(|id| *id > max) {
             let line = format!("server.{id}");
             let origin = self.seen.get(&line).map_or_else(|| self.whole.clone(), |value| value.origin.clone());

@@ -43,8 +43,8 @@ fn an_invalid_file_can_still_be_examined() {
 fn jvm_flags_apply_without_a_configuration_file() {
     let flags = [("JVMFLAGS".to_owned(), "-Dzookeeper.snapCount=1 -Dzookeeper.snapshot.compression.method=GZ".to_owned())];
     let loaded = embedded(Path::new("data"), &flags).expect("accepted");
-    assert_eq!((loaded.settings.storage.snap_count, loaded.settings.storage.snapshot_compression), (Some(2), SnapshotCompression::Gzip));
-    assert_eq!(embedded(Path::new("data"), &[]).expect("accepted").settings, Settings::embedded_default(Path::new("data")));
+    assert_eq!((loaded.config.storage.snap_count, loaded.config.storage.snapshot_compression), (Some(2), SnapshotCompression::Gzip));
+    assert_eq!(embedded(Path::new("data"), &[]).expect("accepted").config, Config::embedded_default(Path::new("data")));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn only_the_value_no_disables_leader_serves() {
         let flags = [("JVMFLAGS".to_owned(), format!("-Dzookeeper.leaderServes={value}"))];
         let loaded = embedded(Path::new("data"), &flags).expect("accepted");
         let is_told = told(&loaded).iter().any(|text| text.contains("neither yes nor no"));
-        assert_eq!((loaded.settings.ensemble.leader_serves, is_told), (serves, has_notice), "{value}");
+        assert_eq!((loaded.config.ensemble.leader_serves, is_told), (serves, has_notice), "{value}");
     }
 }
 
@@ -77,14 +77,14 @@ fn jute_maxbuffer_in_the_file_gets_a_notice() {
     assert!(matches!(&of_file[..], [one] if one.starts_with("zoo.cfg:3: jute.maxbuffer: applies only")), "{of_file:?}");
     let flags = [("JVMFLAGS".to_owned(), "-Djute.maxbuffer=4194304".to_owned())];
     let of_flag = parse(b"dataDir=/d\nclientPort=2181\n", Path::new("zoo.cfg"), &flags).expect("a limit");
-    assert_eq!((of_flag.settings.limits.jute_max_buffer_bytes, notices(of_flag)), (4_194_304, vec![]));
+    assert_eq!((of_flag.config.limits.jute_max_buffer_bytes, notices(of_flag)), (4_194_304, vec![]));
 }
 
 #[test]
 fn an_address_to_bind_to_may_have_brackets() {
     for (text, expected) in [("[::1]", "::1"), ("::1", "::1"), ("localhost", "localhost")] {
         let loaded = with(&format!("clientPortAddress={text}")).expect("a name or an address");
-        assert_eq!(loaded.settings.network.client_port_address.as_deref(), Some(expected));
+        assert_eq!(loaded.config.network.client_port_address.as_deref(), Some(expected));
     }
 }
 
@@ -95,7 +95,7 @@ fn a_sample_file_loads() {
         autopurge.purgeInterval=24\n4lw.commands.whitelist=srvr, mntr,ruok\nsnapCount=1000\nadmin.enableServer=true\n",
     )
     .expect("a common file");
-    let settings = &loaded.settings;
+    let settings = &loaded.config;
     assert_eq!((settings.session.tick_time_ms, settings.network.client_port, settings.storage.snap_count), (2000, 2181, Some(1000)));
     assert_eq!(settings.storage.data_log_dir, settings.storage.data_dir);
     assert_eq!((settings.network.max_client_cnxns, settings.storage.autopurge_purge_interval_hours), (None, Some(24)));
@@ -108,7 +108,7 @@ fn tls_and_sasl_keys_take_effect() {
     let loaded = with("secureClientPort=2281\nserverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory\n\
         ssl.keyStore.location=/k.jks\nssl.keyStore.password=x\nauthProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n")
         .expect("accepted");
-    assert_eq!((loaded.notices.len(), loaded.settings.tls.secure_client_port, loaded.settings.sasl.has_scheme), (1, Some(2281), true));
+    assert_eq!((loaded.notices.len(), loaded.config.tls.secure_client_port, loaded.config.sasl.has_scheme), (1, Some(2281), true));
     assert!(loaded.notices.iter().all(|notice| !notice.text.contains('x') || notice.key != "ssl.keyStore.password"));
 }
 
@@ -130,8 +130,8 @@ fn a_key_without_effect_says_so() {
 fn the_ensemble_scheme_is_configured_by_its_provider() {
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider\nensembleAuthName=foo, bar\n";
     let loaded = with(provider).expect("accepted");
-    assert!(loaded.settings.auth.ensemble_scheme && loaded.notices.is_empty());
-    assert_eq!(loaded.settings.auth.ensemble_names, Some(["foo", "bar"].map(str::to_owned).into()));
+    assert!(loaded.config.auth.ensemble_scheme && loaded.notices.is_empty());
+    assert_eq!(loaded.config.auth.ensemble_names, Some(["foo", "bar"].map(str::to_owned).into()));
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn a_security_feature_that_cannot_be_enabled_prevents_startup() {
     let optional = with("quorum.auth.enableSasl=true\nquorum.auth.serverRequireSasl=false\nsslQuorum=False").expect("nothing is demanded");
     assert!(matches!(&optional.notices[..], [one] if one.key == "quorum.auth.enableSasl"), "{:?}", optional.notices);
     let enforced = with("enforce.auth.enabled=true\nenforce.auth.schemes=digest, ip").expect("both are served");
-    assert_eq!(enforced.settings.auth.enforce_schemes.map(|schemes| schemes.len()), Some(2));
+    assert_eq!(enforced.config.auth.enforce_schemes.map(|schemes| schemes.len()), Some(2));
 }
 
 #[test]
@@ -185,11 +185,11 @@ fn a_single_voter_with_observers_requires_standalone_disabled() {
 
 #[test]
 fn a_member_of_an_ensemble_needs_its_limits_and_its_id() {
-    assert!(!with("server.1=a:1:2").expect("standalone").settings.ensemble.is_member);
+    assert!(!with("server.1=a:1:2").expect("standalone").config.ensemble.is_member);
     let dir = tempfile::tempdir().expect("a directory");
     let member = |more: &str| {
         let text = format!("dataDir={}\nserver.1=a:1:2\nserver.2=b:1:2;2190\nserver.3=c:1:2\n{more}", dir.path().display());
-        parsed(&text).map(|loaded| loaded.settings).map_err(|error| error.to_string())
+        parsed(&text).map(|loaded| loaded.config).map_err(|error| error.to_string())
     };
     let limits = "initLimit=10\nsyncLimit=5\n";
     assert!(member(limits).expect_err("no myid").contains("myid"));
@@ -210,7 +210,7 @@ fn members_can_be_listed_in_a_dynamic_file() {
     fs::write(dir.path().join("myid"), "1\n").expect("writable");
     fs::write(&file, "server.1=a:1:2;2191\nserver.2=b:1:2\nserver.3=c:1:2:observer\n").expect("writable");
     let text = format!("dataDir={}\ninitLimit=5\nsyncLimit=2\ndynamicConfigFile={}\n", dir.path().display(), file.display());
-    let settings = parsed(&text).expect("accepted").settings;
+    let settings = parsed(&text).expect("accepted").config;
     assert_eq!((settings.ensemble.members.servers.len(), settings.network.client_port), (3, 2191));
     let both = parsed(&format!("{text}server.4=d:1:2\n")).expect_err("two lists").to_string();
     assert!(both.contains("server.4=d:1:2: must be in the file"), "{both}");
@@ -225,7 +225,7 @@ fn a_data_directory_keeps_the_bytes_that_java_keeps() {
     for name in ["/données-là", "/Å", "/данных", "/pasted\u{a0}"] {
         let loaded = parsed(&format!("dataDir= {name} \t\nclientPort=2181\n")).expect("a path");
         let as_java_reads_it: String = name.bytes().map(char::from).collect();
-        assert_eq!(loaded.settings.storage.data_dir, Path::new(&as_java_reads_it));
+        assert_eq!(loaded.config.storage.data_dir, Path::new(&as_java_reads_it));
     }
 }
 
@@ -246,9 +246,9 @@ fn jvm_flags_for_file_only_keys_have_no_effect() {
     let flags = "-Dzookeeper.autopurge.purgeInterval=1 -Dzookeeper.maxClientCnxns=1 -Dzookeeper.server.1=a:1:2 -Dzookeeper.snapCount=9";
     let environment = [("SERVER_JVMFLAGS".to_owned(), flags.to_owned())];
     let loaded = parse(b"dataDir=/d\nclientPort=1\n", Path::new("zoo.cfg"), &environment).expect("accepted");
-    let storage = &loaded.settings.storage;
+    let storage = &loaded.config.storage;
     assert_eq!((storage.autopurge_purge_interval_hours, storage.snap_count), (None, Some(9)));
-    assert_eq!((loaded.settings.network.max_client_cnxns, loaded.settings.ensemble.members.servers.len()), (Some(60), 0));
+    assert_eq!((loaded.config.network.max_client_cnxns, loaded.config.ensemble.members.servers.len()), (Some(60), 0));
     assert!(matches!(&told(&loaded)[..], [one] if one.contains("SERVER_JVMFLAGS: ") && one.contains("have no effect")));
 }
 
@@ -257,7 +257,7 @@ fn a_jvm_flag_overrides_a_line_that_zookeeper_ignores() {
     let environment = [("JAVA_TOOL_OPTIONS".to_owned(), "-Djute.maxbuffer=5000 -Dzookeeper.snapCount=9".to_owned())];
     let text = b"dataDir=/d\nclientPort=1\njute.maxbuffer=6000\nsnapCount=7\n";
     let loaded = parse(text, Path::new("zoo.cfg"), &environment).expect("accepted");
-    assert_eq!((loaded.settings.limits.jute_max_buffer_bytes, loaded.settings.storage.snap_count), (5000, Some(7)));
+    assert_eq!((loaded.config.limits.jute_max_buffer_bytes, loaded.config.storage.snap_count), (5000, Some(7)));
     assert!(matches!(&told(&loaded)[..], [one] if one.starts_with("zoo.cfg:3: jute.maxbuffer: the JVM flag in JAVA_TOOL_OPTIONS takes")));
 }
 
@@ -269,13 +269,13 @@ fn a_file_with_a_byte_order_mark_or_in_utf_16_is_read() {
     let big: Vec<u8> = units.iter().flat_map(|unit| unit.to_be_bytes()).collect();
     for bytes in [text.as_bytes(), &little, &big] {
         let loaded = parse(bytes, Path::new("zoo.cfg"), &[]).expect("accepted");
-        assert_eq!((loaded.settings.session.tick_time_ms, told(&loaded)), (2500, vec![]));
+        assert_eq!((loaded.config.session.tick_time_ms, told(&loaded)), (2500, vec![]));
     }
     let (dir, lines) = member_folder("\u{feff}1\r\n");
     let dynamic = dir.path().join("dynamic");
     fs::write(&dynamic, "\u{feff}server.1=a:1:2;3\nserver.2=b:1:2\nserver.3=c:1:2\n").expect("writable");
     let loaded = parsed(&format!("{lines}dynamicConfigFile={}\n", dynamic.display())).expect("accepted");
-    assert_eq!((loaded.settings.ensemble.members.servers.len(), loaded.settings.ensemble.server_id), (3, 1));
+    assert_eq!((loaded.config.ensemble.members.servers.len(), loaded.config.ensemble.server_id), (3, 1));
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn an_invisible_character_is_reported() {
 #[test]
 fn the_last_value_of_a_duplicate_key_wins() {
     let loaded = with("tickTime=1000\nsnapCount=5\ntickTime=2000").expect("accepted");
-    assert_eq!(loaded.settings.session.tick_time_ms, 2000);
+    assert_eq!(loaded.config.session.tick_time_ms, 2000);
     assert_eq!(told(&loaded), ["zoo.cfg:5: tickTime: is also set in line 3; the last value is used, as in ZooKeeper"]);
 }
 
@@ -353,9 +353,9 @@ fn a_member_needs_no_client_port() {
     let (_dir, lines) = member_folder("1");
     let servers = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
     let loaded = parsed(&format!("{lines}{servers}")).expect("accepted");
-    assert!(!loaded.settings.network.has_client_port && told(&loaded)[0].contains("serves no client"));
+    assert!(!loaded.config.network.has_client_port && told(&loaded)[0].contains("serves no client"));
     assert!(parsed(&format!("{lines}{servers}secureClientPort=2281\n")).is_err(), "its clients would find it closed");
-    assert!(parsed(&format!("{lines}{servers}clientPort=0\n")).expect("any port").settings.network.has_client_port);
+    assert!(parsed(&format!("{lines}{servers}clientPort=0\n")).expect("any port").config.network.has_client_port);
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn a_members_server_line_may_set_the_secure_port() {
     let (_dir, lines) = member_folder("1");
     let with_end = |end: &str, more: &str| {
         let text = format!("{lines}server.1=a:1:2{end}\nserver.2=b:1:2;;9\nserver.3=c:1:2\n{more}");
-        parsed(&text).map(|loaded| loaded.settings).map_err(|error| error.to_string())
+        parsed(&text).map(|loaded| loaded.config).map_err(|error| error.to_string())
     };
     let store = "ssl.keyStore.location=/k\n";
     let both = with_end(";2181;h:2281", store).expect("accepted");
@@ -385,7 +385,7 @@ fn a_members_server_line_may_set_the_secure_port() {
 fn the_purge_interval_may_have_a_unit() {
     let ms = |value: &str| {
         let loaded = with(&format!("autopurge.purgeInterval={value}")).ok()?;
-        Some(loaded.settings.storage.purge_interval().map_or(0, |interval| interval.as_millis()))
+        Some(loaded.config.storage.purge_interval().map_or(0, |interval| interval.as_millis()))
     };
     for value in ["24", "+24", "1d", "1D", "24h", "1440m", "86400s", "86400000ms", "86400000MS"] {
         assert_eq!(ms(value), Some(86_400_000), "{value}");
@@ -417,7 +417,7 @@ fn peer_connection_keys_are_parsed() {
         jute.maxbuffer=5000\njute.maxbuffer.extrasize=10\n",
     )
     .expect("accepted")
-    .settings;
+    .config;
     assert_eq!((settings.ensemble.init_limit_ticks, settings.ensemble.sync_limit_ticks), (10, 5));
     assert_eq!(settings.ensemble.members.servers.len(), 1);
     let peers = PeerLinkSettings {
@@ -433,9 +433,9 @@ fn peer_connection_keys_are_parsed() {
         observer_queue_bytes_max: 9,
     };
     assert_eq!((settings.peers, settings.ensemble.observer_reconnect_delay_max_ms), (peers, 3));
-    assert_eq!(with("observerMasterPort=-1").expect("off").settings.peers.observer_master_port, None);
+    assert_eq!(with("observerMasterPort=-1").expect("off").config.peers.observer_master_port, None);
     assert_eq!(settings.limits.record_bytes_max(), 5000 + 1024);
-    assert_eq!(with("").expect("accepted").settings.limits.record_bytes_max(), 2 * 0xf_ffff);
+    assert_eq!(with("").expect("accepted").config.limits.record_bytes_max(), 2 * 0xf_ffff);
     assert!(with("quorumListenOnAllIPs=yes").is_err() && with("initLimit=-1").is_err());
     assert!(with("observerMasterPort=65536").is_err() && with("observerMasterPort=x").is_err());
 }
@@ -445,7 +445,7 @@ fn local_session_keys_are_parsed() {
     let local = |text: &str| {
         let loaded = with(text).expect("accepted");
         assert!(loaded.notices.is_empty(), "{text}: {:?}", loaded.notices);
-        (loaded.settings.ensemble.local_sessions_enabled, loaded.settings.ensemble.local_sessions_upgrading_enabled)
+        (loaded.config.ensemble.local_sessions_enabled, loaded.config.ensemble.local_sessions_upgrading_enabled)
     };
     assert_eq!(local(""), (false, false));
     assert_eq!(local("localSessionsEnabled=true"), (true, false));
@@ -458,7 +458,7 @@ fn jvm_flags_apply_unless_the_file_overrides_them() {
     let environment =
         [("JVMFLAGS".to_owned(), "-Dzookeeper.snapCount=50 -Djute.maxbuffer=4096 -Dzookeeper.extendedTypesEnabled=true".to_owned())];
     let text = b"dataDir=/d\nclientPort=1\nsnapCount=70\n";
-    let settings = parse(text, Path::new("zoo.cfg"), &environment).expect("accepted").settings;
+    let settings = parse(text, Path::new("zoo.cfg"), &environment).expect("accepted").config;
     assert_eq!((settings.storage.snap_count, settings.limits.jute_max_buffer_bytes), (Some(70), 4096));
     assert!(settings.tree.extended_types_enabled);
 }
@@ -466,7 +466,7 @@ fn jvm_flags_apply_unless_the_file_overrides_them() {
 #[test]
 fn arguments_can_replace_the_configuration_file() {
     let arguments = ["2182", "/d", "500"].map(str::to_owned);
-    let settings = from_arguments(&arguments, &[]).expect("accepted").settings;
+    let settings = from_arguments(&arguments, &[]).expect("accepted").config;
     assert_eq!((settings.network.client_port, settings.session.tick_time_ms, settings.network.max_client_cnxns), (2182, 500, None));
     assert!(from_arguments(&["x".to_owned(), "/d".to_owned()], &[]).is_err());
     assert!(from_arguments(&["1", "/d", "1", "1", "1"].map(str::to_owned), &[]).is_err());

@@ -108,8 +108,8 @@ pub(crate) fn write_all(arguments: &Arguments, directory: &Directory, ports: &mu
         let loaded =
             config::load(&file, &environment).map_err(|error| Failure::usage(format!("invalid settings; check --set\n{error}")))?;
         warnings.extend(loaded.notices.into_iter().filter(|notice| notice.level == Level::Warn).map(|notice| (notice.key, notice.text)));
-        let admin = loaded.settings.http.enabled.then_some(admin);
-        let serves_as_leader = loaded.settings.ensemble.leader_serves;
+        let admin = loaded.config.http.enabled.then_some(admin);
+        let serves_as_leader = loaded.config.ensemble.leader_serves;
         servers.push(ServerConfig { id, file, log: data.join("log"), address, admin, serves_as_leader });
     }
     for (key, text) in warnings {

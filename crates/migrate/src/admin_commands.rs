@@ -70,7 +70,7 @@ mod tests {
         for (line, warns) in
             [("", true), ("admin.enableServer=no", true), ("admin.enableServer=TRUE", false), ("admin.enableServer=false", false)]
         {
-            let http = crate::fixtures::examined(line).settings.http;
+            let http = crate::fixtures::examined(line).config.http;
             let names_key = |release| admin_commands_warning(Some(release), Some(&http)).is_some_and(|text| text.contains("enableServer"));
             assert_eq!([Release(3, 10, 0), Release(3, 9, 7)].map(names_key), [warns, false], "{line}");
         }

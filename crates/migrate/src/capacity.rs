@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use paddock_client::cause::ConnectionCause;
 use paddock_client::servers::Host;
 use paddock_client::transport::Transport;
-use paddock_config::{Examined, MemoryPlan, Settings};
+use paddock_config::{Config, Examined, MemoryPlan};
 
 use super::finding::{Level, Report};
 use super::health::ALLOW_MNTR;
@@ -38,7 +38,7 @@ pub struct Comparison {
 /// responds.
 #[must_use]
 pub fn compare_with_running(examined: &Examined) -> Comparison {
-    let network = &examined.settings.network;
+    let network = &examined.config.network;
     let own = Host {
         name: network.client_port_address.clone().filter(|name| is_one_address(name)).unwrap_or("localhost".to_owned()),
         port: network.client_port,
@@ -69,7 +69,7 @@ pub fn compare_through(examined: &Examined, own: Host, transport: &Transport) ->
     let members: Vec<Member> =
         std::iter::from_fn(|| answers.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok()).collect();
     let mut report = Report::default();
-    judge_limits(&members, &examined.settings, &mut report);
+    judge_limits(&members, &examined.config, &mut report);
     let told = report.findings.iter().filter(|finding| finding.level >= Level::Caution);
     let refused = members.iter().find(|member| member.silence_cause.is_some_and(ConnectionCause::is_tls_refusal));
     let refusal = refused.and_then(|member| member.silence.as_ref());
@@ -94,7 +94,7 @@ fn hosts(examined: &Examined, own: Host, is_tls: bool) -> Vec<Host> {
 }
 
 /// Reports on the limits, and on the usage that could not be compared with them.
-pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report) {
+pub(super) fn judge(members: &[Member], settings: &Config, report: &mut Report) {
     let findings = report.findings.len();
     judge_limits(members, settings, report);
     if members.iter().all(|member| member.numbers.is_none()) {
@@ -105,7 +105,7 @@ pub(super) fn judge(members: &[Member], settings: &Settings, report: &mut Report
 }
 
 /// Compares the highest usage of any member with the limits. The limits derive from this process's memory, unless `paddock.memory` is set.
-fn judge_limits(members: &[Member], settings: &Settings, report: &mut Report) {
+fn judge_limits(members: &[Member], settings: &Config, report: &mut Report) {
     if !members.iter().any(Member::serves) {
         return;
     }
@@ -163,8 +163,8 @@ mod tests {
     use super::*;
 
     /// The members have 2 MB of data, 5 watches, 7 sessions and 3 connections.
-    fn judged(change: impl FnOnce(&mut Settings)) -> String {
-        let mut settings = Settings::new(std::path::Path::new("data"), 1);
+    fn judged(change: impl FnOnce(&mut Config)) -> String {
+        let mut settings = Config::new(std::path::Path::new("data"), 1);
         change(&mut settings);
         let mut report = Report::default();
         judge(&fixtures::survey().members, &settings, &mut report);
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_disk_store_needs_no_memory_for_persistent_znodes() {
-        let on_disk = |settings: &mut Settings| {
+        let on_disk = |settings: &mut Config| {
             settings.storage.store.on_disk = true;
             settings.limits.configured_tree_bytes_max = Some(1 << 20);
         };

@@ -53,7 +53,7 @@ pub use release::{Kind, Release};
 use running_jvm::RunningJvm;
 use survey::Survey;
 
-use paddock_config::{Examined, Settings};
+use paddock_config::{Config, Examined};
 use paddock_console as console;
 
 /// The exit status for invalid arguments.
@@ -69,7 +69,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 /// Like [`run`]. `read_files` examines the data files of the member that `--config` names.
-pub fn run_with_files(action: &Action, read_files: fn(&Settings) -> DigestCharset) -> ExitCode {
+pub fn run_with_files(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCode {
     let common = action.common();
     let report = Plan::new(common).and_then(|plan| match action {
         Action::Check(_) => Ok(check_all(&plan, common, read_files)),
@@ -94,12 +94,12 @@ fn take_survey(plan: &Plan, common: &Common, timeout: Duration) -> Survey {
     survey
 }
 
-fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCharset) -> Report {
+fn check_all(plan: &Plan, common: &Common, read_files: fn(&Config) -> DigestCharset) -> Report {
     let survey = take_survey(plan, common, plan.timeout);
     let mut report = Report::default();
     check::judge(&survey, plan, &mut report);
     let examined = common.config.as_ref().and_then(|file| paddock_config::examine(file, &paddock_config::environment()).ok());
-    check::judge_admin_commands(&survey, plan, examined.as_ref().map(|examined| &examined.settings.http), &mut report);
+    check::judge_admin_commands(&survey, plan, examined.as_ref().map(|examined| &examined.config.http), &mut report);
     if let Some(file) = &common.config {
         settings::judge(file, &paddock_config::environment(), survey.membership.as_ref(), plan.target, &mut report);
     } else {
@@ -111,7 +111,7 @@ fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCh
         (Target::Paddock, Some((file, examined))) => {
             judge_member(&survey, plan, file, examined, &mut report);
             if survey.leader().and_then(Member::release).is_some_and(|release| !release.lacks_digests()) {
-                charset::judge_files(&read_files(&examined.settings), &mut report);
+                charset::judge_files(&read_files(&examined.config), &mut report);
             }
         }
         (Target::Java, member) => judge_rollback(&survey, plan, member.map(|(file, examined)| (file.as_path(), examined)), &mut report),
@@ -129,7 +129,7 @@ fn check_all(plan: &Plan, common: &Common, read_files: fn(&Settings) -> DigestCh
 /// Reports what would change if Paddock replaced the member that `file` configures.
 fn judge_member(survey: &Survey, plan: &Plan, file: &Path, examined: &Examined, report: &mut Report) {
     let environment = paddock_config::environment();
-    capacity::judge(&survey.members, &examined.settings, report);
+    capacity::judge(&survey.members, &examined.config, report);
     let properties = paddock_config::jvm_properties(&environment);
     for text in lost_protections(file, examined, properties, check::newest_release(survey, plan), &plan.accepted_keys) {
         report.add(Level::Stop, "security", text);

@@ -23,7 +23,7 @@ pub fn judge_from_310(examined: Option<&Examined>, report: &mut Report) {
             format!("Paddock keeps containers that never had a child: to delete them as ZooKeeper 3.10 does, add {CONTAINERS}=300000");
         report.add(Level::Caution, ABOUT, text);
     }
-    if examined.is_some_and(|examined| examined.settings.metrics.has_port) && !is_set(TOTAL_SUFFIX) {
+    if examined.is_some_and(|examined| examined.config.metrics.has_port) && !is_set(TOTAL_SUFFIX) {
         let text = format!("the names of Prometheus counters will lose their _total, so alerts would miss them: add {TOTAL_SUFFIX}=true");
         report.add(Level::Caution, ABOUT, text);
     }
@@ -51,7 +51,7 @@ pub fn judge_rollback(
         needs_310(examined).into_iter().for_each(|text| report.add(level, ABOUT, format!("ZooKeeper before 3.10 {text}")));
     }
     let has_suffix = examined.values.get(TOTAL_SUFFIX).is_some_and(|value| paddock_config::is_switched_on(value));
-    if examined.settings.metrics.has_port && release.is_some() && has_suffix != is_310 {
+    if examined.config.metrics.has_port && release.is_some() && has_suffix != is_310 {
         let change = if is_310 { "gain" } else { "lose" };
         report.add(Level::Caution, ABOUT, format!("the names of Prometheus counters will {change} the suffix _total: adapt your alerts"));
     }
@@ -60,11 +60,11 @@ pub fn judge_rollback(
 fn changes_in_310(examined: &Examined, properties: &BTreeMap<String, String>) -> Vec<String> {
     let mut changes = Vec::new();
     let enables_admin = examined.values.get("admin.enableServer").is_some_and(|value| value.eq_ignore_ascii_case("true"));
-    if examined.settings.http.enabled && !enables_admin {
+    if examined.config.http.enabled && !enables_admin {
         changes.push("ZooKeeper 3.10 has no AdminServer by default: to keep it, add admin.enableServer=true".to_owned());
     }
     if !properties.contains_key(CONTAINERS) {
-        let value = examined.settings.tree.container_max_never_used_interval_ms.unwrap_or(0);
+        let value = examined.config.tree.container_max_never_used_interval_ms.unwrap_or(0);
         if value != 300_000 {
             changes.push(format!(
                 "ZooKeeper 3.10 deletes containers that had no child for five minutes: to keep the current behavior, add the JVM flag \
@@ -88,7 +88,7 @@ fn needs_310(examined: &Examined) -> Vec<String> {
     for (key, consequence) in IGNORED_BEFORE_310.into_iter().filter(|(key, _)| value(key).is_some()) {
         found.push(format!("ignores {key}, and {consequence}: use one store for both directions, and remove the key"));
     }
-    if examined.settings.metrics.https_port.is_some() {
+    if examined.config.metrics.https_port.is_some() {
         found.push("ignores metricsProvider.httpsPort, and would serve metrics without TLS: remove the key to accept that".to_owned());
     }
     found

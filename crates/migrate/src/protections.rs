@@ -64,7 +64,7 @@ pub fn is_accepted(key: &str, accepted: &[String]) -> bool {
 
 /// The value of a TLS key, unless it is empty or no port uses it. The AdminServer uses both prefixes: `ssl.` validates x509 logins.
 pub fn tls_value<'a>(examined: &'a Examined, key: &str) -> Option<&'a str> {
-    let config::Settings { tls, http, .. } = &examined.settings;
+    let config::Config { tls, http, .. } = &examined.config;
     let has_port = if key.starts_with("ssl.quorum.") { tls.serves_peers() } else { tls.serves_clients() || tls.may_serve_clients_later };
     let is_used = has_port || (http.enabled && (http.force_https || http.port_unification));
     examined.values.get(key).map(String::as_str).filter(|value| is_used && !value.is_empty())
@@ -90,7 +90,7 @@ pub fn checks_revocation(properties: &BTreeMap<String, String>) -> bool {
 
 /// The `crl` keys that the configuration lacks, of the ports that use TLS.
 pub fn unset_crl_keys(examined: &Examined) -> impl Iterator<Item = &'static str> {
-    let tls = &examined.settings.tls;
+    let tls = &examined.config.tls;
     let keys = [("ssl.crl", tls.serves_clients()), ("ssl.quorum.crl", tls.serves_peers())];
     keys.into_iter().filter(|(key, is_used)| *is_used && !examined.values.contains_key(*key)).map(|(key, _)| key)
 }

@@ -52,10 +52,10 @@ fn ignored_keys(examined: &Examined, properties: &BTreeMap<String, String>, rele
             }
         }
     }
-    if examined.settings.tls.identity != IdentitySource::Subject && tls_value(examined, IDENTITY).is_some() {
+    if examined.config.tls.identity != IdentitySource::Subject && tls_value(examined, IDENTITY).is_some() {
         add(IDENTITY, "would identify clients by their certificate's subject: adapt the x509 ACLs, and remove the key");
     }
-    if examined.settings.sasl.jaas_file.is_some() && !properties.contains_key(JAAS_KEY) {
+    if examined.config.sasl.jaas_file.is_some() && !properties.contains_key(JAAS_KEY) {
         add(JAAS_KEY, "would run without SASL, unless the key is a JVM flag: add it to JVMFLAGS in java.env");
     }
     for (key, first) in NEWER_SWITCHES {

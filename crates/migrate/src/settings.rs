@@ -43,8 +43,8 @@ fn judge_examined(examined: &Examined, environment: &[(String, String)], members
         let texts = [&examined.members, &membership.members].map(|members| members.text(0).replace('\n', " "));
         report.add(Level::Caution, ABOUT, format!("lists different members than /zookeeper/config: {} versus {}", texts[0], texts[1]));
     }
-    let logs = &examined.settings.logs;
-    if let Some(file) = logs.audit_path(&examined.settings.storage.data_dir).filter(|_| logs.audit_enabled && logs.audit_file.is_none()) {
+    let logs = &examined.config.logs;
+    if let Some(file) = logs.audit_path(&examined.config.storage.data_dir).filter(|_| logs.audit_enabled && logs.audit_file.is_none()) {
         let remedy = "to keep the file from Java's logging configuration, set paddock.audit.file";
         report.add(Level::Caution, ABOUT, format!("the audit log will move to {}; {remedy}", file.display()));
     } else if examined.problems.is_empty() && examined.notices.is_empty() {
@@ -63,7 +63,7 @@ fn judge_admin_address(examined: &Examined, target: Target, report: &mut Report)
             "ZooKeeper's AdminServer, if it runs, will listen on all addresses. To prevent that, set admin.serverAddress=127.0.0.1"
         }
     };
-    if examined.settings.http.enabled && examined.settings.http.address.is_none() {
+    if examined.config.http.enabled && examined.config.http.address.is_none() {
         report.add(Level::Caution, ABOUT, text);
     }
 }
@@ -71,15 +71,15 @@ fn judge_admin_address(examined: &Examined, target: Target, report: &mut Report)
 /// Loads the TLS stores as the server would, because Java accepts some that Paddock does not. Then validates their certificates as a peer
 /// would.
 fn judge_stores(examined: &Examined, report: &mut Report) {
-    let tls = &examined.settings.tls;
+    let tls = &examined.config.tls;
     for (prefix, is_used) in [("ssl.", tls.serves_clients()), ("ssl.quorum.", tls.ssl_quorum || tls.quorum_port_unification)] {
         let options = Options::from_properties(prefix, &examined.values);
         let Some(store) = options.key_store.as_ref().filter(|_| is_used) else { continue };
         // A missing file is only a warning, because the check may run on a different machine.
         let level = if store.path.exists() { Level::Stop } else { Level::Caution };
-        let is_member = prefix == "ssl.quorum." && tls.ssl_quorum && examined.settings.ensemble.is_member;
+        let is_member = prefix == "ssl.quorum." && tls.ssl_quorum && examined.config.ensemble.is_member;
         let options = if is_member { options } else { options.accepting() };
-        match if is_member { Tls::load_for_member(options, examined.settings.ensemble.own_hosts()) } else { Tls::load(options) } {
+        match if is_member { Tls::load_for_member(options, examined.config.ensemble.own_hosts()) } else { Tls::load(options) } {
             Ok(loaded) => {
                 let verdict = loaded.verdict();
                 if verdict.faults.is_empty() && verdict.differences.is_empty() {
@@ -97,7 +97,7 @@ fn judge_stores(examined: &Examined, report: &mut Report) {
 /// Loads the TLS stores of the Prometheus port, which the server needs to start. Its peers are scrapers, so the certificates are not
 /// validated against the trust store.
 fn judge_metrics_stores(examined: &Examined, report: &mut Report) {
-    let metrics = &examined.settings.metrics;
+    let metrics = &examined.config.metrics;
     let mut options = Options::from_properties(metrics.ssl.prefix, &examined.values);
     if metrics.ssl.client_auth == config::ClientAuth::None {
         options.client_auth = paddock_tls::ClientAuth::None;
@@ -110,7 +110,7 @@ fn judge_metrics_stores(examined: &Examined, report: &mut Report) {
 }
 
 /// Reads the JAAS file and its keytabs as the server would, and tries them at the KDC.
-fn judge_logins(examined @ Examined { settings, .. }: &Examined, report: &mut Report) {
+fn judge_logins(examined @ Examined { config: settings, .. }: &Examined, report: &mut Report) {
     let file = settings.sasl.jaas_file.as_deref();
     let loaded = paddock_sasl::Logins::load(&settings.sasl, settings.ensemble.is_member);
     for finding in loaded.iter().flat_map(|logins| trial::run(logins, &examined.kerberos_hosts(), KDC_TRIAL_LIMIT)) {

@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Tests the quorum connections of the member that `file` configures. `settings` reports errors in the file or its stores.
 pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
-    let settings = &examined.settings;
+    let settings = &examined.config;
     if !settings.ensemble.is_member || !settings.tls.ssl_quorum || !settings.tls.quorum.hostname_verification {
         return;
     }

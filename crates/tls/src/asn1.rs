@@ -4,12 +4,19 @@
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
+/// The tag of a BOOLEAN.
 pub const BOOLEAN: u8 = 0x01;
+/// The tag of an INTEGER.
 pub const INTEGER: u8 = 0x02;
+/// The tag of a BIT STRING.
 pub const BIT_STRING: u8 = 0x03;
+/// The tag of an OCTET STRING.
 pub const OCTET_STRING: u8 = 0x04;
+/// The tag of an OBJECT IDENTIFIER.
 pub const OID: u8 = 0x06;
+/// The tag of a SEQUENCE.
 pub const SEQUENCE: u8 = 0x30;
+/// The tag of a SET.
 pub const SET: u8 = 0x31;
 /// The constructed tag `[0]`; add `n` for `[n]`.
 pub const CONTEXT: u8 = 0xa0;
@@ -20,9 +27,12 @@ const CONSTRUCTED: u8 = 0x20;
 /// The maximum nesting of indefinite-length elements, which are parsed recursively.
 const DEPTH_MAX: usize = 16;
 
+/// One encoded value.
 #[derive(Clone, Copy, Debug)]
 pub struct Element<'a> {
+    /// The identifier octet.
     pub tag: u8,
+    /// The bytes after the length.
     pub content: &'a [u8],
     /// Tag, length and content.
     pub encoded: &'a [u8],
@@ -33,10 +43,12 @@ pub struct Element<'a> {
 pub struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
+    /// Whether all elements have been read.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Reads the next element, whatever its tag.
     pub fn any(&mut self) -> Option<Element<'a>> {
         self.at_depth(0)
     }
@@ -69,14 +81,17 @@ impl<'a> Reader<'a> {
         if self.0.first() == Some(&tag) { self.any() } else { None }
     }
 
+    /// Reads the content of the next element, which must have this tag.
     pub fn content(&mut self, tag: u8) -> Option<&'a [u8]> {
         Some(self.take(tag)?.content)
     }
 
+    /// Like [`Self::content`], but returns a reader of the nested elements.
     pub fn enter(&mut self, tag: u8) -> Option<Self> {
         self.content(tag).map(Reader)
     }
 
+    /// Returns a reader of the elements in the next SEQUENCE.
     pub fn sequence(&mut self) -> Option<Self> {
         self.enter(SEQUENCE)
     }
@@ -104,10 +119,12 @@ impl<'a> Reader<'a> {
         self.content(tag).is_some_and(|value| value != [0])
     }
 
+    /// Reads an INTEGER.
     pub fn number(&mut self) -> Option<u32> {
         self.number_with(INTEGER)
     }
 
+    /// Reads an integer that has this tag.
     pub fn number_with(&mut self, tag: u8) -> Option<u32> {
         self.content(tag)?.iter().try_fold(0u32, |sum, &digit| Some(sum.checked_mul(256)? | u32::from(digit)))
     }
@@ -155,10 +172,12 @@ pub fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
+/// Encodes bytes as hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// Decodes hexadecimal digits.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: &u8| char::from(*byte).to_digit(16);
     text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok()).collect()

@@ -28,7 +28,6 @@ pub(super) fn start() {
     watcher::report_to(|notice| match notice {
         StoreNotice::Renewed(text) => info(text),
         StoreNotice::Problem(text) => warn(text),
-        _ => {}
     });
 }
 

@@ -149,7 +149,7 @@ impl ServiceUser {
         if let Some(file) = self.config.as_ref().filter(|_| dirs.is_empty())
             && let Ok(examined) = config::examine(file, &config::environment())
         {
-            dirs = vec![examined.settings.storage.data_dir, examined.settings.storage.data_log_dir];
+            dirs = vec![examined.config.storage.data_dir, examined.config.storage.data_log_dir];
         }
         dirs.retain(|dir| !dir.as_os_str().is_empty());
         dirs.dedup();

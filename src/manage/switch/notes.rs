@@ -28,7 +28,7 @@ pub fn text(installation: &Installation, paddock: &Paddock) -> String {
             lines.push(format!("Warning: Paddock does not read {}; copy its JVM flags to SERVER_JVMFLAGS in java.env.", file.display()));
         }
     }
-    let http = examined.as_ref().map(|examined| &examined.settings.http);
+    let http = examined.as_ref().map(|examined| &examined.config.http);
     lines.extend(admin_commands_warning(installation.releases().first().copied(), http).map(|warning| format!("Warning: {warning}.")));
     match examined {
         Some(examined) => {
@@ -101,11 +101,11 @@ fn server_log(layout: Layout, words: &[String]) -> String {
 }
 
 fn audit_log(examined: Option<&Examined>) -> String {
-    let place = match examined.map(|Examined { settings, .. }| settings.logs.audit_path(&settings.storage.data_dir)) {
+    let place = match examined.map(|Examined { config: settings, .. }| settings.logs.audit_path(&settings.storage.data_dir)) {
         Some(Some(file)) => file.display().to_string(),
         Some(None) => "standard output".to_owned(),
         None => "zookeeper_audit.log in dataDir".to_owned(),
     };
-    let condition = if examined.is_some_and(|examined| examined.settings.logs.audit_enabled) { "" } else { ", if enabled," };
+    let condition = if examined.is_some_and(|examined| examined.config.logs.audit_enabled) { "" } else { ", if enabled," };
     format!("The audit log{condition} goes to {place}, regardless of Java's logging configuration. paddock.audit.file sets this path.")
 }

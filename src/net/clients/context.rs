@@ -221,7 +221,7 @@ impl Context {
             return MultiReadLimits::default();
         }
         let config = self.config.get();
-        MultiReadLimits { ops_max: config.multi_read_ops_max, found_bytes_max: config.multi_read_bytes_max }
+        MultiReadLimits { ops_max: config.limits.multi_read_ops_max, found_bytes_max: config.limits.multi_read_bytes_max }
     }
 
     /// Submits inputs to the replica. The replica may call back into connections on this thread, so no connection state may be locked.

@@ -8,7 +8,7 @@ use super::limits::{LINK_QUEUE_BYTES_MAX, MEMBER_PACKET_DATA_BYTES_MIN, OBSERVER
 use super::transport::names::{Resolver, SystemResolver};
 use super::transport::sasl::PeerSasl;
 use super::transport::tls::PeerTls;
-use crate::config::{HostPort, LimitSettings, MemberAddress, MemoryPlan, Settings};
+use crate::config::{Config, HostPort, LimitSettings, MemberAddress, MemoryPlan};
 use crate::ids::ServerId;
 use crate::net::tls::TlsEndpoint;
 use crate::zab::Packet;
@@ -65,7 +65,7 @@ pub struct PeerSettings {
 impl PeerSettings {
     /// Settings of the server with this id. The caller sets `tls` and `sasl`.
     #[must_use]
-    pub fn new(settings: &Settings, server_id: ServerId) -> Self {
+    pub fn new(settings: &Config, server_id: ServerId) -> Self {
         let ensemble = &settings.ensemble;
         let peers = &settings.peers;
         let members = ensemble.members.servers.iter().map(|(&sid, member)| (sid, member.addresses.clone())).collect();
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn tick_limits_convert_to_ms_and_unset_limits_use_derived_defaults() {
-        let mut config = Settings::new(Path::new("/d"), 2181);
+        let mut config = Config::new(Path::new("/d"), 2181);
         config.session.tick_time_ms = 2000;
         (config.ensemble.init_limit_ticks, config.ensemble.sync_limit_ticks) = (10, 5);
         let member = parse_member("a:1:2|[::1]:3:4").expect("well formed");

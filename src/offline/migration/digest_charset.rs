@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use crate::config::Settings;
+use crate::config::Config;
 use crate::ids::Zxid;
 use crate::migrate::DigestCharset;
 use crate::proto::op_code::OpCode;
@@ -29,7 +29,7 @@ const ENTRY_BYTES: u64 = 100;
 /// ZooKeeper may still be writing its newest snapshot.
 const SNAPSHOTS_TRIED: usize = 2;
 
-pub(super) fn find(settings: &Settings) -> DigestCharset {
+pub(super) fn find(settings: &Config) -> DigestCharset {
     let options = RecoveryOptions::new(&settings.storage.data_dir, &settings.storage.data_log_dir, false);
     find_in(&options, crate::server::database_settings(settings).owner_rules, MEMORY_BYTES_MAX)
 }

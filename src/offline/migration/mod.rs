@@ -88,25 +88,25 @@ pub fn run_migrate(arguments: &MigrateArguments) -> ExitCode {
 fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let FilesArguments { config: file, release, to } = arguments;
     let examined = config::examine(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?;
-    let storage = &examined.settings.storage;
+    let storage = &examined.config.storage;
     let options = RecoveryOptions::new(&storage.data_dir, &storage.data_log_dir, false);
     let if_missing = format!("there is no directory {}: run this on the member itself", options.snap_dir.display());
     directory::require(&options.snap_dir, if_missing).map_err(ToolError::Arguments)?;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
     directory::require_latest_log(fs.as_ref(), &storage.data_dir, &storage.data_log_dir).map_err(ToolError::Unfit)?;
-    let settings = crate::server::database_settings(&examined.settings);
+    let settings = crate::server::database_settings(&examined.config);
     let changed = match to {
         Target::Paddock if release.may_lack_snapshot() => write_first_snapshot(&fs, &options, &settings)?.into_iter().collect(),
         Target::Java if release.needs_translation() => {
             check_settings(*release, examined.values.contains_key("dynamicConfigFile"))?;
             let directories = Directories::open(&fs, &storage.data_dir, &storage.data_log_dir, false)?;
-            refuse_running_server(&examined.settings.network)?;
+            refuse_running_server(&examined.config.network)?;
             translate_all(&fs, &directories, &settings, *release)?
         }
         // ZooKeeper treats a partly written last batch as corruption, whereas Paddock's startup recovery truncates it.
         Target::Java if let Some((log, _)) = torn_batch(fs.as_ref(), &options.log_dir)? => {
             let directories = Directories::open(&fs, &storage.data_dir, &storage.data_log_dir, false)?;
-            refuse_running_server(&examined.settings.network)?;
+            refuse_running_server(&examined.config.network)?;
             drop(database::restore(&fs, &directories, &settings, 0)?);
             vec![log]
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::diagnosis::{FileAction, RepairStep};
 use super::{RepairReport, refusal};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::ids::ServerId;
 use crate::offline::args::RepairArguments;
 use crate::offline::failure::{DAMAGED, OK, ToolError};
@@ -17,7 +17,7 @@ const UNKNOWN_LOSS: &str = "acknowledged writes that no running member can read"
 
 pub(super) fn run(
     fs: &dyn FileSystem,
-    settings: &Settings,
+    settings: &Config,
     arguments: &RepairArguments,
     report: &mut RepairReport<'_, '_>,
 ) -> Result<u8, ToolError> {

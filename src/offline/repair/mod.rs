@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use super::args::RepairArguments;
 use super::failure::{DAMAGED, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
-use crate::config::{self, Settings};
+use crate::config::{self, Config};
 use crate::console::{guarded, identity, named_files};
 use crate::database::{self, DatabaseSettings, RestoredDatabase};
 use crate::storage::directory::{self, check_log_dir, is_of_member};
@@ -46,9 +46,9 @@ pub(super) struct DataFolders {
 }
 
 impl DataFolders {
-    fn new(arguments: &RepairArguments, configured: Option<&Settings>) -> Result<Self, ToolError> {
+    fn new(arguments: &RepairArguments, configured: Option<&Config>) -> Result<Self, ToolError> {
         let (data_dir, data_log_dir) = match (configured, &arguments.data_dir) {
-            (Some(Settings { storage, .. }), _) => (storage.data_dir.clone(), storage.data_log_dir.clone()),
+            (Some(Config { storage, .. }), _) => (storage.data_dir.clone(), storage.data_log_dir.clone()),
             (None, Some(dir)) => (dir.clone(), arguments.log_dir.clone().unwrap_or_else(|| dir.clone())),
             (None, None) => return Err(ToolError::Arguments("a data directory is missing".to_owned())),
         };
@@ -120,7 +120,7 @@ impl DataFolders {
     }
 }
 
-fn lists_other_voters(Settings { ensemble, .. }: &Settings) -> bool {
+fn lists_other_voters(Config { ensemble, .. }: &Config) -> bool {
     let mut servers = ensemble.members.servers.iter();
     ensemble.is_member && servers.any(|(id, member)| id.0 != ensemble.server_id && member.role == config::Role::Participant)
 }
@@ -172,7 +172,7 @@ impl RepairReport<'_, '_> {
 
 pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
     let load = |file: &PathBuf| config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()));
-    let configured = arguments.config.as_ref().map(load).transpose()?.map(|loaded| loaded.settings);
+    let configured = arguments.config.as_ref().map(load).transpose()?.map(|loaded| loaded.config);
     let mut report = RepairReport { printer, is_json: arguments.json, steps: Vec::new() };
     if let Some(settings) = configured.as_ref().filter(|_| arguments.give_up) {
         return give_up::run(fs, settings, arguments, &mut report);

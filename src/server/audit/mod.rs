@@ -11,7 +11,7 @@ use paddock_audit::{AuditLog, Destination, Event, Format, LogFile, Names, Outcom
 use parking_lot::Mutex;
 
 use self::pending::PendingWrites;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::history::writers;
 use crate::ids::{SessionId, Zxid};
 use crate::net::ServerStats;
@@ -51,7 +51,7 @@ impl Audit {
     }
 
     /// Reopens the audit log if it is enabled. On an error, the previous file stays in use.
-    pub(super) fn open(&self, settings: &Settings) -> io::Result<()> {
+    pub(super) fn open(&self, settings: &Config) -> io::Result<()> {
         let logs = &settings.logs;
         if !logs.audit_enabled {
             return Ok(());
@@ -67,7 +67,7 @@ impl Audit {
     }
 
     /// Opens the file that maps sessions to clients. A failure is only logged, so that it cannot prevent startup.
-    pub(super) fn open_writers(&self, settings: &Settings) {
+    pub(super) fn open_writers(&self, settings: &Config) {
         let path = settings.storage.data_dir.join(writers::FILE_NAME);
         let bytes = settings.logs.writers_bytes_max;
         let destination =

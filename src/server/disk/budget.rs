@@ -55,7 +55,7 @@ impl Snapshots {
         measured.applied = tree.last_zxid();
         drop(tree);
         measured.is_recovering = node.view_replica(Replica::waiting).is_some();
-        measured.may_reject = node.config.get().has_volume_limit;
+        measured.may_reject = node.config.get().storage.has_volume_limit;
         let mut buffered_bytes = 0;
         if let Some(engine) = self.store.as_ref().map(|store| store.engine()) {
             let figures = engine.figures();
@@ -146,7 +146,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::config::Settings;
+    use crate::config::Config;
     use crate::ids::Zxid;
     use crate::server::testing::TestNode;
     use crate::storage::{Compression, Sections, SnapshotWriter, list_snapshots};
@@ -168,7 +168,7 @@ mod tests {
         let copies = ["version-2.replaced", "version-2.damaged"].map(|name| dir.path().join(name));
         copies.iter().for_each(|copy| std::fs::create_dir(copy).expect("writable"));
         let left_after = |kind: ErrorKind, hours| {
-            let storage = StorageSettings { autopurge_purge_interval_hours: hours, ..Settings::embedded_default(dir.path()).storage };
+            let storage = StorageSettings { autopurge_purge_interval_hours: hours, ..Config::embedded_default(dir.path()).storage };
             purge_full_disk(&StorageError::io("write", &dir.path().join("new"), kind.into()), fs.as_ref(), directories, &storage);
             list_snapshots(fs.as_ref(), directories.snap_dir()).expect("there").len()
         };

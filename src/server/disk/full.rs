@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::budget::plan_after_failure;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::findings::{self, Code};
 use crate::server::process::fatal::fatal;
 use crate::server::process::log_output::finish_log;
@@ -53,7 +53,7 @@ pub(in crate::server) fn hand_over<'a>(command: &'a mut Command, path: &Path) ->
 }
 
 /// Pauses if the previous process met a full disk, and for longer while a volume is exhausted. Exits on a stop signal.
-pub(in crate::server) fn await_space(settings: &Settings, snap_dir: &Path, repairs: &Repairs) {
+pub(in crate::server) fn await_space(settings: &Config, snap_dir: &Path, repairs: &Repairs) {
     LazyLock::force(&STARTED);
     let Some((seconds, path)) = earlier_failure() else { return };
     if let Err(error) = behind_store::remove_unfinished(&RealFileSystem, snap_dir, &settings.storage.store_dir()) {

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use super::command::Command;
 use super::restore_job::{Prepared, ReplacedData, RestoreError};
 use super::snapshots::Snapshots;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::database::{Journal, Upload};
 use crate::ids::Zxid;
 use crate::net::peers;
@@ -42,7 +42,7 @@ pub(in crate::server) fn check(node: &Node) -> Result<RestorePoint, RestoreError
 pub(in crate::server) fn run(
     node: &Node,
     snapshots: &Snapshots,
-    settings: &Settings,
+    settings: &Config,
     path: &Path,
     has_older_member: bool,
 ) -> Result<(Zxid, PathBuf), RestoreError> {
@@ -84,7 +84,7 @@ pub(in crate::server) fn run(
 }
 
 /// Waits until a quorum commits a txn on top of the restored state. False on a timeout, or if another leader's state replaces it.
-fn is_confirmed(node: &Node, settings: &Settings, zxid: Zxid, reload_count: u64) -> bool {
+fn is_confirmed(node: &Node, settings: &Config, zxid: Zxid, reload_count: u64) -> bool {
     let ticks = settings.ensemble.init_limit_ticks.saturating_add(settings.ensemble.sync_limit_ticks);
     let started = Instant::now();
     let limit = Duration::from_millis(settings.session.tick_time_ms.unsigned_abs().into()) * ticks;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::buffered_inbox::BufferedInbox;
 use super::received_snapshots::ReceivedSnapshots;
 use super::{Ensemble, checks, server_lines};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::database::RestoredDatabase;
 use crate::ids::{ServerId, Zxid};
 use crate::net::Fetcher;
@@ -21,13 +21,13 @@ use crate::zab::{self, Configuration, Membership, Placement, Recovered, Timing};
 /// Payload bytes read from the log at once for a learner.
 const HISTORY_SLICE_BYTES: usize = 1 << 20;
 
-pub(crate) fn server_id(settings: &Settings) -> ServerId {
+pub(crate) fn server_id(settings: &Config) -> ServerId {
     ServerId(settings.ensemble.server_id)
 }
 
 /// Builds Zab's settings. `succeeded` is the configuration that the last logged reconfiguration replaced, which may be newer than the
 /// configuration files. The files take precedence over reconfigurations up to the zxid `overridden`.
-pub(crate) fn zab_settings(settings: &Settings, seed: u64, succeeded: Option<Configuration>, overridden: Zxid) -> zab::Settings {
+pub(crate) fn zab_settings(settings: &Config, seed: u64, succeeded: Option<Configuration>, overridden: Zxid) -> zab::Settings {
     let ensemble = &settings.ensemble;
     let mut membership = Membership::written(replica::configuration(&ensemble.members, ensemble.config_version), overridden);
     succeeded.filter(|_| ensemble.reconfig_enabled).into_iter().for_each(|succeeded| membership.propose(succeeded));
@@ -46,7 +46,7 @@ pub(crate) fn zab_settings(settings: &Settings, seed: u64, succeeded: Option<Con
 }
 
 /// The zxid up to which the configured `server.N` lines take precedence over logged reconfigurations.
-pub(crate) fn overridden(fs: &dyn FileSystem, directories: &Directories, settings: &Settings, recovered: &Recovered) -> Zxid {
+pub(crate) fn overridden(fs: &dyn FileSystem, directories: &Directories, settings: &Config, recovered: &Recovered) -> Zxid {
     let ensemble = &settings.ensemble;
     if !ensemble.reconfig_enabled {
         return Zxid::ZERO;
@@ -58,7 +58,7 @@ pub(crate) fn overridden(fs: &dyn FileSystem, directories: &Directories, setting
     server_lines::overridden(fs, directories.snap_dir(), &replica::configuration(&ensemble.members, ensemble.config_version), end)
 }
 
-pub(crate) fn timing(settings: &Settings) -> Timing {
+pub(crate) fn timing(settings: &Config) -> Timing {
     let ensemble = &settings.ensemble;
     let connect_limit_ticks = settings.peers.connect_to_leader_limit_ticks.unwrap_or(ensemble.init_limit_ticks);
     Timing {
@@ -72,12 +72,12 @@ pub(crate) fn timing(settings: &Settings) -> Timing {
     }
 }
 
-pub(crate) fn placement(settings: &Settings) -> Placement {
+pub(crate) fn placement(settings: &Config) -> Placement {
     Placement { priority: settings.ensemble.leader_priority, is_on: settings.ensemble.places_leader }
 }
 
 /// Whether the configuration file has no other voter than this server.
-pub(crate) fn is_only_voter(settings: &Settings) -> bool {
+pub(crate) fn is_only_voter(settings: &Config) -> bool {
     let verifier = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version).verifier;
     verifier.participants() == [server_id(settings)].into()
 }
@@ -142,7 +142,7 @@ pub(crate) fn recovered(
 }
 
 /// Creates the reader that fetches txns from the log for a learner's DIFF synchronization.
-pub(crate) fn history_reader(fs: &Arc<dyn FileSystem>, directories: &Directories, settings: &Settings) -> HistoryReader {
+pub(crate) fn history_reader(fs: &Arc<dyn FileSystem>, directories: &Directories, settings: &Config) -> HistoryReader {
     // If `snapshotSizeFactor` is disabled, the value is irrelevant: Zab then reads the log only for learners that cannot use a snapshot.
     let size_factor = settings.ensemble.snapshot_size_factor.unwrap_or_default();
     let reading = HistoryReaderSettings { slice_bytes: HISTORY_SLICE_BYTES, size_factor };
@@ -156,7 +156,7 @@ pub(crate) fn history_reader(fs: &Arc<dyn FileSystem>, directories: &Directories
 pub(crate) async fn join(
     node: &Arc<Node>,
     ensemble: &Ensemble,
-    settings: &Settings,
+    settings: &Config,
     received_snapshots: Arc<ReceivedSnapshots>,
     stores: Option<Arc<paddock_tls::Tls>>,
     sasl: Option<Arc<PeerSasl>>,
@@ -195,7 +195,7 @@ mod tests {
     /// The configuration files are stale. Servers 1, 4 and 5 may already have a leader, so a quorum of the old members must not suffice.
     #[test]
     fn startup_needs_a_quorum_of_the_configuration_before_the_last_reconfig() {
-        let mut settings = Settings::embedded_default(std::path::Path::new("data"));
+        let mut settings = Config::embedded_default(std::path::Path::new("data"));
         settings.ensemble.members = Members::of_lines(&[("server.1", "a:1:2"), ("server.2", "a:1:2"), ("server.3", "a:1:2")]);
         for is_enabled in [true, false] {
             settings.ensemble.reconfig_enabled = is_enabled;
@@ -224,7 +224,7 @@ mod tests {
                     std::fs::write(directories.snap_dir().join(name), epoch).expect("writable");
                 }
             }
-            let settings = crate::server::settings::database(&Settings::embedded_default(dir.path()));
+            let settings = crate::server::settings::database(&Config::embedded_default(dir.path()));
             let mut database = crate::database::restore(&fs, &directories, &settings, 1).expect("sound");
             database.report.snapshot = has_database.then_some(crate::ids::Zxid::ZERO);
             let emptiness = if may_begin { Emptiness::NewOrLost } else { Emptiness::Lost };

@@ -109,7 +109,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::config::Settings;
+    use crate::config::Config;
     use crate::database::Journal;
     use crate::ids::Epoch;
     use crate::storage::epoch_file::{self, CURRENT_EPOCH};
@@ -167,7 +167,7 @@ mod tests {
     fn installing_a_snapshot_updates_the_current_epoch() {
         let (dir, fs): (_, Arc<dyn FileSystem>) = (tempfile::tempdir().expect("a directory"), Arc::new(RealFileSystem));
         let directories = Arc::new(Directories::open(&fs, dir.path(), dir.path(), true).expect("free"));
-        let settings = crate::server::settings::database(&Settings::embedded_default(dir.path()));
+        let settings = crate::server::settings::database(&Config::embedded_default(dir.path()));
         let mut journal = Journal::new(Arc::clone(&fs), &directories, &settings, Zxid::ZERO, 1);
         journal.store_accepted_epoch(Epoch(2)).and_then(|()| journal.store_current_epoch(Epoch(1))).expect("writable");
         let snapshots = ReceivedSnapshots::new(Arc::clone(&fs), Arc::clone(&directories), Compression::None, 1000);

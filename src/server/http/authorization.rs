@@ -9,7 +9,7 @@ use paddock_http::{RefusalCode, Request, Response};
 
 use super::commands::failure;
 use super::{Services, steps};
-use crate::config::{ClientAuth, Settings};
+use crate::config::{ClientAuth, Config};
 use crate::findings::{self, Code};
 use crate::net::peers::HostCheck;
 use crate::request::auth::{Verdict, user_name};
@@ -369,7 +369,7 @@ pub(super) async fn is_named_by_an_acl(services: &Services, identity: &Identity)
 
 /// Whether the client ports would require a certificate from this sender, and the request has no trusted certificate.
 fn lacks_certificate(services: &Services, request: &Request) -> bool {
-    let Settings { network, tls, .. } = &*services.with_current_ports();
+    let Config { network, tls, .. } = &*services.with_current_ports();
     let has_plain_port = network.has_client_port && reaches(request.is_loopback, network.client_port_address.as_deref());
     let is_needed = !has_plain_port && tls.secure_client_port.is_some() && tls.client.client_auth == ClientAuth::Need;
     is_needed && certificate_identities(services, request).is_empty()

@@ -65,7 +65,7 @@ pub(super) async fn page(services: &Arc<Services>, request: Request) -> Response
     let make = move || {
         let config = shared.node.config.get();
         let window = shared.exporter.window.lock();
-        prometheus::page_with_suffix(shared.view.as_ref(), &window, &config.metrics.prefix, config.counters_end_in_total).into()
+        prometheus::page_with_suffix(shared.view.as_ref(), &window, &config.metrics.prefix, config.metrics.counters_end_in_total).into()
     };
     let mut page = services.exporter.cache.get(make).await;
     let names: Vec<&str> = request.query_pairs().iter().filter(|(key, _)| key == "name[]").map(|(_, name)| name.as_str()).collect();

@@ -36,7 +36,7 @@ use super::node::Node;
 use super::operator::reload::Reloader;
 use super::operator::view::NodeView;
 use super::ports::certificates::Certificates;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::net::Context;
 use crate::storage::ForbidFileCalls;
 
@@ -46,7 +46,7 @@ pub(super) struct Services {
     pub(super) view: Arc<NodeView>,
     pub(super) context: Arc<Context>,
     /// The settings at startup, without later reloads. Read reloadable keys from `node.config`.
-    pub(super) settings: Settings,
+    pub(super) settings: Config,
     /// The runtime of the client connections.
     pub(super) clients: Handle,
     /// Read at startup, because the `identity` command must not wait for a hung disk.
@@ -63,13 +63,13 @@ pub(super) struct Services {
 
 impl Services {
     /// The startup settings, updated with the client ports of later reconfigurations.
-    fn with_current_ports(&self) -> Cow<'_, Settings> {
+    fn with_current_ports(&self) -> Cow<'_, Config> {
         self.node.client_ports.borrow().applied_to(&self.settings)
     }
 }
 
 /// Opens the HTTP ports, and serves them until the returned thread is dropped.
-pub(super) fn start(snapshots: &Snapshots, reloader: &Arc<Reloader>, settings: &Settings) -> Result<HttpThread, StartError> {
+pub(super) fn start(snapshots: &Snapshots, reloader: &Arc<Reloader>, settings: &Config) -> Result<HttpThread, StartError> {
     let Reloader { node, view, context, certificates, .. } = &**reloader;
     let services = Arc::new(Services {
         node: Arc::clone(node),

@@ -9,7 +9,7 @@ use paddock_http::{Https, Options, blocking};
 use paddock_tls::{Tls, rustls};
 
 use super::{Services, authorization};
-use crate::config::{HttpSettings, Settings};
+use crate::config::{Config, HttpSettings};
 use crate::findings::{self, Code};
 use crate::net;
 use crate::server::clock::until_next;
@@ -25,7 +25,7 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
 }
 
 /// The options that all HTTP ports share.
-pub(super) fn options(settings: &Settings) -> Options {
+pub(super) fn options(settings: &Config) -> Options {
     let members = settings.ensemble.members.servers.values().flat_map(|member| &member.addresses).map(|address| address.host.clone());
     let configured = [&settings.http.address, &settings.network.client_port_address].into_iter().flatten().cloned();
     let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -48,7 +48,7 @@ pub(super) fn admin_options(Services { settings, certificates, node, .. }: &Serv
 }
 
 /// Repeats a log line on standard output if the image's entry point asks for it, because Testcontainers for Rust watches only that stream.
-fn announce_on_stdout(line: &str, settings: &Settings) {
+fn announce_on_stdout(line: &str, settings: &Config) {
     // A custom audit file may be standard output, whose readers then expect only audit records.
     if std::env::var_os("PADDOCK_ANNOUNCE_ON_STDOUT").is_some() && settings.logs.audit_file.is_none() {
         let _ = crate::console::print(format_args!("{line}\n"));

@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::node::Node;
-use crate::config::{MemoryPlan, Settings};
+use crate::config::{Config, MemoryPlan};
 use crate::findings::{self, Code};
 use crate::ids::ServerId;
 use crate::net::Reading;
@@ -31,7 +31,7 @@ const SPARE_BYTES: u64 = 1 << 30;
 const SHORT_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Computes and logs at startup how the process's memory limit is divided among its uses. A reload cannot change that limit.
-pub(super) fn plan(settings: &Settings) -> MemoryPlan {
+pub(super) fn plan(settings: &Config) -> MemoryPlan {
     let plan = MemoryPlan::of(settings);
     let memory_mib = plan.memory_bytes.map(|bytes| bytes >> 20);
     let ceiling_mib = plan.tree_bytes_max.map(|bytes| bytes >> 20);
@@ -113,7 +113,7 @@ impl Node {
     }
 
     /// Applies the configured memory limits at startup or after a reload. The caller must hold no lock.
-    pub(super) fn set_memory_limits(&self, settings: &Settings) {
+    pub(super) fn set_memory_limits(&self, settings: &Config) {
         let tree = self.shared.tree.read();
         let mut watches = self.shared.watches.lock();
         watches.set_limits(super::settings::watch_limits(settings));

@@ -1,6 +1,6 @@
 //! Derives limits for the tree, sessions, snapshots and peer queues from memory measurements. Callers pass the time, to keep it testable.
 
-use crate::config::{MemoryPlan, Settings};
+use crate::config::{Config, MemoryPlan};
 use crate::net::Reading;
 use crate::net::peers::QueueRoom;
 use crate::proto::limits::reserve_bytes;
@@ -53,7 +53,7 @@ pub(super) struct Allotment {
 }
 
 impl Allotment {
-    pub(super) fn new(settings: &Settings) -> Self {
+    pub(super) fn new(settings: &Config) -> Self {
         let plan = MemoryPlan::of(settings);
         Self {
             plan,
@@ -125,7 +125,7 @@ mod tests {
 
     impl Server {
         fn new(ceiling_key: Option<u64>) -> Self {
-            let mut settings = Settings::new(std::path::Path::new("data"), 1);
+            let mut settings = Config::new(std::path::Path::new("data"), 1);
             settings.limits.configured_memory_bytes = Some(512 << 20);
             settings.limits.configured_tree_bytes_max = ceiling_key.map(|mib| mib << 20);
             Self(Allotment::new(&settings), 0)

@@ -7,7 +7,7 @@ use std::{io, thread};
 use super::trends::{CHECK_SECONDS, Trends};
 use super::view::NodeView;
 use super::{clock_difference, settings_mismatch};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::findings::{self, Code, disk_space};
 use crate::server::clock::until_next;
 use crate::server::ensemble;
@@ -18,7 +18,7 @@ use crate::storage::directory::is_of_member;
 const TICK: Duration = Duration::from_secs(1);
 
 /// Starts the polling. File calls run on a separate thread, so that a hung file system cannot stop the warnings in the log.
-pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings: &Settings) -> io::Result<()> {
+pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings: &Config) -> io::Result<()> {
     check_files(settings);
     tokio::spawn(poll(Arc::clone(node), Arc::clone(view), node.repairs.command()));
     let node = Arc::clone(node);
@@ -65,7 +65,7 @@ fn check_sequences(node: &Node) {
     findings::replace(&[Code::SequenceExhaustion], &Vec::from_iter(parents.into_iter().map(describe)));
 }
 
-fn check_files(Settings { storage, ensemble, .. }: &Settings) {
+fn check_files(Config { storage, ensemble, .. }: &Config) {
     disk_space::measure(storage);
     notices::report(storage);
     let text = || {

@@ -1,21 +1,21 @@
 //! Lists the server's configured and built-in limits for `mntr`. `docs/reference/limits.md` explains each limit.
 
-use crate::config::{MemoryPlan, Settings, read_ahead_bytes_max};
+use crate::config::{Config, MemoryPlan, read_ahead_bytes_max};
 use crate::proto::limits as fixed;
 use crate::request::close_session::DISK_STORE_SHARE;
 use crate::server::settings::{frame_bytes_max, outstanding_max, size_limits, sockets_before_handshake_max};
 
 /// `disk_ceiling` is the lowest tree memory limit of the voters that use the disk store.
-pub(in crate::server) fn view(settings: &Settings, disk_ceiling: Option<i64>) -> Vec<(&'static str, u64)> {
+pub(in crate::server) fn view(settings: &Config, disk_ceiling: Option<i64>) -> Vec<(&'static str, u64)> {
     configured(settings, disk_ceiling).into_iter().chain(constants()).collect()
 }
 
-fn ephemeral_bytes_max(settings: &Settings, disk_ceiling: Option<i64>) -> u64 {
+fn ephemeral_bytes_max(settings: &Config, disk_ceiling: Option<i64>) -> u64 {
     let listed = size_limits(settings).java.ephemerals as u64;
     if settings.storage.close_session_txn { listed } else { disk_ceiling.map_or(0, |bytes| listed.max((bytes / DISK_STORE_SHARE) as u64)) }
 }
 
-fn configured(settings: &Settings, disk_ceiling: Option<i64>) -> Vec<(&'static str, u64)> {
+fn configured(settings: &Config, disk_ceiling: Option<i64>) -> Vec<(&'static str, u64)> {
     let limits = &settings.limits;
     let network = &settings.network;
     let plan = MemoryPlan::of(settings);
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn the_limit_on_ephemerals_is_shown_as_it_applies() {
-        let mut settings = Settings::new(std::path::Path::new("data"), 2181);
+        let mut settings = Config::new(std::path::Path::new("data"), 2181);
         for (has_list, disk_ceiling, bytes) in [(true, Some(1 << 30), 2_000_000), (false, None, 0), (false, Some(1 << 30), 1 << 26)] {
             settings.storage.close_session_txn = has_list;
             assert!(view(&settings, disk_ceiling).contains(&("ephemeral_bytes_per_session_max", bytes)), "{bytes}");
@@ -81,8 +81,7 @@ mod tests {
     #[test]
     fn every_limit_is_shown_once_and_documented() {
         let text = include_str!("../../../docs/reference/limits.md");
-        let mut names: Vec<&str> =
-            view(&Settings::new(std::path::Path::new("data"), 2181), None).into_iter().map(|(name, _)| name).collect();
+        let mut names: Vec<&str> = view(&Config::new(std::path::Path::new("data"), 2181), None).into_iter().map(|(name, _)| name).collect();
         names.iter().for_each(|name| assert!(text.contains(&format!("`{name}`")), "{name} is not in docs/reference/limits.md"));
         names.sort_unstable();
         names.dedup();
@@ -92,6 +91,6 @@ mod tests {
         for constant in constants.filter(|&constant| constant != "READ_BUFFER_BYTES") {
             assert!(internals.contains(&format!("`{constant}`")), "{constant} is not in docs/internals/limits.md");
         }
-        assert_eq!(names.len(), view(&Settings::new(std::path::Path::new("data"), 2181), None).len());
+        assert_eq!(names.len(), view(&Config::new(std::path::Path::new("data"), 2181), None).len());
     }
 }

@@ -61,7 +61,7 @@ impl Reloader {
         let keys: Vec<&str> = report.changes.changed.iter().map(|change| change.key.as_str()).collect();
         node.audit.operation("reload", operator, &keys.join(","), report.errors.is_empty());
         // Close the audit log last, so that its final line records who disabled it.
-        if !source.running.settings.logs.audit_enabled {
+        if !source.running.config.logs.audit_enabled {
             node.with_replica(|_| node.audit.close());
         }
         report
@@ -71,10 +71,10 @@ impl Reloader {
         let read = source.file.as_ref().map(|file| config::load(file, &config::environment())).transpose();
         let new = read.map_err(|error| error.to_string().lines().map(str::to_owned).collect::<Vec<_>>())?;
         let (next, changes) = source.running.reloaded(new.as_ref().unwrap_or(&source.running))?;
-        configured_filter(next.settings.logs.level.as_deref()).map_err(|error| vec![error])?;
+        configured_filter(next.config.logs.level.as_deref()).map_err(|error| vec![error])?;
         // This is the last step that can fail and the first with a side effect, which keeps the reload atomic.
-        self.node.audit.open(&next.settings).map_err(|error| vec![error.to_string()])?;
-        self.apply(&next.config());
+        self.node.audit.open(&next.config).map_err(|error| vec![error.to_string()])?;
+        self.apply(&next.config);
         let warnings = next.notices.iter().filter(|notice| notice.level == Level::Warn).map(ToString::to_string).collect();
         report_unknown_keys(&next);
         source.running = next;

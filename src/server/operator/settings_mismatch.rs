@@ -3,13 +3,13 @@
 
 use serde_json::Value;
 
-use crate::config::{Role, Settings};
+use crate::config::{Config, Role};
 use crate::findings::{self, Code};
 use crate::ids::ServerId;
 use crate::server::node::Node;
 
 /// The effective values of the keys that all members should share.
-fn shared_values(Settings { session, ensemble, limits, .. }: &Settings) -> [(&'static str, i64); 8] {
+fn shared_values(Config { session, ensemble, limits, .. }: &Config) -> [(&'static str, i64); 8] {
     let max_buffer = i64::from(limits.jute_max_buffer_bytes);
     [
         ("tickTime", session.tick_time_ms.into()),
@@ -24,7 +24,7 @@ fn shared_values(Settings { session, ensemble, limits, .. }: &Settings) -> [(&'s
 }
 
 /// Compares the current `settings` with those that the connected members have announced.
-pub(super) fn check(node: &Node, settings: &Settings) {
+pub(super) fn check(node: &Node, settings: &Config) {
     let Some((ensemble, peers)) = node.ensemble.as_ref().zip(node.peers()) else { return };
     let own = shared_values(settings);
     let members = ensemble.members.current();
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn only_effective_values_of_known_keys_are_compared() {
-        let mut settings = Settings::new(std::path::Path::new("data"), 2181);
+        let mut settings = Config::new(std::path::Path::new("data"), 2181);
         let own = shared_values(&settings);
         settings.session.configured_min_session_timeout_ms = Some(settings.session.min_session_timeout_ms());
         let same = Value::from_iter(shared_values(&settings)).to_string();

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use super::view::NodeView;
 use crate::admin::ServerView;
 use crate::admin::view::{LearnerView, TenantView};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::findings::{self, Code};
 use crate::server::node::Node;
 
@@ -49,7 +49,7 @@ pub(super) struct Trends {
 }
 
 impl Trends {
-    pub(super) fn check(&mut self, node: &Node, view: &NodeView, settings: &Settings) {
+    pub(super) fn check(&mut self, node: &Node, view: &NodeView, settings: &Config) {
         let fsyncs = node.stats.metrics.summaries.fsynctime.values();
         if let Some(mean_ms) = self.slow_fsync_ms(fsyncs.count, fsyncs.sum.unsigned_abs(), settings.storage.fsync_warning_threshold_ms) {
             let text = format!(
@@ -125,7 +125,7 @@ fn lagging(learner: &LearnerView) -> Option<Symptom> {
 
 /// Detects a client port that only local clients can reach, in an ensemble of several hosts. Such a port is intended if there is also a
 /// TLS port, or if clients do connect, for example through a local proxy.
-fn unused_loopback_port(node: &Node, view: &NodeView, settings: &Settings) -> Option<Symptom> {
+fn unused_loopback_port(node: &Node, view: &NodeView, settings: &Config) -> Option<Symptom> {
     let ensemble = node.ensemble.as_ref()?;
     let settings = node.client_ports.borrow().applied_to(settings);
     let address = settings.network.client_port_address.as_deref()?;

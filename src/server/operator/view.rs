@@ -18,7 +18,7 @@ use crate::admin::view::{
     WaitingView, WatchSummary,
 };
 use crate::admin::{Metrics, ResettableStats, ServerView, Word};
-use crate::config::{Config, Settings};
+use crate::config::Config;
 use crate::ids::{SessionId, Zxid};
 use crate::net::{Connection, Inbox};
 use crate::server::clock::until_next;
@@ -53,7 +53,7 @@ pub(in crate::server) struct NodeView {
 }
 
 impl NodeView {
-    pub(in crate::server) fn new(node: Arc<Node>, settings: &Settings, directories: &Directories, fs: &Arc<dyn FileSystem>) -> Self {
+    pub(in crate::server) fn new(node: Arc<Node>, settings: &Config, directories: &Directories, fs: &Arc<dyn FileSystem>) -> Self {
         let started_ms = node.clock.now().monotonic_ms;
         Self {
             repair_command: node.repairs.command(),
@@ -133,7 +133,7 @@ impl NodeView {
     }
 }
 
-fn conf(settings: &Settings, snap_dir: &Path, log_dir: &Path) -> ConfView {
+fn conf(settings: &Config, snap_dir: &Path, log_dir: &Path) -> ConfView {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf()).display().to_string();
     ConfView {
         client_port: if settings.network.has_client_port { settings.network.client_port.into() } else { -1 },

@@ -41,8 +41,9 @@ impl Certificates {
         let http = &settings.http;
         // As in ZooKeeper, the AdminServer uses the `ssl.quorum.*` settings, without the stores for one direction. It needs a trust
         // store only to verify client certificates.
-        let admin =
-            SslSettings { client_auth: if http.need_client_auth { ClientAuth::Need } else { ClientAuth::None }, ..tls.quorum.clone() };
+        let client_auth = if http.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
+        // The AdminServer uses the quorum's stores, except those for one direction.
+        let admin = SslSettings { client_auth, directed: DirectedStores::default(), ..tls.quorum.clone() };
         let kinds = [
             ("client", &tls.client, tls.serves_clients() || tls.may_serve_clients_later),
             ("quorum", &tls.quorum, tls.serves_peers() && settings.ensemble.is_member),
@@ -53,12 +54,9 @@ impl Certificates {
         let mut admin_warning = None;
         for (ports, ssl, _) in kinds.into_iter().filter(|(_, _, is_used)| *is_used) {
             let loaded = match ports {
-                "quorum" if tls.ssl_quorum => {
-                    Tls::load_for_member(tls_options(ssl, &settings.quorum_stores), settings.ensemble.own_hosts())
-                }
-                "quorum" => Tls::load(tls_options(ssl, &settings.quorum_stores).accepting()),
-                "client" => Tls::load(tls_options(ssl, &settings.client_stores).accepting()),
-                _ => Tls::load(tls_options(ssl, &DirectedStores::default())),
+                "quorum" if tls.ssl_quorum => Tls::load_for_member(tls_options(ssl), settings.ensemble.own_hosts()),
+                "quorum" | "client" => Tls::load(tls_options(ssl).accepting()),
+                _ => Tls::load(tls_options(ssl)),
             };
             let tls = match loaded {
                 Err(error) if ports == "admin" => {
@@ -209,14 +207,14 @@ impl PortStores {
 }
 
 /// Converts the settings under one prefix, such as `ssl.quorum.`, into `paddock_tls` options.
-pub(crate) fn tls_options(ssl: &SslSettings, directed: &DirectedStores) -> Options {
+pub(crate) fn tls_options(ssl: &SslSettings) -> Options {
     let mut options = Options::new(ssl.prefix);
     options.key_store = store(&ssl.key_store);
     options.trust_store = store(&ssl.trust_store);
     options.key_file = ssl.key_location.clone();
-    options.client_key_store = store(&directed.client_key_store);
-    options.client_key_file = directed.client_key_location.clone();
-    options.server_trust_store = store(&directed.server_trust_store);
+    options.client_key_store = store(&ssl.directed.client_key_store);
+    options.client_key_file = ssl.directed.client_key_location.clone();
+    options.server_trust_store = store(&ssl.directed.server_trust_store);
     options.crl_file = ssl.crl_location.clone();
     options.require_crl = ssl.crl;
     options.protocol = ssl.protocol.clone();

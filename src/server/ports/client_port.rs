@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::port_changes::PortChanges;
-use crate::config::{NetworkSettings, Settings};
+use crate::config::{Config, NetworkSettings};
 use crate::net::{self, ClientTls, Context, Incoming, Listener, ReservedPort};
 use crate::server::error::StartError;
 
@@ -20,12 +20,12 @@ pub(in crate::server) struct ClientPorts<P> {
 }
 
 impl ClientPorts<ReservedPort> {
-    pub(in crate::server) fn reserve(settings: &Settings) -> Result<Self, StartError> {
+    pub(in crate::server) fn reserve(settings: &Config) -> Result<Self, StartError> {
         let reserved = |network: &NetworkSettings| network.has_client_port.then(|| reserve(network)).transpose();
         Ok(Self { plain: reserved(&settings.network)?, secure: reserved(&secure_network(settings))? })
     }
 
-    pub(in crate::server) fn listen(self, settings: &Settings) -> Result<ClientPorts<Listener>, StartError> {
+    pub(in crate::server) fn listen(self, settings: &Config) -> Result<ClientPorts<Listener>, StartError> {
         let plain = self.plain.map(|port| listen(port, &settings.network)).transpose()?;
         Ok(ClientPorts { plain, secure: self.secure.map(|port| listen(port, &secure_network(settings))).transpose()? })
     }
@@ -35,7 +35,7 @@ impl ClientPorts<Listener> {
     /// Starts accepting clients. `stores` come from the `ssl.*` settings, and `changes` reports ports moved by reconfigurations.
     pub(in crate::server) fn accept(
         self,
-        settings: &Settings,
+        settings: &Config,
         context: Arc<Context>,
         stores: Option<Arc<Tls>>,
         changes: watch::Receiver<PortChanges>,
@@ -77,7 +77,7 @@ impl ClientPorts<Listener> {
 }
 
 /// The network settings of the TLS client port, which differ from the plaintext port's settings only in the address.
-fn secure_network(settings: &Settings) -> NetworkSettings {
+fn secure_network(settings: &Config) -> NetworkSettings {
     NetworkSettings {
         client_port: settings.tls.secure_client_port.unwrap_or_default(),
         has_client_port: settings.tls.secure_client_port.is_some(),
@@ -230,7 +230,7 @@ impl ServedPort {
 }
 
 /// Opens, rebinds and closes the two client ports after each reconfiguration. `settings` are the settings at startup.
-async fn follow_changes(mut ports: [ServedPort; 2], settings: Settings, mut changes: watch::Receiver<PortChanges>) {
+async fn follow_changes(mut ports: [ServedPort; 2], settings: Config, mut changes: watch::Receiver<PortChanges>) {
     while changes.changed().await.is_ok() {
         if changes.borrow().is_draining {
             for port in &mut ports {
@@ -281,7 +281,7 @@ mod tests {
         ] {
             assert_eq!(without_needless_zone(host), bare);
         }
-        let mut network = Settings::embedded_default(std::path::Path::new("data")).network;
+        let mut network = Config::embedded_default(std::path::Path::new("data")).network;
         network.client_port_address = Some("0:0:0:0:0:0:0:1%lo".to_owned());
         assert_eq!(client_address(&network).map(|address| address.ip()).ok(), Some(Ipv6Addr::LOCALHOST.into()));
     }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     fn at(host: Option<&str>, client_port: u16) -> NetworkSettings {
-        let network = Settings::new(std::path::Path::new("data"), client_port).network;
+        let network = Config::new(std::path::Path::new("data"), client_port).network;
         NetworkSettings { client_port_address: host.map(str::to_owned), ..network }
     }
 

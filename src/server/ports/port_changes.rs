@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::config::{HostPort, Member, Settings};
+use crate::config::{Config, HostPort, Member};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 enum PortChange {
@@ -37,7 +37,7 @@ impl PortChanges {
     }
 
     /// Returns the startup `settings` with the port changes applied.
-    pub(crate) fn applied_to<'a>(&self, settings: &'a Settings) -> Cow<'a, Settings> {
+    pub(crate) fn applied_to<'a>(&self, settings: &'a Config) -> Cow<'a, Config> {
         let mut settings = Cow::Borrowed(settings);
         match &self.plain {
             PortChange::AsAtStart => {}
@@ -82,8 +82,8 @@ mod tests {
         for pair in lines.windows(2) {
             changes.note(Some(&pair[0]), &pair[1]);
         }
-        let start = Settings::new(std::path::Path::new("data"), 1);
-        let Settings { network, tls, .. } = &*changes.applied_to(&start);
+        let start = Config::new(std::path::Path::new("data"), 1);
+        let Config { network, tls, .. } = &*changes.applied_to(&start);
         (network.has_client_port.then_some(network.client_port), tls.secure_client_port)
     }
 

@@ -3,7 +3,7 @@
 use paddock_engine::descriptor_share;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::config::Settings;
+use crate::config::Config;
 
 /// File descriptors reserved for the txn log, snapshots and peer connections. The server exits if it cannot open its next log file.
 const OWN_FILES: u64 = 1024;
@@ -20,7 +20,7 @@ pub(in crate::server) fn raise_limit() {
 }
 
 /// The lowest descriptor number that clients may not use. The kernel assigns the lowest free number, so this caps their descriptors.
-pub(in crate::server) fn own_descriptors_from(settings: &Settings) -> i32 {
+pub(in crate::server) fn own_descriptors_from(settings: &Config) -> i32 {
     getrlimit(Resource::Nofile).current.map_or(i32::MAX, |limit| first_reserved(limit, settings.storage.store.on_disk))
 }
 

@@ -23,7 +23,7 @@ use signal_hook::flag;
 
 use super::disk::full::{WAIT_VARIABLE, hand_over};
 use super::process::log_output::finish_log;
-use crate::config::Settings;
+use crate::config::Config;
 use crate::database::OnWrongTree;
 use crate::ids::Zxid;
 use crate::storage::directory::note_accepted_copy;
@@ -83,12 +83,12 @@ fn now_s() -> u64 {
 }
 
 /// Whether the server may repair corruption by restarting or by fetching the leader's data.
-fn is_on(settings: &Settings) -> bool {
+fn is_on(settings: &Config) -> bool {
     settings.ensemble.is_member && settings.storage.self_repair
 }
 
 impl Repairs {
-    pub(super) fn new(settings: &Settings, config_file: Option<&Path>) -> Arc<Self> {
+    pub(super) fn new(settings: &Config, config_file: Option<&Path>) -> Arc<Self> {
         let dir = &settings.storage.data_dir;
         Arc::new(Self {
             times: Mutex::new(dir.join(TIMES_NAME)),
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn the_hourly_repair_count_survives_a_restart_and_is_per_server() {
         let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-        let start = |index: usize| Repairs::new(&Settings::embedded_default(dirs[index].path()), None);
+        let start = |index: usize| Repairs::new(&Config::embedded_default(dirs[index].path()), None);
         std::fs::write(dirs[0].path().join(TIMES_NAME), format!("{}\n{}\n", now_s() - 2 * WINDOW.as_secs(), now_s())).expect("writable");
         start(0).count();
         assert_eq!([start(0).recent_count(), start(1).recent_count()], [2, 0]);

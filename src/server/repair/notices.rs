@@ -106,7 +106,7 @@ mod tests {
     fn a_notice_names_the_kept_files_for_a_week() {
         let dir = tempfile::tempdir().expect("a directory");
         let snap_dir = dir.path().join(VERSION_DIR);
-        let storage = crate::config::Settings::embedded_default(dir.path()).storage;
+        let storage = crate::config::Config::embedded_default(dir.path()).storage;
         let finding = |code| describe(&storage, code);
         fs::create_dir(&snap_dir).and_then(|()| fs::create_dir(dir.path().join("version-2.kept.1"))).expect("writable");
         Notice::RestoreReplaced(Zxid(0x2a)).store(&snap_dir);

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use super::loss::{LoadedFiles, Records};
 use super::{Repairs, is_on, now_s};
-use crate::config::Settings;
+use crate::config::Config;
 use crate::database::{self, DatabaseSettings, DiskStore, Readable, RestoredDatabase, Salvage, StoreStart};
 use crate::ids::{Epoch, Zxid};
 use crate::server::ensemble::join::{self, Emptiness};
@@ -35,7 +35,7 @@ pub(in crate::server) struct Data {
 
 impl Data {
     /// Opens and locks the directories.
-    pub(in crate::server) fn open(settings: &Settings, repairs: Arc<Repairs>) -> Result<Self, StorageError> {
+    pub(in crate::server) fn open(settings: &Config, repairs: Arc<Repairs>) -> Result<Self, StorageError> {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let data_dir = &settings.storage.data_dir;
         let log_dir = &settings.storage.data_log_dir;
@@ -67,13 +67,13 @@ pub(in crate::server) struct RecoveredData {
 
 struct Recovery<'a> {
     data: &'a Data,
-    settings: &'a Settings,
+    settings: &'a Config,
     is_declared_new: bool,
     started: Instant,
 }
 
 /// Loads the state. Corrupt state is repaired, or represented by an empty placeholder until a leader sends its data.
-pub(in crate::server) fn recover(data: &Data, settings: &Settings, started: Instant) -> Result<RecoveredData, StorageError> {
+pub(in crate::server) fn recover(data: &Data, settings: &Config, started: Instant) -> Result<RecoveredData, StorageError> {
     let is_declared_new = directory::take_marker(data.fs.as_ref(), &settings.storage.data_dir)?;
     let recovery = Recovery { data, settings, is_declared_new, started };
     match data.damage.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
@@ -91,7 +91,7 @@ fn refusal(damage: StorageError, repairs: &Repairs) -> StorageError {
 }
 
 /// Whether a server with corrupt data may start without voting and wait for the leader's data, instead of exiting.
-fn may_wait(settings: &Settings) -> bool {
+fn may_wait(settings: &Config) -> bool {
     let has_given_up = settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists();
     has_given_up || (is_on(settings) && !join::is_only_voter(settings))
 }

@@ -93,7 +93,7 @@ fn quarantined_data_includes_the_files_that_a_start_from_it_needs() {
 /// The crate `config` and the module `findings` are below `storage`, and cannot import the table.
 #[test]
 fn the_names_of_lower_layers_are_listed() {
-    let storage = crate::config::Settings::new(Path::new("/data"), 1).storage;
+    let storage = crate::config::Config::new(Path::new("/data"), 1).storage;
     assert_eq!(storage.store_dir(), Path::new("/data").join(STORE));
     assert!(RestoreDeletes.applies_to(crate::findings::file::NAME));
     assert!(RestoreKeeps.applies_to(crate::config::IGNORE_NEARBY_NAME));

@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn every_generation_of_the_store_counts_but_no_quarantined_store() {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut storage = crate::config::Settings::new(dir.path(), 1).storage;
+        let mut storage = crate::config::Config::new(dir.path(), 1).storage;
         storage.store.on_disk = true;
         std::fs::create_dir(dir.path().join(VERSION_DIR)).expect("writable");
         for (name, bytes) in [("generation.1", 100), ("generation.2", 20), ("damaged-store", 3)] {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::measurement::{DiskSpace, Measurement, RecentSpace, SHORTAGE_DELAY, Volume};
 use super::plan::{ONLY_DELETIONS, SpacePlan};
-use crate::config::{Settings, StorageSettings};
+use crate::config::{Config, StorageSettings};
 use crate::ids::Zxid;
 use crate::storage::Retention;
 use crate::storage::kept_history::{HistoryFile, KeptHistory};
@@ -77,7 +77,7 @@ struct Simulation {
 
 impl Simulation {
     fn new(store: Store, layout: Layout, size: i64, tree: i64) -> Self {
-        let mut storage = Settings::embedded_default(Path::new("/data")).storage;
+        let mut storage = Config::embedded_default(Path::new("/data")).storage;
         storage.autopurge_purge_interval_hours = Some(1);
         storage.store.on_disk = store != Store::Memory;
         storage.snap_count = (store == Store::Scheduled).then_some(100_000);

@@ -148,7 +148,6 @@ macro_rules! sections {
         }),+]}),+]
     };
     (@place $settings:ident $key:ident ssl $(.$field:ident)+) => { $settings.tls.ssl_of($key)$(.$field)+ };
-    (@place $settings:ident $key:ident directed $(.$field:ident)+) => { $settings.directed_of($key)$(.$field)+ };
     (@place $settings:ident $key:ident tenant . $field:ident) => { $settings.tenants.of_key($key).$field };
     (@place $settings:ident $key:ident $($field:ident).+) => { $settings$(.$field)+ };
     (@set _ = $setter:expr) => { |settings, _, value| $setter(settings, value) };

@@ -8,14 +8,15 @@
 //! * `DEFAULT` is `Is("value")`, or `Unset("description")` if no value is equivalent to omitting the key.
 //! * `Reload` makes a reload copy the field. The server reads it from [`CurrentConfig`](crate::CurrentConfig) for each use, or
 //!   copies it in `Reloader::apply`, which also runs at startup.
-//! * `FIELD` is a field of [`Config`](crate::Config), or a path in [`Settings`]. `ssl` stands for `tls.client` or `tls.quorum`, as the key
+//! * `FIELD` is a path in [`Config`](crate::Config). `ssl` stands for `tls.client` or `tls.quorum`, as the key
 //!   says, and `tenant` for the tenant that the key names.
 //! * `PARSER` converts the text to the field's value, and decides whether an invalid value prevents startup: see `values.rs`.
 //! * A key without a single field has `_ = SETTER`, a function of the settings and the text.
 
 use super::DefaultValue::{Is, Unset};
 use super::{Key, Section, sections};
-use crate::settings::{Secret, Settings};
+use crate::config::Config;
+use crate::settings::Secret;
 use crate::text::trim;
 use crate::values::{
     Fault, Outcome, any, decode, decode_u32, decode_u32_or_off, decode_u64, decode_u64_or_off, host, is_true, kilobytes, not_empty,
@@ -57,9 +58,9 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The bytes by which a quorum packet may exceed `jute.maxbuffer`.
         "jute.maxbuffer.extrasize": Unset("`jute.maxbuffer`"), Restart, limits.jute_max_buffer_extra_bytes = |v| decode_u32(v, 0).map(Some);
         /// A multiRead with more operations fails with BADARGUMENTS; 0 means unlimited.
-        "multiRead.maxOps": Is("0"), Restart, multi_read_ops_max = decode_u32_or_off;
+        "multiRead.maxOps": Is("0"), Restart, limits.multi_read_ops_max = decode_u32_or_off;
         /// The same for the bytes of data and child names in its response.
-        "multiRead.maxResponseBytes": Is("0"), Restart, multi_read_bytes_max = decode_u64_or_off;
+        "multiRead.maxResponseBytes": Is("0"), Restart, limits.multi_read_bytes_max = decode_u64_or_off;
         /// The number of outstanding requests above which busy connections are throttled.
         "globalOutstandingLimit": Is("1000"), Reload, limits.global_outstanding_limit = |v| decode_u32(v, 0);
         /// Lowers `globalOutstandingLimit`, unless set to 0.
@@ -137,7 +138,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The disk space limit for `paddock.historyAge`.
         "paddock.historyBytes": Unset("a quarter of the disk"), Restart, storage.history_bytes = |v| units::size_bytes(v).map(Some);
         /// Rejects writes while no quorum has the disk space for them. With `false`, this server always counts as having space.
-        "paddock.volumeLimit": Is("true"), Reload, has_volume_limit = units::is_on;
+        "paddock.volumeLimit": Is("true"), Reload, storage.has_volume_limit = units::is_on;
         /// The server takes a snapshot after 50 to 100 % of this many transactions. If unset, about 300 MiB of log also suffices, but the
         /// log must first grow by a snapshot's size.
         "snapCount": Unset("100000"), Restart,
@@ -378,23 +379,23 @@ pub(super) const TABLE: &[Section] = sections! {
         /// A password file, which overrides `trustStore.password`.
         "ssl.[quorum.]trustStore.passwordPath": Unset("none"), Restart, ssl.trust_store.password_path = optional;
         /// Replaces the whole `keyStore` on outgoing connections.
-        "ssl.[quorum.]client.keyStore.location": Unset("none"), Restart, directed.client_key_store.location = optional;
+        "ssl.[quorum.]client.keyStore.location": Unset("none"), Restart, ssl.directed.client_key_store.location = optional;
         /// Its format.
-        "ssl.[quorum.]client.keyStore.type": Unset("detected"), Restart, directed.client_key_store.kind = optional;
+        "ssl.[quorum.]client.keyStore.type": Unset("detected"), Restart, ssl.directed.client_key_store.kind = optional;
         /// Its separate PEM key (Paddock only).
-        "ssl.[quorum.]client.keyStore.keyLocation": Unset("none"), Restart, directed.client_key_location = optional;
+        "ssl.[quorum.]client.keyStore.keyLocation": Unset("none"), Restart, ssl.directed.client_key_location = optional;
         /// Its password.
-        "ssl.[quorum.]client.keyStore.password": Unset("none"), Restart, directed.client_key_store.password = tls::password;
+        "ssl.[quorum.]client.keyStore.password": Unset("none"), Restart, ssl.directed.client_key_store.password = tls::password;
         /// Its password file.
-        "ssl.[quorum.]client.keyStore.passwordPath": Unset("none"), Restart, directed.client_key_store.password_path = optional;
+        "ssl.[quorum.]client.keyStore.passwordPath": Unset("none"), Restart, ssl.directed.client_key_store.password_path = optional;
         /// Replaces the whole `trustStore` on incoming connections.
-        "ssl.[quorum.]server.trustStore.location": Unset("none"), Restart, directed.server_trust_store.location = optional;
+        "ssl.[quorum.]server.trustStore.location": Unset("none"), Restart, ssl.directed.server_trust_store.location = optional;
         /// Its format.
-        "ssl.[quorum.]server.trustStore.type": Unset("detected"), Restart, directed.server_trust_store.kind = optional;
+        "ssl.[quorum.]server.trustStore.type": Unset("detected"), Restart, ssl.directed.server_trust_store.kind = optional;
         /// Its password.
-        "ssl.[quorum.]server.trustStore.password": Unset("none"), Restart, directed.server_trust_store.password = tls::password;
+        "ssl.[quorum.]server.trustStore.password": Unset("none"), Restart, ssl.directed.server_trust_store.password = tls::password;
         /// Its password file.
-        "ssl.[quorum.]server.trustStore.passwordPath": Unset("none"), Restart, directed.server_trust_store.password_path = optional;
+        "ssl.[quorum.]server.trustStore.passwordPath": Unset("none"), Restart, ssl.directed.server_trust_store.password_path = optional;
         /// Loads changed client port certificates automatically. ZooKeeper's default is `false`.
         "client.certReload": Is("true"), Restart, tls.client.reloads = property_bool;
         /// Loads changed quorum certificates automatically. ZooKeeper's default is `false`.
@@ -508,7 +509,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// A prefix for ZooKeeper's metrics: with `zk`, `uptime` becomes `zk_uptime`.
         "metricsProvider.prefix": Unset("none"), Restart, metrics.prefix = metrics::prefix;
         /// Appends `_total` to ZooKeeper's Prometheus counters, as ZooKeeper 3.10 does.
-        "paddock.metrics.totalSuffix": Is("false"), Restart, counters_end_in_total = units::is_on;
+        "paddock.metrics.totalSuffix": Is("false"), Restart, metrics.counters_end_in_total = units::is_on;
         /// The log level, such as `debug` or `paddock::zab=trace,info`. It overrides `RUST_LOG`.
         "paddock.logLevel": Unset("`info`"), Reload, logs.level = |v| logs::text(v).map(Some);
         /// Enables the audit log.
@@ -528,11 +529,11 @@ pub(super) const TABLE: &[Section] = sections! {
 };
 
 /// The setter of a key whose meaning depends on other keys: `zoo_cfg.rs` reads it.
-fn with_whole_file(_: &mut Settings, _: &str) -> Option<Outcome> {
+fn with_whole_file(_: &mut Config, _: &str) -> Option<Outcome> {
     None
 }
 
-fn auth_provider(settings: &mut Settings, class: &str) -> Option<Outcome> {
+fn auth_provider(settings: &mut Config, class: &str) -> Option<Outcome> {
     match class {
         "org.apache.zookeeper.server.auth.X509AuthenticationProvider" => settings.tls.has_x509_provider = true,
         "org.apache.zookeeper.server.auth.SASLAuthenticationProvider" => settings.sasl.has_scheme = true,

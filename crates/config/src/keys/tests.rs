@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::*;
-use crate::Settings;
+use crate::Config;
 
 /// Sample values. Every key with an effect accepts at least one of them that differs from its default.
 const SAMPLES: [&str; 20] = [
@@ -33,7 +33,7 @@ const SAMPLES: [&str; 20] = [
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
 fn defaults() -> Config {
-    Settings::new(Path::new(""), 0).into()
+    Config::new(Path::new(""), 0).into()
 }
 
 fn spelled() -> impl Iterator<Item = (&'static Key, String)> {
@@ -78,7 +78,7 @@ fn the_stated_default_is_the_real_one() {
 
 #[test]
 fn documented_derived_defaults_match_the_settings() {
-    let settings = Settings::new(Path::new("/d"), 1);
+    let settings = Config::new(Path::new("/d"), 1);
     let ticks = |ms: i32| format!("{} ticks", ms / settings.session.tick_time_ms);
     let in_data_dir = |path: PathBuf| format!("`{}` in `dataDir`", path.strip_prefix("/d").expect("in dataDir").display());
     for (name, real) in [

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::{CheckQuery, ConnectionChecks, attempt};
 use crate::admin::tolerance::{CheckOutcome, CheckReport, quorum_rule, voters_with_weight};
-use crate::config::{Members, Settings};
+use crate::config::{Config, Members};
 use crate::findings::{self, Code};
 use crate::ids::ServerId;
 use crate::net::peers::{NoAnswer, Peers};
@@ -27,7 +27,7 @@ const SECURED_PERIOD_PER_VOTER: Duration = Duration::from_secs(180);
 const COLLECTION_PERIOD: Duration = Duration::from_secs(60);
 
 /// Runs this member's checks. `is_secured` is true if connections between servers use TLS or SASL.
-pub(in crate::server) async fn run(node: Arc<Node>, settings: Settings, is_secured: bool) {
+pub(in crate::server) async fn run(node: Arc<Node>, settings: Config, is_secured: bool) {
     let Some(ensemble) = &node.ensemble else { return };
     let Some(peers) = ensemble.peers.get() else { return };
     let checks = &ensemble.checks;

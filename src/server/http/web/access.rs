@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::Services;
 use super::caller::HttpCaller;
-use crate::config::{ClientAuth, Settings};
+use crate::config::{ClientAuth, Config};
 use crate::net::peers::HostCheck;
 use crate::proto::limits::AUTH_BYTES_PER_CONNECTION_MAX;
 use crate::request::auth::user_name;
@@ -51,7 +51,7 @@ pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, r
 
 /// The web page is on by default, so it must reject peers that cannot use a client port. `admin.data.enabled` lifts the restriction on
 /// addresses, but not the TLS requirements.
-fn check_ports(Settings { network, tls, http, .. }: &Settings, is_loopback: bool, transport: Transport) -> Result<(), &'static str> {
+fn check_ports(Config { network, tls, http, .. }: &Config, is_loopback: bool, transport: Transport) -> Result<(), &'static str> {
     let reaches = |host: &Option<String>| authorization::reaches(is_loopback, host.as_deref());
     if network.has_client_port && reaches(&network.client_port_address) {
         return Ok(());
@@ -113,10 +113,10 @@ mod tests {
 
     #[test]
     fn a_remote_caller_must_meet_the_requirements_of_the_client_ports() {
-        let admitted = |settings: &Settings| {
+        let admitted = |settings: &Config| {
             [Transport::Plain, Transport::Tls, Transport::TlsWithCertificate].map(|by| check_ports(settings, false, by).is_ok())
         };
-        let mut settings = Settings::embedded_default(std::path::Path::new("data"));
+        let mut settings = Config::embedded_default(std::path::Path::new("data"));
         settings.network.client_port_address = None;
         assert_eq!(admitted(&settings), [true; 3]);
         settings.network.client_port_address = Some("localhost".to_owned());
