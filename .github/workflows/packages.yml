@@ -28,10 +28,10 @@ jobs:
           # The revision of Debian package and RPM is the number of commits.
           fetch-depth: 0
           persist-credentials: false
+      - uses: ./.github/actions/tools
       - name: Check that the tag names the version
         if: github.ref_type == 'tag'
         run: packaging/release check "$GITHUB_REF_NAME"
-      - uses: ./.github/actions/tools
       - run: apt-get install -y --no-install-recommends podman runc
       # This job restores no cache, so that published files depend on no earlier run.
       - run: make packages

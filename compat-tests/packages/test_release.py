@@ -199,6 +199,17 @@ def test_versions_must_agree(tmp_path: pathlib.Path) -> None:
     run(script, "check", "v1.0.0-rc.1")
 
 
+def test_every_job_installs_python_before_it_runs_a_command() -> None:
+    """The runners and the container have an older Python, which a command can also reach through `make` or a shell script."""
+    early = []
+    for workflow in stage.ROOT.glob(".github/workflows/*.yml"):
+        for job in re.split(r"(?m)^  (?=[\w-]+:$)", workflow.read_text().partition("\njobs:\n")[2]):
+            steps = re.split(r"uses: (?:actions/setup-python|\./\.github/actions/tools)", job)[0]
+            early += re.findall(r"(?m)^[ -]+run: (\S+)", steps)
+    assert early == ["packaging/smoke-test"]
+    assert "python" not in (stage.ROOT / "packaging/smoke-test").read_text()
+
+
 def test_the_sbom_is_valid_and_lists_every_linked_crate() -> None:
     stage.need("cargo")
     text = run(stage.ROOT / "packaging/sbom", platform.machine())
