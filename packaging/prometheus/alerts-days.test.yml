@@ -9,10 +9,13 @@ tests:
       - {series: 'process_start_time_seconds{job="zk",instance="bad"}', values: '200000x900'}
       - {series: 'paddock_scrub_completed_seconds{job="zk",instance="never"}', values: '0x900'}
       - {series: 'process_start_time_seconds{job="zk",instance="never"}', values: '0x900'}
+      - {series: 'paddock_scrub_interval_seconds{job="zk",instance="never"}', values: '86400x900'}
       - {series: 'paddock_scrub_completed_seconds{job="zk",instance="good"}', values: '200000x900'}
       - {series: 'process_start_time_seconds{job="zk",instance="good"}', values: '0x900'}
+      - {series: 'paddock_scrub_interval_seconds{job="zk",instance="good"}', values: '86400x900'}
       - {series: 'paddock_scrub_completed_seconds{job="zk",instance="new"}', values: '0x900'}
       - {series: 'process_start_time_seconds{job="zk",instance="new"}', values: '200000x900'}
+      - {series: 'paddock_scrub_interval_seconds{job="zk",instance="new"}', values: '3600x900'}
       - {series: 'paddock_scrub_interval_seconds{job="zk",instance="bad"}', values: '86400x900'}
       - {series: 'paddock_scrub_completed_seconds{job="zk",instance="weekly"}', values: '60x900'}
       - {series: 'paddock_scrub_interval_seconds{job="zk",instance="weekly"}', values: '604800x900'}

@@ -221,12 +221,11 @@ groups:
           summary: 'A scrub found corruption on {{ $labels.instance }} within the last day.'
           description: The log says what was corrupt and whether it was repaired. Check the server's disk and memory.
           runbook: docs/operating/self-repair.md#corrupt-transaction-log-or-snapshot
-      # Before the first scrub the time counts from the start. Versions up to 0.6.0 do not report their interval.
+      # Before the first scrub the time counts from the start.
       - alert: PaddockScrubOverdue
         expr: >-
           time() - (paddock_scrub_completed_seconds > 0 or process_start_time_seconds and paddock_scrub_completed_seconds)
-          > 2 * (paddock_scrub_interval_seconds > 86400 or 0 * paddock_scrub_completed_seconds + 86400)
-          unless paddock_scrub_interval_seconds == 0
+          > 2 * clamp_min(paddock_scrub_interval_seconds > 0, 86400)
         for: 1h
         labels: {severity: warning}
         annotations:
