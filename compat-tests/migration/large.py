@@ -24,7 +24,7 @@ CHILDREN, BATCH, WINDOW = 1000, 250, 8
 DATA = b"d" * 100
 WRITERS, WRITE_EVERY_SECONDS = 4, 0.02
 STEP_SECONDS = 600
-PATIENCE = f" --patience {STEP_SECONDS}"
+PATIENCE = f" --timeout {STEP_SECONDS}"
 
 
 def fill(ensemble, count):

@@ -90,7 +90,7 @@ def replace(operator, sid, target):
         return verified(operator, sid, "verify the way back")
     operator.must(sid, "start Paddock")
     printed = verified(operator, sid, "verify")
-    wrong, code = operator.do(sid, "verify", " --to java --patience 0")
+    wrong, code = operator.do(sid, "verify", " --to java --timeout 0")
     expect("the exit code where the member is not what is asked for", code, 1)
     expect("the reason", "stop  " in wrong and "runs Paddock" in wrong, True)
     return printed

@@ -268,6 +268,6 @@ fn exit_codes_keep_their_meaning() {
     let closed = format!("127.0.0.1:{}", free_port());
     assert_eq!(run(&["bench", "get", &closed]).status.code(), Some(1));
     assert_eq!(run(&["bench", "get", "host:port"]).status.code(), Some(2));
-    assert_eq!(run(&["migrate", "check", &closed, "--patience", "0"]).status.code(), Some(1));
+    assert_eq!(run(&["migrate", "check", &closed, "--timeout", "0"]).status.code(), Some(1));
     assert_eq!(run(&["migrate", "check", "host:port"]).status.code(), Some(2));
 }
