@@ -35,14 +35,6 @@ def own_network():
             assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
 
 
-# The time limit includes the build of 0.5.0.
-@pytest.fixture(scope="session", params=["last", pytest.param("0.5.0", marks=[pytest.mark.slow, pytest.mark.timeout(3600)])])
-def old_release(request):
-    return request.param
-
-
 @pytest.fixture(scope="session")
-def old_program(old_release):
-    if old_release == "0.5.0":
-        return released_debug.program_0_5_0()
+def old_program():
     return pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve()

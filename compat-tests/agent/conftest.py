@@ -11,7 +11,7 @@ import statistics
 from unittest import mock
 
 import pytest
-from testkit import deps, namespaces, released, released_debug, stage
+from testkit import deps, namespaces, released_debug, stage
 from testkit.deployment import programs
 from testkit.machines.network import PREFIX, Network
 from testkit.namespaces import pending_marker
@@ -40,8 +40,6 @@ def install(item):
 def pytest_itemcollected(item):
     if "network" in item.fixturenames:
         release = [previous_program] if "previous" in item.fixturenames else []
-        if "agent_0_6_0" in item.fixturenames:
-            release.append(released.program_0_6_0)
         item.add_marker(pytest.mark.isolated(*PREFIX, prepare=[functools.partial(install, item), *release]))
 
 
@@ -60,11 +58,6 @@ def pytest_pyfunc_call(pyfuncitem):
 @pytest.fixture
 def previous():
     return previous_program()
-
-
-@pytest.fixture
-def agent_0_6_0():
-    return str(released.program_0_6_0())
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""Runs the manual's procedures for backups and for an ensemble outage, and upgrades a pair whose dumps contain the events of 0.6.0."""
+"""Runs the manual's procedures for backups and for an ensemble outage, and upgrades a pair whose master has the events of 0.6.0."""
 import re
 import signal
 import time
@@ -79,14 +79,19 @@ def ensemble_outage(network: Network, kind: str) -> None:
     assert {row for writer in writers for row, _ in list(writer.acknowledged)} <= db2.rows()
 
 
-def upgrade(network: Network, kind: str, program: str) -> None:
+def old_events(host: Database) -> str:
+    """A `statements` file that creates the events that agents up to 0.6.0 have left in databases and dumps."""
+    return (stage.TESTS / f"agent/events-0.6.0/{host.recipe}.sql").read_text()
+
+
+def replace_old_events(network: Network, kind: str) -> None:
     """The master gets the new watchdog within its term. That watchdog tolerates a backup's lock, and fences the master under one."""
     db1, db2 = servers(network, kind)
     db1.load(TABLES)
-    for host in (db1, db2):
-        host.run(program, "agent", "setup", "db")
-        host.start_agent(program)
-    lead(db1, db2)
+    (db1.folder / "own.sql").write_text(old_events(db1))
+    db1.configure(db1.role(db2) + 'statements = "own.sql"\n')
+    set_up(db1, db2)
+    assert db1.sql("SELECT IS_FREE_LOCK('paddock_agent_watchdog_2')") == "1"
     spare = Database(network, 3, kind=kind)
     backup = Backup("dump_in_transaction", db1)
     assert backup.take(0)
@@ -97,7 +102,7 @@ def upgrade(network: Network, kind: str, program: str) -> None:
 
     with session(db1) as link:
         db1.end_agent(signal.SIGUSR2)
-        db1.start_agent()
+        db1.configure(db1.role(db2)).start_agent()
         wait("the new watchdog", lambda: db1.sql("SELECT IS_FREE_LOCK('paddock_agent_watchdog_2')") == "0")
         db1.command("setup", "db")
         backup = Backup("dump_under_read_lock", db1)
@@ -110,10 +115,10 @@ def upgrade(network: Network, kind: str, program: str) -> None:
         assert db1.sql("SELECT @@read_only") == "1" and db2.rows() == {2}
 
 
-def released_statements(network: Network, kind: str, program: str) -> None:
-    """db1's agent has a copy of all released SQL as its `statements` file. db2's agent is downgraded while it is master."""
+def released_statements(network: Network, kind: str, program: str, has_old_events: bool = False) -> None:
+    """db1's `statements` file has all released SQL, or the old events. db2's agent is downgraded while it is master."""
     db1, db2 = servers(network, kind)
-    (db1.folder / "own.sql").write_text(db1.run(program, "agent", "hooks", db1.recipe))
+    (db1.folder / "own.sql").write_text(old_events(db1) if has_old_events else db1.run(program, "agent", "hooks", db1.recipe))
     db1.configure(db1.role(db2) + 'statements = "own.sql"\n')
     set_up(db1, db2)
     lead(db2, db1)

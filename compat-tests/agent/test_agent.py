@@ -199,14 +199,16 @@ def test_the_sql_of_a_released_agent_is_handled(network, database, previous):
     runbooks.released_statements(network, database, previous)
 
 
-# The time limit includes the build of 0.6.0.
 @pytest.mark.long
-@pytest.mark.slow
-@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("database", MAIN)
-@pytest.mark.parametrize("scenario", [runbooks.upgrade, runbooks.released_statements])
-def test_the_watchdog_of_the_released_agent_0_6_0_is_handled(network, database, scenario, agent_0_6_0):
-    scenario(network, database, agent_0_6_0)
+def test_custom_sql_with_the_old_events_of_a_released_agent_is_handled(network, database, previous):
+    runbooks.released_statements(network, database, previous, has_old_events=True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("database", MAIN)
+def test_the_stored_events_of_a_released_agent_are_replaced(network, database):
+    runbooks.replace_old_events(network, database)
 
 
 @pytest.mark.long
@@ -234,8 +236,8 @@ def test_a_pair_survives_maintenance(network, database, scenario):
 
 @pytest.mark.long
 @pytest.mark.parametrize("database", MAIN)
-def test_a_pair_switches_with_one_released_agent(network, database, previous):
-    upkeep.beside_released(network, database, previous)
+def test_an_upgrade_and_a_rollback_of_released_agents_lose_no_row(network, database, previous):
+    upkeep.upgrade_and_roll_back(network, database, previous)
 
 
 @pytest.mark.long

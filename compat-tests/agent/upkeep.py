@@ -243,21 +243,42 @@ def replayed_last(network: Network, kind: str) -> None:
         wait("the row", lambda master=master, number=number: number in master.rows())
 
 
-def beside_released(network: Network, kind: str, program: str) -> None:
-    """A pair that the released program has set up switches both ways with one agent of each version."""
+def replace_lagging_agent(standby: Database, program: str) -> None:
+    """The applier is stopped, so the new agent can know the lag only from its predecessor's samples in `ROLE.lag`."""
+    standby.sql("STOP REPLICA SQL_THREAD")
+    wait("a lag", lambda: standby.own()["lag_ms"])
+    lag_ms = standby.own()["lag_ms"]
+    standby.end_agent(signal.SIGUSR2)
+    standby.start_agent(program)
+    wait("a growing lag", lambda: standby.is_ready() and (standby.own()["lag_ms"] or 0) > lag_ms + 3000)
+    standby.sql("START REPLICA SQL_THREAD")
+
+
+def upgrade_and_roll_back(network: Network, kind: str, program: str) -> None:
+    """The agents are replaced under load, the master's within its term. Meanwhile, each version forces a switchover from the other."""
     db1, db2 = servers(network, kind)
     for host in (db1, db2):
         host.run(program, "agent", "setup", "db")
         host.start_agent(program)
     lead(db1, db2)
-    db2.end_agent(signal.SIGUSR2)
-    db2.start_agent()
-    if "--force" not in db1.run(program, "agent", "switch", "--help"):
-        lead(db1, db2)
-        assert "too old" in db2.command("switch", "db", "--force", code=1)
+    watchers = [Watcher(host) for host in (db1, db2)]
     writers = [Pool(lambda host=host: [host.ip], patience=30) for host in (db1, db2)]
-    for master, standby, writer in ((db2, db1, writers[1]), (db1, db2, writers[0])):
-        lead(master, standby)
-        written(writer)
+    current = str(stage.paddock_binary())
+    for old, new in ((program, current), (current, program)):
+        written(writers[0])
+        replace_lagging_agent(db2, new)
+        lead(db1, db2)
+        for master, standby, writer, command in ((db2, db1, writers[1], new), (db1, db2, writers[0], old)):
+            master.run(command, "agent", "switch", "db", "--force")
+            lead(master, standby)
+            written(writer)
+        term = db1.state()["roles"]["db"]["term"]["term"]
+        db1.end_agent(signal.SIGUSR2)
+        active([db1.start_agent(new)])
+        for host in (db1, db2):
+            host.run(new, "agent", "setup", "db")
+        written(writers[0])
+        assert db1.state()["roles"]["db"]["term"]["term"] == term
+    assert not overlaps(*watchers)
     assert not db2.insert(1)
     assert {row for writer in writers for row, _ in list(writer.acknowledged)} <= db1.rows()

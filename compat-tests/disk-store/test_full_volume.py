@@ -170,20 +170,16 @@ def test_a_full_member_reports_one_finding_and_rejoins(tmp_path):
 
 @pytest.mark.parametrize("kinds", ["paddock", ["paddock", "paddock", "released"]], ids=["alike", "mixed"])
 def test_writes_are_rejected_only_while_no_quorum_has_space(tmp_path, kinds):
-    with on_small_volumes(tmp_path, "disk", kinds=kinds) as (members, volumes):
-        # A leader before 0.8.0 would enforce no limit.
-        wait_for(lambda: members.leader() != 3 or not members.servers[3].restart(), "a leader other than the third member", stores.SECONDS)
+    with on_small_volumes(tmp_path, "disk", kinds=kinds) as (members, volumes), ordinary_writes(members.servers.values(), 20):
+        fill(volumes[1], left=2 << 20)
+        fill(volumes[2], left=2 << 20)
+        wait_for(lambda: not is_accepted(members, 3), "a rejection", stores.SECONDS)
+        (volumes[2] / "ballast").unlink()
+        wait_for(lambda: is_accepted(members, 3), "writes to resume", stores.SECONDS)
+        members.servers[3].stop()
         members.wait_all_serving()
-        with ordinary_writes(members.servers.values(), 20):
-            fill(volumes[1], left=2 << 20)
-            fill(volumes[2], left=2 << 20)
-            wait_for(lambda: not is_accepted(members, 3), "a rejection", stores.SECONDS)
-            (volumes[2] / "ballast").unlink()
-            wait_for(lambda: is_accepted(members, 3), "writes to resume", stores.SECONDS)
-            members.servers[3].stop()
-            members.wait_all_serving()
-            wait_for(lambda: not is_accepted(members, 2), "a rejection, because the quorum needs the full member", stores.SECONDS)
-            members.servers[3].start()
+        wait_for(lambda: not is_accepted(members, 2), "a rejection, because the quorum needs the full member", stores.SECONDS)
+        members.servers[3].start()
 
 
 @pytest.mark.parametrize(("kind", "store"), [("java", None), ("paddock", "memory"), ("paddock", "disk")])

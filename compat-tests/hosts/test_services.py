@@ -7,7 +7,7 @@ import time
 import tomllib
 
 import pytest
-from testkit import released, servers
+from testkit import released_debug, servers
 
 from .scene import PADDOCK, SECONDS, Link, end, read, wait_for
 from .test_dns import table, wait_answer
@@ -116,13 +116,12 @@ def test_a_hung_check_fails_and_a_reload_keeps_each_verdict(scene):
     assert code(scene, "web1") == 503
 
 
-def start_sites(scene, standby_binary=PADDOCK):
+def start_sites(scene):
     """Returns the web agent of the master's site, a."""
     scene.agent("dba", 'site = "a"\n' + ROLE)
     wait_code(scene, "dba", 200, "/role/db/writable")
-    is_new = standby_binary == PADDOCK
-    for name, text in (("dbb", ROLE if is_new else ROLE[ROLE.index("[role.db.hooks]"):]), ("webb", WEB + (CHECK if is_new else ""))):
-        scene.start(standby_binary, "agent", "--config", scene.configure(name, 'site = "b"\n' + text))
+    scene.agent("dbb", 'site = "b"\n' + ROLE)
+    scene.agent("webb", 'site = "b"\n' + WEB + CHECK)
     web = scene.agent("weba", 'site = "a"\n' + WEB + CHECK)
     wait_status(scene, "dba", "serve web on: weba off: webb hosts dba dbb")
     wait_for(lambda: all(scene.zk.exists(f"/paddock/services/web/db/{site}") for site in "ab"), "the record of both sites")
@@ -144,33 +143,14 @@ def test_the_master_follows_healthy_hosts_but_not_against_an_operator(scene):
     assert json.loads(command(scene, "dba", "status", "--json"))["roles"]["db"]["term"]["term"] == 4
 
 
-# The time limit includes the build of 0.7.0.
-@pytest.mark.long
-@pytest.mark.slow
-@pytest.mark.timeout(3600)
-def test_agents_without_health_checks_take_over_and_publish_health(scene):
-    old, port = str(released.program_0_7_0()), servers.free_port()
-    start_sites(scene, old)
-    scene.start(old, "agent", "--config", scene.configure("ns", table(port)))
-    scene.agent("weba2", 'site = "a"\naddresses = ["127.0.0.22"]\n' + WEB + CHECK)
-    wait_answer(port, "web", "A", ["127.0.0.1", "127.0.0.22"])
-    (scene.folder / "weba.broken").touch()
-    wait_answer(port, "web", "A", ["127.0.0.22"])
-    (scene.folder / "weba2.broken").touch()
-    wait_code(scene, "webb", 200)
-    assert "serve web  on: webb  off: weba weba2" in scene.run(old, "agent", "status", "--config", "ns.toml")
-    scene.run(old, "agent", "switch", "db", "--config", "ns.toml")
-    wait_status(scene, "dba", "because an operator switched it")
-
-
 def reloading(host, file, template):
     reload = f"echo >>{host}.{file}.runs; test ! -e {host}.{file}.typo"
     return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "{reload}"\n"""
 
 
-def start_reloading(scene, host):
+def start_reloading(scene, host, binary=PADDOCK):
     renders = reloading(host, "site", "{{ role('db').name }} {{ text('/a') }}") + reloading(host, "other", "{{ text('/a') }}")
-    agent = scene.agent(host, '[serve.web]\nneeds = ["db"]\n' + CHECK + renders)
+    agent = scene.start(binary, "agent", "--config", scene.configure(host, '[serve.web]\nneeds = ["db"]\n' + CHECK + renders))
     scene.wait_text(f"{host}.site", "db1")
     wait_code(scene, host, 200)
     return agent
@@ -180,6 +160,22 @@ def break_reloads(scene, *files):
     for file in files:
         (scene.folder / f"{file}.typo").touch()
     scene.put("/a", " ".join(files))
+
+
+# The time limit includes the build of the release.
+@pytest.mark.long
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize(("first", "second"), [("old", "new"), ("new", "old")])
+def test_a_released_agent_and_this_one_tell_each_other_of_a_failing_reload(scene, first, second):
+    binary = released_debug.program()
+    scene.put("/a", "0")
+    scene.agent("db1", ROLE)
+    start_reloading(scene, "old", binary)
+    start_reloading(scene, "new")
+    break_reloads(scene, f"{first}.site")
+    wait_code(scene, first, 503)
+    break_reloads(scene, f"{second}.site")
+    wait_status(scene, "db1", "serve web on: new old hosts")
 
 
 def test_a_host_whose_reload_fails_leaves_service_unless_no_other_can_serve(scene):

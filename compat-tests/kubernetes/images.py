@@ -23,14 +23,14 @@ def own_mounts(*command: object, **options: object) -> str:
     return run("unshare", "--mount", *command, **options)
 
 
-def build_image(source: pathlib.Path, binary: pathlib.Path, folder: pathlib.Path) -> str:
+def build_image(source: pathlib.Path, binary: pathlib.Path, folder: pathlib.Path, suffix: str = "") -> str:
     """Builds the image as that commit's `make packages` does, and returns its name in the registry of the manual."""
     tag = f"paddock:{run(binary, '--version').split()[1]}"
     environment = {name: value for name, value in os.environ.items() if name != "DISK_STORE"}
     own_mounts(source / "packaging/build", binary, folder, "image", env=environment)
     shutil.rmtree(folder)
-    own_mounts("podman", "tag", tag, f"{REGISTRY}/{tag}")
-    return f"{REGISTRY}/{tag}"
+    own_mounts("podman", "tag", tag, f"{REGISTRY}/{tag}{suffix}")
+    return f"{REGISTRY}/{tag}{suffix}"
 
 
 def build(folder: pathlib.Path) -> None:
@@ -40,9 +40,12 @@ def build(folder: pathlib.Path) -> None:
     released.mkdir()
     run("git", "archive", "--output", folder / "released.tar.gz", COMMIT, cwd=stage.ROOT)
     run("tar", "-xf", folder / "released.tar.gz", cwd=released)
-    old = build_image(released, pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve(), folder / "packages")
+    # This commit may still have the version number of the last release, whose image therefore gets a tag of its own.
+    chart = released / "packaging/helm/paddock/Chart.yaml"
+    chart.write_text(re.sub(r"(?m)^appVersion: .*", r"\g<0>-released", chart.read_text()))
+    binary = pathlib.Path(os.environ.get("RELEASED") or released_debug.program()).resolve()
+    old = build_image(released, binary, folder / "packages", "-released")
     new = build_image(stage.ROOT, stage.paddock_binary(), folder / "packages")
-    assert old != new, "the last release has the version of this program"
     (folder / "sandbox").mkdir()
     (folder / "sandbox/Dockerfile").write_text(f'FROM {old}\nUSER 65534\nENTRYPOINT ["sh", "-c", "trap exit TERM; sleep inf & wait"]\n')
     # The stand-in needs only a shell of its image.

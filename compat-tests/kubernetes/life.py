@@ -15,8 +15,9 @@ from .space import SECONDS, Space
 IMAGE = f"--set=image.registry={REGISTRY}"
 
 
-def versions(space: Space) -> set[str]:
-    return {space.run("kubectl", "exec", pod, "--", "paddock", "--version").split()[1] for pod in space.addresses()}
+def image_tags(space: Space) -> set[str]:
+    members = [pod["spec"] for pod in space.items("pods").values() if "hostname" in pod["spec"]]
+    return {member["containers"][0]["image"].rpartition(":")[2] for member in members}
 
 
 def assert_no_restarts(space: Space) -> None:
@@ -55,16 +56,16 @@ def upgrade(space: Space, released: pathlib.Path) -> None:
     """From the chart and the image of the last release, and back."""
     space.run("helm", "install", "paddock", released / "packaging/helm/paddock", IMAGE)
     space.wait_ready(3)
-    old = versions(space)
+    old = image_tags(space)
     new = {space.run(stage.paddock_binary(), "--version").split()[1]}
     with writer.writing(space, "paddock") as client:
         space.step("Rolling upgrades")
         client.check("upgraded", 3)
-        assert versions(space) == new != old
+        assert image_tags(space) == new != old
         assert_no_restarts(space)
         space.run("helm", "rollback", "paddock")
         client.check("rolled back", 3)
-        assert versions(space) == old
+        assert image_tags(space) == old
 
 
 def replace_volume(space: Space, pod: str) -> None:

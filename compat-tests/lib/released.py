@@ -7,12 +7,7 @@ import subprocess
 import languages
 import stage
 
-COMMIT = "e36a65de"
-# The last release without `paddock.rollback`, the disk space limit and the agent's health checks. Only slow tests may use it.
-COMMIT_0_7_0 = "4d933583"
-# The last release without `paddock.restored`, `paddock.alone` and the agent's second watchdog. Only slow tests may use it, since the gate
-# lacks it.
-COMMIT_0_6_0 = "300af313"
+COMMIT = "ef62b5ea"
 OWN_CRATES = ("paddock*", "jute")
 
 
@@ -22,11 +17,11 @@ def copy_dependencies(target: pathlib.Path, profile: str) -> None:
         shutil.copytree(built, target / profile / "build", ignore=shutil.ignore_patterns(*OWN_CRATES))
 
 
-def build(folder, commit):
+def build(folder):
     stage.need("git", "tar", "cargo")
-    archive = subprocess.run(["git", "archive", commit], cwd=stage.ROOT, stdout=subprocess.PIPE)
+    archive = subprocess.run(["git", "archive", COMMIT], cwd=stage.ROOT, stdout=subprocess.PIPE)
     if archive.returncode != 0:
-        raise stage.Missing(f"this clone has no commit {commit}: git fetch --unshallow")
+        raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow")
     source = folder / "source"
     source.mkdir()
     subprocess.run(["tar", "-x"], cwd=source, input=archive.stdout, check=True)
@@ -40,15 +35,7 @@ def program():
     """The released program with the disk store: RELEASED, or one that is built once from the history of this repository."""
     if chosen := os.environ.get("RELEASED"):
         return pathlib.Path(chosen).resolve()
-    return languages.once("released", COMMIT, lambda folder: build(folder, COMMIT)) / "paddock"
-
-
-def program_0_7_0() -> pathlib.Path:
-    return languages.once("released-0.7.0", COMMIT_0_7_0, lambda folder: build(folder, COMMIT_0_7_0)) / "paddock"
-
-
-def program_0_6_0():
-    return languages.once("released-0.6.0", COMMIT_0_6_0, lambda folder: build(folder, COMMIT_0_6_0)) / "paddock"
+    return languages.once("released", COMMIT, build) / "paddock"
 
 
 def records(name: str, folder: pathlib.Path) -> list[pathlib.Path]:

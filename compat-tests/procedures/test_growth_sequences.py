@@ -2,9 +2,8 @@
 import time
 
 import pytest
-from testkit import cluster, stage, wait_for
+from testkit import cluster, released, stage, wait_for
 
-from . import releases
 from .deployment import SECONDS, Deployment, findings
 
 pytestmark = pytest.mark.long
@@ -48,11 +47,11 @@ def fail_to_synchronize(site):
 
 
 @pytest.mark.parametrize("order", ["ABC", "BAC", "BCA"])
-@pytest.mark.parametrize("past", ["new", "restored", *releases.PARAMETERS])
+@pytest.mark.parametrize("past", ["new", "restored", "released"])
 def test_growth_keeps_sessions_in_any_order_of_starts(site, order, past):
     old = site.fleet["A"]
-    if past in releases.PROGRAMS:
-        old.program = releases.PROGRAMS[past]()
+    if past == "released":
+        old.program = released.program()
     site.begin()
     if past == "restored":
         site.restore([old], site.back_up())

@@ -1,13 +1,12 @@
-"""Which data an ensemble serves after a complete or partial restore, also with ZooKeeper and earlier releases."""
+"""Which data an ensemble serves after a complete or partial restore, also with ZooKeeper and the last release."""
 import re
 import shutil
 import socket
 import time
 
 import pytest
-from testkit import cluster, wait_for
+from testkit import cluster, released, wait_for
 
-from . import releases
 from .deployment import SECONDS, Deployment, Source, findings
 
 pytestmark = pytest.mark.long
@@ -318,9 +317,9 @@ def test_members_restored_with_their_sessions_vote_like_intact_members(site):
     site.expect(site.state, keeps_sessions=True)
 
 
-def restore_with_release(site, release, members, backup):
+def restore_with_release(site, members, backup):
     site.kill(members)
-    site.program = releases.PROGRAMS[release]()
+    site.program = released.program()
     for machine in members:
         site.move_aside(machine)
         site.succeed("restore", backup.path, "--config", machine.config_path)
@@ -328,31 +327,29 @@ def restore_with_release(site, release, members, backup):
 
 
 @pytest.mark.parametrize("count", [1, 2, 3])
-@pytest.mark.parametrize("release", releases.PARAMETERS)
-def test_a_restore_works_if_an_earlier_release_has_restored_some_members(site, release, count):
+def test_a_restore_works_if_the_last_release_has_restored_some_members(site, count):
     backup = outdated_backup(site)
-    restore_with_release(site, release, site.members[:count], backup)
+    restore_with_release(site, site.members[:count], backup)
     site.restore(site.members[count:], backup)
     site.start(site.members[:2] if count == 3 else site.members)
     site.expect(backup.state, keeps_sessions=False)
 
 
-@pytest.mark.parametrize("release", releases.PARAMETERS)
-def test_an_intact_majority_keeps_its_sessions_if_an_earlier_release_has_restored_one_member(site, release):
-    restore_with_release(site, release, site.members[:1], outdated_backup(site))
+def test_an_intact_majority_keeps_its_sessions_if_the_last_release_has_restored_one_member(site):
+    restore_with_release(site, site.members[:1], outdated_backup(site))
     site.start(site.members)
     site.expect(site.state, keeps_sessions=True)
 
 
 def begin_mixed(site, program, older):
-    if program in releases.PROGRAMS:
-        site.fleet.programs[program] = releases.PROGRAMS[program]()
+    if program == "released":
+        site.fleet.programs[program] = released.program()
     for name in older:
         site.fleet.use_program(site.fleet[name], program)
     site.begin()
 
 
-@pytest.mark.parametrize("program", [*releases.PARAMETERS, "zookeeper"])
+@pytest.mark.parametrize("program", ["released", "zookeeper"])
 @pytest.mark.parametrize("older", ["A", "C", "AB", "BC", "ABC"])
 def test_a_restored_mixed_ensemble_serves_and_keeps_later_writes_through_an_upgrade(tmp_path, program, older):
     with Deployment(tmp_path) as site:
@@ -375,10 +372,9 @@ def test_a_restored_mixed_ensemble_serves_and_keeps_later_writes_through_an_upgr
         site.expect(site.state, keeps_sessions=True)
 
 
-@pytest.mark.parametrize("release", releases.PARAMETERS)
-def test_a_restored_member_follows_an_intact_majority_of_an_earlier_release(tmp_path, release):
+def test_a_restored_member_follows_an_intact_majority_of_the_last_release(tmp_path):
     with Deployment(tmp_path) as site:
-        begin_mixed(site, release, "AB")
+        begin_mixed(site, "released", "AB")
         backup = site.foreign_backup()
         restored = site.fleet["C"]
         site.restore([restored], backup)

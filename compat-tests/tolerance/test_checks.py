@@ -89,13 +89,12 @@ def test_the_regular_check_finds_an_occupied_quorum_port(tmp_path):
 
 
 @pytest.mark.parametrize("uses_tls", [False, pytest.param(True, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("release", ["last", pytest.param("0.5.0", marks=[pytest.mark.slow, pytest.mark.timeout(3600)])])
-def test_checks_disturb_neither_links_nor_older_servers(tmp_path, uses_tls, release):
+def test_checks_disturb_neither_links_nor_older_servers(tmp_path, uses_tls):
     settings = Site(tmp_path).member_settings(STABLE) if uses_tls else STABLE
     ensemble = with_admin_servers(Ensemble(["java", *["paddock"] * 4], tmp_path, settings=settings))
     java, released, *current = ensemble.servers.values()
-    released.program = released_program() if release == "last" else released_debug.program_0_5_0()
-    checked = {2, 3, 4, 5} if release == "last" else {3, 4, 5}
+    released.program = released_program()
+    checked = {2, 3, 4, 5}
     for server in current:
         server.launch()
     ensemble.wait_all_serving(PATIENCE)

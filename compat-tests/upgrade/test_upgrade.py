@@ -1,4 +1,5 @@
-"""An ensemble of the last release is upgraded one member at a time, and taken back, so that each program leads and follows the other.
+"""An ensemble of the last release is upgraded one member at a time, and rolled back under load, so that each program leads and
+follows the other.
 
 The released program is RELEASED, or a debug build from the history of this repository.
 """
@@ -6,7 +7,7 @@ import os
 import pathlib
 
 import pytest
-from testkit import Ensemble, disconnects, released_debug, retry, sync, zk
+from testkit import Ensemble, Writer, disconnects, released_debug, retry, sync, zk
 
 SECONDS = 120
 
@@ -45,11 +46,17 @@ def test_an_upgrade_and_a_downgrade_lose_no_write(tmp_path: pathlib.Path) -> Non
     ensemble.start()
     written: dict[str, bytes] = {}
     write_and_read(ensemble, written)
-    # `None` is the program under test. The first member to change finds a leader of the other program.
-    for changed in (None, released):
-        for server in ensemble.servers.values():
-            server.stop()
-            write_and_read(ensemble, written)
-            server.program = changed
-            server.start()
-            write_and_read(ensemble, written)
+    members = list(ensemble.servers.values())
+    # The writers start on different members, and must keep their sessions.
+    with Writer(members, seconds=SECONDS) as first, Writer(reversed(members), seconds=SECONDS) as second:
+        # `None` is the program under test. The first member to change finds a leader of the other program.
+        for changed in (None, released):
+            for server in members:
+                server.stop()
+                write_and_read(ensemble, written)
+                server.program = changed
+                server.start()
+                write_and_read(ensemble, written)
+                first.wait_for_writes()
+                second.wait_for_writes()
+    first.verify(first.acknowledged + second.acknowledged)

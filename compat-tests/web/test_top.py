@@ -2,7 +2,6 @@
 import contextlib
 import json
 import os
-import pathlib
 import re
 import signal
 import subprocess
@@ -17,8 +16,6 @@ from .load import get, put
 from .pages import log_in, opened, screenshots
 
 MANUAL = stage.ROOT / "docs/operating/tenants.md"
-# PADDOCK_RELEASED optionally names the binary of a release before 0.3.0.
-RELEASED = [pathlib.Path(os.environ["PADDOCK_RELEASED"])] if "PADDOCK_RELEASED" in os.environ else []
 
 
 def top(server, *words, login=None, code=0):
@@ -130,11 +127,9 @@ def test_one_member_reports_the_load_of_all_and_names_missing_members(tmp_path):
         members.stop()
 
 
-@pytest.mark.parametrize("released", [None, *RELEASED], ids=lambda path: "released" if path else "java")
-def test_a_member_that_cannot_report_load_is_named_and_not_disturbed(tmp_path, released):
-    members = Ensemble(["paddock" if released else "java", "paddock", "paddock"], tmp_path, settings={"initLimit": "40", "syncLimit": "20"})
+def test_a_member_that_cannot_report_load_is_named_and_not_disturbed(tmp_path):
+    members = Ensemble(["java", "paddock", "paddock"], tmp_path, settings={"initLimit": "40", "syncLimit": "20"})
     old, asked, other = members.servers.values()
-    old.program = released
     asked.settings.update(admin_settings())
     other.settings.update(admin_settings())
     expected = {1: "unsupported", 2: "answered", 3: "answered"}

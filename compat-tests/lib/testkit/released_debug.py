@@ -7,18 +7,15 @@ from released import COMMIT, copy_dependencies
 
 from . import languages, stage
 
-# The last release without `identity`, `whoi`, marker sessions and connection checks. Only slow tests may use it, since the gate lacks it.
-COMMIT_0_5_0 = "4c90948f"
 
-
-def build(folder: pathlib.Path, commit: str) -> None:
+def build(folder: pathlib.Path) -> None:
     """In a build folder of its own: in a shared one, cargo would take crates of this repository for those of the release."""
     stage.need("cargo", "git")
-    if subprocess.run(["git", "cat-file", "-e", commit], cwd=stage.ROOT).returncode != 0:
-        raise stage.Missing(f"this clone has no commit {commit}: git fetch --unshallow")
+    if subprocess.run(["git", "cat-file", "-e", COMMIT], cwd=stage.ROOT).returncode != 0:
+        raise stage.Missing(f"this clone has no commit {COMMIT}: git fetch --unshallow")
     source = folder / "source"
     source.mkdir()
-    files = subprocess.run(["git", "archive", commit], cwd=stage.ROOT, stdout=subprocess.PIPE, check=True).stdout
+    files = subprocess.run(["git", "archive", COMMIT], cwd=stage.ROOT, stdout=subprocess.PIPE, check=True).stdout
     subprocess.run(["tar", "-x"], cwd=source, input=files, check=True)
     target = source / "target"
     copy_dependencies(target, "debug")
@@ -31,11 +28,7 @@ def build(folder: pathlib.Path, commit: str) -> None:
 
 
 def program() -> pathlib.Path:
-    return languages.once("released-debug", COMMIT, lambda folder: build(folder, COMMIT)) / "bin" / "paddock"
-
-
-def program_0_5_0() -> pathlib.Path:
-    return languages.once("debug-0.5.0", COMMIT_0_5_0, lambda folder: build(folder, COMMIT_0_5_0)) / "bin" / "paddock"
+    return languages.once("released-debug", COMMIT, build) / "bin" / "paddock"
 
 
 if __name__ == "__main__":
