@@ -15,11 +15,10 @@ fn parse<'a>(arguments: impl Iterator<Item = &'a str>) -> Result<clap::ArgMatche
 #[test]
 fn the_command_lines_of_each_manual_parse() {
     let mut failures = Vec::new();
-    for release in records::releases() {
-        let inputs = records::read_json(release.join("inputs.json"));
+    for inputs in records::interfaces("inputs.json") {
         for line in inputs["commands"].as_array().unwrap() {
             let error = parse(line.as_array().unwrap().iter().map(|word| word.as_str().unwrap())).err();
-            failures.extend(error.map(|error| format!("{}: {line}: {error}", release.display())));
+            failures.extend(error.map(|error| format!("{line}: {error}")));
         }
     }
     assert!(failures.is_empty(), "{}", failures.concat());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use paddock::config::{self, Examined, Level, Reason};
 use tempfile::TempDir;
 
-use super::records::{read_json, recorded};
+use super::records::interfaces;
 
 /// Required settings that the manual's examples omit.
 const CONTEXT: &str = "clientPort=2181\nsecureClientPort=2281\ninitLimit=5\nsyncLimit=5\njava.security.auth.login.config=jaas.conf\n\
@@ -29,8 +29,8 @@ fn accepted(lines: &str) -> Examined {
 
 #[test]
 fn the_configurations_of_each_manual_are_accepted() {
-    for file in recorded("inputs.json") {
-        for lines in read_json(file)["configurations"].as_array().expect("a list") {
+    for inputs in interfaces("inputs.json") {
+        for lines in inputs["configurations"].as_array().expect("a list") {
             let lines: Vec<String> = serde_json::from_value(lines.clone()).expect("a list of lines");
             for notice in accepted(&lines.join("\n").replace("HASH", "D/InIHSb7yEEbrWz8b9l71RjZJU=")).notices {
                 assert!(!notice.text.contains("unknown key") && !notice.text.contains("the default is used"), "{notice}");

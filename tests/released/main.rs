@@ -11,6 +11,7 @@ mod program;
 mod records;
 mod repaired;
 mod restore;
+mod sites;
 mod state_files;
 mod surface;
 mod switch;

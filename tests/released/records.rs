@@ -1,6 +1,6 @@
 //! Reads the archives in which `make` has recorded the releases.
 //!
-//! A path here starts with a version, and continues inside that version's archive, as in `0.8.0/standalone/listing.json`.
+//! A path here starts with a version, and continues inside that version's archive, as in `0.9.0/standalone/listing.json`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -42,6 +42,14 @@ fn visit_below(path: &Path, mut visit: impl FnMut(&Path, &mut Entry<'_, Cursor<&
 pub fn releases() -> Vec<PathBuf> {
     assert!(!ARCHIVES.is_empty(), "at least one release is recorded");
     ARCHIVES.keys().map(PathBuf::from).collect()
+}
+
+/// The file with this name, of each release whose interface is promised. Version 0.9.0 still has all interfaces of its predecessors.
+pub fn interfaces(name: &str) -> Vec<Value> {
+    let is_promised = |version: &&String| version.split('.').map(|number| number.parse::<u32>().expect("a number")).ge([0, 9]);
+    let files: Vec<Value> = ARCHIVES.keys().filter(is_promised).map(|version| read_json(Path::new(version).join(name))).collect();
+    assert!(!files.is_empty(), "at least one release has recorded {name}");
+    files
 }
 
 /// The file or folder with this name, of each release that has it.

@@ -30,12 +30,16 @@ pub fn launch(folders: &[TempDir]) -> Vec<Server> {
 
 /// Like `launch`, but each member starts only when the iterator reaches it.
 pub fn launch_lazily(folders: &[TempDir]) -> impl Iterator<Item = Server> {
-    let lines = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
-    let launch = move |(id, folder): (u8, &TempDir)| {
+    (1..).zip(folders).map(launcher(3))
+}
+
+/// Returns a function that launches a member with the given ID, in an ensemble of `voter_count` servers.
+pub fn launcher(voter_count: u8) -> impl Fn((u8, &TempDir)) -> Server {
+    let lines = (1..=voter_count).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
+    move |(id, folder): (u8, &TempDir)| {
         fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
         Server::launch(folder.path(), &format!("initLimit=10\nsyncLimit=5\n{lines}"))
-    };
-    (1..).zip(folders).map(launch)
+    }
 }
 
 /// Launches the members, and waits until they serve.

@@ -1,6 +1,6 @@
 //! The files of a restore keep their released meaning: `paddock.restored`, `paddock.first-start`, `paddock.rollback`,
-//! `paddock.waiting-loss`, `paddock.restore-replaced` and `paddock.data-loss`. The restored data has the znode `/saved`, and the intact data
-//! also has `/later`.
+//! `paddock.newer-voters`, `paddock.waiting-loss`, `paddock.restore-replaced` and `paddock.data-loss`. The restored data has the znode
+//! `/saved`, and the intact data also has `/later`.
 
 use std::fs::{self, File};
 use std::time::UNIX_EPOCH;
@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 use super::data::open;
 use super::program::{Server, await_serving, run_in};
 use super::records::{read_json, recorded, unpack};
-use super::repaired::{launch, launch_lazily, start};
+use super::repaired::{empty_member, launch, launch_lazily, launcher, start};
 
 fn sorted_children(server: &Server) -> Vec<String> {
     let mut children = open(server).children("/", false).expect("children");
@@ -97,6 +97,22 @@ fn restored_members_still_wait_for_the_recorded_newer_voter() {
         fs::remove_file(&waiting).expect("the released server was waiting");
         launch(&folders)[0].await_condition("the wait for server 3", || {
             fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("member 3 has newer writes"))
+        });
+    }
+}
+
+/// The voter in `paddock.rollback` returns empty and the other stays down, so only `paddock.newer-voters` prolongs the wait.
+#[test]
+fn restored_members_still_wait_for_the_second_newer_voter() {
+    for member in recorded("newer-voters") {
+        let directories = [unpack(&member), unpack(&member), unpack(&member), empty_member()];
+        let rollback = fs::read_to_string(directories[0].path().join("data/version-2/paddock.rollback")).expect("the wait was recorded");
+        let (emptied, absent) = if rollback.trim_end().ends_with('4') { (4, 5) } else { (5, 4) };
+        let waiting = directories[0].path().join("data/paddock.waiting");
+        fs::write(&waiting, "").expect("the directory is writable");
+        let servers: Vec<Server> = [1, 2, 3, emptied].into_iter().zip(&directories).map(launcher(5)).collect();
+        servers[0].await_condition("the wait for the absent server", || {
+            fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains(&format!("member {absent} has newer writes")))
         });
     }
 }

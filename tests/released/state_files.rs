@@ -1,15 +1,18 @@
-//! The findings file, the divergence marker, replaced copies and the checkpoints in `paddock.synced` keep their released meaning.
+//! The findings file, the divergence marker, replaced copies, the checkpoints in `paddock.synced`, `paddock.epoch-ends` and the marker of
+//! a needed log keep their released meaning.
 
 use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 
 use super::data::{assert_sessions, assert_znodes, open};
-use super::program::{free_port, run_in};
+use super::program::{Server, free_port, run_in};
 use super::records::{read_json, recorded, unpack};
 use super::repaired::{empty_member, launch, start};
 
 const CHECKPOINT_OFFSETS: [usize; 2] = [0, 8192];
 const LIVE_SLOT_OFFSET: usize = 4096;
 const SECTOR_BYTES: usize = 512;
+const NEEDED_LOG_PREFIX: &str = "paddock-log-needed.";
 
 /// After a package upgrade, the new `status` reads the file of the old server. The test holds the lock in that server's place.
 #[test]
@@ -83,5 +86,42 @@ fn either_checkpoint_is_enough_after_a_power_failure() {
         for server in &start(&folders) {
             assert_znodes(&mut open(server), &read_json(member.join("listing.json")));
         }
+    }
+}
+
+/// The files in `version-2` whose names begin with `prefix`.
+fn files_named(directory: &Path, prefix: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory.join("data/version-2")).expect("the data directory").map(|entry| entry.expect("readable"));
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix)).map(|entry| entry.path()).collect()
+}
+
+/// The first zxid of an epoch can follow any earlier zxid, so only `paddock.epoch-ends` reveals the gap.
+#[test]
+fn a_missing_log_at_the_end_of_an_epoch_is_noticed() {
+    for member in recorded("epoch-ends") {
+        let directory = unpack(&member);
+        let later_snapshots = files_named(directory.path(), "snapshot.").into_iter().filter(|file| !file.ends_with("snapshot.0"));
+        for file in later_snapshots.chain(files_named(directory.path(), "log.100000001")) {
+            fs::remove_file(file).expect("the directory is writable");
+        }
+        let log = Server::launch(directory.path(), "").await_refusal();
+        assert!(log.contains("are missing"), "{log}");
+    }
+}
+
+/// After a package upgrade, the new `purge` runs beside the old server. The next start removes that server's marker.
+#[test]
+fn a_purge_keeps_the_log_that_a_learner_needs_until_the_server_restarts() {
+    for leader in recorded("log-needed") {
+        let [marked, unmarked] = [unpack(&leader), unpack(&leader)];
+        fs::remove_file(&files_named(unmarked.path(), NEEDED_LOG_PREFIX)[0]).expect("the directory is writable");
+        let logs_after_purge = |directory: &Path| {
+            let output = run_in(directory, &["purge", "data", "-n", "3"]);
+            assert!(output.status.success(), "{output:?}");
+            files_named(directory, "log.").len()
+        };
+        assert!(logs_after_purge(marked.path()) > logs_after_purge(unmarked.path()));
+        let _server = Server::start(marked.path(), "");
+        assert_eq!(files_named(marked.path(), NEEDED_LOG_PREFIX), Vec::<PathBuf>::new());
     }
 }

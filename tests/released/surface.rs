@@ -1,39 +1,28 @@
-//! Tests that the current binary still has each release's commands, options, exit statuses, four-letter words, routes, metrics, JSON keys,
-//! configuration keys and public functions. Additions and changed wording are allowed.
+//! Tests that the current binary still has each release's commands, options, exit statuses, four-letter words, routes, metrics, JSON keys
+//! and configuration keys. Additions and changed wording are allowed.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
-use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::{Arg, Args, Command};
-use jute::{Decode, DecodeError, Encode, Reader, text, writer};
-use paddock::{bench, config, migrate, server};
-use serde_json::{Value, json};
+use paddock::config;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use super::program::{Server, await_serving, free_port, http, run, run_in};
-use super::records::{read_json, releases, unpack};
+use super::records::{interfaces, read_json, releases, unpack};
 
 /// Some metrics appear only after an election or a first request.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(30);
 
-fn surfaces() -> impl Iterator<Item = Value> {
-    releases().into_iter().map(|release| read_json(release.join("surface.json")))
+fn surfaces() -> Vec<Value> {
+    interfaces("surface.json")
 }
 
 fn texts(list: &Value) -> BTreeSet<&str> {
     list.as_array().expect("a list").iter().map(|text| text.as_str().expect("text")).collect()
-}
-
-/// The option with this name, or with this name as an alias.
-fn option<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
-    let has_name = |arg: &&Arg| arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&name));
-    command.get_arguments().find(has_name)
 }
 
 /// The help text of a command has each option, with its short name, value and default.
@@ -53,36 +42,11 @@ fn assert_in_help(help: &str, line: &str, options: &Value) {
 
 #[test]
 fn released_options_keep_their_defaults() {
-    let (bench, migrate) =
-        (bench::Arguments::augment_args(Command::new("bench")), migrate::Arguments::augment_args(Command::new("migrate")));
     for surface in surfaces() {
         for (line, options) in surface["options"].as_object().expect("commands") {
             let help = run(&line.split_whitespace().chain(["--help"]).collect::<Vec<_>>());
             assert!(help.status.success(), "paddock {line} --help");
-            let help = String::from_utf8_lossy(&help.stdout);
-            // The program adds commands and options to those of the library's argument types. The help text shows these additions.
-            let command = match line.split_once(' ') {
-                _ if line == "bench" => &bench,
-                Some(("migrate", action)) if action != "files" => migrate.find_subcommand(action).expect("the command is there"),
-                _ => {
-                    assert_in_help(&help, line, options);
-                    continue;
-                }
-            };
-            for (name, recorded) in options.as_object().expect("options").iter().filter(|(name, _)| *name != "help") {
-                let Some(option) = option(command, name) else {
-                    assert!(["config", "release", "stop-all"].contains(&name.as_str()), "{line} has no --{name}");
-                    assert_in_help(&help, line, &json!({ name: recorded }));
-                    continue;
-                };
-                let default = option.get_default_values().first().map(|value| value.to_string_lossy());
-                assert_eq!(default.as_deref(), recorded["default"].as_str(), "default of {line} --{name}");
-                assert_eq!(option.get_action().takes_values(), recorded["takes_value"], "value of {line} --{name}");
-                if let Some(short) = recorded["short"].as_str().and_then(|short| short.chars().next()) {
-                    let aliases = option.get_all_short_aliases().unwrap_or_default();
-                    assert!(option.get_short() == Some(short) || aliases.contains(&short), "{line} -{short}");
-                }
-            }
+            assert_in_help(&String::from_utf8_lossy(&help.stdout), line, options);
         }
     }
     assert!(run(&["--version"]).status.success());
@@ -129,7 +93,7 @@ fn assert_json(arguments: &[&str], recorded: &Value) {
     let json = serde_json::from_str(&text).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {text}"));
     let mut found = BTreeSet::new();
     key_paths(&json, "", &mut found);
-    let missing: Vec<&str> = texts(recorded).into_iter().filter(|key| !found.contains(*key) && !key.starts_with("silences/[]")).collect();
+    let missing: Vec<&str> = texts(recorded).into_iter().filter(|key| !found.contains(*key)).collect();
     assert!(missing.is_empty(), "{arguments:?} has no {missing:?}");
 }
 
