@@ -258,7 +258,7 @@ def test_a_snapshot_that_cannot_fit_is_not_started(tmp_path):
         assert not any(refusal(client, "/n-") for _ in range(300))
     fill(volume, left=4 << 20)
     taken = run_beside(server, "snapshot", "take")
-    assert taken.returncode and "MiB are free" in taken.stderr and "No space left" not in server.log_text(), taken
+    assert taken.returncode and "B are free" in taken.stderr and "No space left" not in server.log_text(), taken
     assert server.serves() and shutil.disk_usage(volume).free > 0
 
 

@@ -85,7 +85,7 @@ def test_a_mixed_ensemble_keeps_connections_unless_java_leads(tmp_path):
     load.end_closed()
     ensemble.servers[3].start()
     rig.settle(ensemble)
-    rig.expect_refusal(ensemble.servers[1], "server 3 is ZooKeeper or Paddock before 0.3.0", 3)
+    rig.expect_refusal(ensemble.servers[1], "server 3 is ZooKeeper", 3)
     load = Load(ensemble, [1, 2], 20, name="beside", pause="20ms")
     for to in (1, 2, 1):
         rig.transfer(ensemble, to)

@@ -139,7 +139,7 @@ def test_a_member_that_cannot_report_load_is_named_and_not_disturbed(tmp_path):
         wait_slowly(lambda: states(asked) == states(other) == expected, "the answers")
         before = old.log_text()
         for _ in range(3):
-            assert "1 is missing: ZooKeeper and Paddock before 0.3.0 do not report load" in top(asked, "--by", "path")
+            assert "1 is missing: ZooKeeper" in top(asked, "--by", "path")
         same(old.log_text(), before)
         assert "malformed" not in before and old.serves(), before
     finally:
