@@ -207,7 +207,7 @@ def test_custom_sql_with_the_old_events_of_a_released_agent_is_handled(network, 
 
 @pytest.mark.long
 @pytest.mark.parametrize("database", MAIN)
-def test_the_stored_events_of_a_released_agent_are_replaced(network, database):
+def test_the_stored_events_of_a_released_agent_are_upgraded(network, database):
     runbooks.replace_old_events(network, database)
 
 
