@@ -3,7 +3,7 @@
 #
 # It sets PADDOCK (the program), ZOOCFGDIR, ZOOCFG and ZOO_LOG_DIR where the environment does not, and reads zookeeper-env.sh and java.env
 # of the configuration folder with bash, after Debian's files if it has them. Any sh must be able to parse this file. The program has a copy
-# of it, for commands that are run without a script: src/manage/env_files.rs.
+# of it, for commands that are run without a script: src/commands/manage/env_files.rs.
 #
 # What `paddock switch` writes sets PADDOCK_ZOOBINDIR to the folder of ZooKeeper's scripts, beside which configuration and logs are sought.
 #
@@ -173,7 +173,7 @@ paddock_set_zoocfg() {
 }
 
 # Root must not source files that another user controls. The program runs all of them as that user, and prints the resulting settings:
-# src/manage/foreign_env.rs. Returns 1 if this shell may source paddock_file. A program up to 0.6.0 rejects the option with status 2.
+# src/commands/manage/foreign_env.rs. Returns 1 if this shell may source paddock_file. A program up to 0.6.0 rejects the option with status 2.
 paddock_read_as_owner() {
   [ "${EUID:-0}" = 0 ] && [ "${PADDOCK_TRUST_CONFIG:-}" != true ] || return 1
   paddock_value=$(

@@ -125,7 +125,7 @@ start() {
 # Whether root would act on a file or process of user $1 at the direction of another user, who can choose the PID file or its content.
 is_misdirected() {
   [ "$(stat -Lc %u /proc/self 2>/dev/null)" = 0 ] && [ "${PADDOCK_TRUST_CONFIG:-}" != true ] || return 1
-  # The program decides whom root trusts: src/manage/identity. A program up to 0.7.0 rejects the option.
+  # The program decides whom root trusts: src/commands/manage/identity. A program up to 0.7.0 rejects the option.
   trusted=" 0 $1 $("$PADDOCK" --trusted-users 2>/dev/null) "
   for director in ${PADDOCK_ENV_USER:+"${PADDOCK_ENV_USER%:*}"} $directors; do
     case $trusted in *" $director "* | *' all '*) ;; *) return 0 ;; esac

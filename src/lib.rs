@@ -10,16 +10,13 @@
 extern crate self as paddock;
 
 pub mod admin;
-pub mod backup;
+pub mod commands;
 pub mod database;
 mod findings;
 mod help_layout;
 pub mod history;
-pub mod locate;
-pub mod manage;
 pub mod manual;
 pub mod net;
-pub mod offline;
 mod op_patterns;
 pub mod replica;
 pub mod request;

@@ -9,14 +9,14 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
-use paddock::backup;
 use paddock::bench;
+use paddock::commands::backup;
+use paddock::commands::locate;
+use paddock::commands::manage::{self, ProgramCommand};
+use paddock::commands::offline;
 use paddock::config::{self, Loaded};
 use paddock::console;
-use paddock::locate;
-use paddock::manage::{self, ProgramCommand};
 use paddock::manual;
-use paddock::offline;
 use paddock::server;
 use paddock::shell;
 use tracing_subscriber::layer::SubscriberExt;

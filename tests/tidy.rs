@@ -39,7 +39,7 @@ const FOLDER_FILES_MAX: usize = 20;
 
 /// The parts that are divided into folders by their design.
 const DIVIDED: [&str; 8] =
-    ["src/backup", "src/database", "src/net/clients", "src/net/peers", "src/replica", "src/server", "src/storage", "src/zab"];
+    ["src/commands/backup", "src/database", "src/net/clients", "src/net/peers", "src/replica", "src/server", "src/storage", "src/zab"];
 
 /// Crates that must work with any ZooKeeper-compatible server, and so know neither this server nor its configuration.
 const CLIENT_CRATES: [&str; 3] = ["bench", "client", "shell"];
@@ -56,6 +56,7 @@ impl Source {
     /// The module of a file below `src`; `None` for the crate root.
     fn module(&self) -> Option<String> {
         let below = self.path.strip_prefix("src").ok()?;
+        let below = below.strip_prefix("commands").unwrap_or(below);
         let first = below.components().next()?.as_os_str().to_str()?;
         let name = first.strip_suffix(".rs").unwrap_or(first);
         MODULES.contains(&name).then(|| name.to_owned())
@@ -106,7 +107,7 @@ fn upward_imports(source: &Source) -> Vec<String> {
     let own = MODULES.iter().position(|&other| other == module).expect("a module is on the list");
     let paths = source.paths();
     let is_named = |above: &str| {
-        let prefixes = [format!("crate::{above}"), format!("paddock_{above}")];
+        let prefixes = [format!("crate::{above}"), format!("crate::commands::{above}"), format!("paddock_{above}")];
         paths.iter().any(|path| prefixes.iter().any(|prefix| reading::is_within(path, prefix)))
     };
     let named = MODULES[..own].iter().filter(|above| is_named(above));

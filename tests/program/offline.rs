@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
+use paddock::commands::offline::verify::{self, DigestCheck};
 use paddock::database::{DatabaseSettings, restore};
 use paddock::ids::Zxid;
-use paddock::offline::verify::{self, DigestCheck};
 use paddock::storage::{Directories, FileSystem, LogEntry, LogReader, RealFileSystem, StorageError};
 use paddock_test_ports::free_port;
 use rustix::process::Signal;

@@ -1,0 +1,257 @@
+//! `paddock restore --path`: restores an earlier state of one subtree into a live ensemble, using ordinary client requests.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use super::{Past, place_of};
+use crate::client::connect_args::SessionArguments;
+use crate::client::servers::{self, Host};
+use crate::client::session::{self, Session};
+use crate::client::target::{self, Usage};
+use crate::commands::backup::args::{DataPaths, RestoreArguments, znode_path};
+use crate::commands::backup::{BackupError, BackupReport, Result, now_ms, printable};
+use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
+use crate::console;
+use crate::history::removed::SYSTEM;
+use crate::history::{Moment, Subtree, SubtreeZnode};
+use crate::ids::Zxid;
+use crate::proto::path::is_within;
+use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
+use crate::times;
+use crate::tree::stat::OwnerKind;
+
+/// The maximum number of writes of each kind to list. `--dry-run` lists all of them.
+pub(super) const LISTED_MAX: usize = 10;
+
+/// The servers to write to, and the session options.
+pub(super) type Servers = (Vec<Host>, session::Options);
+
+// No doc comment: clap would show it as the description of the command.
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "One subtree into a live ensemble")]
+pub(in crate::commands::backup) struct SubtreeArguments {
+    /// Restores only this subtree, into the running servers of --server or else --config. Data and ACLs written after the restore point are
+    /// overwritten.
+    #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
+    pub(in crate::commands::backup) path: Option<String>,
+    /// Reads the log of the first of these members that can be reached. Without SOURCE and --config, defaults to PADDOCK_ADMIN_SERVER.
+    #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup")]
+    admin_server: Option<String>,
+    /// Restores the subtree to this path instead, overwriting the data and ACLs of matching znodes there.
+    #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
+    into: Option<String>,
+    /// Also deletes the znodes created after the restore point, with their data. Ephemeral znodes and their ancestors are kept.
+    #[arg(long, requires = "path")]
+    prune: bool,
+    /// Lists all changes, checks that they could be written, and writes nothing.
+    #[arg(long, requires = "path")]
+    dry_run: bool,
+    /// Overwrites (and with --prune deletes) znodes without confirmation. Without a terminal, it is required only if the changes do not fit
+    /// in one transaction.
+    #[arg(short, long, requires = "path")]
+    yes: bool,
+    /// Saves the current subtree to this new file before anything is overwritten or deleted [default: paddock-replaced-TIME.json].
+    #[arg(long, value_name = "FILE", requires = "path")]
+    save: Option<PathBuf>,
+    /// Leaves the counters of sequential znodes as they are, so new ones may sort before the restored ones.
+    #[arg(long, requires = "path")]
+    skip_counters: bool,
+    #[command(flatten)]
+    is_server_from_variable: IsServerFromVariable,
+    #[command(flatten)]
+    pub(in crate::commands::backup) session: SessionArguments,
+}
+
+/// Determines the servers to write to. `--config` takes precedence over the environment, which may name another ensemble.
+pub(super) fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<Servers, String> {
+    let connect = &arguments.connect;
+    let (hosts, transport) = match (config.filter(|_| !connect.has_server_option()), &connect.server) {
+        (Some(paths), _) => {
+            let (host, transport) = paths
+                .access(connect, Usage::Znodes)
+                .map_err(|why| format!("the server of --config cannot be used: {why}. To use another server, give --server"))?;
+            (vec![host], transport)
+        }
+        (None, Some(text)) => match servers::parse(text).map_err(|error| error.to_string())? {
+            (hosts, chroot) if chroot.is_empty() => (hosts.clone(), target::transport(connect, &hosts, None, Usage::Znodes)?),
+            _ => return Err("--server takes no chroot here: give full paths".to_owned()),
+        },
+        (None, None) => return Err("give the servers to write to: --server, or --config".to_owned()),
+    };
+    let mut options = session::Options { auth: arguments.credentials()?, transport, ..session::Options::default() };
+    if let Some(timeout) = arguments.session_timeout {
+        options.session_timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
+    }
+    Ok((hosts, options))
+}
+
+/// `None` for an ephemeral znode.
+pub(super) fn past_znode(SubtreeZnode { data, acl, kind, counter, created_ms }: SubtreeZnode) -> Option<PastZnode> {
+    let kind = match kind {
+        OwnerKind::None => ZnodeKind::Persistent,
+        OwnerKind::Container => ZnodeKind::Container,
+        OwnerKind::Ttl(ms) => ZnodeKind::Ttl(ms),
+        OwnerKind::Ephemeral(_) => return None,
+    };
+    Some(PastZnode { data, acl, kind, counter, created_ms })
+}
+
+/// Returns the znodes keyed by their paths relative to `root`, and the number of ephemeral znodes that were omitted.
+fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usize) {
+    let mut znodes = BTreeMap::new();
+    let mut ephemerals = 0;
+    for (path, znode) in subtree.into_znodes().into_iter().filter(|(path, _)| !is_within(path, SYSTEM)) {
+        let below = if path == root { "/" } else { &path[root.trim_end_matches('/').len()..] };
+        match past_znode(znode) {
+            Some(znode) => _ = znodes.insert(below.to_owned(), znode),
+            None => ephemerals += 1,
+        }
+    }
+    (znodes, ephemerals)
+}
+
+/// Runs `work` in a new session. A single shared session could expire while the command waits for the user's confirmation.
+pub(super) fn in_session<T>(servers: &Servers, work: impl FnOnce(&mut Session) -> std::result::Result<T, String>) -> Result<T> {
+    let mut session = Session::open(&servers.0, servers.1.clone()).map_err(BackupError::new)?;
+    let outcome = work(&mut session);
+    // A failed close is harmless: the session owns no ephemeral znodes, and will expire.
+    let _ = session.close();
+    outcome.map_err(BackupError::Other)
+}
+
+fn confirm(plan: &Plan) -> Result<()> {
+    let steps = "the changes do not fit in one transaction, so clients will see a partly restored subtree";
+    if !io::stdin().is_terminal() {
+        return if plan.is_atomic() {
+            Ok(())
+        } else {
+            Err(BackupError::new(format!(
+                "nothing was written: {steps}. Add --yes to proceed, overwriting any later changes to the restored znodes"
+            )))
+        };
+    }
+    ask_user(&if plan.is_atomic() { "Write this".to_owned() } else { format!("Write this ({steps})") })
+}
+
+pub(super) fn ask_user(question: &str) -> Result<()> {
+    let _ = write!(io::stderr(), "{question}? [y/N] ");
+    if console::read_confirmation().unwrap_or(false) { Ok(()) } else { Err(BackupError::new("nothing was written")) }
+}
+
+/// Confirms and executes the plan. If the plan overwrites or deletes znodes, first saves them to a file, and returns its path.
+fn write(plan: &Plan, own: &SubtreeArguments, servers: &Servers) -> Result<Option<PathBuf>> {
+    if !own.yes {
+        confirm(plan)?;
+    }
+    let name = || format!("paddock-replaced-{}-{}.json", times::utc(now_ms()).replace([':', '-'], ""), std::process::id()).into();
+    let saved = plan.replaces().then(|| own.save.clone().unwrap_or_else(name));
+    if let Some(file) = &saved {
+        console::identity::as_caller(|| plan.save(file)).map_err(|error| {
+            BackupError::new(format!(
+                "nothing was written: cannot save the current subtree as {}: {error}; give --save FILE",
+                file.display()
+            ))
+        })?;
+        console::message(format_args!("paddock: the current subtree is saved in {}, for `paddock cli import`", file.display()));
+    }
+    in_session(servers, |session| plan.write(session, &mut |done, all| console::status(format_args!("{done} of {all} operations"))))?;
+    Ok(saved)
+}
+
+fn notes(counts: RestoreCounts, ephemerals: usize, arguments: &RestoreArguments) -> Vec<String> {
+    let kept = match arguments.subtree.prune {
+        true => format!("{} newer znodes are kept, because they have ephemeral descendants", counts.kept),
+        false => format!("{} newer znodes are kept; --prune deletes them", counts.kept),
+    };
+    let left_out = format!("{ephemerals} ephemeral znodes are left out: the clients that owned them must recreate them");
+    [(counts.kept > 0).then_some(kept), (ephemerals > 0).then_some(left_out)].into_iter().flatten().collect()
+}
+
+fn check_paths(path: &str, target: &str) -> Result<()> {
+    if is_within(path, SYSTEM) || is_within(target, SYSTEM) {
+        return Err(BackupError::Arguments(format!(
+            "{SYSTEM} is managed by the servers and cannot be restored; use `reconfig` and `setquota` of `paddock cli`"
+        )));
+    }
+    Ok(())
+}
+
+/// Names the state that was reached. Its time can be much earlier than a requested time.
+fn describe_state(asked: Moment, last: Zxid, time_ms: Option<i64>) -> String {
+    let moment = if let Moment::Time(_) = asked { Moment::Zxid(last) } else { asked };
+    time_ms.map_or_else(|| moment.to_string(), |time_ms| format!("{moment} (as of {})", times::Times::local().own(time_ms)))
+}
+
+pub(in crate::commands::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
+    let own = &arguments.subtree;
+    let target = own.into.as_deref().unwrap_or(path);
+    check_paths(path, target)?;
+    let config = arguments.config.as_deref().map(DataPaths::of_config).transpose()?;
+    let servers = servers_of(&own.session, config.as_ref()).map_err(BackupError::Arguments)?;
+    let urls = own.admin_server.clone().or(std::env::var(ADMIN_VARIABLE).ok().filter(|_| config.is_none()));
+    let session = &own.session;
+    let wrong = |why: &str| Err(BackupError::Arguments(why.to_owned()));
+    let mut past = match (&arguments.backup, &urls, &config) {
+        (Some(place), ..) => Past::open(place, session)?,
+        (None, None, None) => return wrong("give the history to restore from: SOURCE, --config or --admin-server"),
+        _ if moment == Moment::End => {
+            return wrong("give the restore point: --before-zxid, --to-zxid or --to-time. `paddock history` shows it");
+        }
+        (None, Some(urls), _) => Past::open(&place_of(urls, session)?, session)?,
+        (None, None, Some(paths)) => Past::of_server(paths)?,
+    };
+    if let Past::Member(source) = &past
+        && config.is_none()
+        && own.is_server_from_variable.0
+    {
+        check_restore_target(source, &servers.0, &session.connect.tls)?;
+    }
+    console::status("reading the history");
+    let (subtree, last) = past.subtree(path, moment)?;
+    let time_ms = subtree.time_ms;
+    let moment = describe_state(moment, last, time_ms);
+    let (znodes, ephemerals) = to_restore(subtree, path);
+    if znodes.is_empty() {
+        let state = if ephemerals > 0 { "was ephemeral" } else { "did not exist" };
+        return Err(BackupError::new(format!("{path} {state} {moment}. `paddock history` shows when it was created and deleted")));
+    }
+    console::status("comparing");
+    let options = Options { prunes: own.prune, raises_counters: !own.skip_counters };
+    let plan = in_session(&servers, |session| Plan::new(session, target, znodes, options))?;
+    let RestoreCounts { created, changed, deleted, kept, unchanged, fillers } = plan.counts;
+    console::status("");
+    if !arguments.json && !plan.is_empty() {
+        let lines = plan.describe(if own.dry_run { usize::MAX } else { LISTED_MAX }).join("\n");
+        let sum = format!("{created} znodes to create, {changed} to change, {deleted} to delete; {unchanged} unchanged");
+        console::print(printable(&format!("{lines}\n{sum}\n")))
+            .map_err(|error| BackupError::new(format!("cannot show the difference: {error}")))?;
+    }
+    if plan.replaces() {
+        console::message(format_args!(
+            "paddock: warning: this rolls {} back to its state {moment}. It OVERWRITES the present data or ACL of {changed} znodes and \
+             deletes {deleted}, whoever has written them since; --dry-run lists all. `paddock undo` only brings back what was deleted",
+            printable(target)
+        ));
+    }
+    if !plan.is_empty() {
+        in_session(&servers, |session| plan.try_out(session)).map_err(|error| BackupError::new(format!("nothing was written: {error}")))?;
+    }
+    let saved = if own.dry_run || plan.is_empty() { None } else { write(&plan, own, &servers)? };
+    let text = match own.dry_run {
+        _ if plan.is_empty() => format!("{target} already has everything that {path} had {moment}: nothing to do\n"),
+        true => "the changes can be applied if quotas and space allow; nothing was written because of --dry-run\n".to_owned(),
+        false => format!("{target}: restored as {path} was {moment}\n"),
+    };
+    let mut json = json!({"path": path, "into": target, "last_zxid": last.to_string(), "dry_run": own.dry_run, "atomic": plan.is_atomic()});
+    let counts =
+        [("created", created), ("changed", changed), ("deleted", deleted), ("kept", kept), ("unchanged", unchanged), ("fillers", fillers)];
+    counts.into_iter().for_each(|(key, count)| json[key] = count.into());
+    json["time"] = time_ms.map(times::utc).into();
+    json["saved"] = saved.map(|file| file.display().to_string()).into();
+    json["writes"] = plan.writes().filter(|_| arguments.json).map(|(path, op)| json!({"op": op, "path": path})).collect();
+    Ok(BackupReport { text, json, notes: notes(plan.counts, ephemerals, arguments) })
+}

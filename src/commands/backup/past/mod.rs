@@ -1,0 +1,225 @@
+//! The histories that `paddock history`, `undo` and `restore --path` read: a server's files, backups, an archive, or a member over HTTP.
+
+pub(super) mod changes;
+pub(super) mod go_back;
+mod lost_acls;
+pub(super) mod show_history;
+#[cfg(test)]
+mod tests;
+pub(super) mod undo;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::archive::Archive;
+use super::args::DataPaths;
+use super::choice::{BackupChoice, choose};
+use super::folder::list;
+use super::members::{FeedFailure, FeedFault};
+use super::{BackupError, Result, manifest, print_notes, restore};
+use crate::client::admin_server::Address;
+use crate::client::connect_args::SessionArguments;
+use crate::commands::locate::{AdminFailure, explain, first_reachable, named_address};
+use crate::history::records::{ReportRecord, Writers};
+use crate::history::removed::{DeletionId, Removed};
+use crate::history::report::{self, ReportQuery};
+use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, writers};
+use crate::ids::Zxid;
+use crate::storage::RealFileSystem;
+use crate::storage::directory::{VERSION_DIR, later_log_dir, require_latest_log};
+use crate::storage::snapshot_request::{RequestError, WRITERS};
+
+/// The read timeout is long because a member scans its log before it sends the first byte.
+const SILENCE_MAX: Duration = Duration::from_secs(600);
+/// The maximum size of an HTTP response.
+const ANSWER_BYTES_MAX: usize = 512 << 20;
+/// How long to wait while the local server collects client records from the other members.
+const WRITERS_TIME: Duration = Duration::from_secs(10);
+const ONLY_MEMBERS: &str = "only the members record which client owned a session: run this on a member, with --config";
+
+/// The history that a command reads.
+pub(super) enum Past {
+    /// This process reads the history. `data_dir`, if present, provides the records of which client owned each session.
+    Local { source: Box<dyn HistorySource>, data_dir: Option<PathBuf> },
+    /// A member reads its own history, and responds over HTTP.
+    Member(Address),
+}
+
+/// One backup, or a directory of backups.
+struct Backups(PathBuf);
+
+fn files_of(backup: &Path) -> Files {
+    Files::new(&backup.join(VERSION_DIR), &backup.join(VERSION_DIR))
+}
+
+impl HistorySource for Backups {
+    fn rebuild(&mut self, moment: Moment, target: &mut Subtree) -> std::result::Result<Zxid, String> {
+        let BackupChoice { backup, zxid, mut notes, .. } = choose(&self.0, moment).map_err(|error| error.to_string())?;
+        // `history` and `undo` rebuild the states before txns that they have already shown.
+        if !matches!(moment, Moment::Before(_)) {
+            notes.push(format!("reading {}, taken at {}", backup.path.display(), backup.manifest.started));
+            print_notes(&notes);
+        }
+        files_of(&backup.path).rebuild(Moment::Zxid(zxid), target)
+    }
+
+    fn follow(&mut self, first: Zxid, txn: &mut TxnVisitor<'_>) -> std::result::Result<(), String> {
+        let BackupChoice { backup, .. } = choose(&self.0, Moment::Before(first)).map_err(|error| error.to_string())?;
+        files_of(&backup.path).follow(first, txn)
+    }
+
+    fn replay(&mut self, since_ms: Option<i64>, txn: &mut dyn FnMut(&[u8])) -> std::result::Result<Vec<String>, String> {
+        self.replay_with_gaps(since_ms, &mut |item| item.into_iter().for_each(&mut *txn))
+    }
+
+    fn replay_with_gaps(&mut self, since_ms: Option<i64>, txn: &mut ReplayVisitor<'_>) -> std::result::Result<Vec<String>, String> {
+        let BackupChoice { backup, mut notes, .. } = choose(&self.0, Moment::End).map_err(|error| error.to_string())?;
+        notes.extend(files_of(&backup.path).replay_with_gaps(since_ms, txn)?);
+        notes.extend((backup.path != self.0).then(|| format!("this is the log of the newest backup, {}", backup.path.display())));
+        Ok(notes)
+    }
+}
+
+/// Percent-encodes `text` for use in a URL path.
+fn url_encoded(text: &str) -> PercentEncode<'_> {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_');
+    utf8_percent_encode(text, ESCAPED)
+}
+
+/// Converts the value of `--admin-server` into an argument for `Past::open`.
+fn place_of(urls: &str, session: &SessionArguments) -> Result<PathBuf> {
+    let url = first_reachable(urls, session);
+    // The option used to be an alias of --from, so it still accepts the same values.
+    if url.contains("://") || Path::new(url).exists() {
+        return Ok(url.into());
+    }
+    Ok(named_address(url, session)?.origin().into())
+}
+
+/// Asks a member for JSON.
+fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Result<Value, FeedFailure> {
+    let failure = |fault, why: &str| FeedFailure(fault, format!("{}: {why}", member.origin()));
+    let (head, body) = member
+        .fetch(target, silence_max, ANSWER_BYTES_MAX)
+        .map_err(|error| failure(FeedFault::Silent, &explain(member, AdminFailure::Connection(&error))))?;
+    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let if_unknown = "the server is ZooKeeper or Paddock before 0.3.0, and has no history over HTTP";
+    match head.status {
+        200 if answer.is_object() => Ok(answer),
+        200 => Err(failure(FeedFault::Silent, "the answer is not JSON")),
+        status => Err(failure(FeedFault::of_status(status), &explain(member, AdminFailure::response(&head, &body, if_unknown)))),
+    }
+}
+
+impl Past {
+    /// The files of a server.
+    pub(super) fn of_server(paths: &DataPaths) -> Result<Self> {
+        let options = paths.options();
+        for dir in [&options.snap_dir, &options.log_dir] {
+            std::fs::read_dir(dir).map_err(|error| {
+                BackupError::new(format!("cannot read {}: {error}. Run this on the server's host, as its user", dir.display()))
+            })?;
+        }
+        require_latest_log(&RealFileSystem, &paths.data_dir, &paths.data_log_dir).map_err(BackupError::new)?;
+        Ok(Self::Local { source: Box::new(Files::new(&options.snap_dir, &options.log_dir)), data_dir: Some(paths.data_dir.clone()) })
+    }
+
+    /// Opens a source given on the command line: a URL, an archive, a zoo.cfg, one or more backups, or a data directory.
+    pub(super) fn open(place: &Path, session: &SessionArguments) -> Result<Self> {
+        if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
+            return Ok(Self::Member(named_address(url, session)?));
+        }
+        if let Some(archive) = Archive::open_for_history(place)? {
+            return Ok(Self::Local { source: Box::new(archive), data_dir: None });
+        }
+        if place.is_file() {
+            return Self::of_server(&DataPaths::of_config(place)?);
+        }
+        if place.join(manifest::NAME).exists() || !list(place)?.is_empty() {
+            return Ok(Self::Local { source: Box::new(Backups(place.to_path_buf())), data_dir: None });
+        }
+        if place.join(VERSION_DIR).exists() {
+            return Self::of_server(&DataPaths::new(place, later_log_dir(&RealFileSystem, place, place).as_deref()));
+        }
+        let kinds = "a backup, a directory of backups, an archive, a data directory (with version-2 in it), a zoo.cfg, or http://HOST:8080";
+        Err(BackupError::new(format!("{} holds no history: give {kinds}", place.display())))
+    }
+
+    /// Returns the subtree at `moment`, and the zxid of the last txn that it includes.
+    pub(super) fn subtree(&mut self, path: &str, moment: Moment) -> Result<(Subtree, Zxid)> {
+        let mut subtree = Subtree::below(path, usize::MAX);
+        let last = match self {
+            Self::Local { source, .. } => source.rebuild(moment, &mut subtree),
+            Self::Member(member) => {
+                let query = match moment {
+                    Moment::End => String::new(),
+                    Moment::Zxid(zxid) => format!("zxid={zxid}"),
+                    Moment::Before(zxid) => format!("before={zxid}"),
+                    Moment::Time(time_ms) => format!("time={time_ms}"),
+                };
+                let answer = ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
+                let last = subtree.read_json(&answer["znodes"]).and_then(|()| restore::parse_zxid(answer["zxid"].as_str()?));
+                subtree.time_ms = answer["time"].as_i64();
+                last.ok_or_else(|| format!("{}: the response is not a valid subtree", member.origin()))
+            }
+        };
+        Ok((subtree, last.map_err(BackupError::Other)?))
+    }
+
+    /// What a deletion has removed at or below a path.
+    pub(super) fn removed(&mut self, path: &str, id: &DeletionId) -> Result<Removed> {
+        match self {
+            Self::Local { source, .. } => Removed::find(source.as_mut(), path, id, usize::MAX).map_err(BackupError::Other),
+            Self::Member(member) => {
+                let answer = ask(member, &format!("/v1/past{}?deletion={id}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
+                Removed::from_json(&answer)
+                    .ok_or_else(|| BackupError::new(format!("{}: the response is not a valid deletion record", member.origin())))
+            }
+        }
+    }
+
+    /// Returns the history of a path, including the author of each change where known.
+    pub(super) fn report(&mut self, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord> {
+        match self {
+            Self::Member(member) => {
+                let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));
+                let all = if lists_routine { "&all=true" } else { "" };
+                let target =
+                    format!("/v1/history{}?recursive={}&limit={}{since}{all}", url_encoded(&query.path), query.is_recursive, query.limit);
+                let answer = ask(member, &target, SILENCE_MAX).map_err(BackupError::new)?;
+                ReportRecord::deserialize(&answer)
+                    .map_err(|error| BackupError::new(format!("{}: the response is not a valid history: {error}", member.origin())))
+            }
+            Self::Local { source, data_dir } => {
+                let mut report = report::collect(source.as_mut(), query, lists_routine).map_err(BackupError::Other)?;
+                let answer = match data_dir {
+                    Some(data_dir) => find_writers(data_dir, &report.sessions()),
+                    None => Writers { notes: vec![ONLY_MEMBERS.to_owned()], ..Writers::default() },
+                };
+                report.add_writers(answer);
+                Ok(report)
+            }
+        }
+    }
+}
+
+/// Returns the client records of all members, or only those in `data_dir` if its server cannot be asked.
+fn find_writers(data_dir: &Path, sessions: &[String]) -> Writers {
+    if sessions.is_empty() {
+        return Writers::default();
+    }
+    let why = match WRITERS.ask(&RealFileSystem, data_dir, json!(sessions).to_string().as_bytes(), WRITERS_TIME) {
+        Ok(answer) => return serde_json::from_str(&answer).unwrap_or_default(),
+        Err(RequestError::Storage(error)) => format!("{error}; run this as the server's user or as root"),
+        Err(error) => error.to_string(),
+    };
+    let found = writers::find_lines(data_dir, sessions);
+    let notes = [format!("no other member was asked for its client records: {why}")]
+        .into_iter()
+        .chain(found.as_ref().err().map(ToString::to_string));
+    Writers { notes: notes.collect(), lines: found.unwrap_or_default(), error: None }
+}

@@ -1,0 +1,72 @@
+//! The commands of the binary. They are defined in the library, so that `identity` can match on them.
+
+use clap::Subcommand;
+
+use crate::commands::{backup, manage, offline};
+use crate::{bench, manual, shell};
+
+#[expect(missing_docs, reason = "clap would show doc comments in place of the help of the program and of each command")]
+#[derive(Subcommand)]
+pub enum ProgramCommand {
+    /// Runs a server.
+    ///
+    /// SIGHUP reloads its configuration, and SIGTERM or SIGINT stops it.
+    /// Before an ensemble member stops, it transfers leadership and drains its client connections, which takes a few seconds.
+    /// A second signal stops the server immediately.
+    ///
+    /// FILE is a zoo.cfg. Without FILE, the server listens on port 2181 and keeps its data in ./data.
+    /// `-Dzookeeper.KEY=VALUE` in the environment variables SERVER_JVMFLAGS, JVMFLAGS, KAFKA_OPTS and JAVA_TOOL_OPTIONS sets a key, as with
+    /// ZooKeeper; the file takes precedence. zookeeper-env.sh and java.env in ZOOCFGDIR, or in FILE's directory, are read first.
+    /// RUST_LOG sets the log level, e.g. RUST_LOG=debug.
+    ///
+    /// Exit codes: 0 stopped, 1 unexpected error, 2 bad arguments or configuration, 3 data directory cannot be used,
+    /// 14 election port cannot be used.
+    Server {
+        /// Either one zoo.cfg, or: port, data directory, tick time in ms, connections per client address.
+        #[arg(value_name = "FILE")]
+        arguments: Vec<String>,
+        /// Ignored arguments, for tools that look for ZooKeeper in the process list. zkServer.sh passes "java" and the main class.
+        #[arg(long, value_name = "WORD", num_args = 1..)]
+        in_place_of: Vec<String>,
+    },
+    Dev(paddock_dev::Arguments),
+    /// Measures the throughput and latency of a ZooKeeper-compatible ensemble.
+    Bench(Box<bench::Arguments>),
+    Agent(paddock_agent::Arguments),
+    #[command(flatten)]
+    Tool(paddock_agent::Tool),
+    Backup(Box<backup::Arguments>),
+    Archive(Box<backup::ArchiveArguments>),
+    Restore(Box<backup::RestoreArguments>),
+    Undo(Box<backup::UndoArguments>),
+    History(backup::HistoryArguments),
+    Changes(backup::ChangesArguments),
+    /// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
+    Migrate(offline::MigrateArguments),
+    Switch(manage::Switch),
+    Cli(Box<shell::Arguments>),
+    Status(manage::Status),
+    Top(Box<manage::Top>),
+    Sessions(manage::Sessions),
+    ExpireSession(manage::ExpireSession),
+    Config(manage::ShowSettings),
+    Purge(manage::Purge),
+    Scrub(manage::Scrub),
+    TransferLeader(manage::TransferLeader),
+    Initialize(manage::Initialize),
+    EntryPoint(paddock_image::Arguments),
+    /// Prints the version of Paddock, and the version of ZooKeeper that clients see.
+    Version {
+        /// Prints the optional features instead: disk-store, or nothing.
+        #[arg(long)]
+        features: bool,
+    },
+    Completions(manual::Completions),
+    Man(manual::Pages),
+    /// Prints and checks transaction logs.
+    Log(offline::LogArguments),
+    /// Prints, checks, compares and converts snapshots.
+    Snapshot(offline::SnapshotArguments),
+    /// Diagnoses and repairs data files that prevent a server from starting.
+    Repair(offline::RepairArguments),
+}

@@ -1,0 +1,90 @@
+//! `paddock scrub`: asks a running server to verify its files and its tree now.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::top::printable;
+use super::{admin_request, examine};
+use crate::commands::locate::{AdminArguments, ZooCfg};
+use crate::console;
+use crate::storage::RealFileSystem;
+use crate::storage::snapshot_request::{RequestError, SCRUBS};
+
+/// The AdminServer answers when the scrub has ended, which may take hours.
+const SILENCE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+const EXAMPLES: &str = "\
+EXAMPLES
+  paddock scrub /etc/paddock/zoo.cfg                         on its host, as a user who may write its dataDir
+  paddock scrub --admin-server zk1:8080,zk2:8080,zk3:8080    from anywhere, one member after the other
+
+The server reads every file needed for a restart, and rewrites corrupt files from memory. It also does this in the background,
+within paddock.scrub.intervalHours.
+
+On a member's host, the server's user needs only --config. Other users authenticate with --tls-cert or PADDOCK_AUTH.
+
+Exit codes: 0 intact or repaired, 1 a check or a repair did not finish, 2 wrong arguments.";
+
+/// Asks a running server to check its files and its tree now, and to repair any corruption.
+#[derive(Args, Clone, Debug)]
+#[command(after_long_help = EXAMPLES)]
+#[command(mut_arg("admin_server", |arg| arg.help("The AdminServers of the members. Each one is asked, until one fails")))]
+pub struct Scrub {
+    #[command(flatten)]
+    config: ZooCfg,
+    #[command(flatten)]
+    admin: AdminArguments,
+}
+
+/// Waits for the answer of each server, and prints it.
+pub fn scrub(arguments: &Scrub) -> ExitCode {
+    if let Some(file) = arguments.config.path() {
+        return scrub_by_files(file);
+    }
+    let addresses = match arguments.admin.addresses(None) {
+        Ok(addresses) => addresses,
+        Err(error) => return error.report(),
+    };
+    let mut said = String::new();
+    for address in &addresses {
+        let answer = admin_request::send_within(std::slice::from_ref(address), "POST", "scrub", SILENCE_MAX);
+        match answer.and_then(|answer| report(&answer.to_string())) {
+            Ok(text) => said.extend(text.lines().map(|line| format!("{}: {}\n", address.origin(), printable(line)))),
+            Err(reason) => {
+                console::message(format_args!("paddock: a server has not finished a scrub: {}", printable(&reason)));
+                // Stop here, because the next scrub could take a second member out of the quorum.
+                return console::finish(said, ExitCode::FAILURE);
+            }
+        }
+    }
+    console::finish(said, ExitCode::SUCCESS)
+}
+
+/// Requests the scrub through a file in the data directory, so that no AdminServer is needed.
+fn scrub_by_files(config: &Path) -> ExitCode {
+    let Some(data_dir) = examine(config).map(|examined| examined.config.storage.data_dir) else { return ExitCode::FAILURE };
+    let answer = SCRUBS.ask(&RealFileSystem, &data_dir, &[], Duration::MAX).map_err(|error| match error {
+        RequestError::NotRunning => "The server is not running; `paddock repair` checks the files of a stopped server".to_owned(),
+        error => error.to_string(),
+    });
+    match answer.and_then(|answer| report(&answer)) {
+        Ok(text) => console::finish(format_args!("{text}"), ExitCode::SUCCESS),
+        Err(reason) => {
+            console::message(format_args!("paddock: the server of {} has not finished a scrub. {reason}", data_dir.display()));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn report(answer: &str) -> Result<String, String> {
+    let answer: Value = serde_json::from_str(answer).unwrap_or_default();
+    let Some(findings) = answer["findings"].as_array() else {
+        return Err(format!("The reason: {}", answer["error"].as_str().unwrap_or("its answer cannot be read")));
+    };
+    let repaired: String = findings.iter().filter_map(Value::as_str).map(|finding| format!("repaired: {finding}\n")).collect();
+    Ok(repaired + "files and tree are intact\n")
+}
