@@ -1,9 +1,9 @@
 //! Resource usage of a run: CPU time of the generator, CPU time and memory of servers on this machine (proc(5)).
 
-use std::fs;
 use std::io;
 
-use rustix::param::clock_ticks_per_second;
+use procfs::ProcResult;
+use procfs::process::Process;
 use rustix::time::{ClockId, clock_gettime};
 
 use super::error::{BenchError, system};
@@ -51,26 +51,24 @@ fn own_cpu() -> f64 {
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
-fn sum(pids: &[u32], read: impl Fn(u32) -> io::Result<f64>) -> Result<f64, BenchError> {
+fn sum(pids: &[u32], read: impl Fn(u32) -> ProcResult<f64>) -> Result<f64, BenchError> {
     pids.iter().try_fold(0.0, |sum, pid| {
-        Ok(sum + read(*pid).map_err(system(&format!("cannot read the resource usage of process {pid} of --pids")))?)
+        Ok(sum
+            + read(*pid)
+                .map_err(io::Error::other)
+                .map_err(system(&format!("cannot read the resource usage of process {pid} of --pids")))?)
     })
 }
 
 /// User and system time of all threads, in seconds.
-fn cpu(pid: u32) -> io::Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // Skip the parenthesized program name, which may contain any character.
-    let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let ticks: u64 = fields.split_whitespace().skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
-    Ok(ticks as f64 / clock_ticks_per_second() as f64)
+fn cpu(pid: u32) -> ProcResult<f64> {
+    let stat = Process::new(pid.cast_signed())?.stat()?;
+    Ok((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
 }
 
 /// Resident memory, in bytes.
-fn resident(pid: u32) -> io::Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.parse::<f64>().ok());
-    Ok(kibibytes.unwrap_or(0.0) * 1024.0)
+fn resident(pid: u32) -> ProcResult<f64> {
+    Ok((Process::new(pid.cast_signed())?.statm()?.resident * procfs::page_size()) as f64)
 }
 
 #[cfg(test)]

@@ -14,12 +14,14 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, OnceLock};
 
+use procfs::process::Process;
 use rustix::process::{Gid, Signal, Uid, getegid, geteuid, getgid, getgroups, getuid};
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 
 /// The ID of `nobody`, who stands in for the unknown users that can write a group-writable or world-writable file.
 pub const NOBODY: u32 = 65534;
+const SECCOMP_MODE_FILTER: u32 = 2;
 
 static IS_PROTECTED: AtomicBool = AtomicBool::new(false);
 static CREATORS: OnceLock<Vec<(PathBuf, User)>> = OnceLock::new();
@@ -151,10 +153,11 @@ impl User {
 /// A system call filter, such as systemd's `~@privileged`, kills a process that changes its identity. A child process finds that out.
 fn check_filter() -> io::Result<()> {
     static IS_FATAL: LazyLock<bool> = LazyLock::new(|| {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let status = Process::myself().and_then(|process| process.status());
+        let has_filter = status.is_ok_and(|status| status.seccomp == Some(SECCOMP_MODE_FILTER));
         // A child that survives the change fails to execute a directory, and so runs no program.
         let probe = || Command::new("/").uid(geteuid().as_raw()).gid(getegid().as_raw()).status();
-        status.contains("\nSeccomp:\t2") && probe().is_ok_and(|status| status.signal() == Some(Signal::SYS.as_raw()))
+        has_filter && probe().is_ok_and(|status| status.signal() == Some(Signal::SYS.as_raw()))
     });
     if *IS_FATAL { Err(io::Error::new(io::ErrorKind::PermissionDenied, "a system call filter forbids changing the user")) } else { Ok(()) }
 }
@@ -246,6 +249,7 @@ pub fn assumed_user() -> Option<User> {
 /// When this process leads a process group.
 pub fn detach() -> io::Result<()> {
     rustix::process::setsid()?;
+    // `procfs` skips a descriptor whose target it cannot read, and none may stay open.
     let entries = std::fs::read_dir("/proc/self/fd")?.flatten();
     let open: Vec<i32> = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
     for descriptor in open.into_iter().filter(|descriptor| *descriptor > 2) {

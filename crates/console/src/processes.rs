@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{io, thread};
 
+use procfs::process::{Process, all_processes};
 use rustix::process::{self, Pid, Signal, WaitOptions};
 
 const REAP_PAUSE: Duration = Duration::from_millis(2);
@@ -25,8 +26,7 @@ pub fn children() -> Vec<Pid> {
     if process::waitid(process::WaitId::All, any).is_err() {
         return Vec::new();
     }
-    let ids =
-        fs::read_dir("/proc").into_iter().flatten().filter_map(|entry| Pid::from_raw(entry.ok()?.file_name().to_str()?.parse().ok()?));
+    let ids = all_processes().into_iter().flatten().filter_map(|process| Pid::from_raw(process.ok()?.pid));
     ids.filter(|id| process::waitid(process::WaitId::Pid(*id), any).is_ok()).collect()
 }
 
@@ -49,9 +49,7 @@ pub fn kill_descendants(spared: &[Pid]) {
 /// Whether SIGHUP is ignored, as it is under `nohup`. A handler for SIGHUP would undo that, also for child processes.
 #[must_use]
 pub fn ignores_hangup() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    ignored.is_some_and(|signals| signals & 1 != 0)
+    Process::myself().and_then(|process| process.status()).is_ok_and(|status| status.sigign & 1 != 0)
 }
 
 /// Returns the path of this binary. After an upgrade, the path leads to the new version.

@@ -1,8 +1,9 @@
 //! What the entry point sees of its container: variables, paths and volumes.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
+
+use procfs::process::{MountInfo, MountInfos, Process};
 
 /// The Dockerfile sets these variables for scripts written for the official image. Bitnami's image uses the same names with different
 /// defaults, so the values are spelled unusually to distinguish them from values that a user has set.
@@ -21,7 +22,7 @@ pub struct Container {
 impl Container {
     /// The container of this process.
     pub fn current() -> Self {
-        let volumes = named_volumes(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default());
+        let volumes = Process::myself().and_then(|process| process.mountinfo()).map(named_volumes).unwrap_or_default();
         Self::new(paddock_config::environment(), "/".into(), volumes)
     }
 
@@ -59,18 +60,16 @@ impl Container {
 }
 
 /// Lists the mount points except anonymous volumes, which container engines name with 64 hexadecimal digits.
-fn named_volumes(mountinfo: &str) -> Vec<PathBuf> {
+fn named_volumes(mounts: MountInfos) -> Vec<PathBuf> {
     let is_generated = |name: &str| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let volume = |line: &str| {
-        let mut fields = line.split(' ').skip(3);
-        let source = fields.next()?;
-        fields.next().filter(|target| *target != "/" && !source.split('/').any(is_generated)).map(PathBuf::from)
-    };
-    mountinfo.lines().filter_map(volume).collect()
+    let is_named = |mount: &MountInfo| mount.mount_point != Path::new("/") && !mount.root.split('/').any(is_generated);
+    mounts.into_iter().filter(is_named).map(|mount| mount.mount_point).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use procfs::FromRead;
+
     use super::*;
 
     #[test]
@@ -80,6 +79,6 @@ mod tests {
              9 7 8:1 /volumes/zk/_data /bitnami rw - ext4 /dev/sda rw\n",
             "0f".repeat(32)
         );
-        assert_eq!(named_volumes(&mountinfo), [PathBuf::from("/bitnami")]);
+        assert_eq!(named_volumes(MountInfos::from_read(mountinfo.as_bytes()).expect("valid")), [PathBuf::from("/bitnami")]);
     }
 }

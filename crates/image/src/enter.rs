@@ -110,6 +110,7 @@ fn complete(words: &[OsString], program: &Path) -> Vec<OsString> {
     }
 }
 
+/// Unlike `which`, also finds a file that is not executable, so that a script mounted without that permission is reported as such.
 fn on_path(name: &OsStr) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(name)).find(|file| file.is_file())
 }
