@@ -1,4 +1,6 @@
 //! Notifications to systemd, for units of `Type=notify`: see sd_notify(3).
+//!
+//! The `sd-notify` crate cannot reach an abstract socket, and blocks without a time limit while the receiver's queue is full.
 
 use std::ffi::OsStr;
 use std::io;
