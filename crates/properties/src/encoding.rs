@@ -1,6 +1,6 @@
 //! Detects and decodes the encodings in which editors save text files.
 
-use std::borrow::Cow;
+use encoding_rs::{Encoding, UTF_8};
 
 /// A byte-order mark in UTF-8.
 const MARK: &[u8] = b"\xef\xbb\xbf";
@@ -10,12 +10,12 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 /// Byte order marks are removed from the start of every line, because files are often concatenated. NUL bytes are also removed: they can
 /// pad a file after a power failure, and accompany each ASCII character in UTF-16 without a mark.
 pub fn decode(bytes: &[u8]) -> Vec<u8> {
-    let text = match bytes {
-        [0xff, 0xfe, units @ ..] => Cow::Owned(utf_16(units, u16::from_le_bytes)),
-        [0xfe, 0xff, units @ ..] => Cow::Owned(utf_16(units, u16::from_be_bytes)),
-        _ => Cow::Borrowed(bytes),
+    let decoded = match Encoding::for_bom(bytes) {
+        // An odd last byte is dropped, such as the newline that `echo >> FILE` appends.
+        Some((encoding, _)) if encoding != UTF_8 => Some(encoding.decode_with_bom_removal(&bytes[..bytes.len() & !1]).0),
+        _ => None,
     };
-    let text: Vec<u8> = text.iter().copied().filter(|byte| *byte != 0).collect();
+    let text: Vec<u8> = decoded.as_deref().map_or(bytes, str::as_bytes).iter().copied().filter(|byte| *byte != 0).collect();
     let mut clean = Vec::with_capacity(text.len());
     let mut rest = &text[..];
     while let Some((&byte, following)) = rest.split_first() {
@@ -30,7 +30,14 @@ pub fn decode(bytes: &[u8]) -> Vec<u8> {
     clean
 }
 
-fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
-    let units = bytes.as_chunks().0.iter().copied().map(unit);
-    char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect::<String>().into_bytes()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_text_is_still_decoded() {
+        assert_eq!(decode(b"\xff\xfea\0\n"), b"a");
+        assert_eq!(decode(b"\xfe\xff\xd8\0\0a"), "\u{fffd}a".as_bytes());
+        assert_eq!(decode(b"\xef\xbb\xbf\xe4"), b"\xe4", "ISO 8859-1 after a mark of UTF-8");
+    }
 }

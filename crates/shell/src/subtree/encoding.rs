@@ -2,11 +2,10 @@
 
 use std::io::{self, Cursor, Read};
 
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+
 /// Bytes decoded at a time.
 const CHUNK_BYTES: usize = 64 << 10;
-
-/// Converts two bytes to a UTF-16 code unit.
-type Unit = fn([u8; 2]) -> u16;
 
 /// Returns a reader that yields UTF-8 without a byte order mark. UTF-16 without a mark is detected by a zero byte in its first character.
 ///
@@ -15,45 +14,41 @@ type Unit = fn([u8; 2]) -> u16;
 pub(super) fn utf_8<'a>(mut input: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut head = Vec::new();
     input.by_ref().take(3).read_to_end(&mut head)?;
-    let (mark, unit): (usize, Option<Unit>) = match head[..] {
-        [0xef, 0xbb, 0xbf] => (3, None),
-        [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => (2, Some(u16::from_be_bytes)),
-        [1..=0xff, 0, ..] => (0, Some(u16::from_le_bytes)),
-        [0, 1..=0xff, ..] => (0, Some(u16::from_be_bytes)),
-        _ => (0, None),
-    };
+    let (encoding, mark) = Encoding::for_bom(&head).unwrap_or(match head[..] {
+        [1..=0xff, 0, ..] => (UTF_16LE, 0),
+        [0, 1..=0xff, ..] => (UTF_16BE, 0),
+        _ => (UTF_8, 0),
+    });
     let rest = Cursor::new(head.split_off(mark)).chain(input);
-    Ok(match unit {
-        None => Box::new(rest),
-        Some(unit) => Box::new(Utf16 { input: rest, unit, bytes: Vec::new(), text: Cursor::default() }),
-    })
+    if encoding == UTF_8 {
+        return Ok(Box::new(rest));
+    }
+    Ok(Box::new(Utf16 { input: rest, decoder: Some(encoding.new_decoder_without_bom_handling()), text: Cursor::default() }))
 }
 
-/// A reader that turns UTF-16 into UTF-8.
+/// A reader that turns UTF-16 into UTF-8. Malformed text is an error, because a replacement character would change a znode's data.
 struct Utf16<R> {
     input: R,
-    unit: Unit,
-    /// Bytes that do not form a complete character yet.
-    bytes: Vec<u8>,
-    text: Cursor<Vec<u8>>,
+    /// `None` after the end of the file.
+    decoder: Option<Decoder>,
+    text: Cursor<String>,
 }
 
 impl<R: Read> Utf16<R> {
     /// Decodes the next bytes; `true` at the end of the file.
     fn fill(&mut self) -> io::Result<bool> {
-        let is_end = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.bytes)? == 0;
-        let mut units: Vec<u16> = self.bytes.as_chunks().0.iter().copied().map(self.unit).collect();
-        let is_torn = self.bytes.len() % 2 == 1;
-        let is_half = matches!(units.last(), Some(0xd800..=0xdbff)) && !is_end;
-        units.truncate(units.len() - usize::from(is_half));
-        self.bytes.drain(..units.len() * 2);
-        if is_end && is_torn {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the text is UTF-16 and ends in the middle of a character"));
+        let Some(decoder) = &mut self.decoder else { return Ok(true) };
+        let mut bytes = Vec::new();
+        let is_end = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut bytes)? == 0;
+        let mut text = String::with_capacity(decoder.max_utf8_buffer_length_without_replacement(bytes.len()).expect("a chunk is small"));
+        let (result, _) = decoder.decode_to_string_without_replacement(&bytes, &mut text, is_end);
+        self.decoder.take_if(|_| is_end);
+        if result != DecoderResult::InputEmpty {
+            let problem =
+                if is_end { "is UTF-16 and ends in the middle of a character" } else { "is not valid UTF-16: unpaired surrogate found" };
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("the text {problem}")));
         }
-        let text: Result<String, _> = char::decode_utf16(units).collect();
-        let text = text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, format!("the text is not valid UTF-16: {error}")))?;
-        self.text = Cursor::new(text.into_bytes());
+        self.text = Cursor::new(text);
         Ok(is_end)
     }
 }
