@@ -91,8 +91,8 @@ fn footer(outcome: &RunResult, text: &mut String) {
     let Some(used) = outcome.used else { return };
     let _ = write!(text, "measured {:.1} s; CPU of the generator {:.2} s", outcome.seconds, used.client_cpu);
     if let Some(rate) = outcome.per_cpu_second() {
-        let resident = used.server_resident as f64 / f64::from(1 << 20);
-        let _ = write!(text, ", of the servers {:.2} s: {rate:.0} ops per CPU-second; resident {resident:.1} MiB", used.server_cpu);
+        let resident = paddock_console::size::format(used.server_resident);
+        let _ = write!(text, ", of the servers {:.2} s: {rate:.0} ops per CPU-second; resident {resident}", used.server_cpu);
     }
     text.push('\n');
 }

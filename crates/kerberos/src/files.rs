@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use paddock_console::named_files;
+use paddock_console::{named_files, size};
 use paddock_tls::asn1::Cursor;
 
 use crate::principal::Principal;
@@ -16,7 +16,7 @@ pub fn read(what: &str, path: &Path) -> Result<Vec<u8>> {
         // Check the file type first, because opening a FIFO would block.
         let metadata = named_files::metadata(path)?;
         if !metadata.is_file() || metadata.len() > BYTES_MAX {
-            return Err(io::Error::other(format!("not a regular file of at most {} MiB", BYTES_MAX >> 20)));
+            return Err(io::Error::other(format!("not a regular file of at most {}", size::format(BYTES_MAX))));
         }
         let mut bytes = Vec::new();
         named_files::open(path)?.take(BYTES_MAX).read_to_end(&mut bytes)?;

@@ -30,13 +30,10 @@ pub fn matches(session: SessionId, password: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use data_encoding::HEXLOWER;
+
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
-    /// The vectors of docs/protocol/client.md §2.4 and docs/protocol/quorum.md §15.
     #[test]
     fn passwords_match_zookeepers() {
         for (session, expected) in [
@@ -46,7 +43,7 @@ mod tests {
             (-1, "20f62cb5648dc2d771471c8a2486a9ee"),
             (0x0100_0019_6160_0000, "92abe518b76a1c85c0a5aeef585be9d8"),
         ] {
-            assert_eq!(hex(&generate(SessionId(session))), expected);
+            assert_eq!(HEXLOWER.encode(&generate(SessionId(session))), expected);
         }
     }
 

@@ -219,7 +219,7 @@ mod tests {
         let header = TxnHeader { client_id: 0x0100_0000_0000_0055, cxid: 0, zxid: 0x1_0000_0001, time: 0x1a2_02fb_ec27, type_: -10 };
         let body = Body::CreateSession(records::CreateSessionTxn { time_out: 10_000 });
         let payload = encode(&header, &body, Some(TxnDigest { version: 2, tree_digest: 0x51c6_d660 }));
-        let hex: String = payload.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = data_encoding::HEXLOWER.encode(&payload);
         assert_eq!(
             hex,
             "01000000000000550000000000000001000000010000\

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use data_encoding::HEXLOWER;
 use md5::{Digest as _, Md5};
 use subtle::ConstantTimeEq as _;
 
@@ -73,7 +74,7 @@ impl Directives {
     /// Computes the hash of this response and the password (RFC 2831, section 2.1.2.1). `method` is `AUTHENTICATE` for the client's proof,
     /// and empty for the server's.
     fn proof(&self, password: &str, method: &str) -> Result<String, Error> {
-        let hex = |bytes: &[u8]| Md5::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+        let hex = |bytes: &[u8]| HEXLOWER.encode(&Md5::digest(bytes));
         let nonce = self.get("nonce")?;
         let cnonce = self.get("cnonce")?;
         let mut a1 = Md5::digest([self.get("username")?, self.get("realm")?, password].map(latin_1_or_utf_8).join(&b':')).to_vec();

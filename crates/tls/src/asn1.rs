@@ -1,6 +1,7 @@
 //! Reads and writes ASN.1 elements (X.690). The reader accepts BER, which Bouncy Castle and NSS use for PKCS#12, and the writer produces
 //! DER. The Kerberos crate also uses this module, including its clock and its cursor for other binary formats.
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
@@ -174,13 +175,12 @@ pub fn encode(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
 
 /// Encodes bytes as hexadecimal digits.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(bytes)
 }
 
 /// Decodes hexadecimal digits.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    text.as_bytes().chunks(2).map(|pair| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok()).collect()
+    HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
 }
 
 /// The current time in Unix seconds.

@@ -4,7 +4,9 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use paddock_console::size;
 use paddock_dial::http::HttpDialer;
+use percent_encoding::percent_decode_str;
 use ureq::Agent;
 
 use crate::asn1::from_hex;
@@ -63,15 +65,10 @@ impl Url {
     }
 }
 
+/// Returns `None` for a malformed escape, which `percent_decode_str` would leave in the path.
 fn unescaped(path: &str) -> Option<String> {
-    let mut pieces = path.split('%');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        let (digits, rest) = piece.split_at_checked(2)?;
-        bytes.extend(from_hex(digits)?);
-        bytes.extend(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
+    let is_valid = path.split('%').skip(1).all(|piece| piece.get(..2).and_then(from_hex).is_some());
+    percent_decode_str(path).decode_utf8().ok().filter(|_| is_valid).map(String::from)
 }
 
 /// Creates an HTTP client that does not follow redirects, and ignores proxy settings in the environment.
@@ -84,7 +81,7 @@ fn agent(deadline: Instant) -> Agent {
 fn explained(error: ureq::Error) -> io::Error {
     match error {
         ureq::Error::Timeout(_) => io::Error::other(format!("there is no complete response within {} s", TIME_MAX.as_secs())),
-        ureq::Error::BodyExceedsLimit(_) => io::Error::other(format!("the response has over {} MiB", FILE_BYTES_MAX >> 20)),
+        ureq::Error::BodyExceedsLimit(_) => io::Error::other(format!("the response has over {}", size::format(FILE_BYTES_MAX))),
         ureq::Error::Protocol(_) => io::Error::other("the response is not HTTP"),
         error => error.into_io(),
     }

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use paddock_console::named_files;
+use paddock_console::{named_files, size};
 
 use crate::options::{Error, Options, Store};
 use crate::store::{Contents, Fault, ROUNDS_MAX};
@@ -115,7 +115,7 @@ pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     }
     let mut bytes = Vec::new();
     if named_files::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it has over {} MiB", FILE_BYTES_MAX >> 20)));
+        return Err(io::Error::other(format!("it has over {}", size::format(FILE_BYTES_MAX))));
     }
     Ok(bytes)
 }
