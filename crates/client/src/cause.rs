@@ -88,7 +88,7 @@ impl ConnectionCause {
 mod tests {
     use super::*;
     use crate::session::SessionError;
-    use crate::transport::{closed_in_handshake, is_tls_refusal, refusal};
+    use crate::transport::{closed_in_handshake, refusal};
 
     #[test]
     fn access_is_denied_by_the_cause_and_not_by_the_message() {
@@ -100,12 +100,13 @@ mod tests {
     }
 
     #[test]
-    fn the_released_predicate_agrees_with_the_cause() {
+    fn a_closed_connection_is_not_a_tls_refusal() {
         let not_tls = rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType);
         let alert = rustls::Error::AlertReceived(Alert::InternalError);
-        for error in [closed_in_handshake(), refusal(not_tls), refusal(alert), refusal(rustls::Error::DecryptError)] {
+        let refusals = [not_tls, alert, rustls::Error::DecryptError].map(|error| (refusal(error), true));
+        for (error, is_refusal) in refusals.into_iter().chain([(closed_in_handshake(), false)]) {
             let cause = ConnectionCause::of(&error).expect("a cause");
-            assert_eq!(is_tls_refusal(&error.to_string()), cause.is_tls_refusal(), "{error}");
+            assert_eq!(cause.is_tls_refusal(), is_refusal, "{error}");
             assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         }
     }

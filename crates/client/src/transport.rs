@@ -10,8 +10,6 @@ use paddock_tls::{ClientStores, watcher};
 
 use super::cause::ConnectionCause;
 
-const CLOSED_IN_HANDSHAKE: &str = "it closed the connection in the handshake; check that the port speaks TLS, and see the server's log";
-
 /// The TLS and SASL settings for connections to servers. The default is plain TCP without SASL.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
@@ -154,16 +152,9 @@ impl Write for Stream {
     }
 }
 
-/// Whether the text of a connection error says that one side has refused the TLS handshake. The server is then running and responsive.
-///
-/// Prefer [`ConnectionCause::is_tls_refusal`], which does not depend on the wording.
-#[must_use]
-pub fn is_tls_refusal(why: &str) -> bool {
-    why.contains("TLS: ") && !why.contains(CLOSED_IN_HANDSHAKE)
-}
-
 pub(crate) fn closed_in_handshake() -> io::Error {
-    ConnectionCause::ClosedInHandshake.error(format!("TLS: {CLOSED_IN_HANDSHAKE}"))
+    let message = "TLS: it closed the connection in the handshake; check that the port speaks TLS, and see the server's log";
+    ConnectionCause::ClosedInHandshake.error(message)
 }
 
 pub(crate) fn refusal(error: rustls::Error) -> io::Error {

@@ -47,14 +47,6 @@ pub fn ask_host_with_cause(host: &Host, transport: &Transport, word: &str) -> (A
     answer(word, &|deadline| Socket::open(host, transport, deadline))
 }
 
-/// Whether the text of an [`Answer::None`] says that the port is open, but has reacted as a TLS port does to plaintext.
-///
-/// Prefer [`ConnectionCause::MayRequireTls`], which does not depend on the wording.
-#[must_use]
-pub fn suggests_tls(why: &str) -> bool {
-    why.contains(MAY_REQUIRE_TLS)
-}
-
 fn answer(word: &str, connect: &dyn Fn(Instant) -> io::Result<Socket>) -> (Answer, Option<ConnectionCause>) {
     let deadline = Instant::now() + TIMEOUT;
     match connect(deadline).and_then(|socket| exchange(socket, word, deadline)).and_then(|bytes| classify(&bytes)) {
@@ -103,7 +95,7 @@ mod tests {
         for bytes in [&[][..], &[0x15, 3, 3, 0, 2, 2, 80]] {
             let error = classify(bytes).expect_err("no answer");
             assert_eq!(ConnectionCause::of(&error), Some(ConnectionCause::MayRequireTls));
-            assert!(suggests_tls(&error.to_string()), "{error}");
+            assert!(error.to_string().contains(MAY_REQUIRE_TLS), "{error}");
         }
     }
 

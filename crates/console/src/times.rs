@@ -93,12 +93,6 @@ pub fn parse_span(text: &str) -> Option<(i64, i64)> {
     (ms >= 0).then_some((ms, ms + rest_ms))
 }
 
-/// An alias of [`parse`], kept for backward compatibility.
-#[must_use]
-pub fn parse_utc(text: &str) -> Option<i64> {
-    parse(text)
-}
-
 /// Whether a time in the format of `parse` has an explicit zone.
 #[must_use]
 pub fn has_zone(text: &str) -> bool {

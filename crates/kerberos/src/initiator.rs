@@ -77,13 +77,9 @@ impl Initiator {
         self.login.tgt().map(drop)
     }
 
-    /// Begins an exchange with `service/host` or `service/host@REALM`, and returns the first token. May wait for the KDC.
-    pub fn start(&self, service: &str) -> Result<(ClientExchange, Vec<u8>)> {
-        self.start_before(service, None)
-    }
-
-    /// Like `start`, but waits for the KDC only until `deadline`. A ticket that arrives later is kept for the next call.
-    pub fn start_before(&self, service: &str, deadline: Option<Instant>) -> Result<(ClientExchange, Vec<u8>)> {
+    /// Begins an exchange with `service/host` or `service/host@REALM`, and returns the first token. Waits for the KDC only until
+    /// `deadline`. A ticket that arrives later is kept for the next call.
+    pub fn start(&self, service: &str, deadline: Option<Instant>) -> Result<(ClientExchange, Vec<u8>)> {
         let ticket = self.ticket(&self.service_principal(service)?, deadline)?;
         let credential = &ticket.credential;
         let subkey = Key::random(credential.session_key.enctype())?;

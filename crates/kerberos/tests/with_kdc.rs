@@ -90,7 +90,7 @@ fn assert_fails<T>(result: Result<T, Error>, expected: &str) {
 
 /// Runs a complete exchange, and returns the client principal that the server authenticated.
 fn authenticate(client: &Initiator, service: &str, server: &Arc<Acceptor>) -> Result<String, Error> {
-    let ((mut client, mut token), mut server) = (client.start(service)?, server.start());
+    let ((mut client, mut token), mut server) = (client.start(service, None)?, server.start());
     loop {
         match server.step(&token)? {
             ServerStep::Challenge(challenge) => token = client.step(&challenge)?,
@@ -145,7 +145,7 @@ fn keys_change_without_a_restart() {
 fn tokens_cannot_be_replayed_changed_or_mixed() {
     let realm = Realm::start();
     let (client, server) = (realm.client("alice"), realm.server(SERVICE));
-    let ((mut first, token), (mut second, other_token)) = (client.start(SERVICE).unwrap(), client.start(SERVICE).unwrap());
+    let ((mut first, token), (mut second, other_token)) = (client.start(SERVICE, None).unwrap(), client.start(SERVICE, None).unwrap());
     let Ok(ServerStep::Challenge(offer)) = server.start().step(&token) else { panic!("refused") };
     assert_fails(realm.server("*").start().step(&token), "alice@A…is a replay");
     for at in 0..token.len() {
@@ -173,8 +173,8 @@ fn failures_name_their_cause() {
     assert_fails(Acceptor::new(&realm.options("server", Some("zookeeper/localhost@B"))), "the realm is wrong");
     assert_fails(Acceptor::new(&realm.options("krb5.conf", Some(SERVICE))), "is not a keytab");
     assert_fails(Initiator::new(&realm.options("absent.cache", None)), "cannot read the ticket cache…run kinit");
-    assert_fails(client.start("zookeeper/unknown"), "does not know the service");
-    assert_fails(client.start("zookeeper/localhost@B"), "do not trust each other");
+    assert_fails(client.start("zookeeper/unknown", None), "does not know the service");
+    assert_fails(client.start("zookeeper/localhost@B", None), "do not trust each other");
     for (change, cause) in [
         ("cpw -randkey", "export"),
         ("modprinc +requires_preauth", "not the current one"),
@@ -183,10 +183,10 @@ fn failures_name_their_cause() {
         ("delprinc", "does not know the client"),
     ] {
         realm.admin(&format!("{change} alice"));
-        assert_fails(client.start(SERVICE), cause);
+        assert_fails(client.start(SERVICE, None), cause);
     }
     realm.run("kdc.stop()");
-    assert_fails(client.start(SERVICE), "no KDC of the realm A answers (127.0.0.1:");
+    assert_fails(client.start(SERVICE, None), "no KDC of the realm A answers (127.0.0.1:");
     // A cached ticket still works after the KDC has stopped.
     authenticate(&client, "zookeeper/alias", &realm.server("*")).unwrap();
 }
@@ -216,7 +216,7 @@ fn a_valid_ticket_is_used_while_the_kdc_is_silent() {
     realm.run("kdc.libdefaults['kdc_timeout'] = '3600s'; kdc.write_conf()");
     let client = realm.client("alice");
     // After an aborted exchange, the client requests a new ticket.
-    drop(client.start(SERVICE).unwrap());
+    drop(client.start(SERVICE, None).unwrap());
     realm.run("import servers, socket; kdc.stop(); silent = socket.create_server((servers.HOST, kdc.port))");
     assert_eq!(authenticate(&client, SERVICE, &realm.server(SERVICE)).unwrap(), "alice@A");
 }
@@ -233,8 +233,8 @@ fn clients_authenticate_after_their_first_tickets_expire() {
     assert_eq!(authenticate(&bob, SERVICE, &server).unwrap(), "bob@A");
     authenticate(&alice, SERVICE, &server).unwrap();
     realm.run("assert kdc.log.read_text().count('alice@A for zookeeper/localhost@A') >= 2");
-    assert_fails(carol.start(SERVICE), "the ticket of carol@A…expired at…run kinit");
+    assert_fails(carol.start(SERVICE, None), "the ticket of carol@A…expired at…run kinit");
     realm.run("kdc.ticket_cache('carol').rename(kdc.folder / 'carol-12.cache')");
     assert_eq!(authenticate(&carol, SERVICE, &server).unwrap(), "carol@A");
-    assert_fails(Initiator::new(&realm.options("carol-12.cache", Some("bob"))).unwrap().start(SERVICE), "belongs to carol@A");
+    assert_fails(Initiator::new(&realm.options("carol-12.cache", Some("bob"))).unwrap().start(SERVICE, None), "belongs to carol@A");
 }

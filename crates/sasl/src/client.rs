@@ -115,7 +115,7 @@ impl Client {
         match &self.0 {
             Credentials::Digest(password) => Ok((ClientExchange(ClientState::DigestStart(port, password.clone())), Vec::new())),
             Credentials::Kerberos(initiator, service) => {
-                let (exchange, token) = initiator.start_before(&service.on(host), deadline)?;
+                let (exchange, token) = initiator.start(&service.on(host), deadline)?;
                 Ok((ClientExchange(ClientState::Kerberos(Box::new(exchange))), token))
             }
         }

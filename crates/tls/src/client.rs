@@ -113,16 +113,6 @@ impl fmt::Debug for ClientStores {
     }
 }
 
-/// The configuration of a client that does not follow its files. See [`ClientStores::load`].
-pub fn client_config(options: &Options) -> Result<Arc<ClientConfig>, Error> {
-    client_config_with(options, &[], &[])
-}
-
-/// Like [`client_config`], with the further arguments of [`ClientStores::load`].
-pub fn client_config_with(options: &Options, more_trusted: &[Store], aliases: &[String]) -> Result<Arc<ClientConfig>, Error> {
-    ClientStores::load(options, more_trusted, aliases).map(|stores| stores.config())
-}
-
 fn open(mut options: Options) -> Result<(Files, Builder), Error> {
     if options.trust_store.is_none() {
         let missing =

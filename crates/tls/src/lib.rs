@@ -42,7 +42,7 @@ mod verifier;
 pub mod watcher;
 
 pub use certificate::{AltName, Certificate};
-pub use client::{ClientStores, client_config, client_config_with};
+pub use client::ClientStores;
 pub use configs::server_name;
 pub use crl::Crl;
 pub use explain::explain;

@@ -93,7 +93,7 @@ fn a_half_written_ticket_cache_leaves_the_last_ticket_in_use() {
 fn the_server_must_sign_one_offer_without_a_security_layer() {
     let folder = tempfile::tempdir().unwrap();
     let initiator = Initiator::new(&client(folder.path(), |request| grant(request, SERVICE, 0))).unwrap();
-    let (mut exchange, token) = initiator.start(SERVICE).unwrap();
+    let (mut exchange, token) = initiator.start(SERVICE, None).unwrap();
     let request = gss::context_message(gss::AP_REQUEST, &token).and_then(ApRequest::decode).unwrap();
     let authenticator = request.authenticator.decrypt(&key(), Usage::Authenticator).unwrap();
     let (enctype, bytes) = Authenticator::decode(&authenticator).unwrap().subkey.unwrap();
@@ -115,10 +115,10 @@ fn a_valid_ticket_stays_in_use_after_a_failed_refresh() {
     let initiator = Initiator::new(&client(folder.path(), answer)).unwrap();
     // Each aborted exchange makes a refresh due.
     for _ in 0..4 {
-        initiator.start(SERVICE).unwrap();
+        initiator.start(SERVICE, None).unwrap();
     }
     assert!(requests.load(Ordering::Relaxed) <= 2);
-    assert_fails(initiator.start("zookeeper/b@A"), "its policy forbids it");
+    assert_fails(initiator.start("zookeeper/b@A", None), "its policy forbids it");
 }
 
 #[test]

@@ -211,7 +211,7 @@ fn a_server_is_verified_by_any_usable_added_store() {
     let server = load(&folder.options("good.pem", "ca.crt"));
     for (added, expected) in [("ca.crt", "accepted"), ("rsa.der", "unknown CA")] {
         let stores = ["missing", added].map(|name| Store { path: folder.path(name), ..Store::default() });
-        let client = client_config_with(&folder.options("good.pem", "localhost.crt"), &stores, &["zk1", "localhost"].map(str::to_owned));
-        assert_outcome(added, handshake_of(server.server(), client.expect("loads")), expected);
+        let client = ClientStores::load(&folder.options("good.pem", "localhost.crt"), &stores, &["zk1", "localhost"].map(str::to_owned));
+        assert_outcome(added, handshake_of(server.server(), client.expect("loads").config()), expected);
     }
 }

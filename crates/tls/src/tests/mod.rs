@@ -102,6 +102,10 @@ fn files_of(fixtures: &str) -> Vec<PathBuf> {
     entries.map(|entry| entry.expect("readable").path()).filter(|path| path.is_file()).collect()
 }
 
+fn client_config(options: &Options) -> Result<Arc<ClientConfig>, Error> {
+    ClientStores::load(options, &[], &[]).map(|stores| stores.config())
+}
+
 /// Runs a handshake for the name localhost. Returns the client's connection, or the first error on either side.
 fn handshake(server: &Tls, client: &Options) -> Result<Connection, String> {
     handshake_of(server.server(), client_config(client).expect("loads"))
