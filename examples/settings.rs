@@ -19,8 +19,8 @@ fn main() {
     }
 }
 
-fn print_settings(settings: &Config) {
-    let Config { storage, network, session, ensemble, peers, .. } = settings;
+fn print_settings(config: &Config) {
+    let Config { storage, network, session, ensemble, peers, .. } = config;
     let number = |value: Option<u32>, none: i64| value.map_or(none, i64::from).to_string();
     let own = ensemble.members.servers.iter().find(|(id, _)| id.0 == ensemble.server_id).map(|(_, own)| own.role);
     for (name, value) in [

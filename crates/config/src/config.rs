@@ -53,7 +53,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// The settings of a zoo.cfg that contains only `dataDir` and `clientPort`.
+    /// The configuration of a zoo.cfg that contains only `dataDir` and `clientPort`.
     #[must_use]
     pub fn new(data_dir: &Path, client_port: u16) -> Self {
         Self {
@@ -63,7 +63,7 @@ impl Config {
         }
     }
 
-    /// The settings for starting without a file or arguments: port 2181, and the sample file's tick time of 2000 ms.
+    /// The configuration for starting without a file or arguments: port 2181, and the sample file's tick time of 2000 ms.
     ///
     /// The whitelist is wider than ZooKeeper's default of `srvr`, because such a server is used for evaluation, and a blocked `ruok` is a
     /// common problem in containers. It contains only cheap, read-only words. It omits those that iterate over all sessions, watches or

@@ -62,12 +62,12 @@ fn is_comment(text: &str) -> bool {
 ///
 /// # Errors
 /// When `myid` is invalid or has no server line, or the line conflicts with the static file.
-pub(super) fn take_place(settings: &mut Config) -> Result<Role, Reason> {
-    let id = read_myid(&settings.storage.data_dir)?;
-    let Some(own) = settings.ensemble.members.servers.get(&id) else { return Err(Reason::NotAMember { id: id.0 }) };
+pub(super) fn take_place(config: &mut Config) -> Result<Role, Reason> {
+    let id = read_myid(&config.storage.data_dir)?;
+    let Some(own) = config.ensemble.members.servers.get(&id) else { return Err(Reason::NotAMember { id: id.0 }) };
     let role = own.role;
-    take_client_addresses(settings, id, &own.clone())?;
-    settings.ensemble.server_id = id.0;
+    take_client_addresses(config, id, &own.clone())?;
+    config.ensemble.server_id = id.0;
     Ok(role)
 }
 
@@ -76,14 +76,14 @@ pub(super) fn take_place(settings: &mut Config) -> Result<Role, Reason> {
 ///
 /// # Errors
 /// When `myid` is invalid, or the line conflicts with the static file.
-pub(super) fn take_only_line(settings: &mut Config, members: &Members) -> Result<(), Reason> {
-    let own = match read_myid(&settings.storage.data_dir) {
+pub(super) fn take_only_line(config: &mut Config, members: &Members) -> Result<(), Reason> {
+    let own = match read_myid(&config.storage.data_dir) {
         // Without `myid`, ZooKeeper does not compare the line with `clientPort`.
-        Err(Reason::MyIdUnreadable { .. }) if settings.network.client_port != 0 => return Ok(()),
+        Err(Reason::MyIdUnreadable { .. }) if config.network.client_port != 0 => return Ok(()),
         Err(Reason::MyIdUnreadable { .. }) => members.servers.first_key_value(),
         id => members.servers.get_key_value(&id?),
     };
-    own.map_or(Ok(()), |(id, own)| take_client_addresses(settings, *id, own))
+    own.map_or(Ok(()), |(id, own)| take_client_addresses(config, *id, own))
 }
 
 /// Applies the client addresses from this server's line (`QuorumPeerConfig.setupClientPort`, `setupSecureClientPort`).
@@ -287,8 +287,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let members = Members::of_lines(&[("server.1", "localhost:2888:3888;h:2181")]);
         let taken = |fixed: u16| {
-            let mut settings = Config::new(dir.path(), fixed);
-            take_only_line(&mut settings, &members).map(|()| (settings.network.client_port, settings.network.client_port_address))
+            let mut config = Config::new(dir.path(), fixed);
+            take_only_line(&mut config, &members).map(|()| (config.network.client_port, config.network.client_port_address))
         };
         let own = Some((2181, Some("h".to_owned())));
         assert_eq!(taken(0).ok(), own, "without a file myid");
@@ -306,9 +306,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("myid"), "1").expect("writable");
         let taken = |fixed: &str| {
-            let mut settings = Config::new(dir.path(), 2181);
-            settings.network.client_port_address = Some(fixed.to_owned());
-            take_only_line(&mut settings, &members).map(|()| settings.network.client_port_address)
+            let mut config = Config::new(dir.path(), 2181);
+            config.network.client_port_address = Some(fixed.to_owned());
+            take_only_line(&mut config, &members).map(|()| config.network.client_port_address)
         };
         for fixed in ["0.0.0.0", "::", "10.0.0.5", "a-name"] {
             assert_eq!(taken(fixed).ok().flatten().as_deref(), Some("10.0.0.5"), "{fixed}");
@@ -317,10 +317,10 @@ mod tests {
         // One address in the static file, all addresses in the server line.
         let any = Members::of_lines(&[("server.1", "localhost:2888:3888;2181")]);
         for (data_dir, is_refused) in [(dir.path(), true), (Path::new("/nowhere"), false)] {
-            let mut settings = Config::new(data_dir, 2181);
-            settings.network.client_port_address = Some("localhost".to_owned());
-            assert_eq!(take_only_line(&mut settings, &any).is_err(), is_refused);
-            assert_eq!(settings.network.client_port_address.as_deref(), Some("localhost"));
+            let mut config = Config::new(data_dir, 2181);
+            config.network.client_port_address = Some("localhost".to_owned());
+            assert_eq!(take_only_line(&mut config, &any).is_err(), is_refused);
+            assert_eq!(config.network.client_port_address.as_deref(), Some("localhost"));
         }
     }
 

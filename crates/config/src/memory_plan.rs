@@ -73,9 +73,9 @@ pub struct MemoryPlan {
 impl MemoryPlan {
     /// Computes the limits for a server in this process. Setting one limit explicitly does not change the others.
     #[must_use]
-    pub fn of(settings: &Config) -> Self {
-        let limits = &settings.limits;
-        let store = &settings.storage.store;
+    pub fn of(config: &Config) -> Self {
+        let limits = &config.limits;
+        let store = &config.storage.store;
         let memory_bytes = limits.configured_memory_bytes.or_else(memory::limit_bytes);
         let memory = memory_bytes.unwrap_or(i64::MAX.unsigned_abs());
         let own_bytes = (memory - memory / 64).saturating_sub(SYSTEM_BYTES).max(memory / 2);
@@ -119,8 +119,8 @@ impl MemoryPlan {
 }
 
 /// Warns if `paddock.memory` or `paddock.maxTreeBytes` exceeds the available memory.
-pub(super) fn complete(settings: &mut Config) -> Vec<(&'static str, Fault)> {
-    let plan = MemoryPlan::of(settings);
+pub(super) fn complete(config: &mut Config) -> Vec<(&'static str, Fault)> {
+    let plan = MemoryPlan::of(config);
     let Some(memory_bytes) = plan.memory_bytes else { return Vec::new() };
     if let Some(limit) = memory::limit_bytes().filter(|&limit| memory_bytes > limit) {
         let text = format!(
@@ -135,7 +135,7 @@ pub(super) fn complete(settings: &mut Config) -> Vec<(&'static str, Fault)> {
         memory_bytes / MIB,
         room / MIB
     );
-    let is_too_high = settings.limits.configured_tree_bytes_max.is_some_and(|bytes| bytes > room);
+    let is_too_high = config.limits.configured_tree_bytes_max.is_some_and(|bytes| bytes > room);
     is_too_high.then_some(("paddock.maxTreeBytes", Fault::Taken(text))).into_iter().collect()
 }
 
@@ -147,12 +147,12 @@ pub fn read_ahead_bytes_max(frame_bytes_max: usize) -> usize {
 }
 
 /// Warns if `paddock.maxInputBytes` keeps a single connection from reading ahead in full, and a higher value would help.
-pub(super) fn check_input(settings: &Config) -> Vec<(&'static str, Fault)> {
-    let limits = &settings.limits;
+pub(super) fn check_input(config: &Config) -> Vec<(&'static str, Fault)> {
+    let limits = &config.limits;
     let frame_bytes = limits.jute_max_buffer_bytes.max(limits.java_max_buffer_bytes);
     // A blocked client gets two thirds of half of the limit. The factor is 4 instead of 3, because buffers have spare capacity.
     let wanted_bytes = 4 * read_ahead_bytes_max(frame_bytes as usize) as u64;
-    let enough_bytes = wanted_bytes.min(MemoryPlan::of(settings).budget_bytes);
+    let enough_bytes = wanted_bytes.min(MemoryPlan::of(config).budget_bytes);
     let text = format!(
         "is too small for reading ahead: a client that blocks while it sends, such as kazoo with a large asynchronous batch, can hang \
          until its session times out. Remove the key, or set at least paddock.maxInputBytes={}MiB",

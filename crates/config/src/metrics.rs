@@ -168,12 +168,12 @@ mod tests {
 
     #[test]
     fn only_the_prometheus_provider_opens_a_port() {
-        let mut settings = crate::Config::new(std::path::Path::new("data"), 2181);
+        let mut config = crate::Config::new(std::path::Path::new("data"), 2181);
         for (class, is_known, has_port) in
             [(PROMETHEUS, true, true), ("org.example.Provider", false, false), (WITHOUT_PORT[0], true, false)]
         {
-            let outcome = crate::keys::set(&mut settings, "metricsProvider.className", class).expect("a known key");
-            assert_eq!((outcome.is_ok(), settings.metrics.has_port), (is_known, has_port));
+            let outcome = crate::keys::set(&mut config, "metricsProvider.className", class).expect("a known key");
+            assert_eq!((outcome.is_ok(), config.metrics.has_port), (is_known, has_port));
         }
     }
 }

@@ -54,8 +54,8 @@ impl Loaded {
     /// One message for each invalid value.
     pub fn reloaded(&self, new: &Self) -> Result<(Self, Changes), Vec<String>> {
         let mut config = self.config.clone();
+        keys::take_reloadable(&mut config, &new.config);
         let mut scratch = new.config.clone();
-        keys::take_reloadable(&mut config, &scratch);
         let mut next = Self { config, notices: new.notices.clone(), values: self.values.clone() };
         let mut changes = Changes::default();
         let mut errors = contradictions(&next.config);
@@ -109,9 +109,9 @@ impl Loaded {
 }
 
 /// Finds conflicts between reloaded values and old values that stay in effect until a restart.
-fn contradictions(settings: &Config) -> Vec<String> {
-    let session = &settings.session;
-    let ensemble = &settings.ensemble;
+fn contradictions(config: &Config) -> Vec<String> {
+    let session = &config.session;
+    let ensemble = &config.ensemble;
     let mut errors = Vec::new();
     let min_ms = session.min_session_timeout_ms();
     let max_ms = session.max_session_timeout_ms();

@@ -22,8 +22,8 @@ pub(super) fn jaas_file(value: &str) -> Remarked<Option<PathBuf>> {
     any(optional_text(value).as_deref().map(Jaas::path))
 }
 
-pub(super) fn add_super_user(settings: &mut Config, value: &str) -> Option<Outcome> {
-    settings.sasl.super_users.extend(optional_text(value));
+pub(super) fn add_super_user(config: &mut Config, value: &str) -> Option<Outcome> {
+    config.sasl.super_users.extend(optional_text(value));
     Some(Ok(()))
 }
 

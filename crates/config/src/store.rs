@@ -50,12 +50,12 @@ impl StorageSettings {
 }
 
 /// Checks the cache against the memory, and warns of keys without an effect. A memory store uses `paddock.storeDir` to find a former disk store.
-pub(super) fn complete(settings: &mut Config) -> Vec<(&'static str, Fault)> {
-    let store = &settings.storage.store;
+pub(super) fn complete(config: &mut Config) -> Vec<(&'static str, Fault)> {
+    let store = &config.storage.store;
     let unused = || Fault::Taken("has no effect without paddock.store=disk".to_owned());
     let cache = store.configured_cache_bytes.and_then(|bytes| if store.on_disk { cache_fault(bytes) } else { Some(unused()) });
     let interval = (store.snapshot_interval_ms.is_some() && !store.on_disk).then(unused);
-    let history = settings.storage.history_bytes.filter(|bytes| (1..1 << 20).contains(bytes));
+    let history = config.storage.history_bytes.filter(|bytes| (1..1 << 20).contains(bytes));
     let history = history.map(|bytes| Fault::Taken(format!("{bytes} bytes hold almost no history; check the unit, as in 500MiB")));
     let faults = [("paddock.storeCache", cache), ("paddock.storeSnapshotInterval", interval), ("paddock.historyBytes", history)];
     faults.into_iter().filter_map(|(key, fault)| Some((key, fault?))).collect()

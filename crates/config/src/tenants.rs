@@ -120,7 +120,7 @@ impl TenantSettings {
 }
 
 /// Returns warnings for `match` entries that are valid but unlikely to match any request. They do not prevent startup.
-pub(super) fn idle_entries(settings: &Config) -> Vec<(String, Fault)> {
+pub(super) fn idle_entries(config: &Config) -> Vec<(String, Fault)> {
     let doubt = |entry: &TenantMatch| {
         let (TenantMatch::Subtree(text) | TenantMatch::Login(text)) = entry else { return None };
         let reason = match text.split(':').next() {
@@ -128,14 +128,14 @@ pub(super) fn idle_entries(settings: &Config) -> Vec<(String, Fault)> {
                 "cannot use wildcards; remove them, because a path already matches its entire subtree"
             }
             _ if text.contains('*') => "cannot use wildcards; it matches only an identity with exactly this name",
-            Some("sasl") if !settings.sasl.has_scheme => "matches nobody, since SASL authentication is not enabled",
-            Some("x509") if !settings.tls.has_x509_scheme() => "matches nobody, since client certificate authentication is not enabled",
-            Some("digest") if !settings.auth.digest_enabled => "matches nobody, since digest authentication is not enabled",
+            Some("sasl") if !config.sasl.has_scheme => "matches nobody, since SASL authentication is not enabled",
+            Some("x509") if !config.tls.has_x509_scheme() => "matches nobody, since client certificate authentication is not enabled",
+            Some("digest") if !config.auth.digest_enabled => "matches nobody, since digest authentication is not enabled",
             _ => return None,
         };
         Some(Fault::Taken(format!("the entry {} {reason}", Visible(&as_typed(text)))))
     };
-    let entries = settings.tenants.named.iter().flat_map(|(name, tenant)| tenant.matches.iter().map(move |entry| (name, entry)));
+    let entries = config.tenants.named.iter().flat_map(|(name, tenant)| tenant.matches.iter().map(move |entry| (name, entry)));
     entries.filter_map(|(name, entry)| Some((format!("{PREFIX}{name}.match"), doubt(entry)?))).collect()
 }
 

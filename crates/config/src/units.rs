@@ -61,16 +61,16 @@ mod tests {
         let switches = ["selfRepair", "fairShares", "keepConnections"].iter().map(|key| (key, "off", "false"));
         let others = [(&"admin.openControl", "yes", "true"), (&"scrub.intervalHours", "7d", "168")];
         for (key, written, plain) in sizes.chain(times).chain(switches).chain(others) {
-            let settings = |lines: &str| {
-                let mut settings = load(lines).expect(lines).config;
-                settings.storage.data_dir.clear();
-                settings.storage.data_log_dir.clear();
-                settings.ensemble.config_file = None;
-                settings
+            let config = |lines: &str| {
+                let mut config = load(lines).expect(lines).config;
+                config.storage.data_dir.clear();
+                config.storage.data_log_dir.clear();
+                config.ensemble.config_file = None;
+                config
             };
-            let taken = settings(&format!("paddock.{key}={written}"));
-            assert_eq!(taken, settings(&format!("paddock.{key}={plain}")), "{key}");
-            assert_ne!(taken, settings(""), "{key}");
+            let taken = config(&format!("paddock.{key}={written}"));
+            assert_eq!(taken, config(&format!("paddock.{key}={plain}")), "{key}");
+            assert_ne!(taken, config(""), "{key}");
         }
     }
 

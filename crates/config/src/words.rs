@@ -12,8 +12,8 @@ pub(super) fn session_timeout(value: &str) -> Result<Option<i32>, Reason> {
 }
 
 /// A number without a unit is in hours. As in ZooKeeper, 0 or less disables purging, with or without a unit.
-pub(super) fn purge_interval(settings: &mut Config, value: &str) -> Option<Outcome> {
-    let storage = &mut settings.storage;
+pub(super) fn purge_interval(config: &mut Config, value: &str) -> Option<Outcome> {
+    let storage = &mut config.storage;
     Some(if value.ends_with(|last: char| last.is_ascii_digit()) {
         assign(&mut storage.autopurge_purge_interval_hours, value, strict_or_off)
     } else {

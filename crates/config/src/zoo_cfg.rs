@@ -28,7 +28,7 @@ const SCHEMES: [&str; 4] = ["digest", "ip", "sasl", "world"];
 /// An accepted configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// The parsed settings.
+    /// The parsed configuration.
     pub config: Config,
     /// Notices for the operator, in line order.
     pub notices: Vec<Notice>,
@@ -41,7 +41,7 @@ pub struct Loaded {
 pub struct Examined {
     /// The members that it names.
     pub members: Members,
-    /// The settings, as far as they could be read.
+    /// The configuration, as far as it could be read.
     pub config: Config,
     /// Every setting as it is written. Some are secrets.
     pub values: BTreeMap<String, String>,
@@ -410,17 +410,17 @@ impl Builder {
         // Check the members before TLS, because this server's line may set the secure port.
         self.check_members();
         let names_secure_port = self.seen.contains_key("secureClientPort") || self.config.tls.secure_client_port.is_some();
-        self.check_with(|settings| settings.tls.complete(settings.ensemble.is_member && settings.ensemble.reconfig_enabled));
+        self.check_with(|config| config.tls.complete(config.ensemble.is_member && config.ensemble.reconfig_enabled));
         let http_port = self.seen.get("metricsProvider.httpPort").map(|value| value.text.clone());
-        self.check_with(|settings| settings.metrics.complete(http_port.as_deref()));
+        self.check_with(|config| config.metrics.complete(http_port.as_deref()));
         self.check_tenants();
         self.check_login_switches();
         self.check_enforced_auth();
         self.check_with(sasl::complete);
         self.check_with(store::complete);
         self.check_with(memory_plan::complete);
-        self.check_with(|settings| memory_plan::check_input(settings));
-        self.check_with(|settings| super::tenants::idle_entries(settings));
+        self.check_with(|config| memory_plan::check_input(config));
+        self.check_with(|config| super::tenants::idle_entries(config));
         self.check_presence(names_secure_port);
         self.check_paths();
         self.check_intervals();

@@ -95,11 +95,11 @@ fn a_sample_file_loads() {
         autopurge.purgeInterval=24\n4lw.commands.whitelist=srvr, mntr,ruok\nsnapCount=1000\nadmin.enableServer=true\n",
     )
     .expect("a common file");
-    let settings = &loaded.config;
-    assert_eq!((settings.session.tick_time_ms, settings.network.client_port, settings.storage.snap_count), (2000, 2181, Some(1000)));
-    assert_eq!(settings.storage.data_log_dir, settings.storage.data_dir);
-    assert_eq!((settings.network.max_client_cnxns, settings.storage.autopurge_purge_interval_hours), (None, Some(24)));
-    assert_eq!(settings.admin.four_letter_whitelist, "srvr, mntr,ruok");
+    let config = &loaded.config;
+    assert_eq!((config.session.tick_time_ms, config.network.client_port, config.storage.snap_count), (2000, 2181, Some(1000)));
+    assert_eq!(config.storage.data_log_dir, config.storage.data_dir);
+    assert_eq!((config.network.max_client_cnxns, config.storage.autopurge_purge_interval_hours), (None, Some(24)));
+    assert_eq!(config.admin.four_letter_whitelist, "srvr, mntr,ruok");
 }
 
 /// Uses the keys that kazoo's test harness sets on every server.
@@ -194,9 +194,9 @@ fn a_member_of_an_ensemble_needs_its_limits_and_its_id() {
     let limits = "initLimit=10\nsyncLimit=5\n";
     assert!(member(limits).expect_err("no myid").contains("myid"));
     fs::write(dir.path().join("myid"), "2\n").expect("writable");
-    let settings = member(limits).expect("a member");
-    assert!(settings.ensemble.is_member && settings.ensemble.server_id == 2);
-    assert_eq!(settings.network.client_port, 2190, "its own line names it");
+    let config = member(limits).expect("a member");
+    assert!(config.ensemble.is_member && config.ensemble.server_id == 2);
+    assert_eq!(config.network.client_port, 2190, "its own line names it");
     assert!(member("initLimit=10\n").expect_err("no syncLimit").contains("syncLimit"));
     assert!(member(&format!("{limits}clientPort=2181")).expect_err("two client ports").contains("2190"));
     fs::write(dir.path().join("myid"), "9\n").expect("writable");
@@ -210,8 +210,8 @@ fn members_can_be_listed_in_a_dynamic_file() {
     fs::write(dir.path().join("myid"), "1\n").expect("writable");
     fs::write(&file, "server.1=a:1:2;2191\nserver.2=b:1:2\nserver.3=c:1:2:observer\n").expect("writable");
     let text = format!("dataDir={}\ninitLimit=5\nsyncLimit=2\ndynamicConfigFile={}\n", dir.path().display(), file.display());
-    let settings = parsed(&text).expect("accepted").config;
-    assert_eq!((settings.ensemble.members.servers.len(), settings.network.client_port), (3, 2191));
+    let config = parsed(&text).expect("accepted").config;
+    assert_eq!((config.ensemble.members.servers.len(), config.network.client_port), (3, 2191));
     let both = parsed(&format!("{text}server.4=d:1:2\n")).expect_err("two lists").to_string();
     assert!(both.contains("server.4=d:1:2: must be in the file"), "{both}");
     fs::write(&file, "server.1=a:1:2\nclientPort=2181\n").expect("writable");
@@ -410,7 +410,7 @@ fn ids_that_look_like_ttls_are_refused() {
 
 #[test]
 fn peer_connection_keys_are_parsed() {
-    let settings = with(
+    let config = with(
         "server.1=a:1:2|b:3:4\nmultiAddress.enabled=true\ninitLimit=10\nsyncLimit=5\nquorumListenOnAllIPs=true\n\
         cnxTimeout=100\nquorumCnxnTimeoutMs=-1\nelectionPortBindRetry=0\nleaderConnectDelayDuringRetryMs=7\ntcpKeepAlive=true\n\
         connectToLearnerMasterLimit=0\nobserverMasterPort=2191\nobserverMaster.sizeLimit=9\nobserver.reconnectDelayMs=3\n\
@@ -418,8 +418,8 @@ fn peer_connection_keys_are_parsed() {
     )
     .expect("accepted")
     .config;
-    assert_eq!((settings.ensemble.init_limit_ticks, settings.ensemble.sync_limit_ticks), (10, 5));
-    assert_eq!(settings.ensemble.members.servers.len(), 1);
+    assert_eq!((config.ensemble.init_limit_ticks, config.ensemble.sync_limit_ticks), (10, 5));
+    assert_eq!(config.ensemble.members.servers.len(), 1);
     let peers = PeerLinkSettings {
         listens_on_all_ips: true,
         multi_address_enabled: true,
@@ -432,9 +432,9 @@ fn peer_connection_keys_are_parsed() {
         observer_master_port: Some(2191),
         observer_queue_bytes_max: 9,
     };
-    assert_eq!((settings.peers, settings.ensemble.observer_reconnect_delay_max_ms), (peers, 3));
+    assert_eq!((config.peers, config.ensemble.observer_reconnect_delay_max_ms), (peers, 3));
     assert_eq!(with("observerMasterPort=-1").expect("off").config.peers.observer_master_port, None);
-    assert_eq!(settings.limits.record_bytes_max(), 5000 + 1024);
+    assert_eq!(config.limits.record_bytes_max(), 5000 + 1024);
     assert_eq!(with("").expect("accepted").config.limits.record_bytes_max(), 2 * 0xf_ffff);
     assert!(with("quorumListenOnAllIPs=yes").is_err() && with("initLimit=-1").is_err());
     assert!(with("observerMasterPort=65536").is_err() && with("observerMasterPort=x").is_err());
@@ -458,16 +458,16 @@ fn jvm_flags_apply_unless_the_file_overrides_them() {
     let environment =
         [("JVMFLAGS".to_owned(), "-Dzookeeper.snapCount=50 -Djute.maxbuffer=4096 -Dzookeeper.extendedTypesEnabled=true".to_owned())];
     let text = b"dataDir=/d\nclientPort=1\nsnapCount=70\n";
-    let settings = parse(text, Path::new("zoo.cfg"), &environment).expect("accepted").config;
-    assert_eq!((settings.storage.snap_count, settings.limits.jute_max_buffer_bytes), (Some(70), 4096));
-    assert!(settings.tree.extended_types_enabled);
+    let config = parse(text, Path::new("zoo.cfg"), &environment).expect("accepted").config;
+    assert_eq!((config.storage.snap_count, config.limits.jute_max_buffer_bytes), (Some(70), 4096));
+    assert!(config.tree.extended_types_enabled);
 }
 
 #[test]
 fn arguments_can_replace_the_configuration_file() {
     let arguments = ["2182", "/d", "500"].map(str::to_owned);
-    let settings = from_arguments(&arguments, &[]).expect("accepted").config;
-    assert_eq!((settings.network.client_port, settings.session.tick_time_ms, settings.network.max_client_cnxns), (2182, 500, None));
+    let config = from_arguments(&arguments, &[]).expect("accepted").config;
+    assert_eq!((config.network.client_port, config.session.tick_time_ms, config.network.max_client_cnxns), (2182, 500, None));
     assert!(from_arguments(&["x".to_owned(), "/d".to_owned()], &[]).is_err());
     assert!(from_arguments(&["1", "/d", "1", "1", "1"].map(str::to_owned), &[]).is_err());
 }

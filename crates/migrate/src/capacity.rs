@@ -94,9 +94,9 @@ fn hosts(examined: &Examined, own: Host, is_tls: bool) -> Vec<Host> {
 }
 
 /// Reports on the limits, and on the usage that could not be compared with them.
-pub(super) fn judge(members: &[Member], settings: &Config, report: &mut Report) {
+pub(super) fn judge(members: &[Member], config: &Config, report: &mut Report) {
     let findings = report.findings.len();
-    judge_limits(members, settings, report);
+    judge_limits(members, config, report);
     if members.iter().all(|member| member.numbers.is_none()) {
         report.add(Level::Caution, ABOUT, format!("not checked: whether the values and watches fit within the limits. {ALLOW_MNTR}"));
     } else if report.findings.len() == findings && members.iter().any(Member::serves) {
@@ -105,12 +105,12 @@ pub(super) fn judge(members: &[Member], settings: &Config, report: &mut Report) 
 }
 
 /// Compares the highest usage of any member with the limits. The limits derive from this process's memory, unless `paddock.memory` is set.
-fn judge_limits(members: &[Member], settings: &Config, report: &mut Report) {
+fn judge_limits(members: &[Member], config: &Config, report: &mut Report) {
     if !members.iter().any(Member::serves) {
         return;
     }
-    let plan = MemoryPlan::of(settings);
-    let tree = tree_bytes(members, settings.storage.store.on_disk);
+    let plan = MemoryPlan::of(config);
+    let tree = tree_bytes(members, config.storage.store.on_disk);
     let watches = most(members, "watch_count");
     let sessions = most(members, "global_sessions") + most(members, "local_sessions");
     let connections = members.iter().filter_map(|member| member.status.as_ref()?.connection_count).max().unwrap_or(0);
@@ -121,14 +121,9 @@ fn judge_limits(members: &[Member], settings: &Config, report: &mut Report) {
         (tree, plan.tree_bytes_max, "bytes of the tree", "the tree memory limit (paddock.maxTreeBytes, or its default)"),
         (all, memory, "bytes of tree, watches and connections", "the memory limit (paddock.memory, or that of this process)"),
         (watches, Some(plan.watches_max.into()), "watches on one member", "paddock.maxWatches"),
-        (
-            most(members, "paddock_watch_bytes"),
-            settings.limits.configured_watch_bytes_max,
-            "bytes of watched paths",
-            "paddock.maxWatchBytes",
-        ),
+        (most(members, "paddock_watch_bytes"), config.limits.configured_watch_bytes_max, "bytes of watched paths", "paddock.maxWatchBytes"),
         (sessions, Some(plan.sessions_max.into()), "sessions", "paddock.maxSessions"),
-        (connections, settings.network.max_cnxns.map(u64::from), "connections to one member", "maxCnxns"),
+        (connections, config.network.max_cnxns.map(u64::from), "connections to one member", "maxCnxns"),
     ];
     for (used, limit, what, key) in limits {
         let Some(limit) = limit.filter(|&limit| used > 0 && used.saturating_mul(100) / limit.max(1) >= WARNING_PERCENT) else { continue };
@@ -164,31 +159,31 @@ mod tests {
 
     /// The members have 2 MB of data, 5 watches, 7 sessions and 3 connections.
     fn judged(change: impl FnOnce(&mut Config)) -> String {
-        let mut settings = Config::new(std::path::Path::new("data"), 1);
-        change(&mut settings);
+        let mut config = Config::new(std::path::Path::new("data"), 1);
+        change(&mut config);
         let mut report = Report::default();
-        judge(&fixtures::survey().members, &settings, &mut report);
+        judge(&fixtures::survey().members, &config, &mut report);
         report.to_string()
     }
 
     #[test]
     fn a_limit_warns_when_it_is_near_and_stops_when_it_is_exceeded() {
         for (bytes, word) in [(2_600_000, "ok "), (2_400_000, "warn "), (1_900_000, "stop ")] {
-            let text = judged(|settings| settings.limits.configured_tree_bytes_max = Some(bytes));
+            let text = judged(|config| config.limits.configured_tree_bytes_max = Some(bytes));
             assert!(text.starts_with(word) && (word == "ok " || text.contains("paddock.maxTreeBytes")), "{text}");
         }
         for (count, word) in [(7, "ok "), (6, "warn "), (4, "stop ")] {
-            assert!(judged(|settings| settings.limits.configured_watches_max = Some(count)).starts_with(word), "{count}");
+            assert!(judged(|config| config.limits.configured_watches_max = Some(count)).starts_with(word), "{count}");
         }
-        assert!(judged(|settings| settings.limits.configured_sessions_max = Some(6)).starts_with("stop "));
-        assert!(judged(|settings| settings.network.max_cnxns = Some(1)).starts_with("stop "));
+        assert!(judged(|config| config.limits.configured_sessions_max = Some(6)).starts_with("stop "));
+        assert!(judged(|config| config.network.max_cnxns = Some(1)).starts_with("stop "));
     }
 
     #[test]
     fn a_disk_store_needs_no_memory_for_persistent_znodes() {
-        let on_disk = |settings: &mut Config| {
-            settings.storage.store.on_disk = true;
-            settings.limits.configured_tree_bytes_max = Some(1 << 20);
+        let on_disk = |config: &mut Config| {
+            config.storage.store.on_disk = true;
+            config.limits.configured_tree_bytes_max = Some(1 << 20);
         };
         assert!(judged(on_disk).starts_with("ok "));
     }

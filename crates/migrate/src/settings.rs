@@ -110,9 +110,9 @@ fn judge_metrics_stores(examined: &Examined, report: &mut Report) {
 }
 
 /// Reads the JAAS file and its keytabs as the server would, and tries them at the KDC.
-fn judge_logins(examined @ Examined { config: settings, .. }: &Examined, report: &mut Report) {
-    let file = settings.sasl.jaas_file.as_deref();
-    let loaded = paddock_sasl::Logins::load(&settings.sasl, settings.ensemble.is_member);
+fn judge_logins(examined @ Examined { config, .. }: &Examined, report: &mut Report) {
+    let file = config.sasl.jaas_file.as_deref();
+    let loaded = paddock_sasl::Logins::load(&config.sasl, config.ensemble.is_member);
     for finding in loaded.iter().flat_map(|logins| trial::run(logins, &examined.kerberos_hosts(), KDC_TRIAL_LIMIT)) {
         let level = match finding.verdict {
             Verdict::Works => Level::Good,

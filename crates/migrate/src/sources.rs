@@ -25,11 +25,11 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Tests the quorum connections of the member that `file` configures. `settings` reports errors in the file or its stores.
 pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
-    let settings = &examined.config;
-    if !settings.ensemble.is_member || !settings.tls.ssl_quorum || !settings.tls.quorum.hostname_verification {
+    let config = &examined.config;
+    if !config.ensemble.is_member || !config.tls.ssl_quorum || !config.tls.quorum.hostname_verification {
         return;
     }
-    let id = ServerId(settings.ensemble.server_id);
+    let id = ServerId(config.ensemble.server_id);
     let has_id = !examined.problems.iter().any(|problem| matches!(problem.reason, Reason::MyIdUnreadable { .. }));
     let Some(own) = examined.members.servers.get(&id).filter(|_| has_id) else {
         report.add(Level::Caution, ABOUT, "the certificates were not tried against the members' addresses: run this check on each member");
@@ -39,7 +39,7 @@ pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report)
     let links = Links { members: &examined.members, id, own, stores: &stores };
     let count = report.findings.len();
     let certificates = links.connect_to_others(report);
-    if settings.tls.quorum.verifies_connecting_host() && stores.options().client_auth != ClientAuth::None {
+    if config.tls.quorum.verifies_connecting_host() && stores.options().client_auth != ClientAuth::None {
         links.judge_own_sources(report);
         // A handshake reveals only the certificate with which a member accepts connections.
         if stores.options().client_key_store.is_none() {

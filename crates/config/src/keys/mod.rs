@@ -40,7 +40,7 @@ struct Key {
     default: DefaultValue,
     /// Applies a value, given the key and the value. Returns `None` if the value alone changes no setting.
     set: fn(&mut Config, &str, &str) -> Option<Outcome>,
-    /// Copies the key's field into the settings of a running server; `None` if the key needs a restart.
+    /// Copies the key's field into the configuration of a running server; `None` if the key needs a restart.
     reload: Option<fn(&mut Config, &Config)>,
     /// The name of the key's field and its value, if it has one field.
     #[cfg(test)]
@@ -83,8 +83,8 @@ pub(super) fn reloads(key: &str) -> bool {
 }
 
 /// Sets the key. Returns `None` for a key that is unknown, has no effect, or is read together with others by `zoo_cfg.rs`.
-pub(super) fn set(settings: &mut Config, key: &str, value: &str) -> Option<Outcome> {
-    (find(key)?.set)(settings, key, value)
+pub(super) fn set(config: &mut Config, key: &str, value: &str) -> Option<Outcome> {
+    (find(key)?.set)(config, key, value)
 }
 
 /// Whether this key is recognized, even if it has no effect.
@@ -147,19 +147,19 @@ macro_rules! sections {
             field: sections!(@field $($field).+),
         }),+]}),+]
     };
-    (@place $settings:ident $key:ident ssl $(.$field:ident)+) => { $settings.tls.ssl_of($key)$(.$field)+ };
-    (@place $settings:ident $key:ident tenant . $field:ident) => { $settings.tenants.of_key($key).$field };
-    (@place $settings:ident $key:ident $($field:ident).+) => { $settings$(.$field)+ };
-    (@set _ = $setter:expr) => { |settings, _, value| $setter(settings, value) };
+    (@place $config:ident $key:ident ssl $(.$field:ident)+) => { $config.tls.ssl_of($key)$(.$field)+ };
+    (@place $config:ident $key:ident tenant . $field:ident) => { $config.tenants.of_key($key).$field };
+    (@place $config:ident $key:ident $($field:ident).+) => { $config$(.$field)+ };
+    (@set _ = $setter:expr) => { |config, _, value| $setter(config, value) };
     (@set $($field:ident).+ = $parser:expr) => {
-        |settings, _key, value| Some(crate::values::assign(&mut sections!(@place settings _key $($field).+), value, $parser))
+        |config, _key, value| Some(crate::values::assign(&mut sections!(@place config _key $($field).+), value, $parser))
     };
     (@reload Restart $($field:tt).+) => { None };
     (@reload Reload tenant . $field:ident) => { Some(|running, new| running.tenants.named.clone_from(&new.tenants.named)) };
     (@reload Reload $($field:ident).+) => { Some(|running, new| Clone::clone_from(&mut running$(.$field)+, &new$(.$field)+)) };
     (@field _) => { |_, _| None };
     (@field $($field:ident).+) => {
-        |settings, _key| Some((stringify!($($field).+), format!("{:?}", sections!(@place settings _key $($field).+))))
+        |config, _key| Some((stringify!($($field).+), format!("{:?}", sections!(@place config _key $($field).+))))
     };
 }
 use sections;

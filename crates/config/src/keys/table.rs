@@ -11,7 +11,7 @@
 //! * `FIELD` is a path in [`Config`](crate::Config). `ssl` stands for `tls.client` or `tls.quorum`, as the key
 //!   says, and `tenant` for the tenant that the key names.
 //! * `PARSER` converts the text to the field's value, and decides whether an invalid value prevents startup: see `values.rs`.
-//! * A key without a single field has `_ = SETTER`, a function of the settings and the text.
+//! * A key without a single field has `_ = SETTER`, a function of the configuration and the text.
 
 use super::DefaultValue::{Is, Unset};
 use super::{Key, Section, sections};
@@ -533,11 +533,11 @@ fn with_whole_file(_: &mut Config, _: &str) -> Option<Outcome> {
     None
 }
 
-fn auth_provider(settings: &mut Config, class: &str) -> Option<Outcome> {
+fn auth_provider(config: &mut Config, class: &str) -> Option<Outcome> {
     match class {
-        "org.apache.zookeeper.server.auth.X509AuthenticationProvider" => settings.tls.has_x509_provider = true,
-        "org.apache.zookeeper.server.auth.SASLAuthenticationProvider" => settings.sasl.has_scheme = true,
-        _ if class.ends_with(".EnsembleAuthenticationProvider") => settings.auth.ensemble_scheme = true,
+        "org.apache.zookeeper.server.auth.X509AuthenticationProvider" => config.tls.has_x509_provider = true,
+        "org.apache.zookeeper.server.auth.SASLAuthenticationProvider" => config.sasl.has_scheme = true,
+        _ if class.ends_with(".EnsembleAuthenticationProvider") => config.auth.ensemble_scheme = true,
         _ => return None,
     }
     Some(Ok(()))

@@ -43,8 +43,8 @@ fn spelled() -> impl Iterator<Item = (&'static Key, String)> {
 /// The settings with a value of this key that is accepted and is not the default.
 fn changed(name: &str) -> Option<Config> {
     SAMPLES.iter().find_map(|value| {
-        let mut settings = defaults();
-        (set(&mut settings, name, value) == Some(Ok(())) && settings != defaults()).then_some(settings)
+        let mut config = defaults();
+        (set(&mut config, name, value) == Some(Ok(())) && config != defaults()).then_some(config)
     })
 }
 
@@ -62,14 +62,14 @@ fn the_reference_page_matches_the_key_table() {
 #[test]
 fn the_stated_default_is_the_real_one() {
     for (key, name) in spelled() {
-        let mut settings = defaults();
+        let mut config = defaults();
         match key.default {
             DefaultValue::Is(value) => {
-                assert_eq!(set(&mut settings, &name, value), Some(Ok(())), "{name}={value}");
-                assert!(settings == defaults(), "the default of {name} is not {value}");
+                assert_eq!(set(&mut config, &name, value), Some(Ok(())), "{name}={value}");
+                assert!(config == defaults(), "the default of {name} is not {value}");
             }
             DefaultValue::Unset(_) => {
-                let Some((_, value)) = (key.field)(&mut settings, &name) else { continue };
+                let Some((_, value)) = (key.field)(&mut config, &name) else { continue };
                 assert!(["None", "\"\"", "[]", "0", "false"].contains(&value.as_str()), "the default of {name} is {value}");
             }
         }
@@ -78,15 +78,15 @@ fn the_stated_default_is_the_real_one() {
 
 #[test]
 fn documented_derived_defaults_match_the_settings() {
-    let settings = Config::new(Path::new("/d"), 1);
-    let ticks = |ms: i32| format!("{} ticks", ms / settings.session.tick_time_ms);
+    let config = Config::new(Path::new("/d"), 1);
+    let ticks = |ms: i32| format!("{} ticks", ms / config.session.tick_time_ms);
     let in_data_dir = |path: PathBuf| format!("`{}` in `dataDir`", path.strip_prefix("/d").expect("in dataDir").display());
     for (name, real) in [
-        ("minSessionTimeout", ticks(settings.session.min_session_timeout_ms())),
-        ("maxSessionTimeout", ticks(settings.session.max_session_timeout_ms())),
+        ("minSessionTimeout", ticks(config.session.min_session_timeout_ms())),
+        ("maxSessionTimeout", ticks(config.session.max_session_timeout_ms())),
         ("admin.serverPort", crate::HttpSettings::DEFAULT_PORT.to_string()),
-        ("paddock.storeDir", in_data_dir(settings.storage.store_dir())),
-        ("paddock.audit.file", in_data_dir(settings.logs.audit_path(Path::new("/d")).expect("a file"))),
+        ("paddock.storeDir", in_data_dir(config.storage.store_dir())),
+        ("paddock.audit.file", in_data_dir(config.logs.audit_path(Path::new("/d")).expect("a file"))),
     ] {
         assert!(matches!(find(name).expect(name).default, DefaultValue::Unset(words) if words == real), "{name}: {real}");
     }
@@ -97,8 +97,8 @@ fn each_key_has_a_field_of_its_own_and_changes_it() {
     let mut owners = BTreeMap::new();
     for (key, name) in spelled() {
         let Some((field, before)) = (key.field)(&mut defaults(), &name) else { continue };
-        let mut settings = changed(&name).unwrap_or_else(|| panic!("no sample changes {name}"));
-        assert_ne!((key.field)(&mut settings, &name), Some((field, before)), "{name}");
+        let mut config = changed(&name).unwrap_or_else(|| panic!("no sample changes {name}"));
+        assert_ne!((key.field)(&mut config, &name), Some((field, before)), "{name}");
         assert_eq!(*owners.entry(field).or_insert(key.names), key.names, "two keys set {field}");
     }
     assert!(owners.len() > 100, "the test sees the keys");
