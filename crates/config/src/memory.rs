@@ -4,6 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
+use procfs::process::{LimitValue, Limits};
+use procfs::{FromRead, Meminfo};
+
 /// The lowest memory limit of this process, cached at the first call. `None` if the system reports no limit.
 #[must_use]
 pub fn limit_bytes() -> Option<u64> {
@@ -19,9 +22,7 @@ pub(super) fn unrestricted_bytes() -> Option<u64> {
 
 /// Prefers `/proc/meminfo`, where LXC shows a container's limit. systemd's `ProcSubset=pid` hides that file.
 fn host_bytes(root: &Path) -> Option<u64> {
-    let text = fs::read_to_string(root.join("proc/meminfo")).unwrap_or_default();
-    let total_kb = text.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok());
-    total_kb.map(|kb| kb.saturating_mul(1024)).or_else(|| {
+    Meminfo::from_file(root.join("proc/meminfo")).ok().map(|memory| memory.mem_total).or_else(|| {
         let system = rustix::system::sysinfo();
         u64::try_from(u128::from(system.totalram) * u128::from(system.mem_unit)).ok().filter(|&bytes| bytes > 0)
     })
@@ -48,20 +49,34 @@ fn limit_below(root: &Path) -> Option<u64> {
             found.extend(statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse::<u64>().ok()));
         }
     }
-    let limits = read(Path::new("proc/self/limits"));
-    let soft_limit = |name| limits.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok());
-    // `ulimit -v` and `ulimit -d` limit address space, including unused stack and allocator reservations, so count only half of them.
-    let of_addresses = ["Max address space", "Max data size"].into_iter().filter_map(soft_limit).map(|bytes| bytes / 2);
-    of_addresses.chain(found).min()
+    if let Ok(limits) = Limits::from_file(root.join("proc/self/limits")) {
+        // `ulimit -v` and `ulimit -d` limit address space, including unused stack and allocator reservations, so count only half of them.
+        for limit in [limits.max_address_space, limits.max_data_size] {
+            if let LimitValue::Value(bytes) = limit.soft_limit {
+                found.push(bytes / 2);
+            }
+        }
+    }
+    found.into_iter().min()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// This machine's `file`, with each of `lines` in place of the line that has the same name.
+    fn edited(file: &str, lines: &[(&str, &str)]) -> String {
+        let edit = |line: &str| match lines.iter().find(|(name, _)| line.starts_with(name)) {
+            Some((name, value)) => format!("{name}    {value}\n"),
+            None => format!("{line}\n"),
+        };
+        fs::read_to_string(file).unwrap().lines().map(edit).collect()
+    }
+
     fn limit(groups: &str, limits: &[(&str, &str)]) -> Option<u64> {
         let root = tempfile::tempdir().unwrap();
-        for (file, text) in [("proc/meminfo", "MemTotal:    1000 kB\n"), ("proc/self/cgroup", groups)].iter().chain(limits) {
+        let meminfo = edited("/proc/meminfo", &[("MemTotal:", "1000 kB")]);
+        for (file, text) in [("proc/meminfo", meminfo.as_str()), ("proc/self/cgroup", groups)].iter().chain(limits) {
             fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
             fs::write(root.path().join(file), text).unwrap();
         }
@@ -79,7 +94,9 @@ mod tests {
     #[test]
     fn half_of_the_soft_address_space_limit_applies() {
         let of = |data: &str, all: &str| {
-            let text = format!("Max data size    {data}    unlimited    bytes\nMax address space    {all}    9000    bytes\n");
+            let data = format!("{data}    unlimited    bytes");
+            let all = format!("{all}    9000    bytes");
+            let text = edited("/proc/self/limits", &[("Max data size", &data), ("Max address space", &all)]);
             limit("", &[("proc/self/limits", &text)])
         };
         assert_eq!([of("unlimited", "unlimited"), of("800", "unlimited"), of("800", "600")], [Some(1_024_000), Some(400), Some(300)]);

@@ -2,9 +2,10 @@
 //! go unnoticed until the overload that it was meant to prevent.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::str::FromStr;
 
+use ipnet::IpNet;
 use smart_default::SmartDefault;
 
 use super::config::Config;
@@ -50,22 +51,22 @@ pub enum TenantMatch {
 }
 
 impl TenantMatch {
-    /// Returns the network address of `address` for a prefix length of `bits`.
+    /// Returns the network address of `address` for a prefix length of `bits`, or all of `address` if it is shorter.
     #[must_use]
     pub fn network_of(address: IpAddr, bits: u8) -> IpAddr {
-        match address {
-            IpAddr::V4(address) => Ipv4Addr::from_bits(address.to_bits() & !u32::MAX.unbounded_shr(bits.into())).into(),
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::MAX.unbounded_shr(bits.into())).into(),
-        }
+        IpNet::new(address, bits).map_or(address, |network| network.network())
     }
 
+    /// The address is parsed separately, because the parser of `IpNet` accepts leading zeros, which some tools read as octal.
     fn network(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
         // Reject IPv4-mapped IPv6 addresses, which would never match because the server converts such client addresses to IPv4.
         let address = address.parse::<IpAddr>().ok().filter(|address| *address == address.to_canonical())?;
-        let longest = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(longest), |bits| bits.parse().ok()).filter(|&bits| bits <= longest)?;
-        Some(Self::Network(Self::network_of(address, bits), bits))
+        let network = match bits {
+            Some(bits) => IpNet::new(address, bits.parse().ok()?).ok()?,
+            None => address.into(),
+        };
+        Some(Self::Network(network.network(), network.prefix_len()))
     }
 }
 

@@ -3,10 +3,11 @@
 //! Such flags come from a systemd unit or an edited start script, which no other check reads.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use paddock_config as config;
+use procfs::process::{Process, all_processes};
 
 use super::args::{Plan, Target};
 use super::finding::{Level, Report};
@@ -153,29 +154,28 @@ impl RunningJvm {
     /// The JVM that runs with `file`, if such a process can be seen.
     pub fn find(file: &Path) -> Option<Self> {
         let file = file.canonicalize().ok()?;
-        fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
-            let mut arguments = words(&process.path().join("cmdline"));
+        all_processes().ok()?.flatten().find_map(|process| {
+            let mut arguments = words(&process, "cmdline")?;
             let main = arguments.iter().position(|word| MAIN_CLASSES.contains(&word.as_str()))?;
-            let folder = process.path().join("cwd");
+            let folder = working_directory(&process);
             let named = folder.join(arguments.get(main + 1)?).canonicalize().ok()?;
             arguments.truncate(main);
-            (named == file).then(|| Self::new(arguments, &words(&process.path().join("environ")), &folder))
+            (named == file).then(|| Self::new(arguments, &words(&process, "environ").unwrap_or_default(), &folder))
         })
     }
 
     /// The Paddock server that runs with `file`, if such a process and its environment can be seen.
     pub fn find_paddock(file: &Path) -> Option<Self> {
         let file = file.canonicalize().ok()?;
-        fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
-            let arguments = words(&process.path().join("cmdline"));
-            let folder = process.path().join("cwd");
+        all_processes().ok()?.flatten().find_map(|process| {
+            let arguments = words(&process, "cmdline")?;
+            let folder = working_directory(&process);
             let is_file = |word: &String| folder.join(word).canonicalize().is_ok_and(|named| named == file);
-            let environ = process.path().join("environ");
-            let is_server = arguments.get(1)? == "server" && arguments[2..].iter().any(is_file) && fs::File::open(&environ).is_ok();
-            is_server.then(|| {
-                let found = Self::new(Vec::new(), &words(&environ), &folder);
-                Self { properties: config::jvm_properties(&found.variables), ..found }
-            })
+            if arguments.get(1)? != "server" || !arguments[2..].iter().any(is_file) {
+                return None;
+            }
+            let found = Self::new(Vec::new(), &words(&process, "environ")?, &folder);
+            Some(Self { properties: config::jvm_properties(&found.variables), ..found })
         })
     }
 
@@ -214,13 +214,22 @@ impl RunningJvm {
     }
 }
 
-/// Reads a file of `/proc` whose entries end with a zero byte.
-fn words(file: &Path) -> Vec<String> {
-    fs::read(file).unwrap_or_default().split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect()
+/// The link is not resolved, because its target may be a path in another mount namespace.
+fn working_directory(process: &Process) -> PathBuf {
+    format!("/proc/{}/cwd", process.pid).into()
+}
+
+/// Reads a file whose entries end with a zero byte. `Process::cmdline` would fail for a JVM with an argument that is not UTF-8.
+fn words(process: &Process, file: &str) -> Option<Vec<String>> {
+    let mut bytes = Vec::new();
+    process.open_relative(file).ok()?.read_to_end(&mut bytes).ok()?;
+    Some(bytes.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::super::fixtures;
     use super::*;
 

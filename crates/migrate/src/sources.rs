@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use paddock_config::{self as config, Member, MemberAddress, Members, Reason};
 use paddock_proto::ids::ServerId;
 use paddock_tls::{Certificate, ClientAuth, Options, Tls};
+use procfs::net::{self, TcpState};
 
 use super::finding::{Level, Report};
 
@@ -108,9 +109,7 @@ impl Links<'_> {
             self.own.addresses.iter().any(|own| [own.election_port, own.quorum_port].contains(&local.port()))
                 && hosts.iter().any(|host| host.is_unspecified() || *host == local.ip())
         };
-        let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| std::fs::read_to_string(table).unwrap_or_default());
-        let connections = tables.iter().flat_map(|table| table.lines()).filter_map(established);
-        let sources: BTreeSet<IpAddr> = connections.filter(|(local, _)| is_own(local)).map(|(_, remote)| remote.ip()).collect();
+        let sources: BTreeSet<IpAddr> = established().filter(|(local, _)| is_own(local)).map(|(_, remote)| remote.ip()).collect();
         let level = if certificates.len() == self.others().count() { Level::Stop } else { Level::Caution };
         for source in sources.into_iter().filter(|source| !certificates.iter().any(|certificate| self.covers(certificate, *source))) {
             report.add(level, ABOUT, format!("a member is connected from {source}, for which no member's certificate is valid. {REMEDY}"));
@@ -174,36 +173,29 @@ fn handshake(stores: &Tls, host: &str, port: u16) -> io::Result<Vec<u8>> {
     Ok(tls.peer_certificates().and_then(<[_]>::first).map(|certificate| certificate.to_vec()).unwrap_or_default())
 }
 
-/// The local and the remote end in a line of Linux's `/proc/net/tcp` or `tcp6`, if the connection is established.
-fn established(line: &str) -> Option<(SocketAddr, SocketAddr)> {
-    match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
-        [_, local, remote, "01", ..] => Some((socket_address(local)?, socket_address(remote)?)),
-        _ => None,
-    }
+/// The local and the remote end of each established TCP connection. IPv4-mapped addresses are converted to IPv4.
+fn established() -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
+    let canonical = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+    let sockets = [net::tcp(), net::tcp6()].into_iter().flatten().flatten().filter(|socket| socket.state == TcpState::Established);
+    sockets.map(move |socket| (canonical(socket.local_address), canonical(socket.remote_address)))
 }
 
-/// The address is in hexadecimal words of 32 bits, each in the byte order of the machine.
-fn socket_address(text: &str) -> Option<SocketAddr> {
-    let (address, port) = text.split_once(':')?;
-    let mut bytes = Vec::new();
-    for start in (0..address.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(address.get(start..start + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = <[u8; 4]>::try_from(&bytes[..]).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from)).ok()?;
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
-}
-
-#[cfg(all(test, target_endian = "little"))]
+#[cfg(test)]
 mod tests {
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
 
     #[test]
-    fn established_connections_are_read_from_the_tables_of_linux() {
-        let ends = Some((SocketAddr::from(([127, 0, 0, 2], 3888)), SocketAddr::from(([10, 0, 0, 1], 40000))));
-        assert_eq!(established(" 3: 0200007F:0F30 0100000A:9C40 01 00000000:00000000"), ends);
-        assert_eq!(established(" 3: 0000000000000000FFFF00000200007F:0F30 0000000000000000FFFF00000100000A:9C40 01 0"), ends);
-        for line in [" 3: 0200007F:0F30 00000000:0000 0A 0", " sl local_address rem_address st", " 3: 7F:1 7F:2 01", ""] {
-            assert_eq!(established(line), None);
+    fn established_connections_are_listed_with_canonical_addresses() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let server = listener.local_addr().expect("an address");
+        let mapped = (Ipv4Addr::LOCALHOST.to_ipv6_mapped(), server.port());
+        // The kernel may lack IPv6.
+        for stream in [TcpStream::connect(server).expect("a connection")].into_iter().chain(TcpStream::connect(mapped)) {
+            let client = SocketAddr::new(server.ip(), stream.local_addr().expect("an address").port());
+            assert!(established().any(|ends| ends == (client, server)), "{client}");
         }
+        assert!(!established().any(|(local, remote)| local == server && remote.port() == 0), "the listener is not listed");
     }
 }
