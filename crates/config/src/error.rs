@@ -4,6 +4,8 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use paddock_console::size;
+
 use super::notice::{Level, Notice, Origin};
 use super::text::Visible;
 
@@ -221,9 +223,12 @@ pub enum Reason {
     #[error("{0}")]
     Tenant(String),
     /// The cache size exceeds the memory available to the process.
-    #[error("is more than the memory that this process may use, {memory_mib} MiB; lower the value, or remove the key to use the default")]
+    #[error(
+        "is more than the memory that this process may use, {}; lower the value, or remove the key to use the default",
+        size::format(*.memory_bytes)
+    )]
     LargerThanMemory {
-        /// The host's memory or the cgroup limit, in MiB.
-        memory_mib: u64,
+        /// The host's memory or the cgroup limit.
+        memory_bytes: u64,
     },
 }

@@ -3,6 +3,7 @@
 //! The tree, watches, sessions and buffers share one budget, which is compared with the process memory that the kernel reports. Only
 //! buffers have a small reserved minimum. All other values are upper bounds, which the server lowers under memory pressure.
 
+use paddock_console::size;
 use paddock_proto::limits::{MULTI_READ_REPLY_BYTES_MAX, reserve_bytes};
 
 use super::config::Config;
@@ -124,16 +125,16 @@ pub(super) fn complete(config: &mut Config) -> Vec<(&'static str, Fault)> {
     let Some(memory_bytes) = plan.memory_bytes else { return Vec::new() };
     if let Some(limit) = memory::limit_bytes().filter(|&limit| memory_bytes > limit) {
         let text = format!(
-            "is more than the {} MiB that this process may use: client load can get the server OOM-killed. Lower the value",
-            limit / MIB
+            "is more than the {} that this process may use: client load can get the server OOM-killed. Lower the value",
+            size::format(limit)
         );
         return vec![("paddock.memory", Fault::Taken(text))];
     }
     let room = plan.growth_end_bytes().saturating_sub(plan.cache_bytes + plan.watch_replay_bytes);
     let text = format!(
-        "the server has {} MiB, of which the tree can safely use {} MiB: client load can get the server OOM-killed. Lower the value",
-        memory_bytes / MIB,
-        room / MIB
+        "the server has {}, of which the tree can safely use {}: client load can get the server OOM-killed. Lower the value",
+        size::format(memory_bytes),
+        size::format(room)
     );
     let is_too_high = config.limits.configured_tree_bytes_max.is_some_and(|bytes| bytes > room);
     is_too_high.then_some(("paddock.maxTreeBytes", Fault::Taken(text))).into_iter().collect()
@@ -166,11 +167,11 @@ pub(super) fn check_input(config: &Config) -> Vec<(&'static str, Fault)> {
 /// because that could reject data that fits today. The suggested limit allows a tree as large as the heap.
 pub(super) fn heap_warning(heap_bytes: u64, host_bytes: u64) -> Option<String> {
     let heap_mib = heap_bytes.div_ceil(MIB);
-    let host_mib = host_bytes / MIB;
+    let host = size::format(host_bytes);
     let suggested_mib = heap_mib + (heap_mib / 4).max(128);
-    (suggested_mib < host_mib).then(|| {
+    (suggested_mib < host_bytes / MIB).then(|| {
         format!(
-            "is not set, and the heap limit -Xmx{heap_mib}m has no effect, so the server may use all {host_mib} MiB of this host. \
+            "is not set, and the heap limit -Xmx{heap_mib}m has no effect, so the server may use all {host} of this host. \
              To keep a similar limit, add this line to zoo.cfg: paddock.memory={suggested_mib}MiB"
         )
     })

@@ -63,7 +63,7 @@ pub(super) fn complete(config: &mut Config) -> Vec<(&'static str, Fault)> {
 
 fn cache_fault(bytes: u64) -> Option<Fault> {
     match memory::limit_bytes() {
-        Some(limit) if bytes > limit => Some(Reason::LargerThanMemory { memory_mib: limit >> 20 }.into()),
+        Some(limit) if bytes > limit => Some(Reason::LargerThanMemory { memory_bytes: limit }.into()),
         _ if bytes < CACHE_BYTES_SMALL => Some(Fault::Taken(format!("a cache of {bytes} bytes is too small; use 16MiB or more"))),
         _ => None,
     }

@@ -1,6 +1,7 @@
 //! `paddock migrate check`: whether an ensemble can be migrated.
 
 use paddock_config as config;
+use paddock_console::size;
 
 use super::admin_commands::admin_commands_warning;
 use super::args::{Plan, Target};
@@ -12,7 +13,6 @@ use super::survey::Survey;
 use super::verify::CHECK_CREDENTIALS;
 use super::way::Way;
 
-const BYTES_PER_MB: i64 = 1_000_000;
 /// The ACL schemes that both ZooKeeper and Paddock support.
 const SCHEMES_SERVED: [&str; 7] = ["world", "digest", "ip", "sasl", "x509", "auth", "super"];
 
@@ -138,9 +138,9 @@ fn describe_data(survey: &Survey, report: &mut Report) {
     let Some(leader) = leader.filter(|leader| leader.numbers.is_some()) else { return };
     let number = |name| leader.number(name).unwrap_or_default();
     let text = format!(
-        "{} znodes with {} MB of names and data, {} sessions, {} watches on the leader",
+        "{} znodes with {} of names and data, {} sessions, {} watches on the leader",
         number("znode_count").max(leader.status.as_ref().and_then(|status| status.node_count).unwrap_or_default() as i64),
-        number("approximate_data_size") / BYTES_PER_MB,
+        size::format(number("approximate_data_size").try_into().unwrap_or_default()),
         number("global_sessions"),
         number("watch_count"),
     );
@@ -236,7 +236,7 @@ mod tests {
         assert_has(&report, "fact  server 1 (zk1:2181): follower, Java 3.9.6, zxid 0x100000100, 3 connections, 9 znodes\n");
         assert_has(&report, "fact  server 1 (zk1:2181): runs as user zookeeper on data in /data/version-2 and log in /data/version-2\n");
         assert_has(&report, "fact  version: 3 of 3 members are still to be replaced\n");
-        assert_has(&report, "fact  data: 9 znodes with 2 MB of names and data, 7 sessions, 5 watches on the leader\n");
+        assert_has(&report, "fact  data: 9 znodes with 1.9 MiB of names and data, 7 sessions, 5 watches on the leader\n");
         assert!(report.to_string().ends_with("\ngo\n"), "{report}");
     }
 
