@@ -21,7 +21,7 @@ pub const SERVER_DEFAULT: &str = "localhost:2181";
 #[derive(Args, Clone, Default, Debug)]
 pub struct ConnectArguments {
     /// The connection string: the servers, and an optional chroot that all paths are relative to.
-    #[arg(long, alias = "servers", env = SERVER_VARIABLE, value_name = "HOST:PORT,…[/CHROOT]")]
+    #[arg(long, env = SERVER_VARIABLE, value_name = "HOST:PORT,…[/CHROOT]")]
     pub server: Option<String>,
     #[command(flatten)]
     pub tls: TlsArguments,

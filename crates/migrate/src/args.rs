@@ -114,7 +114,7 @@ pub struct Common {
     #[arg(long, value_name = "KEY")]
     pub accept_key: Vec<String>,
     /// How long to wait for members to serve clients and catch up with the leader. A number without a unit means seconds.
-    #[arg(long, alias = "patience", value_name = "TIME", default_value = "10", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "10", value_parser = parse_timeout)]
     pub timeout: Duration,
     /// Prints the result as JSON.
     #[arg(long)]
