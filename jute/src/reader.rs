@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-pub use crate::error::DecodeError;
+use crate::error::DecodeError;
 use crate::text;
 
 /// The length that means null.
@@ -85,15 +85,6 @@ impl<'a> Reader<'a> {
         self.read_array::<1>().map(|bytes| bytes[0] != 0)
     }
 
-    /// A byte.
-    ///
-    /// # Errors
-    /// `Truncated` at the end of the frame.
-    #[inline]
-    pub fn read_byte(&mut self) -> Result<i8, DecodeError> {
-        self.read_array().map(|bytes| i8::from_be_bytes(*bytes))
-    }
-
     /// An int: 4 bytes, big-endian.
     ///
     /// # Errors
@@ -110,24 +101,6 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn read_long(&mut self) -> Result<i64, DecodeError> {
         self.read_array().map(|bytes| i64::from_be_bytes(*bytes))
-    }
-
-    /// A float: the 4 bytes of an IEEE 754 number, big-endian.
-    ///
-    /// # Errors
-    /// `Truncated` when fewer are left.
-    #[inline]
-    pub fn read_float(&mut self) -> Result<f32, DecodeError> {
-        self.read_array().map(|bytes| f32::from_be_bytes(*bytes))
-    }
-
-    /// A double: the 8 bytes of an IEEE 754 number, big-endian.
-    ///
-    /// # Errors
-    /// `Truncated` when fewer are left.
-    #[inline]
-    pub fn read_double(&mut self) -> Result<f64, DecodeError> {
-        self.read_array().map(|bytes| f64::from_be_bytes(*bytes))
     }
 
     /// A buffer, borrowed from the frame. `None` is null (length −1), which is not the empty buffer.

@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use crate::reader::{DecodeError, Reader};
+use crate::error::DecodeError;
+use crate::reader::Reader;
 use crate::writer;
 
 /// Initial capacity of `to_vec`: most records of the client protocol are shorter.
@@ -49,11 +50,8 @@ macro_rules! primitive {
 }
 
 primitive!(bool, read_bool, write_bool);
-primitive!(i8, read_byte, write_byte);
 primitive!(i32, read_int, write_int);
 primitive!(i64, read_long, write_long);
-primitive!(f32, read_float, write_float);
-primitive!(f64, read_double, write_double);
 
 impl Encode for Option<Cow<'_, str>> {
     #[inline]

@@ -11,12 +11,6 @@ pub fn write_bool(out: &mut Vec<u8>, value: bool) {
     out.push(u8::from(value));
 }
 
-/// Appends a byte.
-#[inline]
-pub fn write_byte(out: &mut Vec<u8>, value: i8) {
-    out.extend_from_slice(&value.to_be_bytes());
-}
-
 /// Appends an int: 4 bytes, big-endian.
 #[inline]
 pub fn write_int(out: &mut Vec<u8>, value: i32) {
@@ -26,18 +20,6 @@ pub fn write_int(out: &mut Vec<u8>, value: i32) {
 /// Appends a long: 8 bytes, big-endian.
 #[inline]
 pub fn write_long(out: &mut Vec<u8>, value: i64) {
-    out.extend_from_slice(&value.to_be_bytes());
-}
-
-/// Appends a float: the 4 bytes of an IEEE 754 number, big-endian.
-#[inline]
-pub fn write_float(out: &mut Vec<u8>, value: f32) {
-    out.extend_from_slice(&value.to_be_bytes());
-}
-
-/// Appends a double: the 8 bytes of an IEEE 754 number, big-endian.
-#[inline]
-pub fn write_double(out: &mut Vec<u8>, value: f64) {
     out.extend_from_slice(&value.to_be_bytes());
 }
 

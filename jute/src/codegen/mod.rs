@@ -14,8 +14,8 @@
 //! }
 //! ```
 //!
-//! Types are `boolean byte int long float double ustring buffer`, `vector<T>`, a class of the same module by its name, and a class
-//! of another module by module and name. `map<K,V>` is refused: no record of ZooKeeper has one.
+//! Types are `boolean int long ustring buffer`, `vector<T>`, a class of the same module by its name, and a class
+//! of another module by module and name. Jute's `byte`, `float`, `double` and `map<K,V>` are refused: no record of ZooKeeper has one.
 
 mod error;
 mod model;

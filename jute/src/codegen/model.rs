@@ -56,24 +56,17 @@ pub(super) struct Traits {
     pub(super) borrows: bool,
     /// It contains a vector, and so is not `Copy`.
     pub(super) vectors: bool,
-    /// It contains a float or double, and so is not `Eq`.
-    pub(super) floats: bool,
     /// The least size of its jute encoding, in bytes; the exact one if it neither borrows nor has vectors.
     pub(super) size_min: usize,
 }
 
 impl Traits {
     /// The traits of a record without fields.
-    pub(super) const EMPTY: Self = Self { borrows: false, vectors: false, floats: false, size_min: 0 };
+    pub(super) const EMPTY: Self = Self { borrows: false, vectors: false, size_min: 0 };
 
     /// Returns the traits of a record that contains both types.
     pub(super) fn and(self, other: Self) -> Self {
-        Self {
-            borrows: self.borrows || other.borrows,
-            vectors: self.vectors || other.vectors,
-            floats: self.floats || other.floats,
-            size_min: self.size_min + other.size_min,
-        }
+        Self { borrows: self.borrows || other.borrows, vectors: self.vectors || other.vectors, size_min: self.size_min + other.size_min }
     }
 
     /// The size of the jute encoding in bytes, if it is the same for every value.
@@ -94,14 +87,12 @@ impl Shape {
 
 impl Primitive {
     fn traits(self) -> Traits {
-        let (size_min, borrows, floats) = match self {
-            Self::Boolean | Self::Byte => (1, false, false),
-            Self::Int => (4, false, false),
-            Self::Long => (8, false, false),
-            Self::Float => (4, false, true),
-            Self::Double => (8, false, true),
-            Self::Ustring | Self::Buffer => (4, true, false),
+        let (size_min, borrows) = match self {
+            Self::Boolean => (1, false),
+            Self::Int => (4, false),
+            Self::Long => (8, false),
+            Self::Ustring | Self::Buffer => (4, true),
         };
-        Traits { borrows, vectors: false, floats, size_min }
+        Traits { borrows, vectors: false, size_min }
     }
 }

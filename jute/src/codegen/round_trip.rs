@@ -89,11 +89,8 @@ fn strategy(shape: &Shape) -> String {
 fn primitive_strategy(primitive: Primitive) -> &'static str {
     match primitive {
         Primitive::Boolean => "any::<bool>()",
-        Primitive::Byte => "any::<i8>()",
         Primitive::Int => "any::<i32>()",
         Primitive::Long => "any::<i64>()",
-        Primitive::Float => "any::<f32>()",
-        Primitive::Double => "any::<f64>()",
         Primitive::Ustring => "ustring()",
         Primitive::Buffer => "buffer()",
     }

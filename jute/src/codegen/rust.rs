@@ -61,9 +61,7 @@ fn module_source(source: &mut Source, module: &RustModule) {
 fn record_source(source: &mut Source, module: &RustModule, record: &Record) {
     struct_source(source, module, record);
     source.line("");
-    if let Some(size) = record.traits.size() {
-        size_source(source, record, size);
-    } else if record.traits.borrows {
+    if record.traits.borrows {
         into_owned_source(source, record);
     }
     encode_source(source, record);
@@ -82,20 +80,8 @@ fn struct_source(source: &mut Source, module: &RustModule, record: &Record) {
     source.line("}");
 }
 
-fn derives(record: &Record) -> String {
-    let mut derives = vec!["Clone"];
-    derives.extend(record.traits.size().map(|_| "Copy"));
-    derives.extend(["Debug", "Default", "PartialEq"]);
-    derives.extend((!record.traits.floats).then_some("Eq"));
-    derives.join(", ")
-}
-
-fn size_source(source: &mut Source, record: &Record, size: usize) {
-    source.line(&format!("impl {} {{", record.name));
-    source.line("/// Size of the jute form, in bytes.");
-    source.line(&format!("pub const ENCODED_SIZE: usize = {size};"));
-    source.line("}");
-    source.line("");
+fn derives(record: &Record) -> &'static str {
+    if record.traits.size().is_some() { "Clone, Copy, Debug, Default, PartialEq, Eq" } else { "Clone, Debug, Default, PartialEq, Eq" }
 }
 
 fn into_owned_source(source: &mut Source, record: &Record) {
@@ -217,11 +203,8 @@ impl Primitive {
     fn rust_type(self) -> &'static str {
         match self {
             Self::Boolean => "bool",
-            Self::Byte => "i8",
             Self::Int => "i32",
             Self::Long => "i64",
-            Self::Float => "f32",
-            Self::Double => "f64",
             Self::Ustring => "Option<Cow<'a, str>>",
             Self::Buffer => "Option<Cow<'a, [u8]>>",
         }

@@ -54,11 +54,8 @@ pub(super) enum Type {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Primitive {
     Boolean,
-    Byte,
     Int,
     Long,
-    Float,
-    Double,
     Ustring,
     Buffer,
 }
@@ -68,11 +65,8 @@ impl Primitive {
     pub(super) fn of_word(word: &str) -> Option<Self> {
         Some(match word {
             "boolean" => Self::Boolean,
-            "byte" => Self::Byte,
             "int" => Self::Int,
             "long" => Self::Long,
-            "float" => Self::Float,
-            "double" => Self::Double,
             "ustring" => Self::Ustring,
             "buffer" => Self::Buffer,
             _ => return None,

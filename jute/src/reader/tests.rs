@@ -24,7 +24,7 @@ fn other_negative_lengths_are_errors_but_negative_counts_are_empty_vectors() {
     for length in [-2, i32::MIN] {
         let bytes = [&[7][..], &frame(length, b"abc")].concat();
         let mut reader = Reader::new(&bytes);
-        assert_eq!(reader.read_byte(), Ok(7));
+        assert_eq!(reader.read_bool(), Ok(true));
         assert_eq!(reader.read_buffer(), Err(DecodeError::NegativeLength { length, position: 1 }));
         let bytes = frame(length, b"abc");
         let mut reader = Reader::new(&bytes);
@@ -39,7 +39,7 @@ fn a_frame_that_ends_early_says_what_was_missing() {
     let error = DecodeError::Truncated { needed: 4, remaining: 3, position: 4 };
     assert_eq!(Reader::new(&bytes).read_buffer(), Err(error));
     assert_eq!(Reader::new(&bytes).read_ustring(), Err(error));
-    assert_eq!(Reader::new(&bytes).read_vector(Reader::read_byte), Err(error));
+    assert_eq!(Reader::new(&bytes).read_vector(Reader::read_bool), Err(error));
     assert_eq!(Reader::new(b"1234567").read_long(), Err(DecodeError::Truncated { needed: 8, remaining: 7, position: 0 }));
     assert_eq!(Reader::new(b"").read_bool(), Err(DecodeError::Truncated { needed: 1, remaining: 0, position: 0 }));
 }
@@ -52,7 +52,7 @@ fn the_limit_itself_is_accepted_and_one_more_is_not() {
     assert_eq!(Reader::with_limit(&bytes, 2).read_buffer(), Err(error));
     assert_eq!(Reader::with_limit(&bytes, 2).read_ustring(), Err(error));
     // Java has no limit on counts.
-    assert_eq!(Reader::with_limit(&bytes, 2).read_vector(Reader::read_byte), Ok(Some(vec![97, 98, 99])));
+    assert_eq!(Reader::with_limit(&bytes, 2).read_vector(Reader::read_bool), Ok(Some(vec![true; 3])));
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_count_above_the_bytes_left_is_refused_before_any_element() {
     let mut elements = 0;
     let read = Reader::new(&bytes).read_vector(|reader| {
         elements += 1;
-        reader.read_byte()
+        reader.read_bool()
     });
     assert_eq!(read, Err(DecodeError::Truncated { needed: 0x7fff_ffff, remaining: 3, position: 4 }));
     assert_eq!(elements, 0);
@@ -89,13 +89,9 @@ fn any_byte_but_zero_is_true_and_true_is_written_as_one() {
 fn numbers_are_big_endian() {
     assert_eq!(0x0102_0304_i32.to_vec(), [1, 2, 3, 4]);
     assert_eq!((-2_i64).to_vec(), [255, 255, 255, 255, 255, 255, 255, 254]);
-    assert_eq!(1.5_f32.to_vec(), [0x3f, 0xc0, 0, 0]);
-    assert_eq!((-2.0_f64).to_vec(), [0xc0, 0, 0, 0, 0, 0, 0, 0]);
-    let bytes = [0x3f, 0xc0, 0, 0, 0xc0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0x80, 0, 0, 0];
-    let mut reader = Reader::new(&bytes);
-    assert_eq!((reader.read_float(), reader.read_double()), (Ok(1.5), Ok(-2.0)));
-    assert_eq!((reader.read_byte(), reader.read_int()), (Ok(-1), Ok(i32::MIN)));
-    assert_eq!((reader.position(), reader.remaining()), (17, 0));
+    let mut reader = Reader::new(&[255, 255, 255, 255, 255, 255, 255, 254, 0x80, 0, 0, 0]);
+    assert_eq!((reader.read_long(), reader.read_int()), (Ok(-2), Ok(i32::MIN)));
+    assert_eq!((reader.position(), reader.remaining()), (12, 0));
 }
 
 #[test]
