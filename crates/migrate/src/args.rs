@@ -29,15 +29,6 @@ Give the client address of every member. docs/migration.md describes all steps.
 
 Exit codes: 0 go, 1 not now (each reason is a line that begins with \"stop\"), 2 wrong arguments.";
 
-/// Moves an ensemble from ZooKeeper to Paddock, or back.
-#[derive(Args, Clone, Debug)]
-#[command(after_long_help = EXAMPLES)]
-pub struct Arguments {
-    /// The action.
-    #[command(subcommand)]
-    pub action: Action,
-}
-
 /// An action of `paddock migrate`.
 #[derive(Subcommand, Clone, Debug)]
 pub enum Action {

@@ -40,7 +40,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub use admin_commands::admin_commands_warning;
-pub use args::{Action, Arguments, EXAMPLES, Target};
+pub use args::{Action, EXAMPLES, Target};
 use args::{Common, Plan};
 pub use capacity::{Comparison, compare_through, compare_with_running};
 pub use charset::DigestCharset;
@@ -64,11 +64,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const DENIALS_MAX: u32 = 3;
 
 /// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
-pub fn run(arguments: &Arguments) -> ExitCode {
-    run_with_files(&arguments.action, |_| DigestCharset::Unchecked("this program cannot read data files".to_owned()))
-}
-
-/// Like [`run`]. `read_files` examines the data files of the member that `--config` names.
+/// `read_files` examines the data files of the member that `--config` names.
 pub fn run_with_files(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCode {
     let common = action.common();
     let report = Plan::new(common).and_then(|plan| match action {
