@@ -14,6 +14,8 @@ pub mod agent;
 mod commands;
 pub mod config;
 mod daemon;
+#[cfg(test)]
+mod golden_tests;
 mod health;
 mod output;
 pub mod records;

@@ -80,3 +80,15 @@ impl FailedReloads {
         lasting.find(|(_, failure)| failure.affects(rules)).map(|(file, _)| file.clone())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden_tests::assert_shared_file;
+
+    #[test]
+    fn saved_failures_keep_their_bytes() {
+        let failure = ReloadFailure { since: Moment(12_386_596), roles: ["db".to_owned()].into() };
+        assert_shared_file("failed-reloads", &BTreeMap::from([("/etc/site.conf".to_owned(), failure)]));
+    }
+}

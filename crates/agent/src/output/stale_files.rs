@@ -296,6 +296,7 @@ fn without_data(config: &Config, render: &Render) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::golden_tests::{assert_json_file, assert_shared_file};
 
     #[test]
     fn an_ended_lease_is_not_enforced_after_its_file_is_deleted() {
@@ -317,5 +318,30 @@ mod tests {
             has_stopped
         });
         assert!(path.exists());
+    }
+
+    #[test]
+    fn the_instructions_of_the_guard_keep_their_bytes() {
+        let timeout = Duration::from_secs(30);
+        let removed = StaleFile { path: "/a".into(), mode: None, check: None, reload: None, timeout, fallback: None };
+        let replaced = StaleFile {
+            path: "/b".into(),
+            mode: Some(0o640),
+            check: Some(vec!["check".to_owned(), "{}".to_owned()]),
+            reload: Some(vec!["reload".to_owned()]),
+            timeout,
+            fallback: Some("/b.fallback".into()),
+        };
+        let grace = Duration::from_millis(500);
+        assert_json_file(
+            "stale-files",
+            &GuardedFiles { guard: 7, lease_file: "/run/file-lease".into(), grace, files: vec![removed, replaced] },
+        );
+    }
+
+    #[test]
+    fn a_saved_file_lease_keeps_its_bytes() {
+        assert_shared_file("file-lease", &SavedFileLease { guard: 7, until: Some(Moment(12_386_596)) });
+        assert_shared_file("file-lease/ended", &SavedFileLease { guard: 7, until: None });
     }
 }

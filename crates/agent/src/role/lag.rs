@@ -52,3 +52,16 @@ impl Lag {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden_tests::{assert_shared_file, position};
+
+    #[test]
+    fn saved_samples_keep_their_bytes() {
+        assert_shared_file("role.lag/unknown", &(14_i64, Lag::default()));
+        let lag = Lag { marks: [(Moment(2000), position("0-1-9"))].into(), is_known: true, measured_at: Some(Moment(2000)) };
+        assert_shared_file("role.lag/known", &(14_i64, lag));
+    }
+}

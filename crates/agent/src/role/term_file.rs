@@ -109,7 +109,14 @@ impl TermFile {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::config::role::Role;
+    use crate::config::section::Section;
+    use crate::golden_tests::golden;
+    use crate::records::view::RoleView;
+    use crate::session::reader::Versions;
 
     fn with_token(token: i64) -> KnownTerm {
         let mut known = KnownTerm::default();
@@ -157,12 +164,30 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut file = TermFile::open(dir.path(), "db").0;
         file.save(&with_token(1)).unwrap();
-        let mut term = crate::records::Term { host: "a".to_owned(), timeout: std::time::Duration::from_secs(6), ..Default::default() };
+        let mut term = crate::records::Term { host: "a".to_owned(), timeout: Duration::from_secs(6), ..Default::default() };
         // The term itself is just within the limit. Each entry takes 13 bytes.
         term.in_step = (0..(RECORD_BYTES_MAX - json::bytes(&term).len()) / 13).map(|host| (format!("h{host:07}"), 0)).collect();
         let mut known = json::value(&with_token(2));
         known["term"] = json::value(&term);
         assert!(file.save(&serde_json::from_value(known).unwrap()).unwrap_err().contains("too long"));
         assert!(!dir.path().join("db.term").exists());
+    }
+
+    #[test]
+    fn the_file_keeps_its_bytes() {
+        let section = Section::parse(Path::new("f"), "[hooks]\ndemote = 'true'").unwrap();
+        let role = Role::parse("db", &section, "/paddock", Duration::from_secs(6)).unwrap();
+        let view = RoleView { term: json::parse(golden("term/first").as_bytes()).ok(), token: Some(14), ..RoleView::default() };
+        let mut held = KnownTerm::default();
+        held.learn(&role, &view, Versions { term: Some(3), ..Versions::default() }, true);
+        held.is_passed_over = true;
+        for (name, known) in [("role.term/empty", KnownTerm::default()), ("role.term/held", held)] {
+            let dir = tempfile::tempdir().unwrap();
+            TermFile::open(dir.path(), "db").0.save(&known).unwrap();
+            let text = std::fs::read_to_string(dir.path().join("db.term")).unwrap();
+            assert_eq!(text.trim_end_matches(' '), format!("{}\n", golden(name)));
+            assert_eq!(text.len(), 139_264);
+            assert_eq!(TermFile::open(dir.path(), "db").1, Ok(known));
+        }
     }
 }

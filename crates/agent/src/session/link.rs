@@ -512,3 +512,16 @@ impl Link<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden_tests::assert_shared_file;
+
+    #[test]
+    fn a_saved_session_keeps_its_bytes() {
+        let password = "ff6bfbbc0d604fb95bb005b0905d620".to_owned();
+        assert_shared_file("session", &SavedSession { identity: "db1 a 6000 /paddock ".to_owned(), id: 117_850_705_011_867_648, password });
+        assert_shared_file("session/closed", &None::<SavedSession>);
+    }
+}

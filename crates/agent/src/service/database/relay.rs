@@ -206,3 +206,15 @@ impl Database {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden_tests::{assert_shared_file, position};
+
+    #[test]
+    fn a_saved_relay_log_keeps_its_bytes() {
+        let log = RelayLog { instance: 5, server_started: "1798259055".to_owned(), receiver: 11, applier: 12, received: position("0-1-9") };
+        assert_shared_file("role.relay", &log);
+    }
+}

@@ -304,6 +304,7 @@ impl Database {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::golden_tests::{assert_json_file, position};
 
     fn make(root: &Path, files: &[(&str, &str)]) -> Swap {
         for (path, text) in files {
@@ -392,5 +393,21 @@ mod tests {
                 assert_eq!(User::owning(&swap.part("old").metadata().unwrap()), swap.user());
             }
         }
+    }
+
+    #[test]
+    fn the_journal_keeps_its_bytes() {
+        let plain = Swap {
+            data_dir: "/data".into(),
+            indexes: vec!["/log/bin.index".into()],
+            stop: vec!["stop".to_owned()],
+            start: vec!["start".to_owned()],
+            kept: None,
+            snapshot: position("0-1-9"),
+            position: position("0-2-3,0-1-9"),
+            user: None,
+        };
+        assert_json_file("role.swap/plain", &plain);
+        assert_json_file("role.swap/full", &Swap { kept: Some("/old".into()), user: Some((27, 28)), ..plain });
     }
 }
