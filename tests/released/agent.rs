@@ -78,6 +78,13 @@ fn expire_holder(role: &mut Value) {
     }
 }
 
+/// A host's report ends with its agent's session, so only the reports of 0.9.0 and later must be readable.
+fn has_current_host_reports(agents: &Path) -> bool {
+    let version = agents.iter().next().and_then(|version| version.to_str()).expect("a version");
+    let numbers: Vec<u32> = version.split('.').map(|number| number.parse().expect("a number")).collect();
+    numbers >= vec![0, 9, 0]
+}
+
 #[test]
 fn status_shows_the_recorded_znodes() {
     for agents in recorded("agent") {
@@ -86,6 +93,9 @@ fn status_shows_the_recorded_znodes() {
             let server = Server::start(folder.path(), "");
             let mut expected = read_json(agents.join(name).join("status.json"));
             expected["roles"].as_object_mut().expect("roles").values_mut().for_each(expire_holder);
+            if name == "running" && !has_current_host_reports(&agents) {
+                expected.as_object_mut().expect("an object").retain(|key, _| key != "hosts" && key != "services");
+            }
             assert_includes(&Host::unpack(&agents, "one", &server).status(), &expected, name);
         }
     }

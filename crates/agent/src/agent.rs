@@ -117,7 +117,7 @@ impl Agent {
 
     /// Whether a check or a `reload` command has failed, so that it depends on the other hosts whether this one is in service.
     pub(crate) fn may_leave_service(&self) -> bool {
-        self.health.has_failure() || self.config.serve_rules.values().any(|rules| self.failed_reloads.affects(rules))
+        self.health.has_failure() || self.config.serves.values().any(|rules| self.failed_reloads.affects(rules))
     }
 
     pub(crate) fn roster(&self) -> Option<Arc<ServiceRoster>> {

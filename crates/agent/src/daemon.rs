@@ -77,9 +77,9 @@ fn cannot_listen(config: &Config, error: &std::io::Error) -> String {
 /// at shutdown.
 fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = output::start(agent)?;
-    for name in agent.config.serve_rules.iter().filter(|(_, rules)| rules.check.is_some()).map(|(name, _)| name.clone()) {
+    for name in agent.config.serves.iter().filter(|(_, rules)| rules.check.is_some()).map(|(name, _)| name.clone()) {
         let own = Arc::clone(agent);
-        threads.push(spawn("check", move || own.config.serve_rules[&name].check.iter().for_each(|check| health::run(&own, &name, check)))?);
+        threads.push(spawn("check", move || own.config.serves[&name].check.iter().for_each(|check| health::run(&own, &name, check)))?);
     }
     for (name, candidacy) in &agent.candidacies {
         let service = service::open(&candidacy.role, &agent.config.name, &agent.config.dir, &agent.config.run_dir)?;
@@ -268,14 +268,14 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
 fn drain_time(agent: &Agent) -> Duration {
     let config = &agent.config;
     let has_stale_files = config.outputs.renders.iter().any(|render| StaleFile::of(config, render).is_some());
-    if has_stale_files && !config.serve_rules.is_empty() { DRAIN_MAX.min(config.ensemble.timeout / 3) } else { Duration::ZERO }
+    if has_stale_files && !config.serves.is_empty() { DRAIN_MAX.min(config.ensemble.timeout / 3) } else { Duration::ZERO }
 }
 
 fn status_text(agent: &Agent) -> String {
     let roles = agent.candidacies.iter().map(|(name, candidacy)| format!("{name} {}", candidacy.state.lock().report.state.word()));
     let serves = agent
         .config
-        .serve_rules
+        .serves
         .iter()
         .map(|(name, serve)| format!("{name} {}", answers::in_service(agent, name, serve).map_or("off", |_| "on")));
     let link = answers::fresh(agent, &agent.view()).err().unwrap_or("connected".to_owned());

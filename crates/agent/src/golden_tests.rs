@@ -10,13 +10,11 @@ use serde::de::DeserializeOwned;
 
 use crate::config::role::{Tls, Verify};
 use crate::output::answers::SavedAnswer;
-use crate::records::force::{self, CandidateRecord, ForceOffer, RequestRecord};
 use crate::records::names::Address;
 use crate::records::placement::{RolePlacement, SiteId};
 use crate::records::position::Position;
 use crate::records::reason::{ReasonCode, RebuildFaults};
-use crate::records::services::{ServiceOffer, ServiceOffers};
-use crate::records::{Action, Candidate, Cause, Change, Condition, HostReport, Recovery, Request, Term, json};
+use crate::records::{Action, Candidate, Cause, Change, Condition, ForceOffer, HostReport, Recovery, Request, ServiceOffer, Term, json};
 use crate::role::guard::GuardState;
 use crate::role::rule::Lease;
 use crate::system::clock::Moment;
@@ -56,10 +54,9 @@ fn first_term() -> Term {
     Term { number: 1, host: "db1".to_owned(), since_ms: 1_798_259_055_657, timeout: Duration::from_secs(6), ..Term::default() }
 }
 
-/// Checks that `bytes` are those of the znode `name`, and that they decode to `value`.
-fn assert_znode<T: DeserializeOwned + PartialEq + std::fmt::Debug>(name: &str, bytes: &[u8], value: &T) {
-    assert_eq!(str::from_utf8(bytes).unwrap(), golden(name));
-    assert_eq!(&json::parse::<T>(bytes).unwrap(), value, "{name}");
+fn assert_znode<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(name: &str, value: &T) {
+    assert_eq!(String::from_utf8(json::bytes(value)).unwrap(), golden(name));
+    assert_eq!(&json::parse::<T>(golden(name).as_bytes()).unwrap(), value, "{name}");
 }
 
 fn full_term() -> Term {
@@ -90,18 +87,15 @@ fn terms_keep_their_bytes() {
         ("term/released", Term { is_released: true, ..first_term() }, RolePlacement::default()),
         ("term/final", Term { is_released: true, is_final: true, ..first_term() }, RolePlacement::default()),
     ] {
-        assert_znode(name, &placement.with_term(&term), &term);
-        assert_eq!(RolePlacement::read(golden(name).as_bytes(), &term), placement);
+        assert_znode(name, &Term { placement: Some(placement), ..term });
     }
     let recovery = Recovery { version: 3, token: 14, awaited: ["db1".to_owned(), "db2".to_owned()].into() };
     let recovered = Term { recovery: Some(recovery), ..first_term() };
-    assert_znode("term/recovered", &json::bytes(&recovered), &recovered);
+    assert_znode("term/recovered", &recovered);
 }
 
 fn assert_candidate(name: &str, report: &Candidate, force: Option<ForceOffer>) {
-    let name = format!("candidate/{name}");
-    assert!(ForceOffer::read(golden(&name).as_bytes()) == force);
-    assert_znode(&name, &json::bytes(&CandidateRecord { report: report.clone(), force }), report);
+    assert_znode(&format!("candidate/{name}"), &Candidate { force, ..report.clone() });
 }
 
 #[test]
@@ -147,9 +141,7 @@ fn requests_keep_their_bytes() {
         ("request/rebuild", Action::Rebuild, false),
         ("request/forced", Action::Switch, true),
     ] {
-        let request = Request { action, host: "db2".to_owned(), term: 3, id: 769_539_419 };
-        assert_znode(name, &json::bytes(&RequestRecord { request: request.clone(), is_forced }), &request);
-        assert_eq!(force::is_forced(golden(name).as_bytes(), request.id), is_forced);
+        assert_znode(name, &Request { action, host: "db2".to_owned(), term: 3, id: 769_539_419, is_forced });
     }
 }
 
@@ -159,24 +151,19 @@ fn host_reports_keep_their_bytes() {
         ("cache".to_owned(), RebuildFaults { has_uncopied_tables: true, error: None }),
         ("db".to_owned(), RebuildFaults { has_uncopied_tables: false, error: Some("disk full".to_owned()) }),
     ];
-    let api = ServiceOffer { is_permitted: false, is_healthy: true, is_reload_failing: Some(true), follows: [].into() };
+    let api = ServiceOffer { is_permitted: false, is_healthy: true, is_reload_failing: true, follows: [].into() };
     let follows = ["cache".to_owned(), "db".to_owned()].into();
-    let web = ServiceOffer { is_permitted: true, is_healthy: false, is_reload_failing: Some(false), follows };
+    let web = ServiceOffer { is_permitted: true, is_healthy: false, is_reload_failing: false, follows };
     let full = HostReport {
         site: Some("a".to_owned()),
         addresses: vec!["10.0.0.1".parse().unwrap(), "::1".parse().unwrap()],
         serves: [("api".to_owned(), false), ("web".to_owned(), true)].into(),
         problems: vec!["rebuild of db: disk full".to_owned()],
-        rebuild_faults: Some(faults.into()),
+        rebuild_faults: faults.into(),
+        services: [("api".to_owned(), api), ("web".to_owned(), web)].into(),
     };
-    for (name, report, services) in [
-        ("host/empty", HostReport { rebuild_faults: Some(BTreeMap::new()), ..HostReport::default() }, BTreeMap::new()),
-        ("host/full", full, [("api".to_owned(), api), ("web".to_owned(), web)].into()),
-    ] {
-        let offers = ServiceOffers { services: Some(services) };
-        assert_znode(name, &offers.with_report(&report), &report);
-        assert_eq!(json::parse::<ServiceOffers>(golden(name).as_bytes()).unwrap().services, offers.services);
-    }
+    assert_znode("host/empty", &HostReport::default());
+    assert_znode("host/full", &full);
 }
 
 #[test]

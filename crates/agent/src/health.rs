@@ -50,7 +50,7 @@ impl ServiceHealth {
         let path = config.run_dir.join(FILE);
         let saved: BTreeMap<String, bool> = SharedFile::read(&path).unwrap_or_default();
         let mut verdicts = BTreeMap::new();
-        for (name, check) in config.serve_rules.iter().filter_map(|(name, rules)| Some((name, rules.check.as_ref()?))) {
+        for (name, check) in config.serves.iter().filter_map(|(name, rules)| Some((name, rules.check.as_ref()?))) {
             let resumed = CheckVerdict::new(saved.get(name).copied().unwrap_or(true));
             verdicts.insert(name.clone(), if is_resumed { resumed } else { CheckVerdict { is_healthy: false, streak: check.rise - 1 } });
         }

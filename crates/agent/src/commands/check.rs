@@ -93,7 +93,7 @@ fn check_problem(check: &Program) -> Option<String> {
 
 /// Returns a warning for each health check that cannot be started.
 fn missing_checks(config: &Config) -> impl Iterator<Item = String> {
-    config.serve_rules.iter().filter_map(|(name, rules)| Some(format!("service {name} {}", check_problem(&rules.check.as_ref()?.program)?)))
+    config.serves.iter().filter_map(|(name, rules)| Some(format!("service {name} {}", check_problem(&rules.check.as_ref()?.program)?)))
 }
 
 pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {

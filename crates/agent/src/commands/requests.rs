@@ -12,7 +12,6 @@ use paddock_proto::error_code::ErrorCode;
 use super::Failure;
 use crate::config::Config;
 use crate::config::role::Recipe;
-use crate::records::force::{ForceOffer, RequestRecord};
 use crate::records::view::RoleView;
 use crate::records::{Action, Candidate, Condition, Request, json};
 use crate::role::switchover::not_applied;
@@ -89,7 +88,7 @@ impl Operator {
             return Err(self.failure(&format!("{host} is not a candidate for this role, or its agent does not run")));
         }
         let id = fastrand::u32(1..).into();
-        let request = RequestRecord { request: Request { action, host: host.to_owned(), term: self.role.number(), id }, is_forced };
+        let request = Request { action, host: host.to_owned(), term: self.role.number(), id, is_forced };
         let path = format!("{}/request", self.path);
         let acl = self.config.acl.clone();
         let created = unless(ErrorCode::NODE_EXISTS, self.session().create(&path, Some(&json::bytes(&request)), &acl, EPHEMERAL))?;
@@ -120,23 +119,15 @@ impl Operator {
         &self.role
     }
 
-    /// Returns why a switchover to `host` must wait, if it must. Fails if the holder cannot be forced.
-    fn switch_blocker(&mut self, host: &str, is_forced: bool) -> Result<Option<String>, Failure> {
-        let Some(holder) = self.role.active().map(|term| term.host.clone()) else { return Ok(None) };
+    /// Returns why a switchover to `host` must wait, if it must.
+    fn switch_blocker(&self, host: &str, is_forced: bool) -> Option<String> {
+        let holder = &self.role.active()?.host;
         if !is_forced {
-            return Ok(self.role.busy(&holder).or_else(|| self.role.standby_blocker(host)));
+            return self.role.busy(holder).or_else(|| self.role.standby_blocker(host));
         }
-        let path = format!("{}/candidates/{holder}", self.path);
-        let data = unless(ErrorCode::NO_NODE, self.session().get(&path, false))?.and_then(|(data, _)| data).unwrap_or_default();
-        match ForceOffer::read(&data) {
-            Some(offer) => Ok(self.role.standby_blocker(host).or_else(|| offer.awaited.contains(host).then(|| not_applied(host)))),
-            None if json::parse::<Candidate>(&data).is_ok_and(|report| report.state == Condition::Active) => Err(format!(
-                "role {}: nothing was changed, since the agent on {holder} is too old to support --force; upgrade that agent, or kill any \
-                 blocking database session and switch without --force",
-                self.name
-            )
-            .into()),
-            None => Ok(Some(format!("the agent on {holder} is starting or stopping"))),
+        match self.role.candidates.get(holder).and_then(|report| report.force.as_ref()) {
+            Some(offer) => self.role.standby_blocker(host).or_else(|| offer.awaited.contains(host).then(|| not_applied(host))),
+            None => Some(format!("the agent on {holder} is starting or stopping")),
         }
     }
 
@@ -160,13 +151,13 @@ impl Operator {
         // Wait briefly for a ready standby, because right after an earlier switchover the previous master needs a moment to become one.
         self.wait(limit.min(self.config.ensemble.timeout), &|role| best(role).is_some())?;
         let host = best(&self.role).ok_or_else(|| self.failure("no matching standby is ready to take over"))?;
-        let mut blocker = self.switch_blocker(&host, is_forced)?;
+        let mut blocker = self.switch_blocker(&host, is_forced);
         if let Some(what) = blocker.as_ref().filter(|_| !is_dry_run) {
             paddock_console::message(format_args!("waiting: {what}"));
         }
         while blocker.is_some() && !is_dry_run && Moment::now() < began + limit {
             self.wait(POLL_INTERVAL, &|_| false)?;
-            blocker = self.switch_blocker(&host, is_forced)?;
+            blocker = self.switch_blocker(&host, is_forced);
         }
         let remedy = match is_forced {
             true => "retry later, or raise --wait",

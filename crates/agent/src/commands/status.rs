@@ -206,10 +206,6 @@ mod tests {
         let mut paused = diverged(reason::HARMLESS, None);
         paused.roles.get_mut("db").unwrap().is_paused = true;
         assert_eq!(commands(&paused), ["paddock agent resume db"]);
-        let mut uncopied = diverged("rows", Some(7));
-        let problems = vec![format!("service of db: {}: shop.old", reason::UNCOPIED)];
-        uncopied.hosts.insert("db1".to_owned(), Ok(HostReport { problems, ..HostReport::default() }));
-        assert!(commands(&uncopied).is_empty());
     }
 
     #[test]
@@ -228,7 +224,7 @@ mod tests {
             assert_eq!(remedy(&view), remedy(&diverged(phrase, token)));
         }
         let mut view = diverged("rows", Some(7));
-        let rebuild_faults = Some([("db".to_owned(), RebuildFaults { has_uncopied_tables: true, error: None })].into());
+        let rebuild_faults = [("db".to_owned(), RebuildFaults { has_uncopied_tables: true, error: None })].into();
         view.hosts.insert("db1".to_owned(), Ok(HostReport { rebuild_faults, ..HostReport::default() }));
         assert!(remedy(&view).unwrap().starts_with("convert all tables"));
     }

@@ -1,7 +1,7 @@
 //! Loads and validates the agent's TOML configuration. Unknown keys are rejected, so that a typo cannot silently disable a setting.
 //!
-//! A new key needs its name in its table's list of keys, and a `pub(crate)` field that the table's parser fills. The top level is
-//! [`Config`], `[serve.NAME]` is `ServeRules`, and the other tables are in `role.rs` and `output.rs`.
+//! A new key needs its name in its table's list of keys, and a field that the table's parser fills. The top level is
+//! [`Config`], `[serve.NAME]` is [`Serve`], and the other tables are in `role.rs` and `output.rs`.
 
 pub(crate) mod addresses;
 pub(crate) mod output;
@@ -54,18 +54,12 @@ const KEYS: &[&str] = &[
 ];
 
 /// A `[serve.NAME]` table: the conditions under which this host may run a service.
-#[derive(Clone, Debug)]
-pub struct Serve {
+pub(crate) struct Serve {
     /// The names of the services (`[role.NAME]` tables) that must have an active master on some host.
     pub needs: Vec<String>,
     /// Whether the masters of the services in `needs` must be in this host's site (data center).
     pub same_site: bool,
-}
-
-/// The complete `[serve.NAME]` table.
-pub(crate) struct ServeRules {
-    pub(crate) base: Serve,
-    pub(crate) check: Option<ServiceCheck>,
+    pub check: Option<ServiceCheck>,
 }
 
 /// The health check of a service.
@@ -108,9 +102,7 @@ pub struct Config {
     /// The `[role.NAME]` tables. Each describes a service that only one host may be master of at a time.
     pub roles: BTreeMap<String, Role>,
     /// The `[serve.NAME]` tables. Each gives the conditions under which this host may run a service.
-    pub serves: BTreeMap<String, Serve>,
-    /// The same tables with all their keys. The agent reads these, and `serves` is a copy for users of the library.
-    pub(crate) serve_rules: BTreeMap<String, ServeRules>,
+    pub(crate) serves: BTreeMap<String, Serve>,
     pub(crate) outputs: Outputs,
     /// The ACL for znodes that the agent creates.
     pub(crate) acl: Vec<Acl<'static>>,
@@ -149,7 +141,7 @@ impl Config {
         let ensemble = ensemble(&top)?;
         let listen = |text: &str| text.parse().map_err(|_| format!("{text:?} is not an IP address and a port, such as 0.0.0.0:8123"));
         let ip = |text: &String| text.parse().map_err(|_| top.error("addresses", format!("{text:?} is not an IP address")));
-        let mut config = Self {
+        Ok(Self {
             name: host_name(&top)?,
             site: top.parsed("site", names::name)?,
             addresses: top.strings("addresses")?.unwrap_or_default().iter().map(ip).collect::<Result<_, _>>()?,
@@ -159,16 +151,13 @@ impl Config {
             root: root(&top)?,
             always_writes: top.choice("proof", &["auto", "write"])? == Some("write"),
             roles: roles(&top)?,
-            serves: BTreeMap::new(),
-            serve_rules: serve_rules(&top)?,
+            serves: serves(&top)?,
             outputs: Outputs::parse(&top, read_text)?,
             acl: acl(&top, &ensemble)?,
             ensemble,
             file: file.to_owned(),
             text: text.clone(),
-        };
-        config.serves = config.serve_rules.iter().map(|(name, rules)| (name.clone(), rules.base.clone())).collect();
-        Ok(config)
+        })
     }
 
     /// Formats an error with the file and line of a top-level key, for problems that are found after loading.
@@ -295,19 +284,20 @@ pub(crate) fn roles(top: &Section<'_>) -> Result<BTreeMap<String, Role>, String>
     Ok(roles)
 }
 
-fn serve_rules(top: &Section<'_>) -> Result<BTreeMap<String, ServeRules>, String> {
+fn serves(top: &Section<'_>) -> Result<BTreeMap<String, Serve>, String> {
     let mut serves = BTreeMap::new();
     for (name, section) in top.named_tables("serve")? {
         section.allow(&[&["needs", "same_site", "check"], CHECK_KEYS].concat())?;
-        let serve = Serve { needs: section.strings("needs")?.unwrap_or_default(), same_site: section.boolean("same_site")? == Some(true) };
-        if let Some(why) = serve.needs.iter().find_map(|role| names::name(role).err()) {
+        let needs = section.strings("needs")?.unwrap_or_default();
+        let same_site = section.boolean("same_site")? == Some(true);
+        if let Some(why) = needs.iter().find_map(|role| names::name(role).err()) {
             return Err(section.error("needs", why));
-        } else if serve.same_site && (!top.has("site") || serve.needs.is_empty()) {
+        } else if same_site && (!top.has("site") || needs.is_empty()) {
             return Err(section.error("same_site", "requires the top-level key site, and at least one role in needs"));
         } else if top.table("role")?.is_some_and(|roles| roles.has(&name)) {
             return Err(top.error("serve", format!("{name} is also the name of a role, and may-serve takes both; rename one")));
         }
-        serves.insert(name, ServeRules { base: serve, check: service_check(&section)? });
+        serves.insert(name, Serve { needs, same_site, check: service_check(&section)? });
     }
     Ok(serves)
 }

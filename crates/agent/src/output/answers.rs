@@ -9,7 +9,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::Agent;
-use crate::config::ServeRules;
+use crate::config::Serve;
 use crate::config::role::{Recipe, Role};
 use crate::records::services::{ServiceHost, ServiceRoster};
 use crate::records::view::View;
@@ -33,13 +33,12 @@ pub(crate) fn fresh(agent: &Agent, view: &View) -> Answer {
 }
 
 /// Whether this host is permitted to run a service, regardless of its health.
-pub(crate) fn serve(agent: &Agent, rules: &ServeRules) -> Answer {
-    let serve = &rules.base;
+pub(crate) fn serve(agent: &Agent, rules: &Serve) -> Answer {
     let view = agent.view();
     let until = fresh(agent, &view)?;
-    for role in &serve.needs {
+    for role in &rules.needs {
         let holder = view.holder(role)?;
-        if serve.same_site && holder.site != agent.config.site {
+        if rules.same_site && holder.site != agent.config.site {
             return Err(format!("role {role} is active in another site, on {}", holder.host));
         } else if let Some((file, _)) = agent.outdated_files.lock().iter().find(|(_, roles)| roles.contains(role)) {
             return Err(format!(
@@ -53,13 +52,13 @@ pub(crate) fn serve(agent: &Agent, rules: &ServeRules) -> Answer {
 
 /// Whether clients should be sent to this host. A failing check or `reload` command takes the host out of service only if a better host can
 /// replace it, so that a fault which all hosts share cannot cause an outage.
-pub(crate) fn in_service(agent: &Agent, name: &str, rules: &ServeRules) -> Answer {
+pub(crate) fn in_service(agent: &Agent, name: &str, rules: &Serve) -> Answer {
     let until = serve(agent, rules)?;
     let is_healthy = agent.health.is_healthy(name);
     if !is_healthy && agent.roster().is_none_or(|roster| has_other_host(agent, &roster, name)) {
         return Err(format!("the check of service {name} fails on this host"));
     }
-    let is_better = |host: &ServiceHost| host.offer.as_ref().is_some_and(|offer| offer.can_replace_unreloaded(is_healthy));
+    let is_better = |host: &ServiceHost| host.offer.can_replace_unreloaded(is_healthy);
     match agent.failed_reloads.lasting(rules) {
         Some(file) if agent.roster().is_some_and(|roster| other_hosts(agent, &roster, name).any(is_better)) => {
             Err(format!("the reload command of {file} keeps failing; `paddock agent status` shows its error"))
@@ -132,7 +131,7 @@ pub(crate) enum SavedAnswer {
 /// even if the agent is killed.
 pub(crate) fn save(agent: &Agent) {
     let slot = agent.may_serve.lock();
-    let serves = agent.config.serve_rules.iter().map(|(name, needs)| (name, serve(agent, needs)));
+    let serves = agent.config.serves.iter().map(|(name, needs)| (name, serve(agent, needs)));
     let all = serves.chain(agent.config.roles.keys().map(|name| (name, writable(agent, name))));
     let all: BTreeMap<_, _> = all.map(|(name, answer)| (name, answer.map_or_else(SavedAnswer::No, SavedAnswer::YesUntil))).collect();
     agent.set_problem(FILE, slot.write(&all).err());

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, ServeRules};
+use crate::config::{Config, Serve};
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
 
@@ -26,8 +26,8 @@ struct ReloadFailure {
 }
 
 impl ReloadFailure {
-    fn affects(&self, rules: &ServeRules) -> bool {
-        rules.base.needs.iter().any(|role| self.roles.contains(role))
+    fn affects(&self, rules: &Serve) -> bool {
+        rules.needs.iter().any(|role| self.roles.contains(role))
     }
 }
 
@@ -60,21 +60,21 @@ impl FailedReloads {
     }
 
     /// Whether the last `reload` has failed for a file that names a role which the service needs.
-    pub fn affects(&self, rules: &ServeRules) -> bool {
+    pub fn affects(&self, rules: &Serve) -> bool {
         self.failed_by(rules, Moment(u64::MAX)).is_some()
     }
 
     /// Whether `file` is such a file.
-    pub fn is_failing_for(&self, file: &Path, rules: &ServeRules) -> bool {
+    pub fn is_failing_for(&self, file: &Path, rules: &Serve) -> bool {
         self.failures.lock().get(&*file.to_string_lossy()).is_some_and(|failure| failure.affects(rules))
     }
 
     /// Returns any such file if its failure has lasted.
-    pub fn lasting(&self, rules: &ServeRules) -> Option<String> {
+    pub fn lasting(&self, rules: &Serve) -> Option<String> {
         self.failed_by(rules, Moment::now())
     }
 
-    fn failed_by(&self, rules: &ServeRules, moment: Moment) -> Option<String> {
+    fn failed_by(&self, rules: &Serve, moment: Moment) -> Option<String> {
         let failures = self.failures.lock();
         let mut lasting = failures.iter().filter(|(_, failure)| failure.since + PATIENCE <= moment);
         lasting.find(|(_, failure)| failure.affects(rules)).map(|(file, _)| file.clone())

@@ -24,7 +24,7 @@ pub(crate) fn respond(agent: &Agent, request: &Request) -> Response {
         ["role", name, "writable"] if is_role(name) => reply(&view, Some(name), body(&answers::writable(agent, name))),
         ["role", name, "readable"] if is_role(name) => reply(&view, Some(name), body(&answers::readable(agent, name))),
         ["role", name] => reply(&view, Some(name), body(&answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until)))),
-        ["serve", name] if agent.config.serve_rules.contains_key(name) => reply(&view, None, service_body(agent, name)),
+        ["serve", name] if agent.config.serves.contains_key(name) => reply(&view, None, service_body(agent, name)),
         ["state"] => Response::json(200, &state(agent)),
         ["metrics"] => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics(agent)),
         _ => {
@@ -44,7 +44,7 @@ fn body(answer: &Answer) -> Value {
 }
 
 fn service_body(agent: &Agent, name: &str) -> Value {
-    let rules = &agent.config.serve_rules[name];
+    let rules = &agent.config.serves[name];
     let mut body = body(&answers::in_service(agent, name, rules));
     body["permitted"] = json!(answers::serve(agent, rules).is_ok());
     body["healthy"] = json!(agent.health.is_healthy(name));
@@ -75,7 +75,7 @@ fn state(agent: &Agent) -> Value {
         Some((name.clone(), report))
     });
     state["own"] = own.collect::<Map<_, _>>().into();
-    state["serves"] = config.serve_rules.keys().map(|name| (name.clone(), service_body(agent, name))).collect::<Map<_, _>>().into();
+    state["serves"] = config.serves.keys().map(|name| (name.clone(), service_body(agent, name))).collect::<Map<_, _>>().into();
     state["name"] = json!(config.name);
     state["site"] = json!(config.site);
     state["problems"] = json!(agent.problems());
@@ -129,7 +129,7 @@ fn metrics(agent: &Agent) -> String {
     family("promotions_total", "Promotions of this host.", count(|state| state.promotions));
     family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
     family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));
-    let rules = &agent.config.serve_rules;
+    let rules = &agent.config.serves;
     let sample = |name: &String, value: bool| (format!("{{name=\"{name}\"}}"), f64::from(value));
     let services = |value: &dyn Fn(&str) -> bool| rules.keys().map(|name| sample(name, value(name))).collect();
     let is_permitted = |name: &str| rules.get(name).is_some_and(|rules| answers::serve(agent, rules).is_ok());

@@ -244,7 +244,7 @@ impl<'a> Renderer<'a> {
 
     fn retry_max(&self, render: &Render) -> Duration {
         let affects_service =
-            |agent: &Agent| agent.config.serve_rules.values().any(|rules| agent.failed_reloads.is_failing_for(&render.target.path, rules));
+            |agent: &Agent| agent.config.serves.values().any(|rules| agent.failed_reloads.is_failing_for(&render.target.path, rules));
         if self.agent.is_some_and(affects_service) { RETRY_FOR_SERVICE_MAX } else { RETRY_MAX }
     }
 

@@ -89,9 +89,9 @@ pub(super) fn word_or_none<'de, D: Deserializer<'de>, T: DeserializeOwned>(from:
     Ok(word(Value::deserialize(from)?).ok())
 }
 
-/// Reads a map by name, or returns `None` for any other value, which a newer version may have written.
-pub(super) fn by_name_or_none<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<BTreeMap<String, T>>, D::Error> {
-    Ok(by_name(Value::deserialize(from)?).ok())
+/// Reads a value, or returns the default in place of a missing or invalid one.
+pub(super) fn valid_or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(from: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(Value::deserialize(from)?).unwrap_or_default())
 }
 
 pub(super) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {

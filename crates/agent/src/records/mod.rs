@@ -1,7 +1,6 @@
 //! The JSON records through which agents coordinate. Any client may have written these znodes, so every field is validated on reading.
 
 pub(crate) mod advice;
-pub(crate) mod force;
 pub(crate) mod json;
 pub mod names;
 pub(crate) mod placement;
@@ -17,6 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use names::Address;
+use placement::RolePlacement;
 use position::Position;
 use reason::{ReasonCode, RebuildFaults};
 
@@ -82,9 +82,28 @@ pub struct Term {
     /// Set if the ensemble lost this record and a host restored it from its local state. Such a record describes a term that has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<Recovery>,
+    /// Why the role is in its site. A restored record has no placement, nor has one that was written before 0.8.0.
+    #[serde(default, deserialize_with = "json::valid_or_default", skip_serializing_if = "Option::is_none")]
+    pub(crate) placement: Option<RolePlacement>,
 }
 
 impl Term {
+    /// Returns the stored placement. In a record without one, each switchover counts as an operator's.
+    pub(crate) fn effective_placement(&self) -> RolePlacement {
+        self.placement.unwrap_or_else(|| {
+            let cause = self.changes.iter().rev().map(|change| change.cause).find(|cause| *cause != Some(Cause::Return)).flatten();
+            RolePlacement { is_pinned: self.successor.is_some() || cause == Some(Cause::Switch), ..RolePlacement::default() }
+        })
+    }
+
+    /// Returns the placement with which this term begins, if it follows the term `last`.
+    pub(crate) fn placement_after(&self, last: &Self) -> RolePlacement {
+        let old = last.effective_placement();
+        let is_chosen = last.successor.as_ref().map_or(last.site == self.site, |successor| *successor == self.host);
+        let is_unplanned_move = last.successor.is_none() && last.site != self.site;
+        RolePlacement { is_pinned: old.is_pinned && is_chosen, streak: if is_unplanned_move { 0 } else { old.streak }, ..old }
+    }
+
     /// Returns the fencing token, given the `zxid` at which the master created its ephemeral `holder` znode.
     pub(crate) fn token(&self, zxid: i64) -> i64 {
         zxid.saturating_add_unsigned(self.token_offset.unwrap_or(0))
@@ -226,12 +245,24 @@ pub struct Candidate {
     /// Describes a database session that delays a switchover, such as a long write or a backup. Agents before 0.4.0 omit this field.
     #[serde(default, deserialize_with = "json::optional_line", skip_serializing_if = "Option::is_none")]
     pub busy: Option<String>,
+    /// What a forced switchover still waits for. Only an active holder sets this field.
+    #[serde(default, deserialize_with = "json::valid_or_default", skip_serializing_if = "Option::is_none")]
+    pub(crate) force: Option<ForceOffer>,
+}
+
+/// What the holder tells `paddock agent switch --force`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ForceOffer {
+    /// The standbys for which even a forced switchover waits, because they have not applied a long write.
+    pub awaited: BTreeSet<String>,
 }
 
 impl Candidate {
-    /// Whether the report has changed, ignoring the values of replication position and lag, which change constantly.
+    /// Whether the report has changed, ignoring the values of replication position and lag, which change constantly. No agent
+    /// acts on `force`, so it is ignored too.
     pub(crate) fn differs(&self, old: &Self) -> bool {
-        self.lag.is_some() != old.lag.is_some() || *old != Self { position: old.position.clone(), lag: old.lag, ..self.clone() }
+        self.lag.is_some() != old.lag.is_some()
+            || *old != Self { position: old.position.clone(), lag: old.lag, force: old.force.clone(), ..self.clone() }
     }
 
     /// Whether the candidate is eligible for promotion.
@@ -254,9 +285,35 @@ pub struct HostReport {
     /// Problems that need an operator's attention.
     #[serde(deserialize_with = "json::lines")]
     pub problems: Vec<String>,
-    /// The problems that prevent rebuilds, by role. Agents up to 0.7.0 omit this field.
-    #[serde(default, deserialize_with = "json::by_name_or_none", skip_serializing_if = "Option::is_none")]
-    pub rebuild_faults: Option<BTreeMap<String, RebuildFaults>>,
+    /// The problems that prevent rebuilds, by role.
+    #[serde(deserialize_with = "json::by_name")]
+    pub rebuild_faults: BTreeMap<String, RebuildFaults>,
+    /// The details of each service in `serves`.
+    #[serde(deserialize_with = "json::by_name")]
+    pub(crate) services: BTreeMap<String, ServiceOffer>,
+}
+
+/// What a host reports about one of its services, in addition to [`HostReport::serves`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServiceOffer {
+    #[serde(rename = "permitted")]
+    pub is_permitted: bool,
+    #[serde(rename = "healthy")]
+    pub is_healthy: bool,
+    /// Whether the last `reload` has failed for a file that names a role which the service needs.
+    #[serde(rename = "reload_failing")]
+    pub is_reload_failing: bool,
+    /// The roles whose holders must be in the host's site. Empty without `same_site`.
+    #[serde(deserialize_with = "json::names")]
+    pub follows: BTreeSet<String>,
+}
+
+impl ServiceOffer {
+    /// Whether this host can take the clients of one whose `reload` fails. An unhealthy host leaves service for any healthy one, so a
+    /// healthy host must not leave for an unhealthy one.
+    pub fn can_replace_unreloaded(&self, is_other_healthy: bool) -> bool {
+        self.is_permitted && !self.is_reload_failing && (self.is_healthy || !is_other_healthy)
+    }
 }
 
 /// An action that an operator can request for the host in [`Request::host`].
@@ -287,6 +344,9 @@ pub struct Request {
     /// A random id that distinguishes this request from an identical earlier one.
     #[serde(deserialize_with = "json::number")]
     pub id: u64,
+    /// Whether a switchover aborts the master's transactions and backups instead of waiting for them.
+    #[serde(rename = "force", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub is_forced: bool,
 }
 
 #[cfg(test)]

@@ -78,12 +78,9 @@ impl Candidate {
 }
 
 impl HostReport {
-    /// Returns what prevents rebuilds in `role`, whichever release has written the report.
+    /// Returns what prevents rebuilds in `role`.
     pub(crate) fn rebuild_faults_of(&self, role: &str) -> RebuildFaults {
-        match &self.rebuild_faults {
-            Some(faults) => faults.get(role).cloned().unwrap_or_default(),
-            None => faults_of_older_agent(&self.problems, role),
-        }
+        self.rebuild_faults.get(role).cloned().unwrap_or_default()
     }
 }
 
@@ -99,15 +96,6 @@ fn code_of_older_agent(reason: &str) -> ReasonCode {
         ("the role has no rebuild hook", ReasonCode::NoRebuildHook),
     ];
     phrases.into_iter().find(|(phrase, _)| reason.contains(phrase)).map_or(ReasonCode::Other, |(_, code)| code)
-}
-
-/// Recognizes the problems in a host report of an agent up to 0.7.0. The phrases are that release's, and must not follow a rewording.
-fn faults_of_older_agent(problems: &[String], role: &str) -> RebuildFaults {
-    let of_part = |part: &str| problems.iter().find_map(|problem| problem.strip_prefix(&format!("{part} of {role}: ")));
-    RebuildFaults {
-        has_uncopied_tables: of_part("service").is_some_and(|text| text.contains("no copy can be made while these tables are not InnoDB")),
-        error: of_part("rebuild").map(str::to_owned),
-    }
 }
 
 #[cfg(test)]
@@ -139,17 +127,11 @@ mod tests {
     }
 
     #[test]
-    fn published_rebuild_faults_count_over_the_messages() {
-        let faults = |published: serde_json::Value, role: &str| {
-            let problems = ["rebuild of db: disk full".to_owned(), format!("service of db: weak; {UNCOPIED}: shop.old")];
-            let report = json!({ "addresses": [], "serves": {}, "problems": problems, "rebuild_faults": published });
-            json::parse::<HostReport>(&json::bytes(&report)).unwrap().rebuild_faults_of(role)
-        };
-        let both = |error: &str| RebuildFaults { has_uncopied_tables: true, error: Some(error.to_owned()) };
-        assert_eq!(faults(json!({ "db": { "uncopied_tables": true, "error": "a\nb", "later": 1 } }), "db"), both("a b"));
-        assert_eq!(faults(json!({}), "db"), RebuildFaults::default());
-        assert_eq!(faults(json!(null), "db"), both("disk full"));
-        assert_eq!(faults(json!(7), "db"), both("disk full"));
-        assert_eq!(faults(json!(null), "d"), RebuildFaults::default());
+    fn rebuild_faults_are_read_by_role() {
+        let faults = json!({ "db": { "uncopied_tables": true, "error": "a\nb", "later": 1 } });
+        let report = json!({ "addresses": [], "serves": {}, "problems": [], "rebuild_faults": faults, "services": {} });
+        let report: HostReport = json::parse(&json::bytes(&report)).unwrap();
+        assert_eq!(report.rebuild_faults_of("db"), RebuildFaults { has_uncopied_tables: true, error: Some("a b".to_owned()) });
+        assert_eq!(report.rebuild_faults_of("d"), RebuildFaults::default());
     }
 }

@@ -6,51 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::view::RoleView;
-use super::{HostReport, json};
-
-/// What a host reports about one of its services, in addition to [`HostReport::serves`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ServiceOffer {
-    #[serde(rename = "permitted")]
-    pub is_permitted: bool,
-    #[serde(rename = "healthy")]
-    pub is_healthy: bool,
-    /// Whether the last `reload` has failed for a file that names a role which the service needs. Agents up to 0.8.0 omit this field.
-    #[serde(rename = "reload_failing", default)]
-    pub is_reload_failing: Option<bool>,
-    /// The roles whose holders must be in the host's site. Empty without `same_site`.
-    #[serde(deserialize_with = "json::names")]
-    pub follows: BTreeSet<String>,
-}
-
-impl ServiceOffer {
-    /// Whether this host can take the clients of one whose `reload` fails. An older agent's `reload` may fail too, unreported. An unhealthy
-    /// host leaves service for any healthy one, so a healthy host must not leave for an unhealthy one.
-    pub fn can_replace_unreloaded(&self, is_other_healthy: bool) -> bool {
-        self.is_permitted && self.is_reload_failing == Some(false) && (self.is_healthy || !is_other_healthy)
-    }
-}
-
-/// The key `services` of a host's znode. [`HostReport`] has the other keys.
-#[derive(Default, Deserialize)]
-pub(crate) struct ServiceOffers {
-    /// Agents up to 0.7.0 omit this field.
-    #[serde(default, deserialize_with = "json::by_name_or_none")]
-    pub services: Option<BTreeMap<String, ServiceOffer>>,
-}
-
-impl ServiceOffers {
-    /// Returns the data of a host's znode.
-    pub fn with_report(&self, report: &HostReport) -> Vec<u8> {
-        let mut record = json::value(report);
-        record["services"] = json!(self.services);
-        json::bytes(&record)
-    }
-}
+use super::{HostReport, ServiceOffer};
 
 /// A connected host of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,23 +17,22 @@ pub(crate) struct ServiceHost {
     pub site: Option<String>,
     /// Whether DNS and load balancers send clients to the host.
     pub is_serving: bool,
-    /// `None` for an agent up to 0.7.0.
-    pub offer: Option<ServiceOffer>,
+    pub offer: ServiceOffer,
 }
 
 impl ServiceHost {
     pub fn is_healthy(&self) -> bool {
-        self.offer.as_ref().is_none_or(|offer| offer.is_healthy)
+        self.offer.is_healthy
     }
 
     /// Whether the host is both permitted and healthy.
     pub fn is_available(&self) -> bool {
-        self.offer.as_ref().map_or(self.is_serving, |offer| offer.is_permitted && offer.is_healthy)
+        self.offer.is_permitted && self.offer.is_healthy
     }
 
-    /// Returns the host's site, unless the host is known to serve wherever the roles are.
+    /// Returns the host's site, unless the host serves wherever the roles are.
     fn bound_site(&self) -> Option<&String> {
-        self.site.as_ref().filter(|_| self.offer.as_ref().is_none_or(|offer| !offer.follows.is_empty()))
+        self.site.as_ref().filter(|_| !self.offer.follows.is_empty())
     }
 }
 
@@ -86,15 +44,13 @@ pub(crate) struct KnownService {
 }
 
 impl KnownService {
-    /// Returns the roles that the connected hosts follow, or `None` if no host reports that.
-    fn reported_roles(&self) -> Option<BTreeSet<&String>> {
-        let mut offers = self.hosts.values().filter_map(|host| host.offer.as_ref()).peekable();
-        offers.peek().is_some().then(|| offers.flat_map(|offer| &offer.follows).collect())
-    }
-
     /// Returns the roles that the service follows. Reports count over the record, so that removing `same_site` takes effect.
     fn roles(&self) -> BTreeSet<&String> {
-        self.reported_roles().unwrap_or_else(|| self.recorded.keys().collect())
+        if self.hosts.is_empty() {
+            self.recorded.keys().collect()
+        } else {
+            self.hosts.values().flat_map(|host| &host.offer.follows).collect()
+        }
     }
 
     /// For each site in which a `same_site` service has had hosts, returns whether a healthy host is there now.
@@ -102,7 +58,7 @@ impl KnownService {
         let roles = self.roles();
         let recorded = roles.iter().filter_map(|role| self.recorded.get(*role)).flatten();
         let mut sites: BTreeMap<String, bool> = recorded.map(|site| (site.clone(), false)).collect();
-        for host in self.hosts.values().filter(|_| !roles.is_empty()) {
+        for host in self.hosts.values() {
             if let Some(site) = host.bound_site() {
                 *sites.entry(site.clone()).or_default() |= host.is_healthy();
             }
@@ -201,21 +157,21 @@ impl Dependents {
 }
 
 impl ServiceRoster {
-    pub fn add_host(&mut self, name: &str, report: &HostReport, offers: &ServiceOffers) {
-        for (service, is_serving) in &report.serves {
-            let offer = offers.services.as_ref().and_then(|all| all.get(service)).cloned();
-            let host = ServiceHost { site: report.site.clone(), is_serving: *is_serving, offer };
+    pub fn add_host(&mut self, name: &str, report: &HostReport) {
+        for (service, offer) in &report.services {
+            let is_serving = report.serves.get(service) == Some(&true);
+            let host = ServiceHost { site: report.site.clone(), is_serving, offer: offer.clone() };
             self.services.entry(service.clone()).or_default().hosts.insert(name.to_owned(), host);
         }
     }
 
-    /// Returns the znodes below `ROOT/services` that record the connected hosts, parents first. They include the sites of older agents.
+    /// Returns the znodes below `ROOT/services` that record the connected hosts, parents first.
     pub fn records(&self) -> Vec<String> {
         let mut paths = Vec::new();
         for (name, service) in self.services.iter().filter(|(_, service)| !service.hosts.is_empty()) {
             paths.push(name.clone());
             let sites: BTreeSet<&String> = service.hosts.values().filter_map(ServiceHost::bound_site).collect();
-            for role in service.reported_roles().unwrap_or_default() {
+            for role in service.roles() {
                 paths.push(format!("{name}/{role}"));
                 paths.extend(sites.iter().map(|site| format!("{name}/{role}/{site}")));
             }
@@ -263,28 +219,25 @@ fn possible_sites(role: &RoleView) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{Candidate, Condition};
+    use crate::records::{Candidate, Condition, json};
 
     fn add(roster: &mut ServiceRoster, host: &str, site: &str, serves: &Value, services: &Value) {
-        let data = json::bytes(&json!({ "site": site, "addresses": [], "serves": serves, "problems": [], "services": services }));
-        roster.add_host(host, &json::parse(&data).unwrap(), &json::parse(&data).unwrap());
+        let report = json!({ "site": site, "addresses": [], "serves": serves, "problems": [], "rebuild_faults": {}, "services": services });
+        roster.add_host(host, &json::parse(&json::bytes(&report)).unwrap());
     }
 
     fn offer(is_healthy: bool, follows: &[&str]) -> Value {
-        json!({ "permitted": true, "healthy": is_healthy, "follows": follows })
+        json!({ "permitted": true, "healthy": is_healthy, "reload_failing": false, "follows": follows })
     }
 
     #[test]
-    fn a_host_with_an_older_agent_is_healthy_and_its_site_is_recorded() {
-        for services in [json!(null), json!(7), json!({ "web": { "follows": ["../x"] } })] {
-            let mut roster = ServiceRoster::default();
-            add(&mut roster, "old", "b", &json!({ "web": false }), &services);
-            assert_eq!(roster.records(), ["web"]);
-            assert_eq!(roster.dependents("db", &BTreeMap::new()), Dependents::default());
-            add(&mut roster, "new", "a", &json!({ "web": true }), &json!({ "web": offer(false, &["db"]) }));
-            assert_eq!(roster.records(), ["web", "web/db", "web/db/a", "web/db/b"]);
-            assert_eq!(json!(roster.dependents("db", &BTreeMap::new()).services), json!({ "web": { "a": false, "b": true } }));
-        }
+    fn the_site_of_each_host_that_follows_a_role_is_recorded() {
+        let mut roster = ServiceRoster::default();
+        add(&mut roster, "web1", "a", &json!({ "web": true }), &json!({ "web": offer(false, &["db"]) }));
+        add(&mut roster, "web2", "b", &json!({ "web": false }), &json!({ "web": offer(true, &["db"]) }));
+        add(&mut roster, "web3", "c", &json!({ "web": true }), &json!({ "web": offer(true, &[]) }));
+        assert_eq!(roster.records(), ["web", "web/db", "web/db/a", "web/db/b"]);
+        assert_eq!(json!(roster.dependents("db", &BTreeMap::new()).services), json!({ "web": { "a": false, "b": true } }));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Compares the record formats with bytes written by version 0.2.0, to ensure that old and new agents can read each other's records.
+//! Tests how records are parsed and validated. The terms and files here were written by version 0.2.0, and must stay readable.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -8,8 +8,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::json::{self, RecordError};
+use super::placement::RolePlacement;
+use super::services::ServiceRoster;
 use super::view::{RoleView, View};
-use super::{Action, Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term, advice};
+use super::{Action, Candidate, Cause, Condition, HostReport, RECORD_BYTES_MAX, Request, Term, advice};
+use crate::golden_tests::golden;
 use crate::output::answers::SavedAnswer;
 use crate::role::guard::GuardState;
 use crate::session::link::SavedSession;
@@ -21,7 +24,7 @@ const TERM: &str = r#"{"active":true,"address":"127.0.0.1:3301","final":false,"h
 const RELEASED_TERM: &str = r#"{"active":false,"address":"127.0.0.1:3301","final":true,"host":"db1","in_step":{"db2":0},"origin":0,"position":"0-1-7","released":true,"since_ms":1798259055657,"site":"a","start":"0-1-7","successor":null,"term":1,"timeout_ms":6000}"#;
 const HOLDER: &str = r#"{"address":"127.0.0.1:3301","instance":0,"lag_ms":null,"position":"0-1-7","reason":null,"rebuilt":0,"site":"a","state":"active","term":1}"#;
 const STANDBY: &str = r#"{"address":"127.0.0.1:3302","instance":0,"lag_ms":250,"position":"0-1-7","reason":null,"rebuilt":0,"site":"a","state":"standby","term":1}"#;
-const HOST: &str = r#"{"addresses":["127.0.0.1"],"problems":[],"serves":{"web":true},"site":"a"}"#;
+const HOST: &str = r#"{"addresses":["127.0.0.1"],"problems":[],"rebuild_faults":{},"serves":{"web":true},"services":{},"site":"a"}"#;
 const REQUEST: &str = r#"{"action":"rebuild","host":"db2","id":769539419,"term":1}"#;
 const LEASE_FILE: &str = r#"{"demoting":false,"guard":2956665663,"hook":null,"on":true,"sent":12383835,"timeout_ms":6000,"token":14}"#;
 const SESSION_FILE: &str = r#"{"id":117850705011867648,"identity":"db1 a 6000 /paddock db /paddock/roles/db 127.0.0.1:3301 false false","password":"1ff6bfbbc0d604fb95bb005b0905d620"}"#;
@@ -139,6 +142,7 @@ fn the_error_names_the_invalid_field() {
         json!({ "state": states, "term": numbers, "instance": numbers, "rebuilt": numbers, "reason": [1] }),
     );
     assert_refused::<HostReport>(HOST, json!({ "addresses": [null, ["db1"]], "serves": [{ "a b": true }, { "a": 1 }], "problems": [[1]] }));
+    assert_refused::<HostReport>(HOST, json!({ "rebuild_faults": [null, 7], "services": [null, { "web": { "follows": ["../x"] } }] }));
     assert_refused::<Request>(REQUEST, json!({ "action": ["accept_loss", { "switch": null }], "host": ["a/b"], "id": numbers }));
     assert_eq!(json::parse::<Term>(br#"{"active":1}"#), Err(RecordError::Field("term")), "the first in the record's order");
     assert_eq!(json::parse::<Term>(b"[1]"), Err(RecordError::NoObject));
@@ -176,9 +180,58 @@ fn accepting_data_loss_is_not_advised_while_another_host_can_take_over() {
 
 #[test]
 fn only_a_host_that_reports_a_working_reload_replaces_one_without() {
-    let can_replace = |more: &str| {
-        let data = format!(r#"{{"permitted": true, "healthy": true, "follows": []{more}}}"#);
-        json::parse::<super::services::ServiceOffer>(data.as_bytes()).expect("valid").can_replace_unreloaded(true)
+    let can_replace = |is_reload_failing| {
+        super::ServiceOffer { is_permitted: true, is_healthy: true, is_reload_failing, follows: [].into() }.can_replace_unreloaded(true)
     };
-    assert_eq!([r#", "reload_failing": false"#, r#", "reload_failing": true"#, ""].map(can_replace), [true, false, false]);
+    assert_eq!([false, true].map(can_replace), [true, false]);
+}
+
+#[test]
+fn a_term_with_a_missing_or_invalid_placement_is_accepted() {
+    let invalid = [json!(null), json!(7), json!({}), json!({ "pinned": true }), json!({ "pinned": true, "moves": 1, "home": "a" })];
+    for placement in invalid.map(Some).into_iter().chain([None]) {
+        assert_eq!(with::<Term>(TERM, "placement", placement), Ok(round_trip(TERM)));
+    }
+}
+
+#[test]
+fn without_a_placement_a_switchover_counts_as_an_operators() {
+    let mut term: Term = round_trip(TERM);
+    for (cause, is_pinned) in [(Cause::First, false), (Cause::Switch, true), (Cause::Return, true), (Cause::Failover, false)] {
+        term.changes.push(term.as_change(Some(cause)));
+        assert_eq!(term.effective_placement(), RolePlacement { is_pinned, ..RolePlacement::default() });
+    }
+    term.successor = Some("db2".to_owned());
+    assert!(term.effective_placement().is_pinned);
+    term.placement = Some(RolePlacement::default());
+    assert!(!term.effective_placement().is_pinned);
+}
+
+#[test]
+fn without_a_streak_all_moves_count_as_one() {
+    let term = with::<Term>(TERM, "placement", Some(json!({ "pinned": false, "moves": 3 }))).unwrap();
+    assert_eq!(term.placement, Some(RolePlacement { moves: 3, streak: 3, ..RolePlacement::default() }));
+}
+
+#[test]
+fn an_invalid_force_is_ignored() {
+    assert!(!with::<Request>(REQUEST, "force", Some(json!("yes"))).unwrap().is_forced);
+    assert_eq!(with::<Candidate>(HOLDER, "force", Some(json!(true))).unwrap().force, None);
+}
+
+#[test]
+fn the_status_omits_the_keys_that_only_agents_use() {
+    let candidates = [("db1".to_owned(), round_trip(golden("candidate/full")))].into();
+    let role = RoleView { term: Some(round_trip(golden("term/full"))), candidates, ..RoleView::default() };
+    let hosts = [("db1".to_owned(), Ok(round_trip(golden("host/full"))))].into();
+    let status = View { lease: None, roles: [("db".to_owned(), role)].into(), hosts }.json(&ServiceRoster::default());
+    for (pointer, name, key) in [
+        ("/roles/db/term", "term/full", "placement"),
+        ("/roles/db/candidates/db1", "candidate/full", "force"),
+        ("/hosts/db1", "host/full", "services"),
+    ] {
+        let mut expected: serde_json::Map<_, _> = serde_json::from_str(golden(name)).unwrap();
+        expected.remove(key).unwrap();
+        assert_eq!(status.pointer(pointer), Some(&expected.into()));
+    }
 }

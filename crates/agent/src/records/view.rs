@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::records::reason::Reason;
@@ -78,12 +79,23 @@ impl RoleView {
     }
 
     fn json(&self, view: &View, name: &str) -> Value {
+        let term = self.term.as_ref().map(|term| without_key(term, "placement"));
+        let candidates: Map<_, _> = self.candidates.iter().map(|(host, report)| (host.clone(), without_key(report, "force"))).collect();
         json!({
-            "holder": self.active().map(|term| &term.host), "token": self.token, "term": self.term,
-            "paused": self.is_paused, "unknown": self.unknown, "candidates": self.candidates,
+            "holder": self.active().map(|term| &term.host), "token": self.token, "term": term,
+            "paused": self.is_paused, "unknown": self.unknown, "candidates": candidates,
             "problems": advice::of_role(view, name, self),
         })
     }
+}
+
+/// Returns a record as `paddock agent status --json` shows it, which is without the `key` that only agents use.
+fn without_key(record: &impl Serialize, key: &str) -> Value {
+    let mut value = json!(record);
+    if let Some(fields) = value.as_object_mut() {
+        fields.remove(key);
+    }
+    value
 }
 
 /// The status of all roles and hosts as the agent last read it from the ensemble. A role is the right to be a service's master.
@@ -117,8 +129,9 @@ impl View {
 
     pub(crate) fn json(&self, roster: &ServiceRoster) -> Value {
         let roles: Map<_, _> = self.roles.iter().map(|(name, role)| (name.clone(), role.json(self, name))).collect();
-        let host =
-            |report: &Result<HostReport, String>| report.as_ref().map_or_else(|why| json!({ "unknown": why }), |report| json!(report));
+        let host = |report: &Result<HostReport, String>| {
+            report.as_ref().map_or_else(|why| json!({ "unknown": why }), |report| without_key(report, "services"))
+        };
         let hosts: Map<_, _> = self.hosts.iter().map(|(name, report)| (name.clone(), host(report))).collect();
         json!({ "roles": roles, "hosts": hosts, "services": roster.json() })
     }

@@ -12,7 +12,7 @@ const LONG_WRITE: &str = "session 7 has a long write";
 
 fn force_switch(pair: &Pair) {
     pair.world().ask(Action::Switch, B);
-    pair.world().is_request_forced = true;
+    pair.world().view.request.as_mut().unwrap().is_forced = true;
 }
 
 fn stall_applier(pair: &Pair) {

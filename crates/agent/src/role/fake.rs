@@ -18,7 +18,6 @@ use super::worker::{Worker, WorkerContext};
 use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::records::names::Address;
-use crate::records::placement::RolePlacement;
 use crate::records::position::Position;
 use crate::records::reason::{Reason, ReasonCode};
 use crate::records::services::ServiceRoster;
@@ -119,7 +118,6 @@ pub struct World {
     pub is_replication_cut: bool,
     /// The master election's znodes. Each host's index serves as its session id.
     pub view: RoleView,
-    pub is_request_forced: bool,
     /// The hosts of the services that follow the role.
     pub roster: ServiceRoster,
     /// The other roles that those services follow.
@@ -165,7 +163,8 @@ impl World {
 
     pub fn ask(&mut self, action: Action, host: usize) {
         self.zxid += 1;
-        self.view.request = Some(Request { action, host: NAMES[host].to_owned(), term: self.view.number(), id: self.zxid as u64 });
+        self.view.request =
+            Some(Request { action, host: NAMES[host].to_owned(), term: self.view.number(), id: self.zxid as u64, is_forced: false });
     }
 
     pub fn backup(&self) -> Backup {
@@ -191,9 +190,8 @@ impl World {
         self.versions = Versions { stamp: self.zxid, ..Versions::default() };
     }
 
-    fn write_term(&mut self, term: Term, placement: RolePlacement) {
+    fn write_term(&mut self, term: Term) {
         self.zxid += 1;
-        self.versions.placement = placement;
         self.view.term = Some(term);
         self.versions.term = Some(self.versions.term.map_or(0, |version| version + 1));
         self.versions.stamp = self.zxid;
@@ -307,23 +305,22 @@ fn session_round(world: &mut World, host: usize, agent: &FakeAgent) {
     let renewal = candidacy.state.lock().begin_renewal(now, is_due);
     if let Some(renewal) = renewal.filter(|renewal| world.versions.term == Some(renewal.version) && world.view.token == Some(renewal.token))
     {
-        world.write_term(renewal.term.clone(), renewal.placement);
+        world.write_term(renewal.term.clone());
         candidacy.proven(&|| now, &renewal, lease);
     }
     let mut state = candidacy.state.lock();
-    world.view.candidates.insert(NAMES[host].to_owned(), state.public_report().report);
-    state.switch_request = state.unread_switch_request().map(|id| (id, world.is_request_forced)).or(state.switch_request);
+    world.view.candidates.insert(NAMES[host].to_owned(), state.public_report());
     match state.take_handover(now) {
-        Some(Handover::Claim { version, term, placement }) if version == world.versions.term && world.view.token.is_none() => {
-            world.write_term(term, placement);
+        Some(Handover::Claim { version, term }) if version == world.versions.term && world.view.token.is_none() => {
+            world.write_term(term);
             world.set_holder(Some(session));
         }
-        Some(Handover::Release { version, term, placement }) if version == world.versions.term && world.view.token.is_some() => {
-            world.write_term(term, placement);
+        Some(Handover::Release { version, term }) if version == world.versions.term && world.view.token.is_some() => {
+            world.write_term(term);
             world.set_holder(None);
         }
         Some(Handover::Recover { version, term }) if version == world.versions.term => {
-            world.write_term(term, RolePlacement::default());
+            world.write_term(term);
             world.set_holder(None);
             world.view.candidates.clear();
             world.view.request = None;

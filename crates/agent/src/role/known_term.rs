@@ -19,6 +19,7 @@ pub(super) const RESTORE_EPOCHS: i64 = 100;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KnownTerm {
+    /// The record without its placement, which a recovery does not restore.
     #[serde(deserialize_with = "json::optional_record")]
     term: Option<Term>,
     /// The version of the `term` znode, which names the master, when this host last read that znode.
@@ -74,7 +75,7 @@ impl KnownTerm {
             return Some(format!("the ensemble has an older record (term {}) than this host (term {})", term.number, known.number));
         }
         self.is_passed_over |= !follows_from(term, known);
-        self.term = Some(term.clone());
+        self.term = Some(Term { placement: None, ..term.clone() });
         self.version = version;
         self.token = self.token.max(view.token.or(term.recovery.as_ref().map(|recovery| recovery.token)).unwrap_or(0));
         if (versions.zxid >> 32) - (versions.stamp >> 32) >= RESTORE_EPOCHS {

@@ -429,7 +429,7 @@ impl Planner<'_> {
         self.watch_long_writes(state, now, probe);
         if let Some(SiteMove { successor, placement, remark }) = self.switchover(state, now, probe) {
             self.log(Level::INFO, format!("handing over to {successor}{remark}"));
-            state.placement = placement;
+            state.draft.placement = Some(placement);
             state.draft.successor = Some(successor);
             state.machine.resign();
             return None;
@@ -455,8 +455,8 @@ impl Planner<'_> {
     fn switchover(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<SiteMove> {
         let obstacles = Obstacles { role: self.role, view: &self.view, probe, long_writes: &self.memory.long_writes };
         let facts = SiteFacts { now, obstacles, here: self.report.site.as_ref(), dependents: state.dependents.as_ref() };
-        let automatic = self.memory.sites.update(facts, &mut state.placement);
-        let is_forced = self.view.asked(Action::Switch).is_some_and(|request| state.switch_request == Some((request.id, true)));
+        let automatic = self.memory.sites.update(facts, state.draft.placement.get_or_insert_default());
+        let is_forced = self.view.asked(Action::Switch).is_some_and(|request| request.is_forced);
         let aborts = if is_forced { Aborts::Everything } else { Aborts::Nothing };
         let target = succession::switch_target(&self.view, self.name).filter(|host| obstacles.blocker(host, aborts).is_none());
         let placement = RolePlacement { is_pinned: true, ..RolePlacement::default() };

@@ -12,9 +12,9 @@ use crate::config::section::Section;
 use crate::config::{ServiceCheck, service_check};
 use crate::health::CheckVerdict;
 use crate::records::placement::RolePlacement;
-use crate::records::services::{Dependents, ServiceHost, ServiceOffer};
+use crate::records::services::{Dependents, ServiceHost};
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Term};
+use crate::records::{Action, Candidate, Condition, ServiceOffer, Term};
 use crate::service::Probe;
 use crate::system::clock::Moment;
 
@@ -30,7 +30,7 @@ pub(super) fn set(pair: &Pair, service: &str, host: usize, health: Option<bool>)
     service.recorded.entry("db".to_owned()).or_default().insert(site.clone());
     service.hosts.remove(&site);
     if let Some(is_healthy) = health {
-        let offer = Some(ServiceOffer { is_permitted: false, is_healthy, is_reload_failing: None, follows: ["db".to_owned()].into() });
+        let offer = ServiceOffer { is_permitted: false, is_healthy, is_reload_failing: false, follows: ["db".to_owned()].into() };
         service.hosts.insert(site.clone(), ServiceHost { site: Some(site), is_serving: false, offer });
     }
 }
@@ -162,7 +162,7 @@ fn an_operators_switch_to_an_unhealthy_site_stands_until_that_site_has_been_heal
     pair.world().connections[B].is_partitioned = true;
     pair.run(S * 3);
     pair.workers[B].planner = Planner::new(&pair.agent(B).candidacy.role, NAMES[B], Some(NAMES[B].to_owned()));
-    pair.agent(B).candidacy.state.lock().placement.is_pinned = false;
+    pair.agent(B).candidacy.state.lock().draft.placement.as_mut().unwrap().is_pinned = false;
     pair.world().connections[B].is_partitioned = false;
     pair.until(is_master(B));
     pair.world().view.is_paused = false;
@@ -306,7 +306,7 @@ fn a_role_waits_for_another_that_the_service_needs_and_then_follows_it_at_once()
     set(&pair, "web", A, None);
     let mut world = pair.world();
     let host = world.roster.services.get_mut("web").unwrap().hosts.get_mut("b").unwrap();
-    host.offer.as_mut().unwrap().follows.insert("cache".to_owned());
+    host.offer.follows.insert("cache".to_owned());
     drop(world);
     pair.run(DELAY * 2);
     assert!(switchovers(&pair) == 0 && problem(&pair, A).contains("role cache"));
@@ -321,7 +321,7 @@ fn the_wait_starts_again_when_another_role_that_the_service_needs_is_resumed() {
     set(&pair, "web", A, None);
     let mut world = pair.world();
     let host = world.roster.services.get_mut("web").unwrap().hosts.get_mut("b").unwrap();
-    host.offer.as_mut().unwrap().follows.insert("cache".to_owned());
+    host.offer.follows.insert("cache".to_owned());
     world.partners.insert("cache".to_owned(), RoleView { is_paused: true, ..RoleView::default() });
     drop(world);
     pair.run(DELAY * 2);
@@ -344,7 +344,7 @@ fn a_failback_waits_for_another_role_that_the_service_needs() {
     set(&pair, "web", A, Some(true));
     let mut world = pair.world();
     let host = world.roster.services.get_mut("web").unwrap().hosts.get_mut("b").unwrap();
-    host.offer.as_mut().unwrap().follows.insert("cache".to_owned());
+    host.offer.follows.insert("cache".to_owned());
     world.partners.insert("cache".to_owned(), held_in("b"));
     drop(world);
     pair.run(DELAY * 4);

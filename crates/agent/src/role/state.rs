@@ -9,12 +9,10 @@ use super::known_term::{KnownTerm, is_foreign_address};
 use super::lag::Lag;
 use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
-use crate::records::force::{CandidateRecord, ForceOffer};
-use crate::records::placement::RolePlacement;
 use crate::records::reason::{Reason, RebuildFaults};
 use crate::records::services::Dependents;
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Term};
+use crate::records::{Candidate, Condition, ForceOffer, Term};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
@@ -47,12 +45,8 @@ pub(crate) struct State {
     pub(super) claim: Option<(i64, Term)>,
     /// The data that this host, while it is master, writes to the `term` znode with its next lease renewal.
     pub(super) draft: Term,
-    /// The placement that is written together with `draft`.
-    pub(super) placement: RolePlacement,
     /// The lag samples of the previous agent process, and the fencing token of the master that they describe.
     pub(super) inherited_lag: Option<(i64, Lag)>,
-    /// The id of the latest request for a switchover, and whether the operator has forced it.
-    pub(super) switch_request: Option<(u64, bool)>,
     /// Published together with `report` while this host is the active master.
     pub(super) force_offer: ForceOffer,
     /// Whether the `term` znode in the ensemble is known to list no in-sync standby.
@@ -79,7 +73,6 @@ pub(super) struct Renewal {
     /// The expected version of the `term` znode, which the renewal rewrites.
     pub version: i32,
     pub term: Term,
-    pub placement: RolePlacement,
 }
 
 /// A write that changes which host is recorded as master in the `term` znode. `version` is the expected version of that znode, or `None` if
@@ -88,12 +81,10 @@ pub(super) enum Handover {
     Claim {
         version: Option<i32>,
         term: Term,
-        placement: RolePlacement,
     },
     Release {
         version: Option<i32>,
         term: Term,
-        placement: RolePlacement,
     },
     /// Rewrites a lost or outdated `term` znode. Also deletes the role's ephemeral znodes, because they may come from a backup.
     Recover {
@@ -158,7 +149,7 @@ impl State {
         let is_new = matches!(owner, Owner::Me(token) if self.machine.token() != Some(token));
         if is_new {
             self.draft = view.term.clone().unwrap_or_default();
-            self.placement = versions.placement;
+            self.draft.placement = Some(self.draft.effective_placement());
             self.has_no_sync_standby = false;
         }
         self.machine.observe(now, Sight { owner, stamp: versions.stamp, timeout });
@@ -174,19 +165,13 @@ impl State {
 
     /// Returns the status that this host publishes as a candidate for master. While the ensemble's record of the master is missing or
     /// outdated, the host reports `Failed`, so that other hosts do not choose a master based on outdated data.
-    pub(crate) fn public_report(&self) -> CandidateRecord {
+    pub(crate) fn public_report(&self) -> Candidate {
         let mut report = self.report.clone();
         if let Some(record_loss) = &self.record_loss {
             report.state = Condition::Failed;
             report.set_reason(Some(Reason::other(&record_loss.why)));
         }
-        CandidateRecord { force: (report.state == Condition::Active).then(|| self.force_offer.clone()), report }
-    }
-
-    /// On the master, returns the id of a request for a switchover if it is not known yet whether that request is forced.
-    pub(super) fn unread_switch_request(&self) -> Option<u64> {
-        let id = self.view.asked(Action::Switch).filter(|_| self.machine.token().is_some())?.id;
-        self.switch_request.is_none_or(|(read, _)| read != id).then_some(id)
+        Candidate { force: (report.state == Condition::Active).then(|| self.force_offer.clone()), ..report }
     }
 
     /// Handles a session expiry by treating the master as unknown until a new session has read the election's znodes.
@@ -207,7 +192,7 @@ impl State {
         }
         // The write may commit even if its response is lost, so assume from now on that the ensemble lists these standbys as in sync.
         self.has_no_sync_standby &= term.in_step.is_empty();
-        Some(Renewal { token, version, term, placement: self.placement })
+        Some(Renewal { token, version, term })
     }
 
     /// Records a committed renewal. Returns the previous lease, if the watchdog process was enforcing one.
@@ -229,10 +214,11 @@ impl State {
         }
         let handover = match (self.machine.step(now), self.claim.take()) {
             (Step::Claim, Some((stamp, term))) if stamp == self.versions.stamp => {
-                Handover::Claim { version, placement: self.versions.placement.inherited(self.view.term.as_ref(), &term), term }
+                let placement = self.view.term.as_ref().map(|last| term.placement_after(last)).unwrap_or_default();
+                Handover::Claim { version, term: Term { placement: Some(placement), ..term } }
             }
             (Step::Release, _) if self.draft.is_released => {
-                Handover::Release { version, term: Term { is_active: false, ..self.draft.clone() }, placement: self.placement }
+                Handover::Release { version, term: Term { is_active: false, ..self.draft.clone() } }
             }
             _ => return None,
         };

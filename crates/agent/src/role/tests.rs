@@ -10,7 +10,6 @@ use super::state::Renewal;
 use super::{Candidacy, lag::Lag, standbys::Standbys, succession::obstacle};
 use crate::config::role::Role;
 use crate::config::section::Section;
-use crate::records::placement::RolePlacement;
 use crate::records::position::Position;
 use crate::records::view::RoleView;
 use crate::records::{Candidate, Condition, Term};
@@ -108,7 +107,7 @@ fn a_master_is_demoted_unless_its_renewal_reaches_the_lease_file_in_time() {
             candidacy.lease_file.file = std::fs::File::open(dir.path().join("db.lease")).unwrap();
         }
         let clock = std::cell::Cell::new(Moment(2000));
-        let renewal = Renewal { token: 1, version: 0, term: Term::default(), placement: RolePlacement::default() };
+        let renewal = Renewal { token: 1, version: 0, term: Term::default() };
         candidacy.proven(&|| clock.replace(Moment(written_at)), &renewal, Lease { sent: Moment(1000), ..lease });
         let state = candidacy.state.get_mut();
         assert_eq!((state.machine.phase(), state.report.reason.is_none()), (phase, is_writable));

@@ -13,8 +13,8 @@ use super::Candidacy;
 use super::rule::Lease;
 use super::state::{Handover, Renewal};
 use crate::agent::warn;
+use crate::records::json;
 use crate::records::view::RoleView;
-use crate::records::{force, json};
 use crate::session::ensemble::{ensure_path, unless};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
@@ -28,7 +28,7 @@ pub(crate) struct RenewalWrite {
 
 impl RenewalWrite {
     pub fn add_to(&self, multi: &mut Multi<'_>) {
-        let data = self.renewal.placement.with_term(&self.renewal.term);
+        let data = json::bytes(&self.renewal.term);
         let [record, holder] = &self.paths;
         multi.set(record, &data, self.renewal.version);
         multi.set(holder, &data, ANY_VERSION);
@@ -82,21 +82,21 @@ impl Candidacy {
     /// Commits the pending write, if any, with which this host becomes master, steps down, or restores the lost record of the master.
     pub fn hand_over(&self, session: &mut Session, acl: &[Acl<'_>]) -> Result<(), SessionError> {
         let handover = self.state.lock().take_handover(Moment::now());
-        let Some(handover) = handover else { return self.read_switch_request(session) };
+        let Some(handover) = handover else { return Ok(()) };
         let [record, holder] = self.paths();
         let write_record = |multi: &mut Multi<'_>, version, data: &[u8]| match version {
             Some(version) => multi.set(&record, data, version),
             None => multi.create(&record, data, acl, PERSISTENT),
         };
         match handover {
-            Handover::Claim { version, term, placement } => self.commit(session, |multi| {
-                let data = placement.with_term(&term);
+            Handover::Claim { version, term } => self.commit(session, |multi| {
+                let data = json::bytes(&term);
                 write_record(multi, version, &data);
                 multi.create(&holder, &data, acl, EPHEMERAL);
             })?,
-            Handover::Release { version, term, placement } => self.commit(session, |multi| {
+            Handover::Release { version, term } => self.commit(session, |multi| {
                 if version.is_some() {
-                    write_record(multi, version, &placement.with_term(&term));
+                    write_record(multi, version, &json::bytes(&term));
                 }
                 multi.delete(&holder, ANY_VERSION);
             })?,
@@ -113,15 +113,6 @@ impl Candidacy {
                 is_done
             }
         };
-        Ok(())
-    }
-
-    /// Finds out whether a new request for a switchover is forced, which [`RoleView::request`] cannot tell.
-    fn read_switch_request(&self, session: &mut Session) -> Result<(), SessionError> {
-        let Some(id) = self.state.lock().unread_switch_request() else { return Ok(()) };
-        let data = unless(ErrorCode::NO_NODE, session.get(&format!("{}/request", self.role.path), false))?.and_then(|(data, _)| data);
-        self.state.lock().switch_request = Some((id, data.is_some_and(|data| force::is_forced(&data, id))));
-        self.wake();
         Ok(())
     }
 

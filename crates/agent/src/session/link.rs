@@ -22,12 +22,11 @@ use paddock_proto::ids::SessionId;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{Agent, log, warn};
-use crate::config::{Config, ServeRules};
+use crate::config::{Config, Serve};
 use crate::output::answers;
 use crate::records::reason::RebuildFaults;
-use crate::records::services::{ServiceOffer, ServiceOffers};
 use crate::records::view::View;
-use crate::records::{HostReport, json};
+use crate::records::{HostReport, ServiceOffer, json};
 use crate::role::rule::Lease;
 use crate::role::{Candidacy, RenewalWrite};
 use crate::session::ensemble::{ensure_path, unless, without_zxid};
@@ -329,7 +328,7 @@ impl Link<'_> {
     fn missing_records(&mut self) -> Result<Vec<String>, Fault> {
         let config = &self.agent.config;
         let parent = format!("{}/services", config.root);
-        let names = config.serve_rules.keys().cloned().chain(self.agent.roster().unwrap_or_default().records());
+        let names = config.serves.keys().cloned().chain(self.agent.roster().unwrap_or_default().records());
         let mut paths: BTreeSet<String> = names.map(|name| format!("{parent}/{name}")).collect();
         paths.extend((!paths.is_empty()).then_some(parent));
         let mut missing = Vec::new();
@@ -428,26 +427,21 @@ impl Link<'_> {
         let agent = self.agent;
         let config = &self.agent.config;
         let faults = agent.candidacies.iter().map(|(role, candidacy)| (role.clone(), candidacy.state.lock().rebuild_faults.clone()));
+        let offer = |name: &str, rules: &Serve| ServiceOffer {
+            is_permitted: answers::serve(agent, rules).is_ok(),
+            is_healthy: agent.health.is_healthy(name),
+            is_reload_failing: agent.failed_reloads.affects(rules),
+            follows: rules.needs.iter().filter(|_| rules.same_site).cloned().collect(),
+        };
         let report = HostReport {
             site: config.site.clone(),
             addresses: if config.addresses.is_empty() { self.ip.into_iter().collect() } else { config.addresses.clone() },
-            serves: config
-                .serve_rules
-                .iter()
-                .map(|(name, serve)| (name.clone(), answers::in_service(agent, name, serve).is_ok()))
-                .collect(),
+            serves: config.serves.iter().map(|(name, rules)| (name.clone(), answers::in_service(agent, name, rules).is_ok())).collect(),
             problems: agent.problems().into_iter().take(PROBLEMS_MAX).collect(),
-            rebuild_faults: Some(faults.filter(|(_, faults)| *faults != RebuildFaults::default()).take(PROBLEMS_MAX).collect()),
+            rebuild_faults: faults.filter(|(_, faults)| *faults != RebuildFaults::default()).take(PROBLEMS_MAX).collect(),
+            services: config.serves.iter().map(|(name, rules)| (name.clone(), offer(name, rules))).collect(),
         };
-        let offer = |name: &str, rules: &ServeRules| ServiceOffer {
-            is_permitted: answers::serve(agent, rules).is_ok(),
-            is_healthy: agent.health.is_healthy(name),
-            is_reload_failing: Some(agent.failed_reloads.affects(rules)),
-            follows: rules.base.needs.iter().filter(|_| rules.base.same_site).cloned().collect(),
-        };
-        let offers =
-            ServiceOffers { services: Some(config.serve_rules.iter().map(|(name, rules)| (name.clone(), offer(name, rules))).collect()) };
-        if self.host_report.replace(offers.with_report(&report)) != self.host_report {
+        if self.host_report.replace(json::bytes(&report)) != self.host_report {
             agent.wake();
         }
     }

@@ -2,8 +2,8 @@
 //! znodes are cached until their watches fire. A malformed znode must affect only its own role or host.
 //!
 //! ```text
-//!   ROOT/hosts/HOST              ephemeral    HostReport, ServiceOffers
-//!   ROOT/roles/ROLE/term         persistent   Term, RolePlacement
+//!   ROOT/hosts/HOST              ephemeral    HostReport
+//!   ROOT/roles/ROLE/term         persistent   Term
 //!                  /holder       ephemeral    Term; its czxid gives the fencing token
 //!                  /candidates/HOST  ephemeral    Candidate
 //!                  /request      ephemeral    Request
@@ -26,8 +26,7 @@ use serde_json::Value;
 use crate::config::role::{Recipe, Role};
 use crate::records::json::{self, RecordError};
 use crate::records::names::{self, Address};
-use crate::records::placement::RolePlacement;
-use crate::records::services::{ServiceOffers, ServiceRoster};
+use crate::records::services::ServiceRoster;
 use crate::records::view::{RoleView, View};
 use crate::records::{Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term};
 use crate::session::ensemble::{explain, unless};
@@ -80,8 +79,6 @@ pub struct Versions {
     pub(crate) renewed_ms: i64,
     /// The id of the master's session, which owns the ephemeral `holder` znode.
     pub(crate) owner: Option<i64>,
-    /// The part of the term record that [`Term`] lacks.
-    pub(crate) placement: RolePlacement,
 }
 
 type Znode = Option<(Vec<u8>, Stat)>;
@@ -209,12 +206,11 @@ impl Reader {
                 service.recorded.insert(role, sites.into_iter().collect());
             }
         }
-        let parse = |data: &[u8]| Ok((json::parse::<HostReport>(data)?, json::parse::<ServiceOffers>(data)?));
         for name in split(self.list(session, &format!("{root}/hosts")))?.unwrap_or_default() {
             if must_end(self) {
                 return Ok(None);
-            } else if let Ok(Some((report, offers))) = split(self.parsed(session, &format!("{root}/hosts/{name}"), parse))? {
-                roster.add_host(&name, &report, &offers);
+            } else if let Ok(Some(report)) = split(self.parsed(session, &format!("{root}/hosts/{name}"), json::parse))? {
+                roster.add_host(&name, &report);
             }
         }
         Ok(Some(roster))
@@ -261,8 +257,7 @@ impl Reader {
         let record = fetch(session, &term_path, false)?;
         let mut versions = Versions::default();
         if let Some((data, stat)) = &record {
-            let term = view.term.insert(json::parse::<Term>(data).map_err(|why| bad(&term_path, why))?);
-            versions.placement = RolePlacement::read(data, term);
+            view.term = Some(json::parse::<Term>(data).map_err(|why| bad(&term_path, why))?);
             versions.term = Some(stat.version);
             versions.has_record = true;
             versions.stamp = stat.mzxid;
@@ -277,8 +272,7 @@ impl Reader {
             // The two reads are not atomic, so the `term` znode may describe a later term. Use the data of the `holder` znode, because the
             // fencing token is derived from that znode's czxid.
             if record.is_none_or(|(record, _)| record != data) {
-                let term = view.term.insert(json::parse::<Term>(&data).map_err(|why| bad(&holder_path, why))?);
-                versions.placement = RolePlacement::read(&data, term);
+                view.term = Some(json::parse::<Term>(&data).map_err(|why| bad(&holder_path, why))?);
                 versions.term = None;
             }
             view.token = view.term.as_ref().map(|term| term.token(stat.czxid));
