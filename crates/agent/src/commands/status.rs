@@ -153,7 +153,7 @@ fn lines(view: &View, roster: &ServiceRoster, is_verbose: bool) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::records::position::Position;
-    use crate::records::reason::{self, ReasonCode, RebuildFaults};
+    use crate::records::reason::{ReasonCode, RebuildFaults};
     use crate::records::{HostReport, Term};
 
     const SET: &str = "3e11fa47-71ca-11e1-9e33-c80aa9429562:4-5,8a94f357-aab4-11df-86ab-c80aa9429562:9";
@@ -164,6 +164,12 @@ mod tests {
         let term = Some(Term { host: "db1".to_owned(), is_active: true, ..Term::default() });
         let role = RoleView { term, token, candidates: [("db2".to_owned(), report)].into(), ..RoleView::default() };
         View { roles: [("db".to_owned(), role)].into(), ..View::default() }
+    }
+
+    fn with_code(code: ReasonCode, token: Option<i64>) -> View {
+        let mut view = diverged("any text", token);
+        view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().reason_code = Some(code);
+        view
     }
 
     fn lines(view: &View, is_verbose: bool) -> Vec<String> {
@@ -189,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_lagging_standby_gets_a_remedy() {
-        let mut view = diverged(reason::LAGS, Some(7));
+        let mut view = with_code(ReasonCode::Lags, Some(7));
         view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().state = Condition::Standby;
         assert!(lines(&view, false).concat().ends_with("raise max_lag"));
     }
@@ -198,34 +204,22 @@ mod tests {
     fn only_commands_that_can_work_are_advised() {
         assert_eq!(commands(&diverged("rows", Some(7))), ["paddock agent rebuild db"]);
         assert_eq!(commands(&diverged("rows", None)), ["paddock agent promote db --accept-loss"]);
-        assert!(commands(&diverged(reason::UNFINISHED_REBUILD, None)).is_empty());
-        assert!(commands(&diverged(reason::NO_REBUILD_HOOK, Some(7))).is_empty());
+        assert!(commands(&with_code(ReasonCode::UnfinishedRebuild, None)).is_empty());
+        assert!(commands(&with_code(ReasonCode::NoRebuildHook, Some(7))).is_empty());
         for token in [None, Some(7)] {
-            assert_eq!(commands(&diverged(reason::AWAITS_MEND, token)), ["paddock agent mend db"]);
+            assert_eq!(commands(&with_code(ReasonCode::AwaitsMend, token)), ["paddock agent mend db"]);
         }
-        let mut paused = diverged(reason::HARMLESS, None);
+        let mut paused = with_code(ReasonCode::MendsItself, None);
         paused.roles.get_mut("db").unwrap().is_paused = true;
         assert_eq!(commands(&paused), ["paddock agent resume db"]);
     }
 
     #[test]
-    fn a_reworded_reason_with_a_code_gets_the_same_advice_as_the_phrase_of_an_older_agent() {
-        let remedy = |view: &View| advice::of_role(view, "db", &view.roles["db"]).remove(0).remedy;
-        for (code, phrase, token) in [
-            (ReasonCode::UnfinishedRebuild, reason::UNFINISHED_REBUILD, None),
-            (ReasonCode::Lags, reason::LAGS, Some(7)),
-            (ReasonCode::MendsItself, reason::HARMLESS, Some(7)),
-            (ReasonCode::AwaitsMend, reason::AWAITS_MEND, None),
-            (ReasonCode::NoRebuildHook, reason::NO_REBUILD_HOOK, Some(7)),
-        ] {
-            let mut view = diverged("reworded", token);
-            assert_ne!(remedy(&view), remedy(&diverged(phrase, token)));
-            view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().reason_code = Some(code);
-            assert_eq!(remedy(&view), remedy(&diverged(phrase, token)));
-        }
+    fn no_rebuild_is_advised_while_the_holder_cannot_be_copied() {
         let mut view = diverged("rows", Some(7));
         let rebuild_faults = [("db".to_owned(), RebuildFaults { has_uncopied_tables: true, error: None })].into();
         view.hosts.insert("db1".to_owned(), Ok(HostReport { rebuild_faults, ..HostReport::default() }));
-        assert!(remedy(&view).unwrap().starts_with("convert all tables"));
+        assert!(commands(&view).is_empty());
+        assert!(lines(&view, false).concat().contains("convert all tables"));
     }
 }

@@ -55,12 +55,8 @@ pub(crate) struct FileLease {
 
 /// Returns the end of the previous agent's lease, if that agent's session can be resumed.
 fn inherited_lease(config: &Config) -> Moment {
-    match SharedFile::read::<SavedFileLease>(&config.run_dir.join(FILE)) {
-        _ if link::saved_ticket(config).is_none() => Moment(0),
-        Some(saved) => saved.until.unwrap_or_default(),
-        // Agents up to 0.7.0 do not save their lease. An upgrade must not interrupt the site.
-        None => Moment::now() + config.ensemble.timeout / 2,
-    }
+    let saved = SharedFile::read::<SavedFileLease>(&config.run_dir.join(FILE)).filter(|_| link::saved_ticket(config).is_some());
+    saved.and_then(|saved| saved.until).unwrap_or_default()
 }
 
 impl FileLease {

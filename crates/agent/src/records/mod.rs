@@ -72,7 +72,7 @@ pub struct Term {
     /// The host chosen to take over in a planned switchover.
     #[serde(deserialize_with = "json::optional_name")]
     pub successor: Option<String>,
-    /// The most recent terms, oldest first, including this one. An agent of version 0.2.0 drops this list when it rewrites the record.
+    /// The most recent terms, oldest first, including this one. A record that 0.2.0 has left behind has no such list.
     #[serde(default, deserialize_with = "json::or_default", skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<Change>,
     /// The fencing token is this offset plus the czxid of the role's ephemeral `holder` znode. The offset keeps tokens increasing after
@@ -229,20 +229,21 @@ pub struct Candidate {
     /// Why the candidate cannot be promoted, if anything prevents it.
     #[serde(deserialize_with = "json::optional_line")]
     pub reason: Option<String>,
-    /// The kind of `reason`. Agents up to 0.7.0 omit this field.
+    /// The kind of `reason`.
     #[serde(default, deserialize_with = "json::word_or_none", skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<ReasonCode>,
     /// The number of the last term in which this host was master. `None` if this host remembers no such term, or if a later master was
     /// chosen without comparing the two hosts' data.
     #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
     pub last_held: Option<u64>,
-    /// The candidate's `lossless` setting, which makes commits wait for a standby. An agent of version 0.2.0 omits this field.
+    /// The candidate's `lossless` setting, which makes commits wait for a standby. `None` for a member of Patroni, and before the
+    /// first health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lossless: Option<bool>,
     /// Whether commits currently wait for a standby. Only an active master that is configured with `lossless = true` sets this field.
     #[serde(rename = "synchronous", default, skip_serializing_if = "Option::is_none")]
     pub is_synchronous: Option<bool>,
-    /// Describes a database session that delays a switchover, such as a long write or a backup. Agents before 0.4.0 omit this field.
+    /// Describes a database session that delays a switchover, such as a long write or a backup.
     #[serde(default, deserialize_with = "json::optional_line", skip_serializing_if = "Option::is_none")]
     pub busy: Option<String>,
     /// What a forced switchover still waits for. Only an active holder sets this field.

@@ -1,18 +1,8 @@
 //! The typed causes in agents' reports, on which advice depends.
-//!
-//! Agents up to 0.7.0 publish only messages, and search the messages of other agents for phrases. Their reports are translated here, and
-//! the messages of newer agents must keep those phrases for as long as such agents may read them.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Candidate, HostReport, json};
-
-pub(crate) const UNFINISHED_REBUILD: &str = "its rebuild was not finished";
-pub(crate) const LAGS: &str = "it lags more than max_lag";
-pub(crate) const HARMLESS: &str = "these transactions change no data";
-pub(crate) const AWAITS_MEND: &str = "they changed no data, so paddock agent mend repairs this host without a rebuild or data loss";
-pub(crate) const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
-pub(crate) const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
 
 /// The kind of a candidate's [`Candidate::reason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,9 +61,9 @@ impl Candidate {
         self.reason = reason.map(|reason| reason.text);
     }
 
-    /// Returns the kind of `reason`, whichever release has written the report.
+    /// Returns the kind of `reason`. A missing or unknown code counts as [`ReasonCode::Other`].
     pub(crate) fn code(&self) -> Option<ReasonCode> {
-        self.reason.as_deref().map(|text| self.reason_code.unwrap_or_else(|| code_of_older_agent(text)))
+        self.reason.as_ref().map(|_| self.reason_code.unwrap_or(ReasonCode::Other))
     }
 }
 
@@ -84,45 +74,18 @@ impl HostReport {
     }
 }
 
-/// Recognizes the reason in a candidate report of an agent up to 0.7.0. The phrases are that release's, and must not follow a rewording.
-fn code_of_older_agent(reason: &str) -> ReasonCode {
-    if reason.starts_with("it lags more than max_lag") {
-        return ReasonCode::Lags;
-    }
-    let phrases = [
-        ("they changed no data, so paddock agent mend repairs this host without a rebuild or data loss", ReasonCode::AwaitsMend),
-        ("these transactions change no data", ReasonCode::MendsItself),
-        ("its rebuild was not finished", ReasonCode::UnfinishedRebuild),
-        ("the role has no rebuild hook", ReasonCode::NoRebuildHook),
-    ];
-    phrases.into_iter().find(|(phrase, _)| reason.contains(phrase)).map_or(ReasonCode::Other, |(_, code)| code)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
 
-    fn code(reason: &str, code: serde_json::Value) -> Option<ReasonCode> {
-        let mut report = json::value(&Candidate { reason: Some(reason.to_owned()), ..Candidate::default() });
-        report["reason_code"] = code;
-        json::parse::<Candidate>(&json::bytes(&report)).unwrap().code()
-    }
-
     #[test]
-    fn a_published_code_counts_over_the_message() {
-        for (word, expected, phrase) in [
-            ("unfinished-rebuild", ReasonCode::UnfinishedRebuild, UNFINISHED_REBUILD),
-            ("lags", ReasonCode::Lags, LAGS),
-            ("mends-itself", ReasonCode::MendsItself, HARMLESS),
-            ("awaits-mend", ReasonCode::AwaitsMend, AWAITS_MEND),
-            ("no-rebuild-hook", ReasonCode::NoRebuildHook, NO_REBUILD_HOOK),
-        ] {
-            assert_eq!(code("reworded", json!(word)), Some(expected));
-            assert_eq!(code(phrase, json!("other")), Some(ReasonCode::Other));
-            assert_eq!(code(phrase, json!(null)), Some(expected), "agents up to 0.7.0 write and search for this phrase");
-            assert_eq!(code(phrase, json!("of-a-later-release")), Some(expected));
+    fn only_a_known_code_gives_a_reason_its_kind() {
+        let mut report = json::value(&Candidate { reason: Some("it lags more than max_lag".to_owned()), ..Candidate::default() });
+        for (code, expected) in [(json!("lags"), ReasonCode::Lags), (json!(null), ReasonCode::Other), (json!("later"), ReasonCode::Other)] {
+            report["reason_code"] = code;
+            assert_eq!(json::parse::<Candidate>(&json::bytes(&report)).unwrap().code(), Some(expected));
         }
     }
 

@@ -165,19 +165,16 @@ fn a_restart_keeps_a_lagging_standby_in_sync() {
 }
 
 #[test]
-fn a_lossless_standby_stays_in_sync_without_lag_samples_until_it_disconnects() {
+fn a_lossless_standby_that_has_lost_its_lag_samples_is_not_in_sync_while_it_lags() {
     let mut pair = settled(LOSSLESS);
     stall_applier(&pair);
     assert!(pair.world().commit(A));
     pair.run(S);
-    // An agent of 0.8.0 leaves no samples.
     pair.agent(B).candidacy.lag_file.file.set_len(0).unwrap();
     pair.restart_agent(B);
     pair.run(S * 3);
-    assert!(is_in_sync(B)(&pair.world()) && pair.world().databases[A].is_synchronous);
-    assert!(pair.world().view.candidates["b"].lag > Some(pair.agent(B).candidacy.role.max_lag));
-    pair.world().is_replication_cut = true;
-    assert!(pair.until(|world| !is_in_sync(B)(world)) < S / 2);
+    assert!(!is_in_sync(B)(&pair.world()));
+    assert_eq!(pair.world().view.candidates["b"].lag, None);
 }
 
 /// Returns a pair whose master has been idle for long. The standby may still have to apply the last commit.

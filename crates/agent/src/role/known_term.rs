@@ -52,8 +52,8 @@ fn follows_from(new: &Term, old: Option<&Term>) -> bool {
         return false;
     }
     let Some(old) = old else { return true };
-    // An agent of version 0.2.0 drops the term history. If the history is missing, assume that `new` follows from `old`. Do not assume this
-    // if `old` was a restored record, because version 0.2.0 does not compare the hosts' data after a restore.
+    // A record that 0.2.0 has left behind has no history. If the history is missing, assume that `new` follows from `old`. Do not assume
+    // this if `old` was a restored record, because that version did not compare the hosts' data after a restore.
     let was_dropped = new.changes.len() < CHANGES_MAX && new.changes.first().is_none_or(|first| first.term > number);
     new.as_change(None).begins(old)
         || new.changes.iter().any(|change| change.begins(old))
@@ -91,8 +91,8 @@ impl KnownTerm {
         self.term.as_ref().zip(view.term.as_ref()).is_some_and(|(known, term)| known.as_change(None).begins(term))
     }
 
-    /// Builds the data with which this host restores a lost `term` znode, which names the master. Agents of version 0.2.0 ignore the
-    /// `recovery` field, so the data lists no in-sync standbys. Such an agent can then take over only if its host was the last master.
+    /// Builds the data with which this host restores a lost `term` znode, which names the master. The in-sync standbys become awaited
+    /// hosts, because a lost later term may have left them behind.
     pub fn recovered(&self) -> Option<Term> {
         let mut term = Term { is_active: false, is_released: false, is_final: false, successor: None, ..self.term.clone()? };
         let recovery = term.recovery.get_or_insert(Recovery { version: self.version, ..Recovery::default() });

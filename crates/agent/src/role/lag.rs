@@ -36,12 +36,7 @@ impl Lag {
         if self.marks.len() > MARKS_MAX {
             self.merge_closest_marks();
         }
-        self.is_known.then(|| self.lower_bound(now))
-    }
-
-    /// Returns the lag that has built up since the first sample.
-    pub fn lower_bound(&self, now: Moment) -> Duration {
-        self.marks.front().map_or(Duration::ZERO, |(seen, _)| now.since(*seen))
+        self.is_known.then(|| self.marks.front().map_or(Duration::ZERO, |(seen, _)| now.since(*seen)))
     }
 
     /// The merged sample has the earlier time and the later position, so that the lag is never underestimated.

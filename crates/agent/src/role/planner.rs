@@ -303,8 +303,8 @@ impl<'a> Planner<'a> {
     /// Passes this host's status as a candidate for master to the session thread, which writes the status to the ensemble.
     pub fn publish(&mut self, state: &mut State) {
         let mut report = self.report.clone();
-        // A database that was master before the agents managed it must win the first election. Agents of every version enter that election
-        // only when all their peers report `Standby`, so reporting `Starting` makes the other hosts wait.
+        // A database that was master before the agents managed it must win the first election. Agents enter that election only when
+        // all their peers report `Standby`, so reporting `Starting` makes the other hosts wait.
         if self.is_adopted_writer && report.state == Condition::Standby {
             report.state = Condition::Starting;
             report.set_reason(Some(Reason::other(format!(
@@ -441,7 +441,7 @@ impl Planner<'_> {
         Some(Grant { token, lease, is_synchronous })
     }
 
-    /// Tells `paddock agent switch` of any version whether a standby has yet to apply a long write.
+    /// Tells `paddock agent switch` whether a standby has yet to apply a long write.
     fn watch_long_writes(&mut self, state: &mut State, now: Moment, probe: &Probe) {
         let long_writes = &mut self.memory.long_writes;
         long_writes.observe(now, self.role, probe);
@@ -637,11 +637,7 @@ impl Planner<'_> {
         self.report.lag = match (&probe.replication, self.view.term.as_ref().filter(|_| self.divergence.is_none())) {
             (Replication::Lag(lag), Some(_)) => Some(*lag),
             (Replication::From(source), Some(term)) if term.address.as_ref() == Some(source) => {
-                let measured = self.memory.lag.measure(at.now, self.role.timeout, &probe.position, &term.position);
-                // An agent up to 0.8.0 leaves no samples to its successor. A listed lossless standby needs to be connected but not caught
-                // up, so until its lag is known, it reports one that is too high for everything else.
-                let is_listed = self.role.lossless && term.in_step.get(self.name) == Some(&probe.instance);
-                measured.or_else(|| is_listed.then(|| self.role.max_lag + self.role.timeout + self.memory.lag.lower_bound(at.now)))
+                self.memory.lag.measure(at.now, self.role.timeout, &probe.position, &term.position)
             }
             _ => None,
         };

@@ -7,7 +7,6 @@ use std::time::Duration;
 use crate::config::role::Role;
 use crate::records::names::Address;
 use crate::records::position::Position;
-use crate::records::reason::LAGS;
 use crate::records::view::RoleView;
 use crate::records::{Action, Candidate, Condition, Recovery, Term};
 
@@ -22,7 +21,7 @@ pub(super) enum Obstacle<'a> {
     BeyondEnd(&'a Term),
     #[error("it has not reached position {}, where the term of {} ended", .0.position, .0.host)]
     BeforeEnd(&'a Term),
-    #[error("{LAGS} ({0:?})")]
+    #[error("it lags more than max_lag ({0:?})")]
     Lags(Duration),
     #[error(
         "it was not in sync when {holder} was lost; bring {holder} back, or run `paddock agent promote {role} --accept-loss`, which \

@@ -9,10 +9,11 @@ use std::time::Duration;
 use super::{Call, Errant, Probe, Replication, Service};
 use crate::config::role::Role;
 use crate::records::position::Position;
-use crate::records::reason::{NO_REBUILD_HOOK, Reason, ReasonCode};
+use crate::records::reason::{Reason, ReasonCode};
 use crate::role::rule::Lease;
 use crate::system::process::{Output, Program, Running};
 
+const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
 /// A shell wrapper that blocks a hook until the agent's watchdog process knows the hook's process group and can kill it. Without this, an
 /// agent that was suspended just before starting `promote` could run the hook long after its lease expired.
 const GATE: &str = r#"read -r _ && exec "$@" </dev/null"#;

@@ -7,9 +7,9 @@ use super::client::{Client, Row};
 use super::process::{Options, ServerProcess};
 use super::{Call, Database};
 use crate::agent::log_at;
-use crate::records::reason::UNCOPIED;
 use crate::system::clock::Moment;
 
+const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
 const INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]

@@ -167,8 +167,7 @@ impl OutgoingCopy {
     }
 }
 
-/// Parses the host, port, secret and encryption key of a copy request. An agent older than 0.4.0 ignores a request with a key, so it never
-/// sends plaintext to a receiver that expects encryption.
+/// Parses the host, port, secret and encryption key of a copy request.
 fn parse_request(statement: &str) -> Option<(&str, u16, &str, Option<&str>)> {
     let words: Vec<_> = statement.split_once("'paddock_copy ")?.1.strip_suffix('\'')?.split(' ').collect();
     let [host, port, secret, ref key @ ..] = words[..] else { return None };
@@ -315,7 +314,7 @@ impl Database {
                 }
             }
         }
-        Err(format!("no agent on {} has connected to port {port}; start or upgrade it, and open that port", plan.source.host))
+        Err(format!("no agent on {} has connected to port {port}; start it, and open that port", plan.source.host))
     }
 
     /// Fetches a backup into `dir`, and prepares it so that MariaDB can start from it. Returns the backup's replication position.

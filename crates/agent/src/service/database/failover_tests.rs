@@ -3,13 +3,13 @@
 use std::fs;
 use std::time::Duration;
 
+use super::UNFINISHED_REBUILD;
 use super::client::QueryError;
 use super::fake::{PATIENCE, Scripted, check, row};
 use super::process::ServerProcess;
-use crate::records::Candidate;
 use crate::records::Term;
 use crate::records::names::Address;
-use crate::records::reason::UNFINISHED_REBUILD;
+use crate::records::reason::ReasonCode;
 use crate::role::rule::Lease;
 use crate::service::{Call, Replication, Service};
 use crate::system::clock::Moment;
@@ -346,8 +346,9 @@ fn mariadb_discards_its_binary_log_only_if_the_errant_transactions_changed_no_da
         let term = host.term("0-2-5");
         let probe = host.database.probe(&during(&term)).unwrap();
         let divergence = host.database.divergence(&during(&term), &probe).unwrap().divergence.unwrap();
-        let as_older_agent = Candidate { reason: Some(divergence.text), ..Candidate::default() };
-        assert_eq!(as_older_agent.code(), Some(divergence.code), "the message and the code agree");
+        assert_eq!(divergence.code == ReasonCode::UnfinishedRebuild, divergence.text.contains(UNFINISHED_REBUILD));
+        assert_eq!(divergence.code == ReasonCode::MendsItself, divergence.text.contains("these transactions change no data"));
+        assert_eq!(divergence.code == ReasonCode::AwaitsMend, divergence.text.contains("paddock agent mend repairs this host"));
         check(host.database.mend(&during(&term), has_holder), expected);
         assert_eq!(host.ran(&["end_sessions", "drop_errant"]).join(" "), statements);
     }

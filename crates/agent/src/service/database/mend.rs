@@ -11,15 +11,17 @@ use std::process::{ChildStdout, Stdio};
 use std::time::Duration;
 
 use super::client::NO_LOCAL_FILES;
-use super::{Call, Database};
+use super::{Call, Database, UNFINISHED_REBUILD};
 use crate::records::Term;
 use crate::records::names::one_line;
 use crate::records::position::Position;
-use crate::records::reason::{AWAITS_MEND, HARMLESS, Reason, ReasonCode, UNFINISHED_REBUILD};
+use crate::records::reason::{Reason, ReasonCode};
 use crate::service::{Errant, Probe};
 use crate::system::clock::Moment;
 use crate::system::process::{Group, POLL, wait_readable};
 
+const HARMLESS: &str = "these transactions change no data";
+const AWAITS_MEND: &str = "they changed no data, so paddock agent mend repairs this host without a rebuild or data loss";
 /// The number of empty transactions that are sent to the master in one query.
 const INJECT_BATCH: usize = 20;
 const ERRANT_MAX: usize = 1000;

@@ -56,6 +56,7 @@ use process::ServerProcess;
 /// How long `demote` waits for running commits before it kills their connections.
 const COMMIT_GRACE: Duration = Duration::from_millis(100);
 const REPLICATION_USER: &str = "paddock_replication";
+const UNFINISHED_REBUILD: &str = "its rebuild was not finished";
 
 /// Returns all built-in SQL with which the agent manages this database product, for `paddock agent hooks` to print.
 pub(crate) fn statements(flavor: Flavor) -> String {

@@ -7,9 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::dialect::escaped;
-use super::{Call, Database};
+use super::{Call, Database, UNFINISHED_REBUILD};
 use crate::records::position::Position;
-use crate::records::reason::UNFINISHED_REBUILD;
 use crate::service::Probe;
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
