@@ -6,19 +6,19 @@
 //! *lease*, which it renews through a quorum. Some public names call a lease renewal a *proof*. If the agent dies, a separate watchdog
 //! process, the *guard*, demotes the service or *fences* it (stops it by force). Comments also call the holder the *master*.
 //!
-//! The central invariant is that a holder's service is off before a successor is promoted. [`rule`] defines the timing that ensures this.
+//! The central invariant is that a holder's service is off before a successor is promoted. `role::rule` defines the timing for this.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod agent;
+mod agent;
 mod commands;
-pub mod config;
+mod config;
 mod daemon;
 #[cfg(test)]
 mod golden_tests;
 mod health;
 mod output;
-pub mod records;
+mod records;
 mod role;
 mod service;
 mod session;
@@ -26,12 +26,6 @@ mod system;
 mod tools;
 
 pub use commands::{Arguments, run};
-pub use tools::Tool;
-
-// These re-exports keep the module paths of earlier releases working. Code in this crate uses the full paths.
-pub use config::{role as role_config, section};
-pub use records::{names, position, view};
-pub use role::rule;
+pub use session::reader::{self, Znodes};
 pub use session::renewals::Renewals;
-pub use session::{ensemble, reader};
-pub use system::{clock, process};
+pub use tools::Tool;

@@ -10,14 +10,11 @@ use paddock_client::session::{Options, Session, SessionError};
 use paddock_client::target::first_answer;
 use paddock_client::transport::Transport;
 use paddock_client::words::{self, Answer};
+use paddock_proto::create_mode::PERSISTENT;
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::ids::Zxid;
 use paddock_proto::perms;
 use paddock_proto::records::data::{Acl, Id};
-
-// These re-exports keep the public paths of earlier releases working.
-pub use paddock_client::session::ANY_VERSION;
-pub use paddock_proto::create_mode::{EPHEMERAL, PERSISTENT};
 
 const ANYONE: (&str, &str) = ("world", "anyone");
 /// The ACL id that stands for the authenticated identities of the session that creates a znode.
@@ -172,27 +169,4 @@ pub fn explain(error: &SessionError) -> String {
         }
         _ => error.to_string(),
     }
-}
-
-/// One operation of a multi.
-pub enum Write<'a> {
-    /// Creates a znode with this path, data, ACL and create mode.
-    Create(&'a str, &'a [u8], &'a [Acl<'a>], i32),
-    /// Sets the data at this path if the version matches.
-    Set(&'a str, &'a [u8], i32),
-    /// Deletes the znode at this path if the version matches.
-    Delete(&'a str, i32),
-}
-
-/// Runs `writes` as one multi. This function remains for API compatibility; the agent calls [`Session::multi`] directly.
-pub fn multi(session: &mut Session, what: &str, writes: &[Write<'_>]) -> Result<(), SessionError> {
-    session.multi(what, |multi| {
-        for write in writes {
-            match *write {
-                Write::Create(path, data, acl, mode) => multi.create(path, data, acl, mode),
-                Write::Set(path, data, version) => multi.set(path, data, version),
-                Write::Delete(path, version) => multi.delete(path, version),
-            }
-        }
-    })
 }

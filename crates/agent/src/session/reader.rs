@@ -27,7 +27,7 @@ use crate::config::role::{Recipe, Role};
 use crate::records::json::{self, RecordError};
 use crate::records::names::{self, Address};
 use crate::records::services::ServiceRoster;
-use crate::records::view::{RoleView, View};
+use crate::records::view::RoleView;
 use crate::records::{Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term};
 use crate::session::ensemble::{explain, unless};
 
@@ -105,14 +105,6 @@ impl Znodes for Session {
     fn children(&mut self, path: &str, watch: bool) -> Result<Vec<String>, SessionError> {
         Session::children(self, path, watch)
     }
-}
-
-/// Returns the master elections (roles) and hosts under `root` in the format of `paddock agent status --json`. Roles with a custom `path`
-/// are not included.
-pub fn overview(znodes: &mut dyn Znodes, root: &str) -> Result<Value, SessionError> {
-    let mut reader = Reader::default();
-    let roles = reader.roles(znodes, root, &BTreeMap::new())?.into_iter().map(|(name, (role, _))| (name, role)).collect();
-    Ok(View { roles, hosts: reader.hosts(znodes, root)?, ..View::default() }.json(&reader.whole_roster(znodes, root)?))
 }
 
 /// Reads the znodes in which agents publish master elections and host status, and caches those znodes for one session.

@@ -42,7 +42,8 @@ impl Renewals {
         self.last.values().any(|renewal| renewal.is_overdue)
     }
 
-    /// Like [`crate::reader::overview`], but a holder whose lease has expired is not shown as active.
+    /// Returns the roles and hosts under `root` in the format of `paddock agent status --json`. Roles with a custom `path` are not
+    /// included.
     pub fn overview(&mut self, znodes: &mut dyn Znodes, root: &str) -> Result<Value, SessionError> {
         let began = Moment::now();
         let mut reader = Reader::default();
