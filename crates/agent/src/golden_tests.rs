@@ -8,15 +8,15 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::agent::answers::SavedAnswer;
 use crate::config::role::{Tls, Verify};
-use crate::output::answers::SavedAnswer;
+use crate::records::lease::Lease;
 use crate::records::names::Address;
 use crate::records::placement::{RolePlacement, SiteId};
 use crate::records::position::Position;
 use crate::records::reason::{ReasonCode, RebuildFaults};
 use crate::records::{Action, Candidate, Cause, Change, Condition, ForceOffer, HostReport, Recovery, Request, ServiceOffer, Term, json};
-use crate::role::guard::GuardState;
-use crate::role::rule::Lease;
+use crate::service::guard_state::GuardState;
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
 

@@ -7,6 +7,8 @@
 //! process, the *guard*, demotes the service or *fences* it (stops it by force). Comments also call the holder the *master*.
 //!
 //! The central invariant is that a holder's service is off before a successor is promoted. `role::rule` defines the timing for this.
+//!
+//! The modules form layers, which `docs/internals/agent.md` lists. A module may import only those below it.
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
@@ -14,15 +16,17 @@ mod agent;
 mod commands;
 mod config;
 mod daemon;
+mod ensemble;
+mod failure;
 #[cfg(test)]
 mod golden_tests;
-mod health;
 mod output;
 mod records;
 mod role;
 mod service;
 mod session;
 mod system;
+mod template;
 mod tools;
 
 pub use commands::{Arguments, run};

@@ -1,4 +1,4 @@
-//! Validates a configuration. `paddock agent check`, startup and reload share these checks, so that they load a file in the same way.
+//! Implements `paddock agent check`, which tries a configuration against the servers, this host and its databases.
 
 use std::path::Path;
 
@@ -7,46 +7,19 @@ use paddock_console::identity::User;
 
 use crate::config::role::Role;
 use crate::config::{Config, addresses};
-use crate::service;
+use crate::daemon::validation::{ask_servers, certificate_problems, load};
+use crate::ensemble::is_auth_failure;
 use crate::service::database::Database;
-use crate::session::access::{self, Denials};
-use crate::session::ensemble::is_auth_failure;
+use crate::session::access::Denials;
 use crate::system::process::Program;
 use crate::system::{environment, trust};
 
 const SHELL_ONLY: &str =
     "; the login works only in this shell, because the service does not get its HOME (for ~/.my.cnf), MYSQL_PWD or PATH";
 
-/// Reads the configuration and the files that it names.
-pub(crate) fn load(file: &Path) -> Result<Config, String> {
-    let config = Config::load(file)?;
-    for role in config.roles.values().filter(|role| role.is_candidate()) {
-        service::open(role, &config.name, &config.dir, &config.run_dir)?;
-    }
-    Ok(config)
-}
-
-/// Tries the agent's writes. Fails if the servers do not grant the session timeout, and returns `Ok(Err(reason))` without a session.
-pub(crate) fn ask_servers(config: &Config) -> Result<Result<Denials, SessionError>, String> {
-    match config.ensemble.open(None, config.ensemble.patient_options()) {
-        Ok(mut session) => {
-            let denials = access::denials(&mut session, config);
-            let granted = session.timeout();
-            let _ = session.close();
-            config.check_timeout(granted).map(|()| denials)
-        }
-        Err(error) => Ok(Err(error)),
-    }
-}
-
 /// Whether a running server has rejected the agent's certificate or login, or the agent has rejected the server's certificate.
 fn is_refusal(error: &SessionError) -> bool {
     if matches!(error, SessionError::Sasl { .. }) { is_auth_failure(error) } else { error.is_access_denied() }
-}
-
-/// The problems of the files in `[tls]`. The CAs count once a server has been contacted.
-pub(crate) fn certificate_problems() -> impl Iterator<Item = String> {
-    paddock_tls::watcher::problems().into_iter().map(|problem| problem.replace("--tls-", "tls."))
 }
 
 /// A failed trial login in the environment of the agent service.

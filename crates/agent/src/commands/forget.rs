@@ -4,8 +4,8 @@
 use paddock_client::session::{ANY_VERSION, SessionError};
 use paddock_proto::error_code::ErrorCode;
 
-use super::Failure;
 use crate::config::Config;
+use crate::failure::Failure;
 use crate::session::reader::Reader;
 
 pub(super) fn run(config: &Config, name: &str) -> Result<String, Failure> {

@@ -1,6 +1,6 @@
 //! Parses the command line of `paddock agent`, dispatches its subcommands, and maps their errors to exit statuses.
 
-pub(crate) mod check;
+mod check;
 mod forget;
 mod requests;
 mod status;
@@ -10,22 +10,21 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use paddock_client::session::SessionError;
 use paddock_console::identity::User;
 use serde_json::json;
 
+use crate::agent::answers;
 use crate::config::role::Flavor;
 use crate::config::section::Section;
 use crate::config::{self, Config};
-use crate::daemon;
-use crate::output::answers;
+use crate::daemon::{self, validation};
+use crate::failure::Failure;
 use crate::output::dns::powerdns;
 use crate::output::stale_files;
 use crate::records::names;
 use crate::role::guard;
 use crate::service::database::{self, Database};
 use crate::service::{Call, Service};
-use crate::session::ensemble;
 use crate::system::clock::parse_duration;
 use crate::system::trust;
 use requests::{Operator, SwitchOptions};
@@ -149,30 +148,6 @@ enum Command {
     },
 }
 
-pub(crate) enum Failure {
-    /// The configuration is wrong.
-    Invalid(String),
-    Other(String),
-}
-
-impl From<String> for Failure {
-    fn from(why: String) -> Self {
-        Self::Other(why)
-    }
-}
-
-impl From<std::io::Error> for Failure {
-    fn from(error: std::io::Error) -> Self {
-        Self::Other(error.to_string())
-    }
-}
-
-impl From<SessionError> for Failure {
-    fn from(error: SessionError) -> Self {
-        Self::Other(ensemble::explain(&error))
-    }
-}
-
 /// Runs the agent or one of its commands.
 pub fn run(arguments: &Arguments) -> ExitCode {
     let file = match &arguments.command {
@@ -199,7 +174,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 fn execute(arguments: &Arguments, file: &Path, author: Option<User>) -> Result<String, Failure> {
     let config = || Config::load(file).map_err(Failure::Invalid);
     let Some(command) = &arguments.command else {
-        return daemon::run(check::load(file).map_err(Failure::Invalid)?).map(|()| String::new());
+        return daemon::run(validation::load(file).map_err(Failure::Invalid)?).map(|()| String::new());
     };
     let result = match command {
         Command::Status { verbose } => return status::run(file, arguments.json, *verbose),

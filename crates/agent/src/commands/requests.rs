@@ -9,13 +9,13 @@ use paddock_client::session::{ANY_VERSION, Session, SessionError};
 use paddock_proto::create_mode::{EPHEMERAL, PERSISTENT};
 use paddock_proto::error_code::ErrorCode;
 
-use super::Failure;
 use crate::config::Config;
 use crate::config::role::Recipe;
+use crate::ensemble::unless;
+use crate::failure::Failure;
 use crate::records::view::RoleView;
 use crate::records::{Action, Candidate, Condition, Request, json};
 use crate::role::switchover::not_applied;
-use crate::session::ensemble::unless;
 use crate::session::reader::Reader;
 use crate::system::clock::Moment;
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use paddock_client::session::{Session, SessionError};
 use paddock_console::times::Times;
 
-use super::Failure;
 use crate::config;
 use crate::config::role::Role;
 use crate::config::section::Section;
+use crate::failure::Failure;
 use crate::records::services::ServiceRoster;
 use crate::records::view::{RoleView, View};
 use crate::records::{Candidate, Condition, advice};

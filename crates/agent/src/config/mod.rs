@@ -23,9 +23,9 @@ use paddock_proto::records::data::Acl;
 use crate::config::output::Outputs;
 use crate::config::role::Role;
 use crate::config::section::Section;
+use crate::ensemble::{Ensemble, acl_for, split_writer};
 use crate::records::TIMEOUTS;
 use crate::records::names;
-use crate::session::ensemble::{Ensemble, acl_for, split_writer};
 use crate::system::process::Program;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;

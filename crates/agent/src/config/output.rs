@@ -7,9 +7,9 @@ use std::time::Duration;
 use hickory_proto::rr::Name;
 
 use crate::config::section::Section;
-use crate::output::target::{Target, parse_mode};
-use crate::output::template::Template;
 use crate::records::names;
+use crate::template::Template;
+use crate::template::target::{Target, parse_mode};
 
 /// The default listen address of the DNS server.
 pub const DNS_LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8153);

@@ -23,8 +23,8 @@ use serde_json::{Value, json};
 
 use crate::agent::Agent;
 use crate::config::output::LocalCopy;
+use crate::records::snapshot::{Snapshot, Tree, Want};
 use crate::session::mirror::Mirror;
-use crate::session::snapshot::{Snapshot, Tree, Want};
 use crate::system::clock::Moment;
 
 const DATA: &str = "@data";

@@ -3,22 +3,15 @@
 //! A failed update alone must not stop the host, because one bad value reaches all hosts at once. A pending update or a failed `reload`
 //! command must not end the permission either, because that command may itself depend on `paddock agent may-serve`.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use paddock_console::guarded;
 
-use crate::agent::{Agent, warn};
-use crate::output::answers;
+use crate::agent::{Agent, answers};
+use crate::records::json;
 use crate::records::view::View;
-use crate::records::{Term, json};
-
-/// The result of [`identify`] for each role that a template has read.
-pub(super) type Holders = BTreeMap<String, String>;
-
-pub(super) fn identify(holder: &Term) -> String {
-    format!("{} {}", holder.host, holder.address.as_ref().map(ToString::to_string).unwrap_or_default())
-}
+use crate::system::log::warn;
+use crate::template::{Holders, identify};
 
 pub(super) struct FileHolders<'a> {
     agent: &'a Agent,

@@ -7,7 +7,7 @@ use paddock_http::{Method, Request, Response};
 use serde_json::{Map, Value, json};
 
 use crate::agent::Agent;
-use crate::output::answers::{self, Answer};
+use crate::agent::answers::{self, Answer};
 use crate::records::Condition;
 use crate::records::view::View;
 use crate::role::State;

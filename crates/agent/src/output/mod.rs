@@ -1,16 +1,11 @@
 //! The ways in which applications get the agent's data: HTTP, DNS, rendered templates and the local copy. This module starts their threads.
 
-pub(crate) mod answers;
 mod copy;
 pub(crate) mod dns;
-pub(crate) mod failed_reloads;
 mod file_holders;
 pub(crate) mod http;
 pub(crate) mod render;
 pub(crate) mod stale_files;
-pub(crate) mod target;
-pub(crate) mod template;
-pub(crate) mod template_engine;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use crate::agent::Agent;
 use crate::config::output::{Render, WhenStale};
-use crate::output::file_holders::{FileHolders, Holders};
+use crate::output::file_holders::FileHolders;
 use crate::output::stale_files::StaleFile;
-use crate::output::target::RenderError;
-use crate::output::template::{HostFacts, Reads, Template};
+use crate::records::snapshot::{Part, Snapshot, Want};
 use crate::session::mirror::{Mirror, Subscription, TOO_FAST};
-use crate::session::snapshot::{Part, Snapshot, Want};
-use crate::system::clock::Moment;
+use crate::system::clock::{Moment, pause};
+use crate::template::target::RenderError;
+use crate::template::{Holders, HostFacts, Reads, Template};
 
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -44,13 +44,6 @@ pub struct Renderer<'a> {
     misses: Option<(u32, Moment)>,
     /// Where an agent saves the fallback.
     stale_file: Option<StaleFile>,
-}
-
-/// Parks the thread until `moment`. Returns early if `is_stopping` returns true, which is checked whenever the thread is unparked.
-pub fn pause(moment: Moment, is_stopping: &dyn Fn() -> bool) {
-    while Moment::now() < moment && !is_stopping() {
-        thread::park_timeout(moment.remaining());
-    }
 }
 
 impl<'a> Renderer<'a> {
@@ -275,7 +268,7 @@ pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
     renderer.stale_file = StaleFile::of(config, render);
     renderer.keep_current(render, &|| agent.is_stopping(), &mut |result, is_stale| {
         if result == Ok(true) {
-            crate::agent::log(format_args!("{part}: updated"));
+            crate::system::log::log(format_args!("{part}: updated"));
         }
         let stale = || format!("stale: {}", subscription.state().why_stale());
         agent.set_problem(&part, result.err().or_else(|| is_stale.then(stale)));

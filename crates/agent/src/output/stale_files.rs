@@ -9,91 +9,28 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use paddock_console::{guarded, new_file};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::agent::warn;
+use crate::agent::file_lease::{FILE, FileLease, SavedFileLease, inherited_lease};
 use crate::config::output::{Render, WhenStale};
 use crate::config::{self, Config};
-use crate::output::target::{RenderError, Target};
-use crate::output::template::HostFacts;
-use crate::session::link;
 use crate::system::clock::Moment;
+use crate::system::log::warn;
 use crate::system::process::{Program, own_program, wait_readable};
 use crate::system::slot::SharedFile;
 use crate::system::trust;
+use crate::template::HostFacts;
+use crate::template::target::{RenderError, Target};
 
-const FILE: &str = "file-lease";
 /// The copy of the guard's instructions in `dir`, for a boot with an invalid configuration.
 const SAVED_JOB: &str = "stale-files";
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// The pause before the guard of an agent that has exited tries again to replace a file.
 const RETRY_PAUSE: Duration = Duration::from_secs(3);
-
-#[derive(Clone, Copy, Serialize, Deserialize)]
-struct SavedFileLease {
-    /// Identifies the agent process, so that the guard of an earlier one can exit.
-    guard: u32,
-    /// When the lease ends. `None` once a stopping agent has applied `stale` itself.
-    until: Option<Moment>,
-}
-
-/// The agent's lease, as the file guard and the next agent process see it.
-pub(crate) struct FileLease {
-    file: SharedFile,
-    guard: u32,
-    /// `None` after [`Self::end`].
-    until: Mutex<Option<Moment>>,
-    /// Whether a stopping agent has failed to replace or remove a file.
-    has_leftover: AtomicBool,
-}
-
-/// Returns the end of the previous agent's lease, if that agent's session can be resumed.
-fn inherited_lease(config: &Config) -> Moment {
-    let saved = SharedFile::read::<SavedFileLease>(&config.run_dir.join(FILE)).filter(|_| link::saved_ticket(config).is_some());
-    saved.and_then(|saved| saved.until).unwrap_or_default()
-}
-
-impl FileLease {
-    pub fn open(config: &Config) -> Result<Self, String> {
-        let until = Some(inherited_lease(config));
-        let file = SharedFile::open(&config.run_dir.join(FILE), 0o600)?;
-        let guard = fastrand::u32(..);
-        file.write(&SavedFileLease { guard, until })?;
-        Ok(Self { file, guard, until: Mutex::new(until), has_leftover: AtomicBool::new(false) })
-    }
-
-    pub fn until(&self) -> Moment {
-        self.until.lock().unwrap_or_default()
-    }
-
-    pub fn renew(&self, end: Moment) -> Result<(), String> {
-        let mut until = self.until.lock();
-        *until = until.map(|_| end);
-        until.map_or(Ok(()), |_| self.file.write(&SavedFileLease { guard: self.guard, until: *until }))
-    }
-
-    pub fn note_leftover(&self) {
-        self.has_leftover.store(true, SeqCst);
-    }
-
-    pub fn has_leftover(&self) -> bool {
-        self.has_leftover.load(SeqCst)
-    }
-
-    /// Ends the lease of an agent that stops. The guard takes over unless the render threads have applied `stale`.
-    pub fn end(&self, have_threads_ended: bool) -> Result<(), String> {
-        let is_applied = have_threads_ended && !self.has_leftover();
-        let mut until = self.until.lock();
-        *until = None;
-        self.file.write(&SavedFileLease { guard: self.guard, until: (!is_applied).then_some(Moment(0)) })
-    }
-}
 
 /// A rendered file that must be replaced or removed when the lease ends.
 #[derive(Serialize, Deserialize)]
@@ -292,7 +229,7 @@ fn without_data(config: &Config, render: &Render) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden_tests::{assert_json_file, assert_shared_file};
+    use crate::golden_tests::assert_json_file;
 
     #[test]
     fn an_ended_lease_is_not_enforced_after_its_file_is_deleted() {
@@ -333,11 +270,5 @@ mod tests {
             "stale-files",
             &GuardedFiles { guard: 7, lease_file: "/run/file-lease".into(), grace, files: vec![removed, replaced] },
         );
-    }
-
-    #[test]
-    fn a_saved_file_lease_keeps_its_bytes() {
-        assert_shared_file("file-lease", &SavedFileLease { guard: 7, until: Some(Moment(12_386_596)) });
-        assert_shared_file("file-lease/ended", &SavedFileLease { guard: 7, until: None });
     }
 }

@@ -2,11 +2,13 @@
 
 pub(crate) mod advice;
 pub(crate) mod json;
+pub mod lease;
 pub mod names;
 pub(crate) mod placement;
 pub mod position;
 pub mod reason;
 pub(crate) mod services;
+pub(crate) mod snapshot;
 pub mod view;
 
 use std::collections::{BTreeMap, BTreeSet};

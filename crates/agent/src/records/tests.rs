@@ -12,11 +12,11 @@ use super::placement::RolePlacement;
 use super::services::ServiceRoster;
 use super::view::{RoleView, View};
 use super::{Action, Candidate, Cause, Condition, HostReport, RECORD_BYTES_MAX, Request, Term, advice};
+use crate::agent::answers::SavedAnswer;
 use crate::golden_tests::golden;
-use crate::output::answers::SavedAnswer;
-use crate::role::guard::GuardState;
-use crate::session::link::SavedSession;
+use crate::service::guard_state::GuardState;
 use crate::session::reader::patroni_member;
+use crate::session::saved::SavedSession;
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
 

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
+use crate::records::lease::Lease;
 use crate::records::reason::Reason;
 use crate::records::services::ServiceRoster;
 use crate::records::{Action, Candidate, Condition, HostReport, Request, Term, advice};
-use crate::role::rule::Lease;
 use crate::system::clock::Moment;
 
 /// The state of a role, as read from its znodes. A role is the right to be a service's master, and at most one host holds it at a time.

@@ -12,18 +12,17 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use paddock_console::guarded;
-use rustix::process::{Pid, Signal, kill_process_group};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::Level;
 
-use crate::agent::log_at;
 use crate::config::role::Role;
 use crate::config::section::Section;
 use crate::config::{self, Config};
-use crate::role::rule::Lease;
+use crate::records::lease::Lease;
+use crate::service::guard_state::GuardState;
 use crate::service::{self, Call, Service};
 use crate::system::clock::Moment;
+use crate::system::log::log_at;
 use crate::system::process::{self, Output, POLL, own_program, wait_readable};
 use crate::system::slot::SharedFile;
 use crate::system::trust;
@@ -34,45 +33,6 @@ const CONFIG_COPY: &str = "config";
 const CONFIG_ORIGIN: &str = "config-path";
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
-
-/// The content of the lease file, which the agent writes for its watchdog process (the guard) while the service may be running as master.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct GuardState {
-    #[serde(rename = "guard")]
-    pub guard_id: u32,
-    pub token: i64,
-    #[serde(flatten)]
-    pub lease: Lease,
-    #[serde(rename = "on", default)]
-    pub is_on: bool,
-    #[serde(rename = "demoting", default)]
-    pub is_demoting: bool,
-    /// The process group of the operator's hook command that is running. The watchdog process kills the group before stopping the service.
-    pub hook: Option<u32>,
-}
-
-impl GuardState {
-    pub fn path(run_dir: &Path, role: &str) -> PathBuf {
-        run_dir.join(format!("{role}.lease"))
-    }
-
-    pub fn read(path: &Path) -> Option<Self> {
-        Self::read_or_withdrawn(path).flatten()
-    }
-
-    /// Reads the lease file. Returns `Some(None)` if the agent has cleared the lease, and `None` if the file is unreadable.
-    fn read_or_withdrawn(path: &Path) -> Option<Option<Self>> {
-        SharedFile::read(path).map(|value| serde_json::from_value(value).ok())
-    }
-
-    pub fn kill_hook(&self) {
-        // If the lease file is old, the process group id may have been reused by an unrelated process.
-        let is_recent = Moment::now() < self.lease.sent + self.lease.timeout * 2;
-        if let Some(group) = self.hook.filter(|id| *id > 1 && is_recent).and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            let _ = kill_process_group(group, Signal::KILL);
-        }
-    }
-}
 
 /// Whether the agent has renewed or cleared `lease`. If the lease file is unreadable, `lease` must still be enforced.
 fn is_superseded(path: &Path, lease: Lease) -> bool {

@@ -30,14 +30,16 @@ use std::path::Path;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::agent::{Agent, warn};
 use crate::config::role::Role;
 use crate::records::reason::Reason;
+use crate::service::guard_state::GuardState;
+use crate::system::log::warn;
 use crate::system::slot::SharedFile;
-use guard::GuardState;
+pub(crate) use planner::Situation;
 use rule::{Machine, Phase};
 pub(crate) use state::State;
 use term_file::TermFile;
+use worker::WorkerContext;
 pub(crate) use writes::RenewalWrite;
 
 pub(crate) struct Candidacy {
@@ -85,7 +87,7 @@ impl Candidacy {
 
     /// Saves the record of the latest known master to disk whenever the record changes. Runs on a dedicated thread, so that a slow disk
     /// cannot delay lease renewals.
-    pub fn keep_term_file(&self, agent: &Agent) -> ! {
+    pub fn keep_term_file(&self, agent: &dyn WorkerContext) -> ! {
         loop {
             self.observed.wait_while(&mut self.state.lock(), |state| state.known == state.saved);
             agent.set_problem(&format!("term of {}", self.role.name), self.save_term().err());

@@ -23,13 +23,14 @@ use tracing::Level;
 
 use super::known_term::RESTORE_EPOCHS;
 use super::lag::Lag;
-use super::rule::{Lease, Phase, Step};
+use super::rule::{Phase, Step};
 use super::sites::{SiteFacts, SiteMove, SiteWatch};
 use super::standbys::Standbys;
 use super::state::State;
 use super::succession::{self, Obstacle};
 use super::switchover::{Aborts, LongWrites, Obstacles};
 use crate::config::role::Role;
+use crate::records::lease::Lease;
 use crate::records::names::one_line;
 use crate::records::placement::RolePlacement;
 use crate::records::position::Position;
@@ -55,7 +56,7 @@ const PASSED_OVER_HINT: &str = "; the holder was chosen without considering this
 
 /// The current time and the agent-wide state that the planner's decisions depend on.
 #[derive(Clone, Copy)]
-pub(super) struct Situation {
+pub(crate) struct Situation {
     pub now: Moment,
     /// The agent's latest lease, which shows when it last reached a quorum. `None` before the first renewal.
     pub quorum: Option<Lease>,

@@ -6,7 +6,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use crate::role::rule::{Lease, Machine, Owner, Phase, Sight, Step};
+use crate::records::lease::Lease;
+use crate::role::rule::{Machine, Owner, Phase, Sight, Step};
 use crate::system::clock::Moment;
 
 const S: Duration = Duration::from_secs(6);

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use super::known_term::{KnownTerm, is_foreign_address};
 use super::lag::Lag;
-use super::rule::{Lease, Machine, Owner, Phase, Sight, Step};
+use super::rule::{Machine, Owner, Phase, Sight, Step};
 use crate::config::role::Role;
+use crate::records::lease::Lease;
 use crate::records::reason::{Reason, RebuildFaults};
 use crate::records::services::Dependents;
 use crate::records::view::RoleView;

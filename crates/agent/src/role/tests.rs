@@ -5,11 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::fake::S;
-use super::rule::{Lease, Machine, Phase};
+use super::rule::{Machine, Phase};
 use super::state::Renewal;
 use super::{Candidacy, lag::Lag, standbys::Standbys, succession::obstacle};
 use crate::config::role::Role;
 use crate::config::section::Section;
+use crate::records::lease::Lease;
 use crate::records::position::Position;
 use crate::records::view::RoleView;
 use crate::records::{Candidate, Condition, Term};

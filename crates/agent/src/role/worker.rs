@@ -8,18 +8,18 @@ use std::path::Path;
 use tracing::Level;
 
 use super::planner::{Effect, Planner, Repair, RoundError, Situation, Task};
-use super::rule::{Lease, Step};
+use super::rule::Step;
 use super::{Candidacy, State, guard};
-use crate::agent::{Agent, log_at};
-use crate::output::answers;
+use crate::config::Config;
 use crate::records::Condition;
+use crate::records::lease::Lease;
 use crate::records::names::one_line;
 use crate::records::reason::Reason;
 use crate::service::{Call, Probe, Replication, Service};
 use crate::system::clock::Moment;
 
 /// The worker's interface to the rest of the agent. Tests implement it with a simulated clock.
-pub(super) trait WorkerContext {
+pub(crate) trait WorkerContext {
     /// Returns the current time, the agent's lease, and whether the agent is stepping down before an exit or reload. Must not lock
     /// `Candidacy::state`, because the caller may already hold that lock.
     fn situation(&self) -> Situation;
@@ -34,43 +34,9 @@ pub(super) trait WorkerContext {
     fn save_answers(&self);
 }
 
-impl WorkerContext for Agent {
-    fn situation(&self) -> Situation {
-        Situation { quorum: self.view().lease, is_leaving: self.is_leaving(), now: Moment::now() }
-    }
-
-    fn unix_ms(&self) -> u64 {
-        Moment::now().unix_ms().unsigned_abs()
-    }
-
-    fn is_stopping(&self) -> bool {
-        Agent::is_stopping(self)
-    }
-
-    fn run_dir(&self) -> &Path {
-        &self.config.run_dir
-    }
-
-    fn log(&self, level: Level, line: &str) {
-        log_at(level, line);
-    }
-
-    fn set_problem(&self, part: &str, problem: Option<String>) {
-        Agent::set_problem(self, part, problem);
-    }
-
-    fn wake_session(&self) {
-        self.wake();
-    }
-
-    fn save_answers(&self) {
-        answers::save(self);
-    }
-}
-
 /// Runs the loop that checks a local service's health, and promotes it to master or demotes it, until the agent stops.
-pub(crate) fn run(agent: &Agent, candidacy: &Candidacy, service: Box<dyn Service>) {
-    let planner = Planner::new(&candidacy.role, &agent.config.name, agent.config.site.clone());
+pub(crate) fn run(agent: &dyn WorkerContext, config: &Config, candidacy: &Candidacy, service: Box<dyn Service>) {
+    let planner = Planner::new(&candidacy.role, &config.name, config.site.clone());
     let mut worker = Worker { agent, candidacy, service, planner };
     while !agent.is_stopping() {
         if !worker.round() {

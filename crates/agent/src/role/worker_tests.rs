@@ -4,10 +4,10 @@ use std::fs::File;
 use std::time::Duration;
 
 use super::fake::{NAMES, Pair, S, TICK, World};
-use super::guard::GuardState;
 use super::worker::WorkerContext;
 use crate::records::reason::ReasonCode;
 use crate::records::{Action, Condition};
+use crate::service::guard_state::GuardState;
 use crate::system::clock::Moment;
 use crate::system::slot::SharedFile;
 
@@ -431,7 +431,9 @@ fn the_decisions_use_no_clock_lock_or_file() {
         include_str!("lag.rs"),
         include_str!("known_term.rs"),
     ];
-    for banned in ["::now", ".remaining()", "unix_ms", ".lock()", "std::fs", "std::thread", "fastrand", "crate::agent", "guard::"] {
+    for banned in
+        ["::now", ".remaining()", "unix_ms", ".lock()", "std::fs", "std::thread", "fastrand", "system::log", "guard::", "guard_state::"]
+    {
         assert!(files.iter().all(|text| !text.contains(banned)), "{banned}");
     }
 }

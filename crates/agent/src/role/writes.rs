@@ -10,14 +10,14 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::records::data::Acl;
 
 use super::Candidacy;
-use super::rule::Lease;
 use super::state::{Handover, Renewal};
-use crate::agent::warn;
+use crate::ensemble::{ensure_path, unless};
 use crate::records::json;
+use crate::records::lease::Lease;
 use crate::records::view::RoleView;
-use crate::session::ensemble::{ensure_path, unless};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
+use crate::system::log::warn;
 
 /// The multi that renews a master's lease.
 pub(crate) struct RenewalWrite {

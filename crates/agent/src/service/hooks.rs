@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::{Call, Errant, Probe, Replication, Service};
 use crate::config::role::Role;
+use crate::records::lease::Lease;
 use crate::records::position::Position;
 use crate::records::reason::{Reason, ReasonCode};
-use crate::role::rule::Lease;
 use crate::system::process::{Output, Program, Running};
 
 const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";

@@ -5,6 +5,7 @@
 //! another host take over.
 
 pub(crate) mod database;
+pub(crate) mod guard_state;
 mod hooks;
 
 use std::collections::BTreeSet;
@@ -13,10 +14,10 @@ use std::time::Duration;
 
 use crate::config::role::{Recipe, Role};
 use crate::records::Term;
+use crate::records::lease::Lease;
 use crate::records::names::Address;
 use crate::records::position::Position;
 use crate::records::reason::Reason;
-use crate::role::rule::Lease;
 
 /// The context of a call to a [`Service`].
 #[derive(Clone, Copy)]

@@ -8,7 +8,7 @@ use paddock_proto::create_mode::EPHEMERAL;
 use paddock_proto::error_code::ErrorCode;
 
 use crate::config::Config;
-use crate::session::ensemble::{explain, unless};
+use crate::ensemble::{explain, unless};
 
 const WRONG_VERSION: i32 = -2;
 /// Not a valid name for a host or a role.

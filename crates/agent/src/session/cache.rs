@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use paddock_client::event::{Change, Event};
 
-use crate::session::snapshot::{Entry, Key, Part, Snapshot, Want};
+use crate::records::snapshot::{Entry, Key, Part, Snapshot, Want};
 
 const BYTES_MAX: usize = 64 << 20;
 /// The estimated memory overhead of each znode, in addition to its path and data.
@@ -130,7 +130,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::session::snapshot::Content;
+    use crate::records::snapshot::Content;
 
     /// Answers one batch from a tree in which `/shop` has `children` children, and each znode has `bytes` bytes. Returns the paths read.
     fn read(cache: &mut Cache, children: usize, bytes: usize) -> Vec<String> {

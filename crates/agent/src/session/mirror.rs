@@ -14,13 +14,14 @@ use paddock_client::event::Event;
 use paddock_client::session::{Session, SessionError};
 use parking_lot::Mutex;
 
+use crate::ensemble::{Ensemble, is_auth_failure};
+use crate::records::lease::Lease;
+use crate::records::snapshot::{Snapshot, Want};
 use crate::records::view::View;
-use crate::role::rule::Lease;
+use crate::session::batch;
 use crate::session::cache::Cache;
-use crate::session::ensemble::{Ensemble, is_auth_failure};
 use crate::session::reader::Reader;
 use crate::session::renewals::Renewals;
-use crate::session::snapshot::{self, Snapshot, Want};
 use crate::system::clock::Moment;
 use crate::system::process::wait_readable;
 
@@ -177,7 +178,7 @@ impl Mirror {
                 feed.read_roles(session, renewals, lease.sent)?;
                 keys.extend(feed.cache.batch());
             }
-            snapshot::read(session, &Vec::from_iter(keys), &mut |key, entry| {
+            batch::read(session, &Vec::from_iter(keys), &mut |key, entry| {
                 feeds.iter_mut().for_each(|feed| feed.cache.insert(key, entry));
             })?;
             // Only the events before the last response count. Later ones, which are still in the socket, belong to the next snapshot.

@@ -24,12 +24,12 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::config::role::{Recipe, Role};
+use crate::ensemble::{explain, unless};
 use crate::records::json::{self, RecordError};
 use crate::records::names::{self, Address};
 use crate::records::services::ServiceRoster;
 use crate::records::view::RoleView;
 use crate::records::{Candidate, Condition, HostReport, RECORD_BYTES_MAX, Request, Term};
-use crate::session::ensemble::{explain, unless};
 
 /// The maximum number of children under a znode that lists hosts, master elections, or the candidates in an election.
 const CHILDREN_MAX: usize = 4096;

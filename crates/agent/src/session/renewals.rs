@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::records::lease::Lease;
 use crate::records::view::{RoleView, View};
-use crate::role::rule::Lease;
 use crate::session::reader::{Reader, SessionError, Versions, Znodes};
 use crate::system::clock::Moment;
 

@@ -45,6 +45,13 @@ impl Add<Duration> for Moment {
     }
 }
 
+/// Parks the thread until `moment`. Returns early if `is_stopping` returns true, which is checked whenever the thread is unparked.
+pub fn pause(moment: Moment, is_stopping: &dyn Fn() -> bool) {
+    while Moment::now() < moment && !is_stopping() {
+        std::thread::park_timeout(moment.remaining());
+    }
+}
+
 /// Parses a duration such as `500ms`, `1.5s`, `2m` or `1h`, and rounds it to whole milliseconds. The maximum is one year.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     paddock_console::duration::parse(text).map(|time| Duration::from_millis((time.as_secs_f64() * 1000.0).round() as u64))

@@ -6,8 +6,8 @@ use paddock_client::servers;
 use paddock_client::target::{self, Usage};
 use paddock_console::characters::is_unsafe;
 
+use crate::ensemble::Ensemble;
 use crate::records::TIMEOUTS;
-use crate::session::ensemble::Ensemble;
 use crate::system::clock::parse_duration;
 
 pub const FAILED: u8 = 1;

@@ -15,8 +15,8 @@ use paddock_proto::records::data::Acl;
 
 use super::semaphore::SemaphoreLayout;
 use super::writers::protect;
-use crate::role::rule::Lease;
-use crate::session::ensemble::{Ensemble, ensure_path, is_auth_failure, unless, without_zxid};
+use crate::ensemble::{Ensemble, ensure_path, is_auth_failure, unless, without_zxid};
+use crate::records::lease::Lease;
 use crate::system::clock::Moment;
 use crate::system::process::wait_readable;
 

@@ -19,9 +19,9 @@ use super::semaphore::SemaphoreLayout;
 use super::signals;
 use super::supervisor::{BROKEN, LOST, Supervisor, TICK, kill_at};
 use super::writers::{Writer, private_acl};
+use crate::ensemble::Ensemble;
+use crate::records::lease::Lease;
 use crate::records::names;
-use crate::role::rule::Lease;
-use crate::session::ensemble::Ensemble;
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::wait_readable;
 

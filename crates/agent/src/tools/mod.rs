@@ -38,9 +38,7 @@ impl Tool {
             Self::Watch(arguments) => arguments.run(),
             Self::Render(arguments) => arguments.run(),
             Self::Supervise(arguments) => arguments.run(),
-            Self::TemplateEngine => {
-                crate::output::template_engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string()))
-            }
+            Self::TemplateEngine => crate::template::engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
         };
         let code = result.unwrap_or_else(|(code, why)| {
             connection::warn(&why);

@@ -12,12 +12,12 @@ use super::signals;
 use crate::config::output::{Render, WhenStale};
 use crate::config::read_text;
 use crate::output::render::Renderer;
-use crate::output::target::{RenderError, Target, parse_mode};
-use crate::output::template::{HostFacts, Template};
 use crate::records::names;
 use crate::session::mirror::{Mirror, Subscription};
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::Program;
+use crate::template::target::{RenderError, Target, parse_mode};
+use crate::template::{HostFacts, Template};
 
 const CHECK_FAILED: u8 = 3;
 const RELOAD_FAILED: u8 = 4;

@@ -27,7 +27,7 @@ use rustix::process::{self, Pid, Signal, WaitOptions};
 
 use super::connection::{Exit, warn};
 use super::signals;
-use crate::role::rule::Lease;
+use crate::records::lease::Lease;
 use crate::system::clock::Moment;
 use crate::system::process::own_program;
 

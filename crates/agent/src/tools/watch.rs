@@ -16,8 +16,8 @@ use serde_json::{Map, Value, json};
 use super::connection::{Connection, Exit, FAILED, print, warn};
 use super::signals;
 use crate::records::names;
+use crate::records::snapshot::{Content, Part, Snapshot, Want};
 use crate::session::mirror::Mirror;
-use crate::session::snapshot::{Content, Part, Snapshot, Want};
 use crate::system::clock::{Moment, parse_duration};
 use crate::system::process::{Group, POLL};
 

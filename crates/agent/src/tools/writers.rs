@@ -13,7 +13,7 @@ use paddock_proto::error_code::ErrorCode;
 use paddock_proto::perms;
 use paddock_proto::records::data::Acl;
 
-use crate::session::ensemble::{acl_for, split_writer, unless};
+use crate::ensemble::{acl_for, split_writer, unless};
 
 /// The length in base64 of MD5, the shortest hash that a server can use for the digest scheme.
 const HASH_CHARS_MIN: usize = 24;

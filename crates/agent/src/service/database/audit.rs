@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::client::{Client, Row};
 use super::process::{Options, ServerProcess};
 use super::{Call, Database};
-use crate::agent::log_at;
 use crate::system::clock::Moment;
+use crate::system::log::log_at;
 
 const UNCOPIED: &str = "no copy can be made while these tables are not InnoDB";
 const INTERVAL: Duration = Duration::from_secs(60);

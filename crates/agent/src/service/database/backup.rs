@@ -27,9 +27,9 @@ use super::copy::{CopyError, CopyPlan, Progress};
 use super::seal::{self, FrameCipher};
 use super::swap::command_as;
 use super::{Call, Database};
-use crate::agent::{log, warn};
 use crate::records::position::Position;
 use crate::system::clock::Moment;
+use crate::system::log::{log, warn};
 use crate::system::process::{self, Group, POLL, wait_readable};
 
 const PROGRAM: &str = "mariadb-backup";

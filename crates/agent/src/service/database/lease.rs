@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::client::{QueryError, Row};
 use super::{Call, ClockSample, Database};
-use crate::role::rule::Lease;
+use crate::records::lease::Lease;
 
 /// When the master's lease expires, a scheduled SQL event makes the server read-only. The event must run at least this long before the
 /// deadline at which the server is stopped by force.

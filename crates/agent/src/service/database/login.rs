@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::client::{Client, QueryError};
 use super::process::ServerProcess;
 use super::{Call, Database, Service};
-use crate::role::guard::GuardState;
+use crate::service::guard_state::GuardState;
 use crate::system::clock::Moment;
 
 const LOCAL_INTERVAL: Duration = Duration::from_secs(20);

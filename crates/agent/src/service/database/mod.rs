@@ -41,13 +41,13 @@ use paddock_console::identity::{self, User};
 use tokio::net::unix::UCred;
 
 use super::{Call, Errant, Probe, Service};
-use crate::agent::{log, log_at};
 use crate::config::read_text;
 use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
+use crate::records::lease::Lease;
 use crate::records::names::Address;
-use crate::role::guard::GuardState;
-use crate::role::rule::Lease;
+use crate::service::guard_state::GuardState;
 use crate::system::clock::Moment;
+use crate::system::log::{log, log_at};
 use adoption::Adoption;
 use client::{Client, QueryError, Row};
 use dialect::{Dialect, Sections};

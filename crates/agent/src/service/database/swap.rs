@@ -23,9 +23,9 @@ use super::client::QueryError;
 use super::copy::{free_bytes, used_bytes};
 use super::process::ServerProcess;
 use super::{Call, Database, files};
-use crate::agent::warn;
 use crate::records::position::Position;
 use crate::system::clock::Moment;
+use crate::system::log::warn;
 use crate::system::process::{self, Program};
 use crate::system::trust;
 

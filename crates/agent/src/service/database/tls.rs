@@ -68,7 +68,7 @@ impl Database {
     /// Saves and publishes the current replication TLS settings, and is called on every health check.
     pub(super) fn keep_tls(&mut self, call: &Call<'_>) {
         if let Err(why) = self.keep_tls_of(&self.status).and_then(|()| self.learn_tls_from_standby(call)) {
-            crate::agent::warn(format_args!("role {}: {why}", self.role.name));
+            crate::system::log::warn(format_args!("role {}: {why}", self.role.name));
         }
         if self.status.text("writable") != "1" {
             self.tls_exchange = Exchange { has_asked: self.tls_exchange.has_asked, ..Exchange::default() };

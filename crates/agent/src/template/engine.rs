@@ -16,7 +16,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use serde_json::{Value as Json, json};
 
-use crate::output::template::{self, PATH_BYTES_MAX, decode, encode};
+use crate::template::{self, PATH_BYTES_MAX, decode, encode};
 
 /// The maximum number of MiniJinja instructions per rendering.
 const FUEL: u64 = 5_000_000;

@@ -5,6 +5,10 @@
 //! that a restarted agent can resume the ZooKeeper session and avoid a failover. SIGHUP works like SIGUSR2, but replaces the process with a
 //! new agent.
 
+mod health_check;
+mod link;
+pub(crate) mod validation;
+
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
@@ -20,23 +24,24 @@ use paddock_tls::watcher::{self, StoreNotice};
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::agent::{Agent, log, warn};
-use crate::commands::{Failure, check};
+use crate::agent::failed_reloads::FailedReloads;
+use crate::agent::file_lease::FileLease;
+use crate::agent::health::ServiceHealth;
+use crate::agent::{Agent, answers};
 use crate::config::role::Role;
 use crate::config::{Config, addresses};
-use crate::health::{self, ServiceHealth};
+use crate::failure::Failure;
 use crate::output;
-use crate::output::answers;
-use crate::output::failed_reloads::FailedReloads;
 use crate::output::http;
-use crate::output::stale_files::{self, FileLease, StaleFile};
+use crate::output::stale_files::{self, StaleFile};
 use crate::records::Condition;
 use crate::role::guard;
 use crate::role::{Candidacy, worker};
 use crate::service;
 use crate::service::database::Database;
-use crate::session::link;
+use crate::session::saved::saved_ticket;
 use crate::system::clock::Moment;
+use crate::system::log::{log, warn};
 use crate::system::slot::SharedFile;
 use crate::system::{environment, listen, process};
 
@@ -79,16 +84,17 @@ fn start_parts(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let mut threads = output::start(agent)?;
     for name in agent.config.serves.iter().filter(|(_, rules)| rules.check.is_some()).map(|(name, _)| name.clone()) {
         let own = Arc::clone(agent);
-        threads.push(spawn("check", move || own.config.serves[&name].check.iter().for_each(|check| health::run(&own, &name, check)))?);
+        threads
+            .push(spawn("check", move || own.config.serves[&name].check.iter().for_each(|check| health_check::run(&own, &name, check)))?);
     }
     for (name, candidacy) in &agent.candidacies {
         let service = service::open(&candidacy.role, &agent.config.name, &agent.config.dir, &agent.config.run_dir)?;
         let own = Arc::clone(agent);
         let role = name.clone();
-        threads.push(spawn("role", move || worker::run(&own, &own.candidacies[&role], service))?);
+        threads.push(spawn("role", move || worker::run(&*own, &own.config, &own.candidacies[&role], service))?);
         let own = Arc::clone(agent);
         let role = name.clone();
-        spawn("term file", move || own.candidacies[&role].keep_term_file(&own))?;
+        spawn("term file", move || own.candidacies[&role].keep_term_file(&*own))?;
     }
     Ok(threads)
 }
@@ -125,7 +131,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     saved.file.try_lock().map_err(|_| format!("another agent uses {}; stop it, or give each agent its own dir", run_dir.display()))?;
     let port = listen::tcp(config.listen).map_err(|error| cannot_listen(&config, &error))?;
     environment::publish(&run_dir)?;
-    let is_resumed = link::saved_ticket(&config).is_some();
+    let is_resumed = saved_ticket(&config).is_some();
     let http = HttpThread::start()?;
     let (sender, messages) = mpsc::channel();
     listen_for_signals(&http, &sender);
@@ -240,7 +246,7 @@ fn supervise(agent: &Agent, messages: &mpsc::Receiver<Message>, guards: &mut [Ch
             agent.set_problem("file guard", stale_files::spawn_guard(&agent.config, &agent.file_lease).map(|new| *file_guard = new).err());
             respawn_at = Moment::now() + TICK / 2;
         }
-        agent.set_problem("tls", check::certificate_problems().reduce(|first, next| format!("{first}; {next}")));
+        agent.set_problem("tls", validation::certificate_problems().reduce(|first, next| format!("{first}; {next}")));
         // `status_text` takes the other threads' locks. If a thread hangs while holding one, systemd's watchdog therefore fires.
         let ready = if agent.view().lease.is_some() || Moment::now() >= ready_at { "READY=1\n" } else { "" };
         let sent = systemd::notify(&format!("{ready}WATCHDOG=1\nSTATUS={}", status_text(agent)));
@@ -284,7 +290,7 @@ fn status_text(agent: &Agent) -> String {
 
 fn prepare_reload(agent: &Agent) -> Result<(), String> {
     let old = &agent.config;
-    let new = check::load(&agent.config.file)?;
+    let new = validation::load(&agent.config.file)?;
     if agent.candidacies.values().any(|candidacy| candidacy.state.lock().report.state == Condition::Rebuilding) {
         return Err("a rebuild is running; reload after it has finished".to_owned());
     } else if new.listen != old.listen {
@@ -303,11 +309,11 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
 
 /// Fails if the new configuration loses access to the ensemble. A fault that the current one shares does not block a reload.
 fn try_servers(agent: &Agent, new: &Config) -> Result<(), String> {
-    match check::ask_servers(new)? {
+    match validation::ask_servers(new)? {
         Err(why) if agent.view().is_fresh(Moment::now()) => Err(new.error("servers", &why.to_string())),
         Ok(denials) if denials.role.is_some() || denials.host.is_some() => {
             let _ = systemd::notify("WATCHDOG=1");
-            let old = check::ask_servers(&agent.config).ok().and_then(Result::ok).unwrap_or_default();
+            let old = validation::ask_servers(&agent.config).ok().and_then(Result::ok).unwrap_or_default();
             let lost = denials.role.filter(|_| old.role.is_none()).or(denials.host.filter(|_| old.host.is_none()));
             lost.map_or(Ok(()), |why| Err(new.error("auth_file", &why)))
         }

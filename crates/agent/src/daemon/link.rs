@@ -14,25 +14,23 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use paddock_client::event::Event;
-use paddock_client::frames::Ticket;
 use paddock_client::session::{ANY_VERSION, Session, SessionError};
 use paddock_proto::create_mode::{EPHEMERAL, PERSISTENT};
 use paddock_proto::error_code::ErrorCode;
-use paddock_proto::ids::SessionId;
-use serde::{Deserialize, Serialize};
 
-use crate::agent::{Agent, log, warn};
-use crate::config::{Config, Serve};
-use crate::output::answers;
+use crate::agent::{Agent, answers};
+use crate::config::Serve;
+use crate::ensemble::{ensure_path, unless, without_zxid};
+use crate::records::lease::Lease;
 use crate::records::reason::RebuildFaults;
 use crate::records::view::View;
 use crate::records::{HostReport, ServiceOffer, json};
-use crate::role::rule::Lease;
 use crate::role::{Candidacy, RenewalWrite};
-use crate::session::ensemble::{ensure_path, unless, without_zxid};
 use crate::session::reader::{Fault, Reader, split};
 use crate::session::renewals::Renewals;
+use crate::session::saved::{SavedSession, saved_ticket};
 use crate::system::clock::Moment;
+use crate::system::log::{log, warn};
 use crate::system::process::wait_readable;
 use crate::system::slot::SharedFile;
 
@@ -43,23 +41,6 @@ const PROBLEMS_MAX: usize = 20;
 const RECORDS_PER_ROUND_MAX: usize = 32;
 /// Limits the log and memory use if an error's text differs at each attempt, as the current time in "certificate expired" does.
 const ERRORS_PER_OUTAGE_MAX: usize = 32;
-
-/// The credentials that a restarted agent needs to resume the session.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct SavedSession {
-    /// A summary of the settings, such as the host name and roles, that must be unchanged for the session to be resumed.
-    identity: String,
-    id: i64,
-    /// The session password in hexadecimal.
-    password: String,
-}
-
-/// Returns the previous agent's session credentials, if its configuration is compatible with `config`.
-pub(crate) fn saved_ticket(config: &Config) -> Option<Ticket> {
-    let saved = SharedFile::read::<SavedSession>(&config.run_dir.join("session")).filter(|saved| saved.identity == config.identity())?;
-    let password = u128::from_str_radix(&saved.password, 16).ok()?.to_be_bytes();
-    Some(Ticket { session: SessionId(saved.id), password, ..Ticket::new(config.ensemble.timeout.as_millis() as i32) })
-}
 
 /// Maintains the agent's session with the ensemble until the agent stops. Fails if the servers do not allow the session timeout.
 pub(crate) fn run(agent: &Agent, wake_sender: &UnixDatagram, saved: &SharedFile) -> Result<(), String> {
@@ -84,9 +65,7 @@ pub(crate) fn run(agent: &Agent, wake_sender: &UnixDatagram, saved: &SharedFile)
                 if agent.view().lease.is_none() {
                     config.check_timeout(session.timeout())?;
                 }
-                let password = format!("{:x}", u128::from_be_bytes(session.ticket().password));
-                agent
-                    .set_problem("session", saved.write(&SavedSession { identity: config.identity(), id: session.id().0, password }).err());
+                agent.set_problem("session", saved.write(&SavedSession::new(config, session.ticket())).err());
                 log(format_args!("session {} {}", session.id(), if ticket.is_some() { "resumed" } else { "opened" }));
                 let mut link = Link {
                     agent,
@@ -504,18 +483,5 @@ impl Link<'_> {
         agent.publish(view);
         answers::save(agent);
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::golden_tests::assert_shared_file;
-
-    #[test]
-    fn a_saved_session_keeps_its_bytes() {
-        let password = "ff6bfbbc0d604fb95bb005b0905d620".to_owned();
-        assert_shared_file("session", &SavedSession { identity: "db1 a 6000 /paddock ".to_owned(), id: 117_850_705_011_867_648, password });
-        assert_shared_file("session/closed", &None::<SavedSession>);
     }
 }

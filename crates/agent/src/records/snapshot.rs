@@ -1,14 +1,7 @@
-//! Describes a set of znodes as they were at one moment, and reads them. `cache` decides when the reads form such a snapshot.
+//! Describes a set of znodes as they were at one moment. `session::cache` decides when reads form such a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-use jute::{Decode, Encode, Reader};
-use paddock_client::frames::{Reply, encode_request};
-use paddock_client::session::{Session, SessionError};
-use paddock_proto::error_code::ErrorCode;
-use paddock_proto::op_code::OpCode;
-use paddock_proto::records::client::{GetChildren2Response, GetDataRequest, GetDataResponse};
 
 use crate::records::view::View;
 
@@ -34,7 +27,7 @@ pub enum Part {
     Names,
 }
 
-pub(super) type Key = (String, Part);
+pub(crate) type Key = (String, Part);
 
 /// The result of reading a znode's data or its child list. Either `data` or `names` is filled in.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -52,7 +45,7 @@ pub type Entry = Result<Option<Arc<Content>>, String>;
 /// The cached znodes.
 #[derive(Clone, Default)]
 pub struct Snapshot {
-    pub(super) entries: BTreeMap<Key, Entry>,
+    pub(crate) entries: BTreeMap<Key, Entry>,
     /// The master and the candidates of each service that agents manage, if a [`Want::View`] requested them.
     pub view: Option<Arc<View>>,
 }
@@ -94,7 +87,7 @@ impl Snapshot {
     }
 
     /// Expands `wants` into the keys that they need and the keys that they only read ahead. Descends only into cached child lists.
-    pub(super) fn keys(&self, wants: &BTreeSet<Want>) -> (BTreeSet<Key>, BTreeSet<Key>) {
+    pub(crate) fn keys(&self, wants: &BTreeSet<Want>) -> (BTreeSet<Key>, BTreeSet<Key>) {
         let mut keys = BTreeSet::new();
         let mut read_ahead = BTreeSet::new();
         let mut pending = Vec::from_iter(wants.iter().cloned());
@@ -120,59 +113,4 @@ impl Snapshot {
         read_ahead.retain(|key| !keys.contains(key));
         (keys, read_ahead)
     }
-}
-
-/// Reads and watches `keys`, and passes each result to `found`. A znode that is created during the read has no result.
-pub(super) fn read(session: &mut Session, keys: &[Key], found: &mut dyn FnMut(&Key, &Entry)) -> Result<(), SessionError> {
-    let mut missing = Vec::new();
-    let operation = |part| if part == Part::Data { OpCode::GET_DATA } else { OpCode::GET_CHILDREN2 };
-    request(session, keys, operation, |key, reply| match decode(key.1, reply) {
-        Ok(None) => missing.push(key.clone()),
-        entry => found(key, &entry),
-    })?;
-    // Reading a missing znode sets no watch, so set one with `exists`.
-    let answered = |key: &Key, reply: &Reply<'_>| {
-        if reply.err != ErrorCode::OK {
-            found(key, &decode(key.1, reply));
-        }
-    };
-    request(session, &missing, |_| OpCode::EXISTS, answered)
-}
-
-fn request(
-    session: &mut Session,
-    keys: &[Key],
-    operation: fn(Part) -> OpCode,
-    mut answered: impl FnMut(&Key, &Reply<'_>),
-) -> Result<(), SessionError> {
-    let full: Vec<String> = keys.iter().map(|(path, _)| session.full_path(path)).collect();
-    let encode = |number: u64, out: &mut Vec<u8>, xid| {
-        // `getChildren2` and `exists` have the same request fields as `getData`.
-        let request = GetDataRequest { path: Some(full[number as usize].as_str().into()), watch: true };
-        encode_request(out, xid, operation(keys[number as usize].1), |out| request.encode(out));
-    };
-    session.pipeline(keys.len() as u64, encode, |number, reply| answered(&keys[number as usize], reply))
-}
-
-fn decode(part: Part, reply: &Reply<'_>) -> Entry {
-    let reader = &mut Reader::new(reply.body);
-    let content = match (reply.err, part) {
-        (ErrorCode::OK, Part::Data) => {
-            let response = GetDataResponse::decode(reader).map_err(|error| error.to_string())?;
-            Content { data: response.data.unwrap_or_default().into_owned(), names: Vec::new(), zxid: response.stat.mzxid }
-        }
-        (ErrorCode::OK, Part::Names) => {
-            let response = GetChildren2Response::decode(reader).map_err(|error| error.to_string())?;
-            let mut names: Vec<String> = response.children.into_iter().flatten().flatten().map(String::from).collect();
-            if names.iter().any(|name| matches!(name.as_str(), "" | "." | "..") || name.contains(|c: char| c == '/' || c.is_control())) {
-                return Err("the server returned a child with an invalid znode name".to_owned());
-            }
-            names.sort();
-            Content { data: Vec::new(), names, zxid: response.stat.pzxid }
-        }
-        (ErrorCode::NO_NODE, _) => return Ok(None),
-        (ErrorCode::NO_AUTH, _) => return Err("no permission to read it; give credentials, or change its ACL".to_owned()),
-        (code, _) => return Err(code.to_string()),
-    };
-    Ok(Some(Arc::new(content)))
 }

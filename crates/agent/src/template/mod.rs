@@ -1,10 +1,13 @@
 //! Renders Jinja templates that read znodes and look up the masters of services. Missing or malformed data must be an error, never an empty
 //! string, because an incomplete configuration file could take the application down.
 //!
-//! `template_engine` runs the template in a child process. This module answers the template's function calls from a snapshot of cached
-//! znodes.
+//! `engine` runs the template in a child process. This module answers the template's function calls from a snapshot of cached
+//! znodes. `target` installs the result.
 
-use std::collections::BTreeSet;
+pub(crate) mod engine;
+pub(crate) mod target;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -16,9 +19,9 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde_json::{Value as Json, json};
 
-use crate::output::file_holders::{Holders, identify};
+use crate::records::Term;
+use crate::records::snapshot::{Content, Part, Snapshot, Want};
 use crate::records::view::View;
-use crate::session::snapshot::{Content, Part, Snapshot, Want};
 use crate::system::process::{Group, own_program};
 
 /// The maximum size of a znode that a template may read without `raw=true`.
@@ -56,6 +59,13 @@ pub struct HostFacts {
     pub site: Option<String>,
     /// The agents' root znode, whose child `roles` holds each service's failover state.
     pub root: String,
+}
+
+/// The result of [`identify`] for each role that a template has read.
+pub(crate) type Holders = BTreeMap<String, String>;
+
+pub(crate) fn identify(holder: &Term) -> String {
+    format!("{} {}", holder.host, holder.address.as_ref().map(ToString::to_string).unwrap_or_default())
 }
 
 /// The znodes that a template accessed during one rendering.

@@ -2,48 +2,32 @@
 //!
 //! The session thread publishes each read of the ensemble as an immutable [`View`], so that other threads never wait for the network.
 
+pub(crate) mod answers;
+pub(crate) mod failed_reloads;
+pub(crate) mod file_lease;
+pub(crate) mod health;
+mod worker_context;
+
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use paddock_console::characters::is_unsafe;
 use parking_lot::Mutex;
 use tracing::Level;
 
+use crate::agent::failed_reloads::FailedReloads;
+use crate::agent::file_lease::FileLease;
+use crate::agent::health::ServiceHealth;
 use crate::config::Config;
-use crate::health::ServiceHealth;
-use crate::output::failed_reloads::FailedReloads;
-use crate::output::stale_files::FileLease;
 use crate::records::names::one_line;
 use crate::records::services::ServiceRoster;
 use crate::records::view::View;
 use crate::role::Candidacy;
 use crate::system::clock::Moment;
+use crate::system::log::log_at;
 use crate::system::slot::SharedFile;
-
-/// Writes a line to the log at level INFO.
-pub fn log(text: impl std::fmt::Display) {
-    log_at(Level::INFO, text);
-}
-
-pub(crate) fn warn(text: impl std::fmt::Display) {
-    log_at(Level::WARN, text);
-}
-
-/// Writes a line to the log. In a program without a `tracing` subscriber, the line goes to standard error.
-pub(crate) fn log_at(level: Level, text: impl std::fmt::Display) {
-    let text = text.to_string().replace(is_unsafe, " ");
-    match level {
-        _ if !tracing::dispatcher::has_been_set() => {
-            paddock_console::message(format_args!("{} {level} {text}", paddock_console::times::utc(Moment::now().unix_ms())));
-        }
-        Level::ERROR => tracing::error!(target: "paddock::agent", "{text}"),
-        Level::WARN => tracing::warn!(target: "paddock::agent", "{text}"),
-        _ => tracing::info!(target: "paddock::agent", "{text}"),
-    }
-}
 
 /// A running agent.
 pub struct Agent {

@@ -1,21 +1,14 @@
-//! Runs the `check` commands of `[serve.NAME]` tables, each on its own thread.
-//!
-//! A check runs whether or not the host is permitted to serve, so that the readiness of a standby site is known. The verdicts are saved in
-//! the run directory, so that a restart of the agent neither removes a healthy host from service nor returns a failing one to it.
+//! Holds the verdicts of the `check` commands of `[serve.NAME]` tables. The verdicts are saved in the run directory, so that a restart of
+//! the agent neither removes a healthy host from service nor returns a failing one to it.
 
 use std::collections::BTreeMap;
-use std::thread;
 
 use parking_lot::Mutex;
 
-use crate::agent::Agent;
 use crate::config::{Config, ServiceCheck};
-use crate::output::render::pause;
-use crate::system::clock::Moment;
-use crate::system::process::{self, Output};
 use crate::system::slot::SharedFile;
 
-const FILE: &str = "health";
+pub(crate) const FILE: &str = "health";
 
 /// The result of a check, which changes only after several runs in a row disagree with it.
 #[derive(Clone, Copy, Debug)]
@@ -68,36 +61,12 @@ impl ServiceHealth {
         self.verdicts.lock().values().any(|verdict| !verdict.is_healthy || verdict.streak > 0)
     }
 
-    fn save(&self) -> Result<(), String> {
-        self.file.write(&self.verdicts.lock().iter().map(|(name, verdict)| (name, verdict.is_healthy)).collect::<BTreeMap<_, _>>())
+    /// Records the result of one run of the check of the service `name`.
+    pub fn record(&self, name: &str, check: &ServiceCheck, has_passed: bool) {
+        self.verdicts.lock().entry(name.to_owned()).and_modify(|verdict| verdict.record(check, has_passed));
     }
-}
 
-/// Runs the check of the service `name` until the agent stops.
-pub(crate) fn run(agent: &Agent, name: &str, check: &ServiceCheck) {
-    let config = &agent.config;
-    let part = format!("check of {name}");
-    let own = thread::current();
-    agent.on_change(Box::new(move || own.unpark()));
-    loop {
-        let began = Moment::now();
-        let mut command = check.program.command();
-        command.env("PADDOCK_SERVICE", name).env("PADDOCK_NAME", &config.name).env("PADDOCK_SITE", config.site.as_deref().unwrap_or(""));
-        let result = process::run_check(&mut command, check.timeout, &|| agent.is_stopping()).and_then(Output::success);
-        if agent.is_stopping() {
-            return;
-        }
-        let was_healthy = agent.health.is_healthy(name);
-        agent.health.verdicts.lock().entry(name.to_owned()).and_modify(|verdict| verdict.record(check, result.is_ok()));
-        let is_healthy = agent.health.is_healthy(name);
-        if is_healthy != was_healthy {
-            agent.set_problem(FILE, agent.health.save().err());
-            agent.wake();
-        }
-        // Only the first error is reported, because an output that differs at each run would flood the log and the ensemble.
-        if is_healthy || !agent.has_problem(&part) {
-            agent.set_problem(&part, result.err().filter(|_| !is_healthy));
-        }
-        pause(began + check.interval, &|| agent.is_stopping());
+    pub fn save(&self) -> Result<(), String> {
+        self.file.write(&self.verdicts.lock().iter().map(|(name, verdict)| (name, verdict.is_healthy)).collect::<BTreeMap<_, _>>())
     }
 }

@@ -1,0 +1,44 @@
+//! Saves the session's credentials in the run directory, so that a restarted agent can resume the session and avoid a failover.
+
+use paddock_client::frames::Ticket;
+use paddock_proto::ids::SessionId;
+use serde::{Deserialize, Serialize};
+
+use crate::config::Config;
+use crate::system::slot::SharedFile;
+
+/// The credentials that a restarted agent needs to resume the session.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SavedSession {
+    /// A summary of the settings, such as the host name and roles, that must be unchanged for the session to be resumed.
+    identity: String,
+    id: i64,
+    /// The session password in hexadecimal.
+    password: String,
+}
+
+impl SavedSession {
+    pub fn new(config: &Config, ticket: Ticket) -> Self {
+        Self { identity: config.identity(), id: ticket.session.0, password: format!("{:x}", u128::from_be_bytes(ticket.password)) }
+    }
+}
+
+/// Returns the previous agent's session credentials, if its configuration is compatible with `config`.
+pub(crate) fn saved_ticket(config: &Config) -> Option<Ticket> {
+    let saved = SharedFile::read::<SavedSession>(&config.run_dir.join("session")).filter(|saved| saved.identity == config.identity())?;
+    let password = u128::from_str_radix(&saved.password, 16).ok()?.to_be_bytes();
+    Some(Ticket { session: SessionId(saved.id), password, ..Ticket::new(config.ensemble.timeout.as_millis() as i32) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden_tests::assert_shared_file;
+
+    #[test]
+    fn a_saved_session_keeps_its_bytes() {
+        let password = "ff6bfbbc0d604fb95bb005b0905d620".to_owned();
+        assert_shared_file("session", &SavedSession { identity: "db1 a 6000 /paddock ".to_owned(), id: 117_850_705_011_867_648, password });
+        assert_shared_file("session/closed", &None::<SavedSession>);
+    }
+}
