@@ -21,6 +21,7 @@ use std::time::Duration;
 use paddock_console::{guarded, identity, systemd};
 use paddock_http::{HttpThread, Options, Reply, Request};
 use paddock_tls::watcher::{self, StoreNotice};
+use procfs::process::Process;
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -198,8 +199,8 @@ fn is_settled(agent: &Agent) -> bool {
 
 /// Reaps the children that were started before a reload replaced this process with `exec`, so that they do not become zombies.
 fn reap_inherited() {
-    let children = std::fs::read_to_string("/proc/thread-self/children").unwrap_or_default();
-    for pid in children.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+    let children = Process::myself().and_then(|own| own.task_main_thread()?.children()).unwrap_or_default();
+    for pid in children.into_iter().filter_map(|pid| Pid::from_raw(pid.cast_signed())) {
         let _ =
             spawn("reap", move || while waitpid(Some(pid), WaitOptions::empty()).is_err_and(|error| error == rustix::io::Errno::INTR) {});
     }

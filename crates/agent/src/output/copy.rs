@@ -19,10 +19,11 @@ use paddock_console::guarded;
 use paddock_console::new_file::NewFile;
 use paddock_console::times::utc;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::agent::Agent;
 use crate::config::output::LocalCopy;
+use crate::records::json;
 use crate::records::snapshot::{Snapshot, Tree, Want};
 use crate::session::mirror::Mirror;
 use crate::system::clock::Moment;
@@ -43,6 +44,18 @@ pub struct Store {
     versions: Vec<String>,
     /// The tree that this process wrote last, used to detect unchanged znodes.
     current: Tree,
+}
+
+/// The content of `state.json`.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct CopyState {
+    /// The name of the current version.
+    zxid: Option<String>,
+    #[serde(rename = "stale")]
+    is_stale: bool,
+    stale_since: Option<String>,
+    fresh_until_ms: Option<i64>,
+    problem: Option<String>,
 }
 
 fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
@@ -127,10 +140,10 @@ impl Store {
         written.keys().try_for_each(|path| guarded::open(path)?.sync_all())
     }
 
-    fn write_state(&self, state: &Value) -> io::Result<()> {
+    fn write_state(&self, state: &CopyState) -> io::Result<()> {
         let mut new = NewFile::at(self.dir.join(".state.json"), 0o600)?;
         new.set_access(0o644, None)?;
-        new.write_all(format!("{state}\n").as_bytes())?;
+        new.write_all(format!("{}\n", json::value(state)).as_bytes())?;
         new.replace_without_sync(&self.dir.join("state.json"))
     }
 
@@ -138,9 +151,9 @@ impl Store {
     pub fn run(mut self, agent: &Agent, mirror: &Mirror) {
         let subscription = mirror.subscribe();
         subscription.want(self.settings.paths.iter().cloned().map(Want::Tree).collect());
-        let mut state: Value = serde_json::from_slice(&guarded::read(self.dir.join("state.json")).unwrap_or_default()).unwrap_or_default();
+        let mut state = serde_json::from_slice::<CopyState>(&guarded::read(self.dir.join("state.json")).unwrap_or_default()).ok();
         let mut until = Moment(0);
-        let mut until_ms = state["fresh_until_ms"].as_i64();
+        let mut until_ms = state.as_ref().and_then(|state| state.fresh_until_ms);
         let mut stored = Arc::<Snapshot>::default();
         let mut problem = None;
         let mut write_at = Moment(0);
@@ -166,19 +179,38 @@ impl Store {
             }
             let is_stale = Moment::now() >= until;
             let mut why = problem.clone().or(seen.error.filter(|_| is_stale));
-            let new = json!({
-                "zxid": fs::read_link(self.dir.join("current")).ok().map(|name| name.display().to_string()), "stale": is_stale,
-                "stale_since": until_ms.filter(|_| is_stale).map(utc), "fresh_until_ms": until_ms, "problem": why,
-            });
-            if new != state {
+            let new = CopyState {
+                zxid: fs::read_link(self.dir.join("current")).ok().map(|name| name.display().to_string()),
+                is_stale,
+                stale_since: until_ms.filter(|_| is_stale).map(utc),
+                fresh_until_ms: until_ms,
+                problem: why.clone(),
+            };
+            if state.as_ref() != Some(&new) {
                 match self.write_state(&new) {
-                    Ok(()) => state = new,
+                    Ok(()) => state = Some(new),
                     Err(error) => why = Some(format!("cannot write {}/state.json: {error}", self.dir.display())),
                 }
             }
             agent.set_problem("copy", why);
             let timers = [write_at, until].into_iter().map(Moment::remaining).filter(|time| !time.is_zero());
             thread::park_timeout(timers.fold(agent.config.ensemble.timeout / 6, Duration::min));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::golden_tests::golden;
+
+    #[test]
+    fn the_state_keeps_its_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path(), &LocalCopy { paths: Vec::new(), keep: 2, mode: 0o750, interval: RETRY }).unwrap();
+        for name in ["copy/state.json/empty", "copy/state.json/stale"] {
+            store.write_state(&serde_json::from_str(golden(name)).unwrap()).unwrap();
+            assert_eq!(fs::read_to_string(dir.path().join("state.json")).unwrap(), format!("{}\n", golden(name)));
         }
     }
 }

@@ -88,7 +88,9 @@ impl Cache {
             return;
         }
         let entry = match self.bytes + size(&key.0, entry) > BYTES_MAX {
-            true => Err(format!("the watched znodes need more than {} MiB; watch fewer znodes", BYTES_MAX >> 20)),
+            true => {
+                Err(format!("the watched znodes need more than {}; watch fewer znodes", paddock_console::size::format(BYTES_MAX as u64)))
+            }
             false => entry.clone(),
         };
         self.bytes += size(&key.0, &entry);

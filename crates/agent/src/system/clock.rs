@@ -2,7 +2,7 @@
 //! its watchdog process. On Linux, this is `CLOCK_BOOTTIME`.
 
 use std::ops::Add;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
@@ -32,8 +32,7 @@ impl Moment {
 
     /// Converts this moment to ms since 1970, using the current wall clock. Never use the result for a deadline.
     pub fn unix_ms(self) -> i64 {
-        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-        wall + self.0 as i64 - Self::now().0 as i64
+        paddock_console::times::now_ms() + self.0 as i64 - Self::now().0 as i64
     }
 }
 

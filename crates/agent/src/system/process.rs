@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use procfs::process::Process;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
@@ -81,9 +82,8 @@ impl Group {
 }
 
 fn children_of(id: Pid) -> Vec<Pid> {
-    let threads = std::fs::read_dir(format!("/proc/{}/task", id.as_raw_pid())).into_iter().flatten().flatten();
-    let lists: Vec<String> = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok()).collect();
-    lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|id| Pid::from_raw(id.parse().ok()?)).collect()
+    let threads = Process::new(id.as_raw_pid()).and_then(|process| process.tasks()).into_iter().flatten().flatten();
+    threads.flat_map(|thread| thread.children().unwrap_or_default()).filter_map(|id| Pid::from_raw(id.cast_signed())).collect()
 }
 
 impl Drop for Group {
@@ -122,6 +122,7 @@ impl Program {
     pub(crate) fn missing(&self) -> Option<&str> {
         let name = self.0.first()?;
         let search_path = std::env::var_os("PATH").filter(|_| !name.contains('/')).unwrap_or_default();
+        // Any execute bit counts, because the agent may run as another user than the caller. The crate `which` tests the caller's access.
         let is_executable = |file: PathBuf| file.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o111 != 0);
         (!std::env::split_paths(&search_path).any(|folder| is_executable(folder.join(name)))).then_some(name)
     }

@@ -1,8 +1,5 @@
 //! The child process that compiles and renders one template. MiniJinja limits the number of steps, but not the stack, memory or time that
 //! one step uses. A separate process keeps a runaway template from crashing the agent.
-//!
-//! The process exchanges JSON lines with the `template` module in its parent. The process receives the template, sends a `call` for each
-//! znode or service status that the template reads, and finishes with `ok` or `error`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -11,17 +8,20 @@ use std::time::Duration;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Kwargs;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
+use paddock_console::size;
 use parking_lot::Mutex;
+use procfs::process::Process;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
-use serde_json::{Value as Json, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
 
-use crate::template::{self, PATH_BYTES_MAX, decode, encode};
+use super::protocol::{self, FunctionCall, Outcome, PATH_BYTES_MAX, TemplateJob, encode};
 
 /// The maximum number of MiniJinja instructions per rendering.
 const FUEL: u64 = 5_000_000;
 const OUTPUT_BYTES_MAX: usize = 16 << 20;
-const RESIDENT_BYTES_MAX: usize = 256 << 20;
+const RESIDENT_BYTES_MAX: u64 = 256 << 20;
 const CPU_SECONDS_MAX: i64 = 10;
 const LIMITS_INTERVAL: Duration = Duration::from_millis(10);
 const NAME: &str = "template";
@@ -33,16 +33,15 @@ static ANSWERS: Mutex<BTreeMap<String, Value>> = Mutex::new(BTreeMap::new());
 pub fn run() -> io::Result<()> {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     std::thread::Builder::new().spawn(enforce_limits)?;
-    let job = receive();
-    let source =
-        job["source"].as_str().ok_or_else(|| io::Error::other("this command is internal; only the agent and `paddock render` start it"))?;
-    let result = compile(source).and_then(|compiled| if job["host"].is_null() { Ok(Json::Null) } else { render(&compiled, &job) });
+    let job: TemplateJob =
+        receive().ok_or_else(|| io::Error::other("this command is internal; only the agent and `paddock render` start it"))?;
+    let result = compile(&job.source).and_then(|compiled| if job.host.is_none() { Ok(Json::Null) } else { render(&compiled, &job) });
     send(&encode(result.map_err(|error| describe(&error))));
     Ok(())
 }
 
-fn receive() -> Json {
-    io::stdin().lines().next().and_then(|line| serde_json::from_str(&line.ok()?).ok()).unwrap_or_default()
+fn receive<T: DeserializeOwned>() -> Option<T> {
+    io::stdin().lines().next().and_then(|line| serde_json::from_str(&line.ok()?).ok())
 }
 
 fn send(line: &str) {
@@ -54,9 +53,9 @@ fn send(line: &str) {
 fn enforce_limits() {
     let excess = loop {
         std::thread::sleep(LIMITS_INTERVAL);
-        let pages = std::fs::read_to_string("/proc/self/statm").ok().and_then(|text| text.split(' ').nth(1)?.parse().ok());
-        if pages.unwrap_or(0) > RESIDENT_BYTES_MAX / rustix::param::page_size() {
-            break format!("{} MiB of memory", RESIDENT_BYTES_MAX >> 20);
+        let pages = Process::myself().and_then(|own| own.statm()).map_or(0, |memory| memory.resident);
+        if pages > RESIDENT_BYTES_MAX / procfs::page_size() {
+            break format!("{} of memory", size::format(RESIDENT_BYTES_MAX));
         } else if clock_gettime(ClockId::ProcessCPUTime).tv_sec >= CPU_SECONDS_MAX {
             break format!("{CPU_SECONDS_MAX} s of CPU time");
         }
@@ -86,11 +85,11 @@ fn compile(source: &str) -> Result<Environment<'_>, Error> {
     Ok(environment)
 }
 
-fn render(environment: &Environment<'_>, job: &Json) -> Result<Json, Error> {
+fn render(environment: &Environment<'_>, job: &TemplateJob) -> Result<Json, Error> {
     let functions = ["role", "held", "get", "text", "children", "exists"]
         .map(|function| (function, Value::from_function(move |name: String, options: Kwargs| call(function, &name, &options))));
-    let texts = ["host", "site"].map(|key| (key, job[key].as_str().map(Value::from).unwrap_or_default()));
-    let context = Value::from_pairs(functions.into_iter().chain(texts).chain([("stale", Value::from(job["stale"] == true))]));
+    let texts = [("host", &job.host), ("site", &job.site)].map(|(key, text)| (key, text.as_deref().map(Value::from).unwrap_or_default()));
+    let context = Value::from_pairs(functions.into_iter().chain(texts).chain([("stale", Value::from(job.is_stale))]));
     let mut output = Bounded(Vec::new());
     environment.get_template(NAME)?.render_captured_to(context, &mut output)?;
     Ok(String::from_utf8_lossy(&output.0).into())
@@ -101,12 +100,13 @@ fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
     let min = if function == "children" { options.get::<Option<usize>>("min")? } else { None };
     options.assert_all_used()?;
     let name: String = name.chars().take(PATH_BYTES_MAX + 1).collect();
-    let line = format!("{}\n", json!({ "call": function, "name": name, "raw": is_raw, "min": min }));
+    let line = protocol::line(&FunctionCall { function: function.to_owned(), name: name.clone(), is_raw, min });
     if let Some(value) = ANSWERS.lock().get(&line) {
         return Ok(value.clone());
     }
     send(&line);
-    let mut answer = decode(receive()).map_err(|why| Error::new(ErrorKind::InvalidOperation, why))?;
+    let outcome = receive().unwrap_or_else(|| Outcome::Error("the template engine returned no result".to_owned()));
+    let mut answer = outcome.into_result().map_err(|why| Error::new(ErrorKind::InvalidOperation, why))?;
     if function == "get" {
         let parsed = serde_json::from_str(answer.as_str().unwrap_or_default());
         answer = parsed.map_err(|error| unknown(&name, &format!("not JSON ({error}); text() reads plain text")))?;
@@ -117,13 +117,13 @@ fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
 }
 
 fn unknown(subject: &str, why: &str) -> Error {
-    Error::new(ErrorKind::InvalidOperation, template::unknown(subject, why))
+    Error::new(ErrorKind::InvalidOperation, protocol::unknown(subject, why))
 }
 
 fn describe(error: &Error) -> String {
     let why = match (error.kind(), error.detail()) {
         (ErrorKind::OutOfFuel, _) => format!("the template takes more than {FUEL} steps"),
-        (ErrorKind::WriteFailure, _) => format!("the result has more than {} MiB", OUTPUT_BYTES_MAX >> 20),
+        (ErrorKind::WriteFailure, _) => format!("the result has more than {}", size::format(OUTPUT_BYTES_MAX as u64)),
         (ErrorKind::InvalidOperation, Some(detail)) => detail.to_owned(),
         (kind, Some(detail)) => format!("{kind}: {detail}"),
         (kind, None) => kind.to_string(),

@@ -5,6 +5,7 @@
 //! znodes. `target` installs the result.
 
 pub(crate) mod engine;
+mod protocol;
 pub(crate) mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,11 +24,10 @@ use crate::records::Term;
 use crate::records::snapshot::{Content, Part, Snapshot, Want};
 use crate::records::view::View;
 use crate::system::process::{Group, own_program};
+use protocol::{EngineLine, FunctionCall, PATH_BYTES_MAX, TemplateJob, encode, unknown};
 
 /// The maximum size of a znode that a template may read without `raw=true`.
 const DATA_BYTES_MAX: usize = 64 << 10;
-/// The maximum length of a znode path that a template may read. An oversized request would make the server close the connection.
-pub const PATH_BYTES_MAX: usize = 4096;
 /// The punctuation that a child znode's name may contain unless the template passes `raw=true`.
 const NAME_PUNCTUATION: &str = "-_.:@=,+%[]";
 const OWN_FILE: &str = "/proc/self/exe";
@@ -46,9 +46,9 @@ impl Clone for Template {
 }
 
 struct Rendering {
-    job: Json,
+    job: TemplateJob,
     /// The template's function calls in order, each with the hash of its result.
-    calls: Vec<(Json, u64)>,
+    calls: Vec<(FunctionCall, u64)>,
     result: Result<Vec<u8>, String>,
 }
 
@@ -88,7 +88,7 @@ impl Template {
         if source.is_empty() {
             return Err("the template is empty; for an empty file write {# nothing #}".to_owned());
         }
-        evaluate(json!({ "source": source }), &|_| encode(Ok(Json::Null)))?.result?;
+        evaluate(TemplateJob { source: source.to_owned(), ..TemplateJob::default() }, &|_| encode(Ok(Json::Null)))?.result?;
         Ok(Self { source: source.to_owned(), last: Mutex::default() })
     }
 
@@ -106,8 +106,8 @@ impl Template {
         fetch: Fetch<'_>,
     ) -> (Result<Vec<u8>, String>, Reads) {
         let scope = Scope { snapshot: Mutex::new(snapshot), fetch, view, root: host_facts.root.clone(), reads: Mutex::default() };
-        let job = json!({ "source": self.source, "host": host_facts.host, "site": host_facts.site, "stale": is_stale });
-        let answer = |call: &Json| encode(scope.answer(call));
+        let job = TemplateJob { source: self.source.clone(), host: Some(host_facts.host.clone()), site: host_facts.site.clone(), is_stale };
+        let answer = |call: &FunctionCall| encode(scope.answer(call));
         let mut last = self.last.lock();
         let kept = last.take().filter(|last| last.job == job && last.calls.iter().all(|(call, old)| hash(&answer(call)) == *old));
         let result = kept.map_or_else(|| evaluate(job, &answer), Ok).and_then(|rendering| last.insert(rendering).result.clone());
@@ -121,18 +121,9 @@ fn hash(text: &str) -> u64 {
     hasher.finish()
 }
 
-/// Encodes a function's return value or the final output as one JSON line of the template engine's protocol.
-pub fn encode(result: Result<Json, String>) -> String {
-    format!("{}\n", result.map_or_else(|why| json!({ "error": why }), |value| json!({ "ok": value })))
-}
-
-pub fn decode(mut line: Json) -> Result<Json, String> {
-    line.get_mut("ok").map(Json::take).ok_or_else(|| line["error"].as_str().unwrap_or("the template engine returned no result").to_owned())
-}
-
 /// Runs the template engine, which enforces its own time limit. Returns `Err` only for transient failures. Errors in the template are
 /// stored in the `Rendering`, so that they are cached.
-fn evaluate(job: Json, answer: &dyn Fn(&Json) -> String) -> Result<Rendering, String> {
+fn evaluate(job: TemplateJob, answer: &dyn Fn(&FunctionCall) -> String) -> Result<Rendering, String> {
     // `/proc/self/exe` refers to the running version even after an upgrade, so both processes use the same protocol.
     let mut command = if Path::new(OWN_FILE).exists() { Command::new(OWN_FILE) } else { own_program() };
     command.arg0("paddock");
@@ -141,15 +132,19 @@ fn evaluate(job: Json, answer: &dyn Fn(&Json) -> String) -> Result<Rendering, St
     let output = engine.child().stdout.take().expect("piped");
     let mut calls = Vec::new();
     let mut result = None;
-    let _ = input.write_all(format!("{job}\n").as_bytes());
-    for line in BufReader::new(output).lines().map_while(|line| serde_json::from_str::<Json>(&line.ok()?).ok()) {
-        if line["call"].is_null() {
-            result = Some(decode(line).map(|text| text.as_str().unwrap_or_default().into()));
-            break;
+    let _ = input.write_all(protocol::line(&job).as_bytes());
+    for line in BufReader::new(output).lines().map_while(|line| serde_json::from_str(&line.ok()?).ok()) {
+        match line {
+            EngineLine::Call(call) => {
+                let reply = answer(&call);
+                calls.push((call, hash(&reply)));
+                let _ = input.write_all(reply.as_bytes());
+            }
+            EngineLine::End(outcome) => {
+                result = Some(outcome.into_result().map(|text| text.as_str().unwrap_or_default().into()));
+                break;
+            }
         }
-        let reply = answer(&line);
-        calls.push((line, hash(&reply)));
-        let _ = input.write_all(reply.as_bytes());
     }
     let status = engine.finish().map_err(|error| format!("cannot wait for the template engine: {error}"))?;
     let has_crashed = [Signal::ABORT, Signal::SEGV].iter().any(|signal| status.signal() == Some(signal.as_raw()));
@@ -170,19 +165,14 @@ struct Scope<'a> {
     reads: Mutex<Reads>,
 }
 
-pub fn unknown(subject: &str, why: &str) -> String {
-    format!("{:.200}: {why}", subject.escape_debug().to_string())
-}
-
 impl Scope<'_> {
-    fn answer(&self, call: &Json) -> Result<Json, String> {
-        let name = call["name"].as_str().unwrap_or_default();
-        let is_raw = call["raw"] == true;
-        match call["call"].as_str().unwrap_or_default() {
+    fn answer(&self, call: &FunctionCall) -> Result<Json, String> {
+        let name = &call.name;
+        match call.function.as_str() {
             "role" => self.role(name),
             "held" => self.held(name),
-            "get" | "text" => self.data(name, is_raw).map(Json::from),
-            "children" => self.children(name, call["min"].as_u64().unwrap_or(0) as usize, is_raw),
+            "get" | "text" => self.data(name, call.is_raw).map(Json::from),
+            "children" => self.children(name, call.min.unwrap_or(0), call.is_raw),
             "exists" => Ok(self.read(name, Part::Data)?.is_some().into()),
             other => Err(unknown(other, "this function belongs to another Paddock version; restart this process")),
         }

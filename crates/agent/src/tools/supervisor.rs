@@ -255,6 +255,7 @@ impl Job {
 }
 
 fn describe(id: Pid) -> String {
-    let id = id.as_raw_nonzero();
-    format!("{} (pid {id})", std::fs::read_to_string(format!("/proc/{id}/comm")).unwrap_or_default().trim_end())
+    let id = id.as_raw_pid();
+    let name = procfs::process::Process::new(id).and_then(|process| process.stat()).map(|stat| stat.comm).unwrap_or_default();
+    format!("{} (pid {id})", name.trim_end())
 }

@@ -17,6 +17,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use paddock_console::guarded;
 use paddock_console::identity::User;
 use parking_lot::Mutex;
@@ -177,7 +178,7 @@ fn parse_request(statement: &str) -> Option<(&str, u16, &str, Option<&str>)> {
 fn new_secret() -> io::Result<String> {
     let mut bytes = [0; SECRET_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes.map(|byte| format!("{byte:02x}")).concat())
+    Ok(HEXLOWER.encode(&bytes))
 }
 
 /// A stream whose reads can be cancelled.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use paddock_console::guarded;
 use paddock_console::identity::{User, as_user};
+use paddock_console::size;
 
 use super::client::{QueryError, Row};
 use super::dialect::{escaped, series};
@@ -70,8 +71,8 @@ impl<'a> Progress<'a> {
     pub fn poll(&self, bytes: &dyn Fn() -> u64) -> bool {
         if Moment::now() >= self.due.get() {
             let bytes = bytes();
-            let total = if self.total_bytes >> 20 > bytes >> 20 { format!(" of about {}", self.total_bytes >> 20) } else { String::new() };
-            (self.call.progress)(&format!("{}: {}{total} MiB", self.what, bytes >> 20));
+            let total = if self.total_bytes > bytes { format!(" of about {}", size::format(self.total_bytes)) } else { String::new() };
+            (self.call.progress)(&format!("{}: {}{total}", self.what, size::format(bytes)));
             self.due.set(Moment::now() + PROGRESS_INTERVAL);
         }
         (self.call.cancelled)()
@@ -91,7 +92,12 @@ pub(super) fn used_bytes(path: &Path) -> u64 {
 
 pub(super) fn require_free_space(dir: &Path, bytes: u64) -> Result<(), String> {
     let Some(free) = free_bytes(dir).filter(|free| *free < bytes) else { return Ok(()) };
-    Err(format!("the copy needs about {} MiB in {}, and {} MiB are free; free up disk space", bytes >> 20, dir.display(), free >> 20))
+    Err(format!(
+        "the copy needs about {} in {}, and {} are free; free up disk space",
+        size::format(bytes),
+        dir.display(),
+        size::format(free)
+    ))
 }
 
 impl Database {

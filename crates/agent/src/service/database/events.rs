@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER_PERMISSIVE;
+
 use super::client::QueryError;
 use super::{Call, Database};
 use crate::system::clock::Moment;
@@ -32,8 +34,7 @@ impl Events {
 }
 
 pub(super) fn from_hex(hex: &str) -> Option<String> {
-    let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok());
-    String::from_utf8(bytes.collect::<Option<_>>()?).ok()
+    String::from_utf8(HEXLOWER_PERMISSIVE.decode(hex.as_bytes()).ok()?).ok()
 }
 
 fn quoted(name: &str) -> String {
@@ -142,7 +143,7 @@ mod tests {
 
     #[test]
     fn event_names_are_quoted() {
-        let hex = |text: &str| text.bytes().map(|byte| format!("{byte:02X}")).collect::<String>();
+        let hex = |text: &str| data_encoding::HEXUPPER.encode(text.as_bytes());
         let description = format!("k {} {} {} latin1 latin1_bin", hex("shop"), hex("a`;; DROP é"), hex("me@work@%"));
         let statements = alter(&description, &|_| "ENABLE").unwrap();
         assert!(statements.contains("ALTER DEFINER = `me@work`@`%` EVENT `shop`.`a``;; DROP é` ENABLE;;"), "{statements}");

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use paddock_console::identity::User;
+use procfs::process::Process;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::dialect::Dialect;
@@ -25,10 +26,9 @@ pub(super) struct ServerProcess {
 
 impl ServerProcess {
     pub fn find(pid: i32) -> Option<Self> {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let (_, fields) = stat.split_once(" (mariadbd) ").or(stat.split_once(" (mysqld) "))?;
-        let started = fields.split(' ').nth(19)?.parse().ok()?;
-        Pid::from_raw(pid).filter(|_| !fields.starts_with('Z')).map(|pid| Self { pid, started })
+        let stat = Process::new(pid).ok()?.stat().ok()?;
+        let is_server = ["mariadbd", "mysqld"].contains(&stat.comm.as_str()) && stat.state != 'Z';
+        Pid::from_raw(pid).filter(|_| is_server).map(|pid| Self { pid, started: stat.starttime })
     }
 
     pub fn from_pid_file(path: &str) -> Option<Self> {
@@ -71,9 +71,9 @@ impl ServerProcess {
 
     /// Returns the server's systemd unit. Units that are not named after a database, such as a login session, are ignored.
     fn unit(self) -> Option<String> {
-        let groups = fs::read_to_string(format!("/proc/{}/cgroup", self.pid.as_raw_pid())).ok()?;
+        let groups = Process::new(self.pid.as_raw_pid()).ok()?.cgroups().ok()?;
         let is_own = |unit: &&str| unit.ends_with(".service") && (unit.starts_with("mariadb") || unit.starts_with("mysql"));
-        groups.lines().filter_map(|line| line.rsplit('/').next()).find(is_own).map(String::from)
+        groups.0.iter().filter_map(|group| group.pathname.rsplit('/').next()).find(is_own).map(String::from)
     }
 
     /// Returns the units to stop: first any active sockets that would restart the server, as on Debian, and then the service itself.
@@ -98,13 +98,13 @@ impl ServerProcess {
     }
 
     pub fn options_within(self, limit: Duration, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
-        let line = fs::read_to_string(format!("/proc/{}/cmdline", self.pid.as_raw_pid())).ok()?;
+        let words = Process::new(self.pid.as_raw_pid()).ok()?.cmdline().ok()?;
         let mut command = Command::new("my_print_defaults");
-        command.args(line.split('\0').filter(|word| word.starts_with("--defaults-") || *word == "--no-defaults"));
+        command.args(words.iter().filter(|word| word.starts_with("--defaults-") || *word == "--no-defaults"));
         command.args(if dialect.group == "mariadbd" { &["--mysqld"][..] } else { &["mysqld", "server"] });
         let printed = process::run(command.stdin(Stdio::null()), limit, cancelled).ok()?.success().ok()?;
         // If `usual_option` is missing, `my_print_defaults` did not read the server's own option files, which may be inside a container.
-        Some(Options::parse(&format!("{printed}\n{}", line.replace('\0', "\n")))).filter(|options| options.0.contains(dialect.usual_option))
+        Some(Options::parse(&format!("{printed}\n{}", words.join("\n")))).filter(|options| options.0.contains(dialect.usual_option))
     }
 }
 

@@ -103,7 +103,7 @@ impl Database {
 
     /// Returns the TLS settings as hexadecimal JSON, which needs no SQL escaping, or an empty string without TLS.
     fn encoded_tls(&self) -> String {
-        self.tls().and_then(|tls| serde_json::to_vec(&tls).ok()).iter().flatten().map(|byte| format!("{byte:02x}")).collect()
+        data_encoding::HEXLOWER.encode(&self.tls().and_then(|tls| serde_json::to_vec(&tls).ok()).unwrap_or_default())
     }
 
     pub(super) fn publish_tls_statement(&self) -> String {
