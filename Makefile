@@ -417,7 +417,7 @@ metrics-long: build build-disk-store ## Telegraf's input plugin against `mntr` o
 
 .PHONY: history-long
 history-long: build build-disk-store ## undo on a model, both stores (UNDOS, 100) and ZooKeeper; a change feed of WRITES (1000000) writes
-	UNDO_CASES=10000 $(CARGO) test --workspace --locked --lib backup::past
+	UNDO_CASES=10000 $(CARGO) test --workspace --locked --lib commands::history
 	compat-tests/pytest compat-tests/history --long
 
 web-long: build ## the web page in Chromium, also with a million children; keeps the screenshots

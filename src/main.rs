@@ -10,10 +10,10 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
 use paddock::bench;
-use paddock::commands::backup;
 use paddock::commands::locate;
 use paddock::commands::manage::{self, ProgramCommand};
 use paddock::commands::offline;
+use paddock::commands::{archive, backup, history, restore};
 use paddock::config::{self, Loaded};
 use paddock::console;
 use paddock::manual;
@@ -104,11 +104,11 @@ fn run(command: ProgramCommand) -> ExitCode {
         }
         ProgramCommand::Tool(tool) => tool.run(),
         ProgramCommand::Backup(arguments) => backup::run(&arguments),
-        ProgramCommand::Archive(arguments) => backup::run_archive(&arguments),
-        ProgramCommand::Restore(arguments) => backup::run_restore(&arguments),
-        ProgramCommand::Undo(arguments) => backup::run_undo(&arguments),
-        ProgramCommand::History(arguments) => backup::run_history(&arguments),
-        ProgramCommand::Changes(arguments) => backup::run_changes(&arguments),
+        ProgramCommand::Archive(arguments) => archive::run(&arguments),
+        ProgramCommand::Restore(arguments) => restore::run(&arguments),
+        ProgramCommand::Undo(arguments) => history::run_undo(&arguments),
+        ProgramCommand::History(arguments) => history::run(&arguments),
+        ProgramCommand::Changes(arguments) => history::run_changes(&arguments),
         ProgramCommand::Migrate(arguments) => offline::run_migrate(&arguments),
         ProgramCommand::Switch(arguments) => manage::switch(&arguments),
         ProgramCommand::Cli(arguments) => shell::run(&arguments),

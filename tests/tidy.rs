@@ -10,9 +10,33 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The modules of the library, and the crates that it exports as modules, from top to bottom: imports point down this list only.
-const MODULES: [&str; 23] = [
-    "main", "manage", "offline", "migrate", "backup", "locate", "shell", "bench", "client", "server", "history", "net", "admin",
-    "database", "storage", "replica", "zab", "request", "session", "tree", "findings", "proto", "config",
+const MODULES: &[&str] = &[
+    "main",
+    "commands::manage",
+    "commands::offline",
+    "commands::restore",
+    "commands::history",
+    "commands::archive",
+    "commands::backup",
+    "commands::outcome",
+    "commands::locate",
+    "shell",
+    "bench",
+    "client",
+    "server",
+    "history",
+    "net",
+    "admin",
+    "database",
+    "storage",
+    "replica",
+    "zab",
+    "request",
+    "session",
+    "tree",
+    "findings",
+    "proto",
+    "config",
 ];
 
 /// Modules without async, clock, random source, file or socket.
@@ -56,10 +80,10 @@ impl Source {
     /// The module of a file below `src`; `None` for the crate root.
     fn module(&self) -> Option<String> {
         let below = self.path.strip_prefix("src").ok()?;
-        let below = below.strip_prefix("commands").unwrap_or(below);
+        let (parent, below) = below.strip_prefix("commands").map_or(("", below), |below| ("commands::", below));
         let first = below.components().next()?.as_os_str().to_str()?;
-        let name = first.strip_suffix(".rs").unwrap_or(first);
-        MODULES.contains(&name).then(|| name.to_owned())
+        let name = format!("{parent}{}", first.strip_suffix(".rs").unwrap_or(first));
+        MODULES.contains(&name.as_str()).then_some(name)
     }
 
     /// The paths that the text names outside its tests.
@@ -107,7 +131,7 @@ fn upward_imports(source: &Source) -> Vec<String> {
     let own = MODULES.iter().position(|&other| other == module).expect("a module is on the list");
     let paths = source.paths();
     let is_named = |above: &str| {
-        let prefixes = [format!("crate::{above}"), format!("crate::commands::{above}"), format!("paddock_{above}")];
+        let prefixes = [format!("crate::{above}"), format!("paddock_{above}")];
         paths.iter().any(|path| prefixes.iter().any(|prefix| reading::is_within(path, prefix)))
     };
     let named = MODULES[..own].iter().filter(|above| is_named(above));
@@ -164,6 +188,9 @@ fn the_checks_of_imports_can_fail() {
     {
         assert_eq!(complaints(upward), [1, 0, 0], "{upward}");
     }
+    let in_backup = |line: &str| upward_imports(&Source { path: "src/commands/backup/mod.rs".into(), text: line.to_owned() }).len();
+    assert_eq!(in_backup("use crate::history::Moment;"), 0);
+    assert_eq!(in_backup("use crate::commands::history::past::Past;"), 1);
     assert_eq!(complaints("use crate::proto::{limits, records::{quorum, txn}};"), [0, 1, 0]);
     assert_eq!(complaints("use std::{fs, io};"), [0, 0, 1]);
     assert_eq!(complaints("use std::collections::{BTreeMap, HashMap};"), [0, 0, 1]);

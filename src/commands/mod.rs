@@ -1,6 +1,10 @@
 //! The commands that inspect, repair and copy a server's data, or talk to a running server. The server imports nothing from here.
 
+pub mod archive;
 pub mod backup;
+pub mod history;
 pub mod locate;
 pub mod manage;
 pub mod offline;
+mod outcome;
+pub mod restore;

@@ -1,27 +1,24 @@
-//! Parses the arguments of `paddock backup` and `paddock restore`, and resolves them to a backup source or a restore target.
+//! Parses the arguments of `paddock backup`, and resolves them to a source.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::past::go_back::SubtreeArguments;
 use super::sources::in_step::Access;
 use super::sources::leader::LeaderSearch;
 use super::state::SnapshotSections;
-use super::{BackupError, Result, now_ms};
 use crate::client::admin_server::Address;
 use crate::client::connect_args::{ConnectArguments, SessionArguments};
 use crate::client::servers;
 use crate::client::target::{self, Usage};
 use crate::client::transport::Transport;
 use crate::commands::locate::{ADMIN_VARIABLE, client_port, first_reachable, named_address};
+use crate::commands::outcome::{BackupError, Result};
+use crate::config;
 use crate::history::records::quoted;
-use crate::history::{Moment, parse_zxid};
 use crate::storage::RecoveryOptions;
 use crate::storage::directory::is_of_member;
-use crate::times::Times;
-use crate::{config, console, proto};
 
 /// By default, a backup includes the log since the third newest snapshot, because a server retains three snapshots by default.
 const HISTORY_DEFAULT: usize = 3;
@@ -89,107 +86,32 @@ pub struct Arguments {
     pub connect: ConnectArguments,
 }
 
-const RESTORE_EXAMPLES: &str = "\
-EXAMPLES
-  One subtree, while the ensemble runs (docs/operating/deleted.md):
-    paddock restore --config /etc/paddock/zoo.cfg --path /app --to-time \"10 minutes ago\"       from the log of this member
-    paddock restore /var/backups/zookeeper --server zk1:2181 --path /app --into /app.old
-  All data (docs/operating/backup.md):
-    paddock restore /var/backups/zookeeper --config /etc/paddock/zoo.cfg                       the newest backup in the directory
-    paddock restore /var/backups/zookeeper --data-dir data --to-time 2026-12-21T09:30:00Z
-
-For all data the server must be stopped, and its data moved away. For an ensemble, restore the same backup, to the same transaction, on
-every member. Writes made after the restored transaction are lost.
-
-Exit codes: 0 done, 1 failed, 2 wrong arguments.";
-
-/// Restores a backup into an empty data directory, or one subtree into a live ensemble.
-#[derive(Args, Clone, Debug)]
-#[command(after_long_help = RESTORE_EXAMPLES)]
-#[command(group = clap::ArgGroup::new("target").required(true).multiple(true).args(["config", "data_dir", "path"]))]
-#[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help("The servers to restore the subtree into")))]
-pub struct RestoreArguments {
-    /// An archive, a backup, or a directory of backups (the newest backup that covers the requested point is used). With --path, it can
-    /// also be a data directory or the URL of a member's AdminServer.
-    #[arg(value_name = "SOURCE", required_unless_present = "path")]
-    pub backup: Option<PathBuf>,
-    /// Restores into the data directories in this zoo.cfg. With --path, restores into that running server, and reads its log if no SOURCE
-    /// is given.
-    #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
-    pub config: Option<PathBuf>,
-    /// Restores into this data directory (dataDir). It is created if it does not exist.
-    #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
-    /// With --data-dir: the directory of the transaction log (dataLogDir), if it is separate.
-    #[arg(long, value_name = "DIR", requires = "data_dir")]
-    pub data_log_dir: Option<PathBuf>,
-    /// Leaves out every transaction after this one: hexadecimal with 0x, else decimal.
-    #[arg(long, value_name = "ZXID", conflicts_with = "to_time")]
-    pub to_zxid: Option<String>,
-    /// Leaves out this transaction, and every one after it.
-    #[arg(long, value_name = "ZXID", conflicts_with_all = ["to_time", "to_zxid"])]
-    pub before_zxid: Option<String>,
-    /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, any time that Paddock prints, 09:25, or "10 minutes ago". Date
-    /// and time without a zone are UTC.
-    #[arg(long, value_name = "TIME")]
-    pub to_time: Option<String>,
-    /// Lets clients resume the backup's sessions, and skips no epochs. This is safe only if the servers were stopped before the backup and
-    /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks.
-    #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
-    pub keep_sessions: bool,
-    /// Lets a majority of restored members discard the newer writes of the other members. A point before the source's last transaction
-    /// implies this. Otherwise restored members wait if they reach a voter that may have newer writes.
-    #[arg(long, conflicts_with_all = ["keep_sessions", "path"])]
-    pub rollback: bool,
-    /// Prints the result as JSON.
-    #[arg(long)]
-    pub json: bool,
-    #[command(flatten)]
-    pub(super) subtree: SubtreeArguments,
-}
-
-/// Parses the path of a znode.
-pub(super) fn znode_path(text: &str) -> std::result::Result<String, &'static str> {
-    let why = "not the path of a znode: it must begin with a slash, must not end with one, and must not have an empty segment";
-    proto::path::is_valid(text).then(|| text.to_owned()).ok_or(why)
-}
-
-/// Parses a time option into the first and last millisecond that it covers. Prints a warning if the user may have meant local time.
-pub(super) fn time_option(option: &str, text: &str) -> Result<(i64, i64)> {
-    let times = Times::local();
-    let span = times.read(text, now_ms()).map_err(|why| BackupError::Arguments(format!("{option} {text}: {why}")))?;
-    if let Some(warning) = times.zone_warning(text) {
-        console::message(format_args!("paddock: warning: {option} {warning}"));
-    }
-    Ok(span)
-}
-
 /// The data directories of a server.
 #[derive(Clone, Debug, Default)]
-pub(super) struct DataPaths {
-    pub(super) data_dir: PathBuf,
-    pub(super) data_log_dir: PathBuf,
+pub(crate) struct DataPaths {
+    pub(crate) data_dir: PathBuf,
+    pub(crate) data_log_dir: PathBuf,
     /// Whether the log directory was specified, instead of defaulting to the data directory.
-    pub(super) is_log_dir_given: bool,
+    pub(crate) is_log_dir_given: bool,
     /// The configuration file and the audit log, either of which may be inside a data directory.
-    pub(super) other_files: Vec<PathBuf>,
-    pub(super) config_file: Option<PathBuf>,
+    pub(crate) other_files: Vec<PathBuf>,
+    pub(crate) config_file: Option<PathBuf>,
     /// The directory of the disk store, if the configuration enables it.
-    pub(super) store_dir: Option<PathBuf>,
+    pub(crate) store_dir: Option<PathBuf>,
     /// Number of `server` lines in the configuration.
-    pub(super) member_count: usize,
+    pub(crate) member_count: usize,
     /// Whether the server is a member of an ensemble; `None` without a configuration.
-    pub(super) is_member: Option<bool>,
+    pub(crate) is_member: Option<bool>,
     settings: Option<Box<config::Config>>,
     /// Whether the leader accepts clients (`leaderServes`).
-    pub(super) leader_serves: bool,
+    pub(crate) leader_serves: bool,
     /// Whether a log without a snapshot is accepted (`snapshot.trust.empty`).
-    pub(super) trust_empty: bool,
-    pub(super) form: SnapshotSections,
+    pub(crate) trust_empty: bool,
+    pub(crate) form: SnapshotSections,
 }
 
 impl DataPaths {
-    pub(super) fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
+    pub(crate) fn new(data_dir: &Path, data_log_dir: Option<&Path>) -> Self {
         Self {
             data_dir: data_dir.to_path_buf(),
             data_log_dir: data_log_dir.unwrap_or(data_dir).to_path_buf(),
@@ -200,7 +122,7 @@ impl DataPaths {
     }
 
     /// Reads the directories from a zoo.cfg, even if the file has settings that only ZooKeeper accepts.
-    pub(super) fn of_config(file: &Path) -> Result<Self> {
+    pub(crate) fn of_config(file: &Path) -> Result<Self> {
         let examined = config::examine(file, &config::environment()).map_err(BackupError::new)?;
         let config::Config { storage, ensemble, logs, .. } = &examined.config;
         if storage.data_dir.as_os_str().is_empty() {
@@ -225,7 +147,7 @@ impl DataPaths {
         })
     }
 
-    fn given(config: Option<&Path>, data_dir: Option<&Path>, data_log_dir: Option<&Path>) -> Result<Option<Self>> {
+    pub(crate) fn given(config: Option<&Path>, data_dir: Option<&Path>, data_log_dir: Option<&Path>) -> Result<Option<Self>> {
         match (config, data_dir) {
             (Some(file), _) => Self::of_config(file).map(Some),
             (None, Some(data_dir)) => Ok(Some(Self::new(data_dir, data_log_dir))),
@@ -233,13 +155,13 @@ impl DataPaths {
         }
     }
 
-    pub(super) fn options(&self) -> RecoveryOptions {
+    pub(crate) fn options(&self) -> RecoveryOptions {
         let is_member = self.is_member == Some(true);
         RecoveryOptions { is_member, ..RecoveryOptions::new(&self.data_dir, &self.data_log_dir, self.trust_empty) }
     }
 
     /// Returns the address and transport for connecting to the server's client port, or the reason why that is impossible.
-    pub(super) fn access(&self, connect: &ConnectArguments, usage: Usage<'_>) -> Access {
+    pub(crate) fn access(&self, connect: &ConnectArguments, usage: Usage<'_>) -> Access {
         let mut connect = connect.clone();
         // With TLS options, existing invocations rely on a certificate for any host name being accepted from the local server.
         connect.tls.tls_any_host = connect.tls.is_on();
@@ -247,13 +169,13 @@ impl DataPaths {
     }
 
     /// Whether the data belongs to an ensemble member. Without a configuration, this is inferred from the data directory.
-    pub(super) fn is_of_member(&self) -> bool {
+    pub(crate) fn is_of_member(&self) -> bool {
         self.is_member.unwrap_or_else(|| is_of_member(&self.data_dir))
     }
 }
 
 /// The source from which a backup reads its data.
-pub(super) enum BackupSource {
+pub(crate) enum BackupSource {
     Directory(Box<DataPaths>),
     /// The transports for the client ports and for the quorum ports.
     Ensemble(LeaderSearch, Transport, Transport),
@@ -262,7 +184,7 @@ pub(super) enum BackupSource {
 
 impl BackupSource {
     /// Returns the optional snapshot sections that the source's servers expect.
-    pub(super) fn form(&self) -> SnapshotSections {
+    pub(crate) fn form(&self) -> SnapshotSections {
         match self {
             Self::Directory(directories) => directories.form,
             _ => SnapshotSections::default(),
@@ -285,12 +207,12 @@ impl fmt::Display for BackupSource {
 
 impl Arguments {
     /// Whether the operator asked for the log. This struct cannot gain a field that tells the default from the same number.
-    pub(super) fn asks_for_history(&self) -> bool {
+    pub(crate) fn asks_for_history(&self) -> bool {
         let is_given = || std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--history"));
         self.history > 0 && (self.history != HISTORY_DEFAULT || is_given())
     }
 
-    pub(super) fn source(&self) -> Result<BackupSource> {
+    pub(crate) fn source(&self) -> Result<BackupSource> {
         let hosts = |text: &str| match servers::parse(text) {
             Ok((hosts, _)) => Ok(hosts),
             Err(error) => Err(BackupError::Arguments(error.to_string())),
@@ -329,33 +251,10 @@ impl Arguments {
 
 /// The error for a command without a source. It names the zoo.cfg of the container image or the package, but does not use that file,
 /// because a backup of another server than the intended one would look like a success.
-pub(super) fn missing_source(message: &str) -> BackupError {
+pub(crate) fn missing_source(message: &str) -> BackupError {
     let folder = |name| std::env::var_os(name).map(PathBuf::from);
     let folders = [folder("ZOOCFGDIR"), folder("ZOO_DATA_DIR").map(|data| data.join("conf")), Some("/etc/paddock".into())];
     let file = folders.into_iter().flatten().map(|folder| folder.join("zoo.cfg")).find(|file| file.is_file());
     let hint = file.map(|file| format!(". For the server on this host, add --config {}", quoted(&file.to_string_lossy())));
     BackupError::Arguments(format!("{message}{}", hint.unwrap_or_default()))
-}
-
-impl RestoreArguments {
-    /// Whether the command writes into running servers, instead of into data directories.
-    pub(crate) fn is_of_subtree(&self) -> bool {
-        self.subtree.path.is_some()
-    }
-
-    /// Returns the restore point that `--to-zxid`, `--before-zxid` or `--to-time` selects.
-    pub(super) fn moment(&self) -> Result<Moment> {
-        let wrong = |option: &str, text: &str, why: &str| BackupError::Arguments(format!("{option} {text}: {why}"));
-        match (&self.to_zxid, &self.before_zxid, &self.to_time) {
-            (Some(text), ..) => parse_zxid(text.trim()).map(Moment::Zxid).map_err(|why| wrong("--to-zxid", text, why)),
-            (_, Some(text), _) => parse_zxid(text.trim()).map(Moment::Before).map_err(|why| wrong("--before-zxid", text, why)),
-            (.., Some(text)) => time_option("--to-time", text).map(|(_, last_ms)| Moment::Time(last_ms)),
-            (None, None, None) => Ok(Moment::End),
-        }
-    }
-
-    pub(super) fn target(&self) -> Result<DataPaths> {
-        let given = DataPaths::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())?;
-        given.ok_or_else(|| BackupError::Arguments("no data directory is given".to_owned()))
-    }
 }

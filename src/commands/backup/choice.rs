@@ -7,23 +7,24 @@ use std::path::{Path, PathBuf};
 
 use super::folder::{containing, list, time_in_name};
 use super::lost_writes::{StoredBackup, skips_epochs};
+use super::manifest;
 use super::sources::log_copy::around;
-use super::{BackupError, Result, manifest};
+use crate::commands::outcome::{BackupError, Result};
 use crate::history::Moment;
 use crate::history::time_search::{ClockStep, TimeCandidate, TxnStamp, require_one};
 use crate::ids::Zxid;
 
-pub(super) struct BackupChoice {
-    pub(super) backup: StoredBackup,
+pub(crate) struct BackupChoice {
+    pub(crate) backup: StoredBackup,
     /// The last txn to restore.
-    pub(super) zxid: Zxid,
+    pub(crate) zxid: Zxid,
     /// The last txn of the chosen backup or of the newest candidate, whichever is later.
-    pub(super) source_end: Zxid,
-    pub(super) notes: Vec<String>,
+    pub(crate) source_end: Zxid,
+    pub(crate) notes: Vec<String>,
 }
 
 /// Chooses among the backups in the directory `path`, which may also be one backup.
-pub(super) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
+pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
     let (mut backups, mut notes) = candidates(path, moment)?;
     let Some((index, zxid)) = best(&backups, moment)? else {
         let ranges = backups.iter().rev().map(|backup| format!("{} has {}", backup.path.display(), backup.manifest.range()));

@@ -10,7 +10,7 @@ use rustix::fs::statvfs;
 
 use super::lost_writes::{KEEP_NAME, LossEvidence, StoredBackup};
 use super::manifest::{self, Manifest};
-use super::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::console::identity;
 use crate::ids::Zxid;
@@ -30,7 +30,7 @@ const LOCK: &str = ".lock";
 const SPARE_BYTES: u64 = 1 << 20;
 
 /// The directory that holds the backups, locked against a concurrent `paddock backup`.
-pub(super) struct Folder {
+pub(crate) struct Folder {
     path: PathBuf,
     _lock: Box<dyn Lock>,
     /// Whether root backs up a server into a directory of the server's user, who then owns the new backup.
@@ -38,7 +38,7 @@ pub(super) struct Folder {
 }
 
 /// A backup that is being written. If it is dropped before `finish`, it is removed.
-pub(super) struct Partial {
+pub(crate) struct Partial {
     folder: PathBuf,
     path: PathBuf,
     is_finished: bool,
@@ -47,7 +47,7 @@ pub(super) struct Partial {
 
 impl Folder {
     /// Opens or creates the backup directory, and removes the temporary files of an interrupted run.
-    pub(super) fn open(path: &Path) -> Result<Self> {
+    pub(crate) fn open(path: &Path) -> Result<Self> {
         let existing = path.ancestors().find(|dir| identity::as_caller(|| dir.exists())).unwrap_or(Path::new("."));
         let is_of_server = identity::assumed_user().is_some_and(|user| existing.metadata().is_ok_and(|dir| dir.uid() == user.uid));
         as_writer(is_of_server, || guarded::create_dir_all(path)).map_err(|error| BackupError::io("create", path, &error))?;
@@ -68,12 +68,12 @@ impl Folder {
 
     /// The sequence number of a new backup: its start time in milliseconds, raised above the numbers of all existing backups. A plain count
     /// would misorder backups that are collected from several directories, and could not be compared with backups that have no number.
-    pub(super) fn next_sequence(&self, started_ms: i64) -> Result<i64> {
+    pub(crate) fn next_sequence(&self, started_ms: i64) -> Result<i64> {
         let readable = list(&self.path)?.into_iter().map(BackupPosition::of).filter(|backup| backup.last.is_some());
         Ok(readable.map(|backup| backup.sequence.saturating_add(1)).fold(started_ms, i64::max))
     }
 
-    pub(super) fn begin(&self) -> Result<Partial> {
+    pub(crate) fn begin(&self) -> Result<Partial> {
         let partial =
             Partial { folder: self.path.clone(), path: self.path.join(PARTIAL), is_finished: false, is_of_server: self.is_of_server };
         for dir in [partial.options().snap_dir, partial.received().snap_dir, partial.exact()] {
@@ -83,13 +83,13 @@ impl Folder {
     }
 
     /// Runs `work` as the user who will own the new backup.
-    pub(super) fn write<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn write<T>(&self, work: impl FnOnce() -> T) -> T {
         as_writer(self.is_of_server, work)
     }
 
     /// Removes all but the newest `count` backups. Never removes `newest`, a renamed or unreadable backup, or a backup that may hold lost
     /// writes. Returns the removed backups, and notes on the backups that were kept in addition.
-    pub(super) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<String>)> {
+    pub(crate) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<String>)> {
         let Some(count) = count else { return Ok(Default::default()) };
         let mut notes = Vec::new();
         let mut backups = Vec::new();
@@ -132,7 +132,7 @@ fn as_writer<T>(is_of_server: bool, work: impl FnOnce() -> T) -> T {
 }
 
 /// The time in the name that `paddock backup` gave to a backup.
-pub(super) fn time_in_name(backup: &Path) -> Option<i64> {
+pub(crate) fn time_in_name(backup: &Path) -> Option<i64> {
     let (day, rest) = backup.file_name()?.to_str()?.strip_prefix(PREFIX)?.split_once('T')?;
     times::parse(&format!("{day}T{}Z", rest.split_once('Z')?.0.replace('-', ":")))
 }
@@ -164,12 +164,12 @@ impl BackupPosition {
 }
 
 /// The parent directory of `backup`, if `paddock backup` manages it.
-pub(super) fn containing(backup: &Path) -> Option<&Path> {
+pub(crate) fn containing(backup: &Path) -> Option<&Path> {
     backup.parent().filter(|folder| folder.join(LOCK).exists())
 }
 
 /// The backups in a folder, oldest first. Includes incomplete copies, and backups that this user cannot read.
-pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = entries.map_err(|error| BackupError::io("list", folder, &error))?;
     let is_backup = |path: &PathBuf| {
@@ -186,7 +186,7 @@ pub(super) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(sorted.into_iter().map(|backup| backup.path.clone()).collect())
 }
 
-pub(super) fn remove(path: &Path) -> Result<()> {
+pub(crate) fn remove(path: &Path) -> Result<()> {
     match guarded::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(BackupError::io("remove", path, &error)),
         _ => Ok(()),
@@ -195,32 +195,32 @@ pub(super) fn remove(path: &Path) -> Result<()> {
 
 impl Partial {
     /// Runs `work` as the owner of the backup, which every access to its files requires.
-    pub(super) fn write<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub(crate) fn write<T>(&self, work: impl FnOnce() -> T) -> T {
         as_writer(self.is_of_server, work)
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// The backup as a data directory.
-    pub(super) fn options(&self) -> RecoveryOptions {
+    pub(crate) fn options(&self) -> RecoveryOptions {
         RecoveryOptions::new(&self.path, &self.path, false)
     }
 
     /// A temporary data directory for the data downloaded from a server. It is not included in the backup.
-    pub(super) fn received(&self) -> RecoveryOptions {
+    pub(crate) fn received(&self) -> RecoveryOptions {
         let path = self.path.join("received");
         RecoveryOptions::new(&path, &path, false)
     }
 
     /// A directory for the snapshot of exactly the last txn.
-    pub(super) fn exact(&self) -> PathBuf {
+    pub(crate) fn exact(&self) -> PathBuf {
         self.path.join("exact")
     }
 
     /// Moves the snapshot from the `exact` directory into the backup.
-    pub(super) fn add_exact(&self) -> Result<()> {
+    pub(crate) fn add_exact(&self) -> Result<()> {
         let from = self.exact();
         let to = self.options().snap_dir;
         let names = RealFileSystem.list(&from).map_err(|error| BackupError::io("list", &from, &error))?;
@@ -231,19 +231,19 @@ impl Partial {
     }
 
     /// Removes the history written so far.
-    pub(super) fn clear(&self) -> Result<()> {
+    pub(crate) fn clear(&self) -> Result<()> {
         let dir = self.options().snap_dir;
         self.write(|| remove(&dir))?;
         self.write(|| guarded::create_dir(&dir, 0o777)).map_err(|error| BackupError::io("create", &dir, &error))
     }
 
     /// Fails unless the disk has enough free space for `bytes` more bytes.
-    pub(super) fn check_room(&self, bytes: u64) -> Result<()> {
+    pub(crate) fn check_room(&self, bytes: u64) -> Result<()> {
         self.write(|| check_room(&self.path, bytes))
     }
 
     /// Adds the manifest, makes everything durable, and gives the backup its name.
-    pub(super) fn finish(mut self, manifest: &Manifest, started_ms: i64) -> Result<PathBuf> {
+    pub(crate) fn finish(mut self, manifest: &Manifest, started_ms: i64) -> Result<PathBuf> {
         remove(&self.path.join("received"))?;
         let text = format!("{:#}\n", manifest.to_json());
         let path = self.path.join(manifest::NAME);
@@ -278,7 +278,7 @@ impl Drop for Partial {
 }
 
 /// Fails unless the disk that holds `dir` has enough free space for `bytes` more bytes.
-pub(super) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
+pub(crate) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
     let Ok(disk) = statvfs(dir) else { return Ok(()) };
     let free = disk.f_bavail * disk.f_frsize;
     if free >= bytes + SPARE_BYTES {
@@ -288,7 +288,7 @@ pub(super) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
 }
 
 /// Fsyncs all files and directories below `dir`.
-pub(super) fn sync(dir: &Path) -> Result<()> {
+pub(crate) fn sync(dir: &Path) -> Result<()> {
     let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     for entry in entries.map_err(|error| BackupError::io("list", dir, &error))? {
         let path = entry.path();

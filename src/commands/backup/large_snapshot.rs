@@ -16,19 +16,19 @@ use crate::tree::path::is_excluded_from_digest;
 use crate::tree::stat::StatFields;
 
 /// Size above which a snapshot is not loaded.
-pub(super) const LARGE_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 32 << 20 };
+pub(crate) const LARGE_BYTES: u64 = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 
 /// A backup's snapshot file, which holds the exact state at one zxid.
-pub(super) struct LargeSnapshot {
+pub(crate) struct LargeSnapshot {
     path: PathBuf,
     compression: Compression,
-    pub(super) bytes: u64,
-    pub(super) summary: StateSummary,
+    pub(crate) bytes: u64,
+    pub(crate) summary: StateSummary,
 }
 
 impl LargeSnapshot {
     /// Reads the snapshot of `last`; `None` unless there is one that is compressed or has more than `bytes_min`.
-    pub(super) fn read(snap_dir: &Path, last: Zxid, bytes_min: u64) -> Result<Option<Self>, StorageError> {
+    pub(crate) fn read(snap_dir: &Path, last: Zxid, bytes_min: u64) -> Result<Option<Self>, StorageError> {
         let file = |compression| {
             let path = snap_dir.join(snapshot_name(last, compression));
             Some((path.metadata().ok()?.len(), path, compression))
@@ -42,12 +42,12 @@ impl LargeSnapshot {
     }
 
     /// Changes the snapshot's zxid to a later one, without changing its znodes or sessions.
-    pub(super) fn at(mut self, zxid: Zxid) -> Self {
+    pub(crate) fn at(mut self, zxid: Zxid) -> Self {
         self.summary.last = zxid;
         self
     }
 
-    pub(super) fn write(&self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
+    pub(crate) fn write(&self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
         let StateSummary { last, digest, .. } = self.summary;
         let writer = SnapshotWriter::new(Arc::new(RealFileSystem), snap_dir, last, form.compression)?;
         let digest = form.with_digest.then_some((last, DIGEST_VERSION, digest as i64));
@@ -58,7 +58,7 @@ impl LargeSnapshot {
 }
 
 /// Summarizes the database in a directory. Its newest snapshot must be at `last`, its last txn.
-pub(super) fn summarize(options: &RecoveryOptions, last: Zxid) -> Result<StateSummary, StorageError> {
+pub(crate) fn summarize(options: &RecoveryOptions, last: Zxid) -> Result<StateSummary, StorageError> {
     match LargeSnapshot::read(&options.snap_dir, last, LARGE_BYTES)? {
         Some(large) => Ok(large.summary),
         None => Ok(state::load(options)?.summary()),

@@ -12,22 +12,22 @@ use crate::storage::{RealFileSystem, read_txn, txn_time_ms};
 use crate::zab::data_loss::suggests_loss;
 
 /// An empty file in a backup. It records that a later backup had lower zxids, because retention eventually removes that evidence.
-pub(super) const KEEP_NAME: &str = "keep";
+pub(crate) const KEEP_NAME: &str = "keep";
 
 /// Whether a restore or a recovery may lie between two zxids.
-pub(super) fn skips_epochs(earlier: Zxid, later: Zxid) -> bool {
+pub(crate) fn skips_epochs(earlier: Zxid, later: Zxid) -> bool {
     suggests_loss(earlier.epoch(), later.epoch())
 }
 
 /// A backup with a readable manifest.
-pub(super) struct StoredBackup {
-    pub(super) path: PathBuf,
-    pub(super) manifest: Manifest,
+pub(crate) struct StoredBackup {
+    pub(crate) path: PathBuf,
+    pub(crate) manifest: Manifest,
 }
 
 /// Why the later backups may lack some writes of a backup.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LossEvidence {
+pub(crate) enum LossEvidence {
     /// The later backups have only older txns, as on a member that lags.
     Lag,
     /// The servers have continued with lower zxids.
@@ -39,7 +39,7 @@ pub(super) enum LossEvidence {
 
 impl LossEvidence {
     /// A phrase whose subject is the backup.
-    pub(super) fn describe(self) -> &'static str {
+    pub(crate) fn describe(self) -> &'static str {
         match self {
             Self::Lag | Self::LowerZxids => "has later transactions than the backup that followed it",
             Self::OtherTxns => "has transactions that the backup that followed it lacks",
@@ -49,21 +49,21 @@ impl LossEvidence {
 }
 
 impl StoredBackup {
-    pub(super) fn read(path: &Path) -> super::Result<Self> {
+    pub(crate) fn read(path: &Path) -> crate::commands::outcome::Result<Self> {
         Ok(Self { path: path.to_path_buf(), manifest: Manifest::read(path)? })
     }
 
-    pub(super) fn log_dir(&self) -> PathBuf {
+    pub(crate) fn log_dir(&self) -> PathBuf {
         self.path.join(VERSION_DIR)
     }
 
     /// When a txn was written, if the backup's log has it.
-    pub(super) fn time_of(&self, zxid: Zxid) -> Option<i64> {
+    pub(crate) fn time_of(&self, zxid: Zxid) -> Option<i64> {
         read_txn(&RealFileSystem, &self.log_dir(), zxid).map(|payload| txn_time_ms(&payload))
     }
 
     /// Compares this backup with the `later` backups, oldest first. Returns `None` if they continue its history, or if there are none.
-    pub(super) fn loss_evidence(&self, later: &[Self]) -> Option<LossEvidence> {
+    pub(crate) fn loss_evidence(&self, later: &[Self]) -> Option<LossEvidence> {
         let own = &self.manifest;
         let is_marked = self.path.join(KEEP_NAME).exists();
         if is_marked {
@@ -86,7 +86,7 @@ impl StoredBackup {
     }
 
     /// Explains why it is unknown whether this backup precedes `next`. Backups without sequence numbers are ordered by their dates alone.
-    pub(super) fn order_note(&self, next: &Self) -> Option<String> {
+    pub(crate) fn order_note(&self, next: &Self) -> Option<String> {
         let is_doubtful = self.manifest.sequence.is_none() && next.manifest.sequence.is_none() && next.manifest.last < self.manifest.last;
         is_doubtful.then(|| {
             format!(

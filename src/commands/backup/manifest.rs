@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::folder::Partial;
 use super::state::StateSummary;
-use super::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
@@ -18,7 +18,7 @@ use crate::storage::{RealFileSystem, StorageError};
 use crate::times;
 
 /// Name of the manifest in a backup.
-pub(super) const NAME: &str = "backup.json";
+pub(crate) const NAME: &str = "backup.json";
 /// Version of the layout of a backup.
 const FORMAT: i64 = 1;
 /// Maximum size of a manifest, in bytes.
@@ -28,20 +28,20 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// A member's `acceptedEpoch` and `currentEpoch`. A standalone server has neither.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SavedEpochs {
-    pub(super) accepted: Option<i64>,
-    pub(super) current: Option<i64>,
+pub(crate) struct SavedEpochs {
+    pub(crate) accepted: Option<i64>,
+    pub(crate) current: Option<i64>,
 }
 
 impl SavedEpochs {
-    pub(super) fn read(snap_dir: &Path) -> std::result::Result<Self, StorageError> {
+    pub(crate) fn read(snap_dir: &Path) -> std::result::Result<Self, StorageError> {
         let read = |name| epoch_file::read(&RealFileSystem, snap_dir, name);
         Ok(Self { accepted: read(ACCEPTED_EPOCH)?, current: read(CURRENT_EPOCH)? })
     }
 
     /// Writes the epoch files. Both are raised to at least the epoch of `last`, or ZooKeeper would not start. They are never lowered, even
     /// for a restore to an earlier point.
-    pub(super) fn store(&self, snap_dir: &Path, last: Zxid) -> std::result::Result<(), StorageError> {
+    pub(crate) fn store(&self, snap_dir: &Path, last: Zxid) -> std::result::Result<(), StorageError> {
         if self.accepted.max(self.current).is_none_or(|epoch| epoch <= 0) {
             return Ok(());
         }
@@ -63,22 +63,22 @@ struct Entry {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     /// The first zxid to which the backup can be restored.
     #[serde(rename = "first_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
-    pub(super) first: Zxid,
+    pub(crate) first: Zxid,
     /// The last zxid to which the backup can be restored.
     #[serde(rename = "last_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
-    pub(super) last: Zxid,
+    pub(crate) last: Zxid,
     znodes: u64,
     sessions: u64,
     digest: String,
-    pub(super) source: String,
-    pub(super) started: String,
+    pub(crate) source: String,
+    pub(crate) started: String,
     finished: String,
     /// Orders the backups of a directory (`Folder::next_sequence`). Versions up to 0.7.0 write none.
     #[serde(default)]
-    pub(super) sequence: Option<i64>,
+    pub(crate) sequence: Option<i64>,
     files: Vec<Entry>,
 }
 
@@ -87,12 +87,12 @@ fn write_zxid<S: Serializer>(zxid: &Zxid, to: S) -> std::result::Result<S::Ok, S
 }
 
 fn read_zxid<'de, D: Deserializer<'de>>(from: D) -> std::result::Result<Zxid, D::Error> {
-    super::restore::parse_zxid(&String::deserialize(from)?).ok_or_else(|| serde::de::Error::custom("no zxid"))
+    crate::history::parse_zxid(&String::deserialize(from)?).map_err(|_| serde::de::Error::custom("no zxid"))
 }
 
 impl Manifest {
     /// Describes the files of a backup that is complete.
-    pub(super) fn new(
+    pub(crate) fn new(
         partial: &Partial,
         source: String,
         (started_ms, finished_ms): (i64, i64),
@@ -115,7 +115,7 @@ impl Manifest {
     }
 
     /// Reads the manifest of a backup, and checks that it is one that this version can restore.
-    pub(super) fn read(backup: &Path) -> Result<Self> {
+    pub(crate) fn read(backup: &Path) -> Result<Self> {
         let path = backup.join(NAME);
         let mut text = String::new();
         let read = guarded::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
@@ -135,33 +135,33 @@ impl Manifest {
         Self::deserialize(&value).map_err(|_| damaged("a field is missing or has the wrong type"))
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut json = json!(self);
         json["format"] = FORMAT.into();
         json["program"] = concat!("paddock ", env!("CARGO_PKG_VERSION")).into();
         json
     }
 
-    pub(super) fn started_ms(&self) -> Option<i64> {
+    pub(crate) fn started_ms(&self) -> Option<i64> {
         times::parse(&self.started)
     }
 
     /// Whether everything that was acknowledged up to a time, in ms since 1970, is in the backup.
-    pub(super) fn covers(&self, time_ms: i64) -> bool {
+    pub(crate) fn covers(&self, time_ms: i64) -> bool {
         self.started_ms().is_some_and(|started_ms| started_ms > time_ms)
     }
 
     /// Whether the backup certainly began after a time. `started` has only whole seconds.
-    pub(super) fn follows(&self, time_ms: i64) -> bool {
+    pub(crate) fn follows(&self, time_ms: i64) -> bool {
         self.covers(time_ms.saturating_add(999))
     }
 
-    pub(super) fn has_state_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_state_of(&self, other: &Self) -> bool {
         (self.last, &self.digest) == (other.last, &other.digest)
     }
 
     /// Describes the range of txns to which the backup can be restored.
-    pub(super) fn range(&self) -> String {
+    pub(crate) fn range(&self) -> String {
         let Self { first, last, started, .. } = self;
         if first == last {
             format!("only transaction {last}, taken at {started}")
@@ -171,7 +171,7 @@ impl Manifest {
     }
 
     /// Returns a one-line summary of the backup.
-    pub(super) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let bytes: u64 = self.files.iter().map(|file| file.bytes).sum();
         let Self { first, last, znodes, .. } = self;
         let since = if first < last { format!(", can be restored to any transaction from {first} on") } else { String::new() };
@@ -179,13 +179,13 @@ impl Manifest {
     }
 
     /// Whether a state is the one that was backed up.
-    pub(super) fn is_of(&self, summary: &StateSummary) -> bool {
+    pub(crate) fn is_of(&self, summary: &StateSummary) -> bool {
         let StateSummary { last, znodes, sessions, digest } = *summary;
         (self.last, self.znodes, self.sessions, &*self.digest) == (last, znodes as u64, sessions as u64, &*format!("{digest:#x}"))
     }
 
     /// Checks that every file is there and unchanged, and that there is no other.
-    pub(super) fn check_files(&self, backup: &Path) -> Result<()> {
+    pub(crate) fn check_files(&self, backup: &Path) -> Result<()> {
         let found = entries(backup)?;
         let refuse = |name: &str, what: &str| {
             Err(BackupError::new(format!(

@@ -4,9 +4,9 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::BackupError;
 use super::replay::Workspace;
 use super::replay::scratch::ScratchDirectory;
+use crate::commands::outcome::BackupError;
 use crate::console::identity::as_caller;
 use crate::database::{self, DatabaseSettings, Extent, RestoredDatabase};
 use crate::ids::{SessionId, Zxid};
@@ -24,11 +24,11 @@ const SLICE_BYTES: usize = 1 << 20;
 
 /// The optional sections after a snapshot's body. They must match the reading server's settings (docs/protocol/files.md §4.4).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SnapshotSections {
-    pub(super) with_digest: bool,
-    pub(super) with_last_zxid: bool,
+pub(crate) struct SnapshotSections {
+    pub(crate) with_digest: bool,
+    pub(crate) with_last_zxid: bool,
     /// How the whole file is compressed. A reader finds that out from the file's name.
-    pub(super) compression: Compression,
+    pub(crate) compression: Compression,
 }
 
 impl Default for SnapshotSections {
@@ -38,7 +38,7 @@ impl Default for SnapshotSections {
 }
 
 /// A tree with its sessions.
-pub(super) struct LoadedState {
+pub(crate) struct LoadedState {
     tree: DataTree,
     sessions: Vec<(SessionId, i32)>,
     differs_at: Option<Zxid>,
@@ -48,12 +48,12 @@ pub(super) struct LoadedState {
 
 /// The values that are compared to check that two states are equal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct StateSummary {
+pub(crate) struct StateSummary {
     /// The last txn.
-    pub(super) last: Zxid,
-    pub(super) znodes: usize,
-    pub(super) sessions: usize,
-    pub(super) digest: u64,
+    pub(crate) last: Zxid,
+    pub(crate) znodes: usize,
+    pub(crate) sessions: usize,
+    pub(crate) digest: u64,
 }
 
 impl fmt::Display for StateSummary {
@@ -64,15 +64,15 @@ impl fmt::Display for StateSummary {
 }
 
 /// How the log of a backup is written: its files are synced together at the end.
-pub(super) const LOG_OPTIONS: TxnLogOptions = TxnLogOptions { prealloc_size_bytes: 0, size_limit_bytes: None, force_sync: false };
+pub(crate) const LOG_OPTIONS: TxnLogOptions = TxnLogOptions { prealloc_size_bytes: 0, size_limit_bytes: None, force_sync: false };
 
 /// Reads the state that a start of the server would find, and fails if its digest is wrong. Changes nothing.
-pub(super) fn load(options: &RecoveryOptions) -> Result<LoadedState, StorageError> {
+pub(crate) fn load(options: &RecoveryOptions) -> Result<LoadedState, StorageError> {
     load_with(options, true)
 }
 
 /// As [`load`]. A server with `digest.enabled=false` compares no digest.
-pub(super) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Result<LoadedState, StorageError> {
+pub(crate) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Result<LoadedState, StorageError> {
     let found = database::inspect_either(&RealFileSystem, options, &DatabaseSettings::for_tools(options.trust_empty), Extent::All)?;
     let found = found.compared_with_log(&RealFileSystem, options);
     if let Some(zxid) = found.differs_at.filter(|_| compares_digest) {
@@ -83,7 +83,7 @@ pub(super) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Res
 }
 
 /// Reads the state of a backup's files after the last txn up to `limit`, or at their end. Fails if its digest is wrong.
-pub(super) fn replay(options: &RecoveryOptions, limit: Option<Zxid>, workspace: &Workspace) -> Result<LoadedState, BackupError> {
+pub(crate) fn replay(options: &RecoveryOptions, limit: Option<Zxid>, workspace: &Workspace) -> Result<LoadedState, BackupError> {
     let (state, ()) = workspace.replay(|target| match limit {
         Some(limit) => Ok(storage::rebuild(&RealFileSystem, options, limit, target).map(drop)?),
         None => Ok(storage::inspect(&RealFileSystem, options, target).map(drop)?),
@@ -93,20 +93,20 @@ pub(super) fn replay(options: &RecoveryOptions, limit: Option<Zxid>, workspace: 
 
 impl LoadedState {
     /// Completes the state after its snapshot and txns were applied.
-    pub(super) fn new(target: Restored, scratch: Option<ScratchDirectory>) -> Self {
+    pub(crate) fn new(target: Restored, scratch: Option<ScratchDirectory>) -> Self {
         let differs_at = target.differs_at();
         let (tree, sessions) = target.finish();
         Self { tree, sessions, differs_at, scratch }
     }
 
     /// On a digest mismatch, returns the zxid of the mismatch as the error.
-    pub(super) fn checked(self) -> Result<Self, Zxid> {
+    pub(crate) fn checked(self) -> Result<Self, Zxid> {
         self.differs_at.map_or(Ok(self), Err)
     }
 
     /// Loads a snapshot without a log. The state's zxid is the last one that the snapshot records, or `begun` if it records none. Also
     /// returns whether there is a digest mismatch.
-    pub(super) fn of_snapshot(path: &Path, begun: Zxid, workspace: &Workspace) -> Result<(Self, bool), BackupError> {
+    pub(crate) fn of_snapshot(path: &Path, begun: Zxid, workspace: &Workspace) -> Result<(Self, bool), BackupError> {
         let (state, ()) = workspace.replay(|target| {
             target.reset(true);
             let sections = read_snapshot(&RealFileSystem, path, compression_of(&RealFileSystem, path)?, target)?;
@@ -118,26 +118,26 @@ impl LoadedState {
     }
 
     /// Changes the state's zxid to a later one, without changing its znodes or sessions.
-    pub(super) fn at(mut self, zxid: Zxid) -> Self {
+    pub(crate) fn at(mut self, zxid: Zxid) -> Self {
         self.tree.set_last_zxid(zxid);
         self
     }
 
-    pub(super) fn summary(&self) -> StateSummary {
+    pub(crate) fn summary(&self) -> StateSummary {
         let Self { tree, sessions, .. } = self;
         StateSummary { last: tree.last_zxid(), znodes: tree.node_count(), sessions: sessions.len(), digest: tree.digest() }
     }
 
-    pub(super) fn is_on_disk(&self) -> bool {
+    pub(crate) fn is_on_disk(&self) -> bool {
         self.tree.engine().is_some()
     }
 
-    pub(super) fn snapshot_bytes(&self) -> u64 {
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.tree.snapshot_bytes()
     }
 
     /// Writes the state to `snap_dir` as a snapshot at exactly its last txn, and frees the state's memory.
-    pub(super) fn write(mut self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
+    pub(crate) fn write(mut self, snap_dir: &Path, form: &SnapshotSections) -> Result<(), StorageError> {
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let mut bytes = Vec::new();
         let start = self.tree.begin_snapshot(&self.sessions, &mut bytes);

@@ -6,13 +6,15 @@ use std::net::{Shutdown, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::args::{Arguments, DataPaths, RestoreArguments};
-use super::past::Past;
+use super::args::{Arguments, DataPaths};
+use super::back_up;
 use super::sources::in_step::{self, Currency};
 use super::state::{self, LOG_OPTIONS};
-use super::{BackupReport, Result, back_up, restore};
 use crate::client::admin_server::Address;
 use crate::client::target::Usage;
+use crate::commands::history::past::Past;
+use crate::commands::outcome::{BackupReport, Result};
+use crate::commands::restore::{self, RestoreArguments};
 use crate::history::Moment;
 use crate::ids::Zxid;
 use crate::proto::op_code::OpCode;
@@ -155,7 +157,7 @@ fn serve(answers: Vec<Vec<u8>>) -> String {
 }
 
 /// An AdminServer that sends these responses: status, header lines and body.
-pub(super) fn admin_server(responses: &[(u16, &str, &[u8])]) -> Address {
+pub(crate) fn admin_server(responses: &[(u16, &str, &[u8])]) -> Address {
     let encode = |&(status, headers, body): &(u16, &str, &[u8])| {
         [format!("HTTP/1.1 {status} X\r\n{headers}connection: close\r\ncontent-length: {}\r\n\r\n", body.len()).as_bytes(), body].concat()
     };
@@ -163,13 +165,13 @@ pub(super) fn admin_server(responses: &[(u16, &str, &[u8])]) -> Address {
 }
 
 #[track_caller]
-pub(super) fn assert_refused<T>(result: std::result::Result<T, impl ToString>, reason: &str) {
+pub(crate) fn assert_refused<T>(result: std::result::Result<T, impl ToString>, reason: &str) {
     let said = result.err().map(|error| error.to_string());
     assert!(said.as_ref().is_some_and(|said| said.contains(reason)), "expected {reason:?}, got {said:?}");
 }
 
 /// A snapshot of three txns, which claims to end at `last`, and has a wrong digest if `is_corrupt`.
-pub(super) fn snapshot(last: i64, is_corrupt: bool) -> Vec<u8> {
+pub(crate) fn snapshot(last: i64, is_corrupt: bool) -> Vec<u8> {
     let place = Place::new(3);
     place.take_snapshot();
     let writer = SnapshotWriter::new(Arc::new(RealFileSystem), place.dir.path(), Zxid(3), Compression::None).expect("writable");

@@ -3,6 +3,7 @@
 //! This module chooses the address. `client::target` adds the transport and the credentials, and `explain` words the failures.
 
 mod failure;
+pub(super) mod feed_members;
 mod local;
 mod same_ensemble;
 

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use crate::commands::{backup, manage, offline};
+use crate::commands::{archive, backup, history, manage, offline, restore};
 use crate::{bench, manual, shell};
 
 #[expect(missing_docs, reason = "clap would show doc comments in place of the help of the program and of each command")]
@@ -36,11 +36,11 @@ pub enum ProgramCommand {
     #[command(flatten)]
     Tool(paddock_agent::Tool),
     Backup(Box<backup::Arguments>),
-    Archive(Box<backup::ArchiveArguments>),
-    Restore(Box<backup::RestoreArguments>),
-    Undo(Box<backup::UndoArguments>),
-    History(backup::HistoryArguments),
-    Changes(backup::ChangesArguments),
+    Archive(Box<archive::ArchiveArguments>),
+    Restore(Box<restore::RestoreArguments>),
+    Undo(Box<history::UndoArguments>),
+    History(history::HistoryArguments),
+    Changes(history::ChangesArguments),
     /// Checks an ensemble before and during its migration from ZooKeeper to Paddock.
     Migrate(offline::MigrateArguments),
     Switch(manage::Switch),

@@ -3,7 +3,7 @@
 //! The tree starts in memory, because its final size is unknown and most trees are small. Once it outgrows the limit, it moves into a
 //! temporary disk store. The result must not depend on whether or when that happens.
 
-pub(super) mod scratch;
+pub(crate) mod scratch;
 #[cfg(test)]
 mod tests;
 
@@ -15,7 +15,7 @@ use paddock_engine::{Access, Budget, Engine, EngineError, Model};
 use self::scratch::ScratchDirectory;
 use super::args::DataPaths;
 use super::state::LoadedState;
-use super::{BackupError, Result, print_notes};
+use crate::commands::outcome::{BackupError, Result, print_notes};
 use crate::console;
 use crate::database::{REPLAY_THREADS, TOOL_CACHE_BYTES, run_in_parts, write_through};
 use crate::ids::{SessionId, Zxid};
@@ -37,7 +37,7 @@ const ADVICE: &str = "Set TMPDIR to a directory with more free space, or raise P
 
 /// Where a replay may keep its tree.
 #[derive(Clone, Debug)]
-pub(super) struct Workspace {
+pub(crate) struct Workspace {
     memory_bytes: u64,
     /// The command's own directory, which is preferred to the system's temporary directories.
     near: Option<PathBuf>,
@@ -45,10 +45,10 @@ pub(super) struct Workspace {
 
 impl Workspace {
     /// For the tree of a server with the memory store, which is known to fit in this machine's memory.
-    pub(super) const MEMORY: Self = Self { memory_bytes: u64::MAX, near: None };
+    pub(crate) const MEMORY: Self = Self { memory_bytes: u64::MAX, near: None };
 
     /// For a tree of any size. A binary without the disk store keeps it in memory nevertheless.
-    pub(super) fn bounded(near: Option<&Path>) -> Result<Self> {
+    pub(crate) fn bounded(near: Option<&Path>) -> Result<Self> {
         let given = std::env::var(MEMORY_VARIABLE).ok().filter(|text| !text.is_empty()).map(|text| console::size::parse(&text));
         let given = given.transpose().map_err(|why| BackupError::Arguments(format!("{MEMORY_VARIABLE} is invalid: {why}")))?;
         if !paddock_engine::IS_AVAILABLE {
@@ -60,7 +60,7 @@ impl Workspace {
     }
 
     /// For the tree that is restored into `target`, whose volume is sized for it.
-    pub(super) fn of_restore(target: &DataPaths) -> Result<Self> {
+    pub(crate) fn of_restore(target: &DataPaths) -> Result<Self> {
         if target.config_file.is_some() && target.store_dir.is_none() {
             return Ok(Self::MEMORY);
         }
@@ -69,7 +69,7 @@ impl Workspace {
     }
 
     /// Returns the state that `read` has put into the target, and the result of `read`.
-    pub(super) fn replay<T>(&self, read: impl FnOnce(&mut ReplayTarget) -> Result<T>) -> Result<(LoadedState, T)> {
+    pub(crate) fn replay<T>(&self, read: impl FnOnce(&mut ReplayTarget) -> Result<T>) -> Result<(LoadedState, T)> {
         let mut replay = ReplayTarget::new(self.clone());
         let found = read(&mut replay);
         // The reader takes every error of the target for corruption, so the true cause has priority.
@@ -87,7 +87,7 @@ impl Workspace {
 }
 
 /// The target of a replay.
-pub(super) struct ReplayTarget {
+pub(crate) struct ReplayTarget {
     workspace: Workspace,
     state: Restored,
     /// Receives the znodes while a snapshot is loaded into the store.

@@ -13,14 +13,14 @@ use std::process::{Child, Command, Stdio};
 use rustix::fs::{OFlags, statfs};
 use rustix::process::geteuid;
 
-use crate::commands::backup::print_notes;
+use crate::commands::outcome::print_notes;
 use crate::console::guarded;
 use crate::console::identity::{as_caller, assumed_user};
 use crate::storage::inventory;
 use crate::storage::space::DiskSpace;
 
 /// The first part of the name of a temporary store's directory.
-pub(in crate::commands::backup) const PREFIX: &str = inventory::REPLAY;
+pub(crate) const PREFIX: &str = inventory::REPLAY;
 /// The subdirectory with the engine's files.
 const STORE: &str = "store";
 /// The magic numbers of tmpfs and ramfs. Their files would count against the command's memory limit.
@@ -33,7 +33,7 @@ const REMOVAL: &str = "trap '' HUP INT TERM; read -r line; rm -rf ./store && rmd
 
 /// Calls `create` for the first suitable directory among `TMPDIR`, `near`, `/var/tmp` and `/tmp`. Returns `None` if each of them is in
 /// memory or unusable.
-pub(in crate::commands::backup) fn on_disk<T>(near: Option<&Path>, create: impl Fn(&Path) -> io::Result<T>) -> Option<T> {
+pub(crate) fn on_disk<T>(near: Option<&Path>, create: impl Fn(&Path) -> io::Result<T>) -> Option<T> {
     let is_on_disk = |dir: &Path| !statfs(dir).is_ok_and(|found| MEMORY_FILE_SYSTEMS.contains(&(found.f_type as u32)));
     if let Some(dir) = std::env::var_os("TMPDIR").filter(|dir| !dir.is_empty()).map(PathBuf::from).filter(|dir| is_on_disk(dir)) {
         match create(&dir) {
@@ -86,7 +86,7 @@ impl OpenDirectory {
 }
 
 /// The directory of a temporary store. It is locked, and is removed when this value is dropped.
-pub(in crate::commands::backup) struct ScratchDirectory {
+pub(crate) struct ScratchDirectory {
     path: PathBuf,
     private: OpenDirectory,
     store: OpenDirectory,

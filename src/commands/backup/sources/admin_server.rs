@@ -10,13 +10,14 @@ use std::thread;
 use std::time::Duration;
 
 use crate::client::admin_server::{Address, Exchange};
+use crate::commands::backup::SourceDetails;
 use crate::commands::backup::folder::Partial;
 use crate::commands::backup::manifest::SavedEpochs;
 use crate::commands::backup::replay::Workspace;
-use crate::commands::backup::restore::parse_zxid;
 use crate::commands::backup::state::LoadedState;
-use crate::commands::backup::{BackupError, Result, SourceDetails};
 use crate::commands::locate::{AdminFailure, explain};
+use crate::commands::outcome::{BackupError, Result};
+use crate::history::parse_zxid;
 use crate::ids::Zxid;
 
 /// The server writes its snapshot before it sends the first byte.
@@ -28,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(if cfg!(test) { 0 } else { 500 });
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::commands::backup) enum DownloadError {
+pub(crate) enum DownloadError {
     #[error("{0} refuses a snapshot so soon after the last one: try later")]
     TooSoon(String),
     /// The server sent no snapshot, or an incomplete one.
@@ -39,7 +40,7 @@ pub(in crate::commands::backup) enum DownloadError {
     File(BackupError),
 }
 
-pub(in crate::commands::backup) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
+pub(crate) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetails> {
     let path = partial.received().snap_dir.join("answer");
     let workspace = Workspace::bounded(Some(partial.path()))?;
     let mut attempt = 1;
@@ -73,7 +74,7 @@ fn note(begun: Zxid, ended: Zxid) -> String {
 }
 
 /// Downloads a snapshot into a file. Returns the zxid at which the server began to write it.
-pub(in crate::commands::backup) fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, DownloadError> {
+pub(crate) fn download(address: &Address, path: &Path) -> std::result::Result<Zxid, DownloadError> {
     let failed = |why: &dyn fmt::Display| DownloadError::Server(format!("{address} sent no snapshot: {why}"));
     let unreachable = |error| failed(&explain(address, AdminFailure::Connection(&error)));
     let mut exchange = Exchange::open(address, "GET", "snapshot?streaming=true", SILENCE_MAX).map_err(unreachable)?;
@@ -88,7 +89,7 @@ pub(in crate::commands::backup) fn download(address: &Address, path: &Path) -> s
             return Err(failed(&explain(address, AdminFailure::response(&head, &exchange.input, if_unknown))));
         }
     }
-    let begun = head.get("last_zxid").and_then(parse_zxid);
+    let begun = head.get("last_zxid").and_then(|text| parse_zxid(text).ok());
     let begun = begun.ok_or_else(|| failed(&"the response has no last_zxid header. ZooKeeper has the command `snapshot` from 3.9 on"))?;
     let mut file =
         crate::console::guarded::create(path, 0o666).map_err(|error| DownloadError::File(BackupError::io("create", path, &error)))?;

@@ -8,10 +8,11 @@ use std::thread;
 use std::time::Duration;
 
 use super::in_step::{self, Access, Currency};
+use crate::commands::backup::SourceDetails;
 use crate::commands::backup::args::DataPaths;
 use crate::commands::backup::manifest::SavedEpochs;
 use crate::commands::backup::state::{self, LoadedState};
-use crate::commands::backup::{BackupError, Result, SourceDetails};
+use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
 use crate::storage::directory::{check_log_dir, require_latest_log};
 use crate::storage::{FileSystem, LOCK_NAME, RealFileSystem, StorageError, list_logs, list_snapshots};
@@ -22,7 +23,7 @@ const ATTEMPTS: usize = 20;
 const SAME_FAILURES: usize = 3;
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(in crate::commands::backup) fn read(directories: &DataPaths, access: &Access) -> Result<SourceDetails> {
+pub(crate) fn read(directories: &DataPaths, access: &Access) -> Result<SourceDetails> {
     let currency = if directories.is_of_member() { in_step::check(directories, access)? } else { Currency::Reaches(Zxid::ZERO) };
     check_place(directories)?;
     let options = directories.options();

@@ -12,7 +12,7 @@ use crate::client::session::{Session, SessionError};
 use crate::client::transport::Transport;
 use crate::client::words::{self, Answer};
 use crate::commands::backup::args::DataPaths;
-use crate::commands::backup::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
 use crate::server::is_without_leader;
 use crate::storage::directory::{WAITING_NAME, waiting_line};
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How up to date a backup source is known to be.
-pub(in crate::commands::backup) enum Currency {
+pub(crate) enum Currency {
     /// Every write that was acknowledged so far is at or before this txn.
     Reaches(Zxid),
     /// The source may lack acknowledged writes. The text explains why this could not be checked.
@@ -32,10 +32,10 @@ pub(in crate::commands::backup) enum Currency {
 }
 
 /// How to connect to a member's client port, or the reason why that is impossible.
-pub(in crate::commands::backup) type Access = std::result::Result<(Host, Transport), String>;
+pub(crate) type Access = std::result::Result<(Host, Transport), String>;
 
 /// Fails if the member is known to be out of sync with the leader.
-pub(in crate::commands::backup) fn check(source: &DataPaths, access: &Access) -> Result<Currency> {
+pub(crate) fn check(source: &DataPaths, access: &Access) -> Result<Currency> {
     let started = Instant::now();
     loop {
         match check_once(source, access) {

@@ -30,12 +30,13 @@ use crate::client::servers::Host;
 use crate::client::session::{Session, SessionError};
 use crate::client::socket::Socket;
 use crate::client::transport::Transport;
+use crate::commands::backup::SourceDetails;
 use crate::commands::backup::folder::Partial;
 use crate::commands::backup::manifest::SavedEpochs;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::{self, LOG_OPTIONS};
-use crate::commands::backup::{BackupError, Result, SourceDetails};
 use crate::commands::locate::ON_THE_HOST;
+use crate::commands::outcome::{BackupError, Result};
 use crate::config::{Members, Role};
 use crate::console;
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -63,7 +64,7 @@ const ATTEMPTS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How to find the leader.
-pub(in crate::commands::backup) enum LeaderSearch {
+pub(crate) enum LeaderSearch {
     /// The client addresses of its servers.
     Clients(Vec<Host>),
     /// The members' quorum addresses. Only the leader listens on its quorum address.
@@ -78,12 +79,7 @@ impl fmt::Display for LeaderSearch {
 }
 
 /// Receives the state of an ensemble.
-pub(in crate::commands::backup) fn receive(
-    ensemble: &LeaderSearch,
-    transport: &Transport,
-    to_leader: &Transport,
-    partial: &Partial,
-) -> Result<SourceDetails> {
+pub(crate) fn receive(ensemble: &LeaderSearch, transport: &Transport, to_leader: &Transport, partial: &Partial) -> Result<SourceDetails> {
     let workspace = Workspace::bounded(Some(partial.path()))?;
     let mut attempt = 1;
     let epoch = loop {

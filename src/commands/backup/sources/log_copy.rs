@@ -13,7 +13,7 @@ use crate::commands::backup::args::DataPaths;
 use crate::commands::backup::folder::Partial;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::{self, LOG_OPTIONS, StateSummary};
-use crate::commands::backup::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::history::Moment;
 use crate::history::time_search::{TimeCandidate, TimeSearch, TxnStamp};
@@ -28,21 +28,15 @@ const BATCH_BYTES: usize = 4 << 20;
 
 /// The history that a backup contains.
 #[derive(Default)]
-pub(in crate::commands::backup) struct CopiedHistory {
+pub(crate) struct CopiedHistory {
     /// The first zxid, or `None` if nothing was copied.
-    pub(in crate::commands::backup) first: Option<Zxid>,
+    pub(crate) first: Option<Zxid>,
     /// Why some or all of the requested log is missing.
-    pub(in crate::commands::backup) note: Option<String>,
+    pub(crate) note: Option<String>,
 }
 
 /// Copies the history, going back at most `count` snapshots. `is_on_disk` says whether the source is a disk store.
-pub(in crate::commands::backup) fn copy(
-    source: &DataPaths,
-    partial: &Partial,
-    summary: &StateSummary,
-    count: usize,
-    is_on_disk: bool,
-) -> Result<CopiedHistory> {
+pub(crate) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary, count: usize, is_on_disk: bool) -> Result<CopiedHistory> {
     let from = source.options();
     if count == 0 || summary.last == Zxid::ZERO || list_logs(&RealFileSystem, &from.log_dir)?.is_empty() {
         return Ok(CopiedHistory::default());
@@ -148,7 +142,7 @@ fn open_logs(dir: &Path, base: Zxid, last: Zxid) -> std::result::Result<Vec<(Log
 }
 
 /// Returns the last txn that the log is known to have had, even if it is corrupt. ZooKeeper and `forceSync=no` leave no `paddock.synced`.
-pub(in crate::commands::backup) fn last_txn(dir: &Path) -> Option<Zxid> {
+pub(crate) fn last_txn(dir: &Path) -> Option<Zxid> {
     let last_readable = |name: &str| {
         let mut reader = LogReader::open(&RealFileSystem, &dir.join(name)).ok()?;
         let mut last = None;
@@ -162,7 +156,7 @@ pub(in crate::commands::backup) fn last_txn(dir: &Path) -> Option<Zxid> {
 }
 
 /// Returns the last txn in the log at or before `moment`, the first txn after `moment`, and the candidates if `moment` is a time.
-pub(in crate::commands::backup) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>, Vec<TimeCandidate>)> {
+pub(crate) fn around(dir: &Path, moment: Moment) -> Result<(Option<Zxid>, Option<Zxid>, Vec<TimeCandidate>)> {
     let files = list_logs(&RealFileSystem, dir)?.into_iter().map(|(_, name)| LogReader::open(&RealFileSystem, &dir.join(name)));
     let mut last = None;
     let mut next = None;

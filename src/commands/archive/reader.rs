@@ -10,7 +10,7 @@ use super::store::ObjectStore;
 use super::{ambiguity, base};
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::LoadedState;
-use crate::commands::backup::{BackupError, Result, print_notes};
+use crate::commands::outcome::{BackupError, Result, print_notes};
 use crate::history::time_search::TxnStamp;
 use crate::history::{HistorySource, Moment, ReplayVisitor, Subtree};
 use crate::ids::{Epoch, Zxid};
@@ -25,7 +25,7 @@ const REST_OF_SECOND_MS: i64 = 999;
 const REPLAY_BYTES: u64 = 256 << 20;
 
 /// An archive's contents as listed when it was opened. An archiver may still be writing to the archive.
-pub(in crate::commands::backup) struct Archive {
+pub(crate) struct Archive {
     pub(super) store: ObjectStore,
     /// The timelines and their end positions, oldest first.
     pub(super) lines: catalog::Timelines,
@@ -34,25 +34,25 @@ pub(in crate::commands::backup) struct Archive {
 }
 
 /// Describes a state that was rebuilt from an archive.
-pub(in crate::commands::backup) struct ArchivePoint {
+pub(crate) struct ArchivePoint {
     last: Zxid,
     /// The time of the last txn, or of the base snapshot if no txn follows it.
-    pub(in crate::commands::backup) time_ms: i64,
-    pub(in crate::commands::backup) timeline: String,
+    pub(crate) time_ms: i64,
+    pub(crate) timeline: String,
     /// Whether the archive continues after this point.
-    pub(in crate::commands::backup) has_later_txns: bool,
+    pub(crate) has_later_txns: bool,
     /// Other timelines that the operator may have meant, and corruption that did not affect the result.
-    pub(in crate::commands::backup) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl Archive {
     /// Opens an archive for reading. Returns `None` if `location` is a directory without an archive.
-    pub(in crate::commands::backup) fn open(location: &Path) -> Result<Option<Self>> {
+    pub(crate) fn open(location: &Path) -> Result<Option<Self>> {
         Self::open_store(ObjectStore::new(location)?)
     }
 
     /// Like `open`, for a command that may read the log of many bases. It keeps the file names of a directory in memory.
-    pub(in crate::commands::backup) fn open_for_history(location: &Path) -> Result<Option<Self>> {
+    pub(crate) fn open_for_history(location: &Path) -> Result<Option<Self>> {
         Self::open_store(ObjectStore::new(location)?.reusing_listings())
     }
 
@@ -67,7 +67,7 @@ impl Archive {
     }
 
     /// The permission bits that a copy of the archived data must not have.
-    pub(in crate::commands::backup) fn umask_for_copy(&self) -> u32 {
+    pub(crate) fn umask_for_copy(&self) -> u32 {
         match &self.store {
             ObjectStore::Folder(root, _) => umask_for_copy(&root.join(catalog::MARKER)),
             ObjectStore::Bucket(..) => 0o077,
@@ -79,7 +79,7 @@ impl Archive {
     }
 
     /// Returns the advice to start a restored ensemble's archiver with `--take-over`.
-    pub(in crate::commands::backup) fn take_over_note(&self) -> Option<String> {
+    pub(crate) fn take_over_note(&self) -> Option<String> {
         let (last, _) = self.lines.last()?;
         Some(format!(
             "if this ensemble replaces the archived ensemble, start its archiver with --take-over {}. In a recovery drill, use \
@@ -88,12 +88,12 @@ impl Archive {
         ))
     }
 
-    pub(in crate::commands::backup) fn highest_epoch(&self) -> Epoch {
+    pub(crate) fn highest_epoch(&self) -> Epoch {
         self.lines.iter().map(|(line, end)| line.highest(*end).epoch()).max().unwrap_or_default()
     }
 
     /// Rebuilds the tree at `moment`, and verifies it against the last txn's digest.
-    pub(in crate::commands::backup) fn state_in(&self, workspace: &Workspace, moment: Moment) -> Result<(LoadedState, ArchivePoint)> {
+    pub(crate) fn state_in(&self, workspace: &Workspace, moment: Moment) -> Result<(LoadedState, ArchivePoint)> {
         let (state, point) = workspace.replay(|target| self.rebuild_into(moment, target))?;
         match state.checked() {
             Ok(state) => Ok((state.at(point.last), point)),

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{Past, place_of};
+use super::options::{time_option, znode_path};
+use super::past::{Past, place_of};
 use crate::client::target;
 use crate::client::tls_args::TlsArguments;
-use crate::commands::backup::args::{DataPaths, missing_source, time_option, znode_path};
-use crate::commands::backup::{BackupReport, Result};
+use crate::commands::backup::args::{DataPaths, missing_source};
 use crate::commands::locate::ADMIN_VARIABLE;
+use crate::commands::outcome::{BackupReport, Result};
 use crate::console;
 use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, RoutineRecord, TxnEntry, ZnodeContent, quoted, to_json};
 use crate::history::report::ReportQuery;
@@ -60,7 +61,7 @@ pub struct HistoryArguments {
     limit: u16,
     /// Prints the result as JSON, with untruncated values.
     #[arg(long)]
-    pub(in crate::commands::backup) json: bool,
+    pub(crate) json: bool,
     #[command(flatten)]
     tls: TlsArguments,
 }
@@ -165,7 +166,7 @@ fn deletion(entry: &TxnEntry<DeletionRecord>, times: &Times) -> String {
     format!("\n{what} deleted {when}{routine}\n    {}{}\n    {advice}\n", author(entry, None), calls.unwrap_or_default())
 }
 
-pub(in crate::commands::backup) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
+pub(crate) fn show(arguments: &HistoryArguments) -> Result<BackupReport> {
     let since_ms = arguments.since.as_deref().map(|text| time_option("--since", text)).transpose()?.map(|(first_ms, _)| first_ms);
     let query = ReportQuery { path: arguments.path.clone(), is_recursive: arguments.recursive, since_ms, limit: arguments.limit.into() };
     let (mut past, source) = match &arguments.config {

@@ -12,7 +12,7 @@ use super::segment::{self, TxnHead};
 use super::steady_clock;
 use super::store::ObjectStore;
 use crate::commands::backup::lost_writes::skips_epochs;
-use crate::commands::backup::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::history::time_search::ClockStep;
 use crate::ids::Zxid;
 

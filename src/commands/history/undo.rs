@@ -8,13 +8,14 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
-use super::go_back::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
+use super::live_ensemble::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
 use super::lost_acls::LostAcl;
-use super::{Past, place_of};
+use super::options::znode_path;
+use super::past::{Past, place_of};
 use crate::client::connect_args::SessionArguments;
-use crate::commands::backup::args::{DataPaths, missing_source, znode_path};
-use crate::commands::backup::{BackupError, BackupReport, Result, printable};
+use crate::commands::backup::args::{DataPaths, missing_source};
 use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
+use crate::commands::outcome::{BackupError, BackupReport, Result, printable};
 use crate::console;
 use crate::history::Subtree;
 use crate::history::records::quoted;
@@ -72,7 +73,7 @@ pub struct UndoArguments {
     skip_counters: bool,
     /// Prints the result as JSON.
     #[arg(long)]
-    pub(in crate::commands::backup) json: bool,
+    pub(crate) json: bool,
     #[command(flatten)]
     is_server_from_variable: IsServerFromVariable,
     #[command(flatten)]
@@ -260,7 +261,7 @@ fn denial_note(denied: &DeniedWrites) -> Option<String> {
     })
 }
 
-pub(in crate::commands::backup) fn undo(arguments: &UndoArguments) -> Result<(BackupReport, ExitCode)> {
+pub(crate) fn undo(arguments: &UndoArguments) -> Result<(BackupReport, ExitCode)> {
     let (mut past, servers) = open(arguments)?;
     console::status("reading the history");
     let removed = past.removed(&arguments.path, &arguments.deletion)?;

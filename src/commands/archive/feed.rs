@@ -7,7 +7,7 @@ use super::catalog::zxid_of;
 use super::segment::{self, TxnHead};
 use super::store::OBJECT_BYTES_MAX;
 use crate::client::admin_server::{Address, AnswerHead};
-use crate::commands::backup::members::{FeedFailure, FeedFault, FeedMembers};
+use crate::commands::locate::feed_members::{FeedFailure, FeedFault, FeedMembers};
 use crate::commands::locate::{AdminFailure, explain};
 use crate::ids::Zxid;
 

@@ -10,7 +10,8 @@ use paddock_http::{HttpThread, Options, Reply, Request, Response};
 use paddock_tls::watcher;
 use parking_lot::Mutex;
 
-use crate::commands::backup::{BackupError, Result, now_ms};
+use crate::commands::outcome::{BackupError, Result};
+use crate::times::now_ms;
 
 /// The tasks whose failures are counted separately.
 #[derive(Clone, Copy)]

@@ -16,9 +16,10 @@ use crate::client::admin_server::Address;
 use crate::commands::backup::replay::scratch;
 use crate::commands::backup::sources::admin_server::{DownloadError, download};
 use crate::commands::backup::state::StateSummary;
-use crate::commands::backup::{BackupError, Result, now_ms};
+use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
 use crate::storage::{RealFileSystem, Restore, compression_of, read_snapshot, read_snapshot_from};
+use crate::times::now_ms;
 
 const PART_BYTES: u64 = 8 << 20;
 /// Uploads are retried, so that a short outage of the target does not require a new snapshot.

@@ -14,7 +14,7 @@ use paddock_objects::{FORMS, Limits, Objects};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::commands::backup::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::console::new_file::{self, NewFile};
 use crate::storage::{FileSystem, RealFileSystem};

@@ -21,9 +21,10 @@ use super::steady_clock::SteadyClock;
 use super::store::ObjectStore;
 use super::tail::LineTail;
 use super::{log, retention};
-use crate::commands::backup::members::{FeedFailure, FeedFault, FeedMembers};
-use crate::commands::backup::{BackupError, Result, now_ms};
+use crate::commands::locate::feed_members::{FeedFailure, FeedFault, FeedMembers};
+use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
+use crate::times::now_ms;
 
 /// The longest pause before the next request, after a small page or a failure.
 const PAUSE_MAX: Duration = Duration::from_millis(500);

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::{AdminArguments, ConfigOption, LocateError};
 use crate::client::admin_server::Address;
-use crate::commands::locate::{AdminArguments, ConfigOption, LocateError};
 
 /// The reason why a change feed request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FeedFault {
+pub(crate) enum FeedFault {
     /// The member sent no valid response.
     Silent,
     /// The member has no leader.
@@ -21,7 +21,7 @@ pub(super) enum FeedFault {
 }
 
 impl FeedFault {
-    pub(super) fn of_status(status: u16) -> Self {
+    pub(crate) fn of_status(status: u16) -> Self {
         match status {
             400..=407 | 421 => Self::Refused,
             409 | 410 => Self::Apart,
@@ -34,9 +34,9 @@ impl FeedFault {
 /// The kind of failure, and its message for the operator.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{1}")]
-pub(super) struct FeedFailure(pub(super) FeedFault, pub(super) String);
+pub(crate) struct FeedFailure(pub(crate) FeedFault, pub(crate) String);
 
-pub(super) struct FeedMembers {
+pub(crate) struct FeedMembers {
     addresses: Vec<Arc<Address>>,
     current: usize,
     /// The options that selected the addresses. Another ensemble may take a port while its server is down, so the selection is checked
@@ -46,12 +46,12 @@ pub(super) struct FeedMembers {
     /// The last failure of each member since the last success of any.
     failures: Vec<Option<FeedFailure>>,
     /// When the first `Apart` failure since the last success occurred.
-    pub(super) apart_since: Option<Instant>,
+    pub(crate) apart_since: Option<Instant>,
 }
 
 impl FeedMembers {
     /// `addresses` must not be empty.
-    pub(super) fn new(addresses: Vec<Address>) -> Self {
+    pub(crate) fn new(addresses: Vec<Address>) -> Self {
         let failures = vec![None; addresses.len()];
         Self {
             addresses: addresses.into_iter().map(Arc::new).collect(),
@@ -63,7 +63,7 @@ impl FeedMembers {
         }
     }
 
-    pub(super) fn locate(admin: &AdminArguments, config: &ConfigOption) -> Result<Self, LocateError> {
+    pub(crate) fn locate(admin: &AdminArguments, config: &ConfigOption) -> Result<Self, LocateError> {
         Ok(Self { options: Some((admin.clone(), config.clone())), ..Self::new(admin.addresses(config.path())?) })
     }
 
@@ -78,24 +78,24 @@ impl FeedMembers {
         Err(FeedFailure(FeedFault::NotServing, format!("reconnecting to {}", self.addresses[0])))
     }
 
-    pub(super) fn current(&self) -> Arc<Address> {
+    pub(crate) fn current(&self) -> Arc<Address> {
         Arc::clone(&self.addresses[self.current])
     }
 
-    pub(super) fn all(&self) -> &[Arc<Address>] {
+    pub(crate) fn all(&self) -> &[Arc<Address>] {
         &self.addresses
     }
 
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         self.addresses.iter().map(ToString::to_string).collect()
     }
 
-    pub(super) fn turn_to_next(&mut self) {
+    pub(crate) fn turn_to_next(&mut self) {
         self.current = (self.current + 1) % self.addresses.len();
     }
 
     /// Runs `request` against the current member. On failure, records the error and selects the next member.
-    pub(super) fn ask<T>(&mut self, request: impl FnOnce(&Address) -> Result<T, FeedFailure>) -> Result<T, FeedFailure> {
+    pub(crate) fn ask<T>(&mut self, request: impl FnOnce(&Address) -> Result<T, FeedFailure>) -> Result<T, FeedFailure> {
         let mut outcome = request(&self.addresses[self.current]);
         // Check the server's identity after a history mismatch (`Apart`) too, because the archiver would start a new timeline from that
         // server.
@@ -122,17 +122,17 @@ impl FeedMembers {
         Err(failure)
     }
 
-    pub(super) fn forget_failures(&mut self) {
+    pub(crate) fn forget_failures(&mut self) {
         self.failures.fill(None);
         self.apart_since = None;
     }
 
     /// The failure of each member, once all have failed.
-    pub(super) fn failures(&self) -> Option<Vec<&FeedFailure>> {
+    pub(crate) fn failures(&self) -> Option<Vec<&FeedFailure>> {
         self.failures.iter().map(Option::as_ref).collect()
     }
 
-    pub(super) fn all_are(&self, fault: FeedFault) -> bool {
+    pub(crate) fn all_are(&self, fault: FeedFault) -> bool {
         self.failures().is_some_and(|all| all.iter().all(|failure| failure.0 == fault))
     }
 }

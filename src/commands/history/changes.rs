@@ -5,11 +5,11 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::Value;
 
-use super::{ask, url_encoded};
-use crate::commands::backup::args::{time_option, znode_path};
-use crate::commands::backup::members::{FeedFault, FeedMembers};
-use crate::commands::backup::{BackupError, Result, printable};
+use super::options::{time_option, znode_path};
+use super::past::{ask, url_encoded};
+use crate::commands::locate::feed_members::{FeedFault, FeedMembers};
 use crate::commands::locate::{AdminArguments, ConfigOption};
+use crate::commands::outcome::{BackupError, Result, printable};
 use crate::console::{self, characters};
 use crate::history::parse_zxid;
 use crate::ids::Zxid;
@@ -91,7 +91,7 @@ fn next_page(members: &mut FeedMembers, target: &str, has_answered: bool) -> Res
     }
 }
 
-pub(in crate::commands::backup) fn follow(arguments: &ChangesArguments) -> Result<()> {
+pub(crate) fn follow(arguments: &ChangesArguments) -> Result<()> {
     let mut members = FeedMembers::locate(&arguments.admin, &arguments.config)?;
     let mut position = match (arguments.after, &arguments.since) {
         (Some(after), _) => format!("after={after}&timeout={}", if arguments.no_follow { 0 } else { WAIT_SECONDS }),

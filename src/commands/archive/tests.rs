@@ -17,10 +17,10 @@ use super::steady_clock::SteadyClock;
 use super::store::{ObjectStore, with_retries};
 use super::tail::LineTail;
 use super::{Archive, report, retention};
-use crate::commands::backup::BackupError;
-use crate::commands::backup::members::{FeedFault, FeedMembers};
 use crate::commands::backup::state::{LoadedState, SnapshotSections};
 use crate::commands::backup::tests::{admin_server, assert_refused, snapshot};
+use crate::commands::locate::feed_members::{FeedFault, FeedMembers};
+use crate::commands::outcome::BackupError;
 use crate::history::report::ReportQuery;
 use crate::history::{self, HistorySource, Moment};
 use crate::ids::{Epoch, Zxid};
@@ -305,7 +305,7 @@ fn an_overlapping_timeline_is_not_restored_and_does_not_cause_pruning_of_the_oth
 
 #[test]
 fn clock_skew_is_not_mistaken_for_overlapping_timelines() {
-    let ahead = Written { time_ms: crate::commands::backup::now_ms() + 3_600_000, ..Written::new() };
+    let ahead = Written { time_ms: crate::times::now_ms() + 3_600_000, ..Written::new() };
     let written = ahead.segment(1, 5).new_line(2, Zxid(2)).segment(SECOND_EPOCH + 1, SECOND_EPOCH + 1);
     assert_eq!((written.count(Moment::End), written.verify()), (Ok(3), Ok(())));
 }
@@ -591,7 +591,7 @@ fn a_snapshot_with_lost_txns_does_not_become_a_base() {
 }
 
 impl Archive {
-    fn state_at(&self, moment: Moment) -> crate::commands::backup::Result<(LoadedState, super::reader::ArchivePoint)> {
+    fn state_at(&self, moment: Moment) -> crate::commands::outcome::Result<(LoadedState, super::reader::ArchivePoint)> {
         self.state_in(&crate::commands::backup::replay::Workspace::bounded(None)?, moment)
     }
 }
@@ -723,7 +723,7 @@ fn ordinary_skew_between_leaders_changes_no_restore() {
 
 #[test]
 fn a_timeline_that_ended_in_the_future_blocks_no_later_one() {
-    let ahead_ms = crate::commands::backup::now_ms() + YEAR_MS;
+    let ahead_ms = crate::times::now_ms() + YEAR_MS;
     let written = Written::new().shift(ahead_ms).segment(1, 2).shift(-ahead_ms).new_line(2, Zxid(3)).new_line(2, Zxid(4));
     assert_eq!(written.count(Moment::End), Ok(2));
     let said = written.refusal(Moment::Time(written.time_ms));

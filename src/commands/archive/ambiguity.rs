@@ -7,7 +7,7 @@ use super::catalog::{ArchiveLine, LineEnd};
 use super::listing::ZXID_MAX;
 use super::reader::Archive;
 use super::steady_clock;
-use crate::commands::backup::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::history::time_search::{CLOCK_SKEW_MS_MAX, ClockStep, TimeCandidate, TxnStamp, require_one};
 use crate::ids::Zxid;
 

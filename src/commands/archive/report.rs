@@ -10,7 +10,7 @@ use super::listing::ZXID_MAX;
 use super::reader::Archive;
 use super::{base, retention};
 use crate::commands::backup::replay::Workspace;
-use crate::commands::backup::{BackupError, BackupReport, Result};
+use crate::commands::outcome::{BackupError, BackupReport, Result};
 use crate::history::Moment;
 use crate::ids::Zxid;
 use crate::{console, times};

@@ -1,43 +1,36 @@
 //! `paddock restore --path`: restores an earlier state of one subtree into a live ensemble, using ordinary client requests.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal, Write as _};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
 
-use super::{Past, place_of};
+use super::RestoreArguments;
 use crate::client::connect_args::SessionArguments;
-use crate::client::servers::{self, Host};
-use crate::client::session::{self, Session};
-use crate::client::target::{self, Usage};
-use crate::commands::backup::args::{DataPaths, RestoreArguments, znode_path};
-use crate::commands::backup::{BackupError, BackupReport, Result, now_ms, printable};
+use crate::commands::backup::args::DataPaths;
+use crate::commands::history::live_ensemble::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
+use crate::commands::history::options::znode_path;
+use crate::commands::history::past::{Past, place_of};
 use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
+use crate::commands::outcome::{BackupError, BackupReport, Result, printable};
 use crate::console;
 use crate::history::removed::SYSTEM;
-use crate::history::{Moment, Subtree, SubtreeZnode};
+use crate::history::{Moment, Subtree};
 use crate::ids::Zxid;
 use crate::proto::path::is_within;
-use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts, ZnodeKind};
-use crate::times;
-use crate::tree::stat::OwnerKind;
-
-/// The maximum number of writes of each kind to list. `--dry-run` lists all of them.
-pub(super) const LISTED_MAX: usize = 10;
-
-/// The servers to write to, and the session options.
-pub(super) type Servers = (Vec<Host>, session::Options);
+use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts};
+use crate::times::{self, now_ms};
 
 // No doc comment: clap would show it as the description of the command.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "One subtree into a live ensemble")]
-pub(in crate::commands::backup) struct SubtreeArguments {
+pub(crate) struct SubtreeArguments {
     /// Restores only this subtree, into the running servers of --server or else --config. Data and ACLs written after the restore point are
     /// overwritten.
     #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
-    pub(in crate::commands::backup) path: Option<String>,
+    pub(crate) path: Option<String>,
     /// Reads the log of the first of these members that can be reached. Without SOURCE and --config, defaults to PADDOCK_ADMIN_SERVER.
     #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup")]
     admin_server: Option<String>,
@@ -63,41 +56,7 @@ pub(in crate::commands::backup) struct SubtreeArguments {
     #[command(flatten)]
     is_server_from_variable: IsServerFromVariable,
     #[command(flatten)]
-    pub(in crate::commands::backup) session: SessionArguments,
-}
-
-/// Determines the servers to write to. `--config` takes precedence over the environment, which may name another ensemble.
-pub(super) fn servers_of(arguments: &SessionArguments, config: Option<&DataPaths>) -> std::result::Result<Servers, String> {
-    let connect = &arguments.connect;
-    let (hosts, transport) = match (config.filter(|_| !connect.has_server_option()), &connect.server) {
-        (Some(paths), _) => {
-            let (host, transport) = paths
-                .access(connect, Usage::Znodes)
-                .map_err(|why| format!("the server of --config cannot be used: {why}. To use another server, give --server"))?;
-            (vec![host], transport)
-        }
-        (None, Some(text)) => match servers::parse(text).map_err(|error| error.to_string())? {
-            (hosts, chroot) if chroot.is_empty() => (hosts.clone(), target::transport(connect, &hosts, None, Usage::Znodes)?),
-            _ => return Err("--server takes no chroot here: give full paths".to_owned()),
-        },
-        (None, None) => return Err("give the servers to write to: --server, or --config".to_owned()),
-    };
-    let mut options = session::Options { auth: arguments.credentials()?, transport, ..session::Options::default() };
-    if let Some(timeout) = arguments.session_timeout {
-        options.session_timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
-    }
-    Ok((hosts, options))
-}
-
-/// `None` for an ephemeral znode.
-pub(super) fn past_znode(SubtreeZnode { data, acl, kind, counter, created_ms }: SubtreeZnode) -> Option<PastZnode> {
-    let kind = match kind {
-        OwnerKind::None => ZnodeKind::Persistent,
-        OwnerKind::Container => ZnodeKind::Container,
-        OwnerKind::Ttl(ms) => ZnodeKind::Ttl(ms),
-        OwnerKind::Ephemeral(_) => return None,
-    };
-    Some(PastZnode { data, acl, kind, counter, created_ms })
+    pub(crate) session: SessionArguments,
 }
 
 /// Returns the znodes keyed by their paths relative to `root`, and the number of ephemeral znodes that were omitted.
@@ -114,15 +73,6 @@ fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usi
     (znodes, ephemerals)
 }
 
-/// Runs `work` in a new session. A single shared session could expire while the command waits for the user's confirmation.
-pub(super) fn in_session<T>(servers: &Servers, work: impl FnOnce(&mut Session) -> std::result::Result<T, String>) -> Result<T> {
-    let mut session = Session::open(&servers.0, servers.1.clone()).map_err(BackupError::new)?;
-    let outcome = work(&mut session);
-    // A failed close is harmless: the session owns no ephemeral znodes, and will expire.
-    let _ = session.close();
-    outcome.map_err(BackupError::Other)
-}
-
 fn confirm(plan: &Plan) -> Result<()> {
     let steps = "the changes do not fit in one transaction, so clients will see a partly restored subtree";
     if !io::stdin().is_terminal() {
@@ -135,11 +85,6 @@ fn confirm(plan: &Plan) -> Result<()> {
         };
     }
     ask_user(&if plan.is_atomic() { "Write this".to_owned() } else { format!("Write this ({steps})") })
-}
-
-pub(super) fn ask_user(question: &str) -> Result<()> {
-    let _ = write!(io::stderr(), "{question}? [y/N] ");
-    if console::read_confirmation().unwrap_or(false) { Ok(()) } else { Err(BackupError::new("nothing was written")) }
 }
 
 /// Confirms and executes the plan. If the plan overwrites or deletes znodes, first saves them to a file, and returns its path.
@@ -186,7 +131,7 @@ fn describe_state(asked: Moment, last: Zxid, time_ms: Option<i64>) -> String {
     time_ms.map_or_else(|| moment.to_string(), |time_ms| format!("{moment} (as of {})", times::Times::local().own(time_ms)))
 }
 
-pub(in crate::commands::backup) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
+pub(crate) fn restore(arguments: &RestoreArguments, path: &str, moment: Moment) -> Result<BackupReport> {
     let own = &arguments.subtree;
     let target = own.into.as_deref().unwrap_or(path);
     check_paths(path, target)?;

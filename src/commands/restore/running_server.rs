@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use super::args::DataPaths;
-use super::{BackupError, Result};
+use crate::commands::backup::args::DataPaths;
+use crate::commands::outcome::{BackupError, Result};
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::inventory::MOVED_AWAY;
 use crate::storage::{File, FileSystem, LOCK_NAME, RealFileSystem};

@@ -16,10 +16,11 @@ use super::segment::{TxnHead, compress, heads_of};
 use super::steady_clock::{self, SteadyClock};
 use super::store::ObjectStore;
 use crate::commands::backup::lost_writes::skips_epochs;
-use crate::commands::backup::{BackupError, Result, now_ms};
+use crate::commands::outcome::{BackupError, Result};
 use crate::history::time_search::ClockStep;
 use crate::ids::Zxid;
 use crate::storage::log_header;
+use crate::times::now_ms;
 
 /// At this many buffered bytes, a segment is written before the interval ends. Reading pauses until the write succeeds.
 const SEGMENT_BYTES: usize = 8 << 20;

@@ -1,13 +1,5 @@
 //! The histories that `paddock history`, `undo` and `restore --path` read: a server's files, backups, an archive, or a member over HTTP.
 
-pub(super) mod changes;
-pub(super) mod go_back;
-mod lost_acls;
-pub(super) mod show_history;
-#[cfg(test)]
-mod tests;
-pub(super) mod undo;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,19 +7,20 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::archive::Archive;
-use super::args::DataPaths;
-use super::choice::{BackupChoice, choose};
-use super::folder::list;
-use super::members::{FeedFailure, FeedFault};
-use super::{BackupError, Result, manifest, print_notes, restore};
 use crate::client::admin_server::Address;
 use crate::client::connect_args::SessionArguments;
+use crate::commands::archive::Archive;
+use crate::commands::backup::args::DataPaths;
+use crate::commands::backup::choice::{BackupChoice, choose};
+use crate::commands::backup::folder::list;
+use crate::commands::backup::manifest;
+use crate::commands::locate::feed_members::{FeedFailure, FeedFault};
 use crate::commands::locate::{AdminFailure, explain, first_reachable, named_address};
+use crate::commands::outcome::{BackupError, Result, print_notes};
 use crate::history::records::{ReportRecord, Writers};
 use crate::history::removed::{DeletionId, Removed};
 use crate::history::report::{self, ReportQuery};
-use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, writers};
+use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, parse_zxid, writers};
 use crate::ids::Zxid;
 use crate::storage::RealFileSystem;
 use crate::storage::directory::{VERSION_DIR, later_log_dir, require_latest_log};
@@ -42,7 +35,7 @@ const WRITERS_TIME: Duration = Duration::from_secs(10);
 const ONLY_MEMBERS: &str = "only the members record which client owned a session: run this on a member, with --config";
 
 /// The history that a command reads.
-pub(super) enum Past {
+pub(crate) enum Past {
     /// This process reads the history. `data_dir`, if present, provides the records of which client owned each session.
     Local { source: Box<dyn HistorySource>, data_dir: Option<PathBuf> },
     /// A member reads its own history, and responds over HTTP.
@@ -85,13 +78,13 @@ impl HistorySource for Backups {
 }
 
 /// Percent-encodes `text` for use in a URL path.
-fn url_encoded(text: &str) -> PercentEncode<'_> {
+pub(super) fn url_encoded(text: &str) -> PercentEncode<'_> {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_');
     utf8_percent_encode(text, ESCAPED)
 }
 
 /// Converts the value of `--admin-server` into an argument for `Past::open`.
-fn place_of(urls: &str, session: &SessionArguments) -> Result<PathBuf> {
+pub(crate) fn place_of(urls: &str, session: &SessionArguments) -> Result<PathBuf> {
     let url = first_reachable(urls, session);
     // The option used to be an alias of --from, so it still accepts the same values.
     if url.contains("://") || Path::new(url).exists() {
@@ -101,7 +94,7 @@ fn place_of(urls: &str, session: &SessionArguments) -> Result<PathBuf> {
 }
 
 /// Asks a member for JSON.
-fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Result<Value, FeedFailure> {
+pub(super) fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Result<Value, FeedFailure> {
     let failure = |fault, why: &str| FeedFailure(fault, format!("{}: {why}", member.origin()));
     let (head, body) = member
         .fetch(target, silence_max, ANSWER_BYTES_MAX)
@@ -117,7 +110,7 @@ fn ask(member: &Address, target: &str, silence_max: Duration) -> std::result::Re
 
 impl Past {
     /// The files of a server.
-    pub(super) fn of_server(paths: &DataPaths) -> Result<Self> {
+    pub(crate) fn of_server(paths: &DataPaths) -> Result<Self> {
         let options = paths.options();
         for dir in [&options.snap_dir, &options.log_dir] {
             std::fs::read_dir(dir).map_err(|error| {
@@ -129,7 +122,7 @@ impl Past {
     }
 
     /// Opens a source given on the command line: a URL, an archive, a zoo.cfg, one or more backups, or a data directory.
-    pub(super) fn open(place: &Path, session: &SessionArguments) -> Result<Self> {
+    pub(crate) fn open(place: &Path, session: &SessionArguments) -> Result<Self> {
         if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
             return Ok(Self::Member(named_address(url, session)?));
         }
@@ -150,7 +143,7 @@ impl Past {
     }
 
     /// Returns the subtree at `moment`, and the zxid of the last txn that it includes.
-    pub(super) fn subtree(&mut self, path: &str, moment: Moment) -> Result<(Subtree, Zxid)> {
+    pub(crate) fn subtree(&mut self, path: &str, moment: Moment) -> Result<(Subtree, Zxid)> {
         let mut subtree = Subtree::below(path, usize::MAX);
         let last = match self {
             Self::Local { source, .. } => source.rebuild(moment, &mut subtree),
@@ -162,7 +155,7 @@ impl Past {
                     Moment::Time(time_ms) => format!("time={time_ms}"),
                 };
                 let answer = ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
-                let last = subtree.read_json(&answer["znodes"]).and_then(|()| restore::parse_zxid(answer["zxid"].as_str()?));
+                let last = subtree.read_json(&answer["znodes"]).and_then(|()| parse_zxid(answer["zxid"].as_str()?).ok());
                 subtree.time_ms = answer["time"].as_i64();
                 last.ok_or_else(|| format!("{}: the response is not a valid subtree", member.origin()))
             }
@@ -171,7 +164,7 @@ impl Past {
     }
 
     /// What a deletion has removed at or below a path.
-    pub(super) fn removed(&mut self, path: &str, id: &DeletionId) -> Result<Removed> {
+    pub(crate) fn removed(&mut self, path: &str, id: &DeletionId) -> Result<Removed> {
         match self {
             Self::Local { source, .. } => Removed::find(source.as_mut(), path, id, usize::MAX).map_err(BackupError::Other),
             Self::Member(member) => {
@@ -183,7 +176,7 @@ impl Past {
     }
 
     /// Returns the history of a path, including the author of each change where known.
-    pub(super) fn report(&mut self, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord> {
+    pub(crate) fn report(&mut self, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord> {
         match self {
             Self::Member(member) => {
                 let since = query.since_ms.map_or_else(String::new, |since_ms| format!("&since={since_ms}"));

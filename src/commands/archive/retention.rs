@@ -12,7 +12,7 @@ use super::catalog::{self, ArchiveLine, Base, LineEnd, SnapshotId};
 use super::listing::ZXID_MAX;
 use super::steady_clock;
 use super::store::ObjectStore;
-use crate::commands::backup::{BackupError, Result};
+use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
 
 /// Stands for "forever".

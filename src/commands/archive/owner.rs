@@ -13,8 +13,9 @@ use super::catalog::{self, LineId};
 use super::feed::MemberCopy;
 use super::log;
 use super::store::ObjectStore;
-use crate::commands::backup::{BackupError, Result, now_ms};
+use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
+use crate::times::now_ms;
 
 /// The maximum number of recorded copy ids. It is enough for any ensemble, including recently replaced members.
 const COPIES_MAX: usize = 64;

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::catalog::{self, ArchiveLine};
 use super::store::ObjectStore;
-use crate::commands::backup::Result;
+use crate::commands::outcome::Result;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SteadyClock {

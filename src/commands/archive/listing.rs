@@ -4,7 +4,7 @@
 
 use super::catalog::{ArchiveLine, Base, LineId, SnapshotId, hexadecimal};
 use super::store::{NameRange, ObjectStore};
-use crate::commands::backup::Result;
+use crate::commands::outcome::Result;
 use crate::history::time_search::{ClockStep, TxnStamp};
 use crate::ids::Zxid;
 

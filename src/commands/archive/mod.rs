@@ -35,10 +35,10 @@ use args::ArchiveCommand;
 pub(super) use reader::Archive;
 use rustix::fs::Mode;
 
-use super::{BackupError, finish};
+use crate::commands::outcome::{BackupError, finish};
 
 /// Archives until SIGTERM or SIGINT, or lists or verifies an archive. Exit codes: 0 done, 1 failed, 2 wrong arguments.
-pub fn run_archive(arguments: &ArchiveArguments) -> ExitCode {
+pub fn run(arguments: &ArchiveArguments) -> ExitCode {
     // Znode data often contains secrets, so only the owner may read the archive.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     match &arguments.command {

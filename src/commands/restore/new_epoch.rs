@@ -7,9 +7,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::args::DataPaths;
-use super::folder;
 use super::running_server::old_data;
+use crate::commands::backup::args::DataPaths;
+use crate::commands::backup::folder;
 use crate::console::{guarded, identity};
 use crate::ids::Epoch;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};

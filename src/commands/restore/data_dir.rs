@@ -13,21 +13,21 @@ use std::path::{Path, PathBuf};
 
 use serde_json::json;
 
-use super::archive::Archive;
-use super::args::{DataPaths, RestoreArguments};
-use super::choice::{BackupChoice, choose};
+use super::RestoreArguments;
 use super::earlier_wait;
-use super::folder::{check_room, remove, sync};
-use super::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
-use super::manifest::{self, Manifest, SavedEpochs};
+use super::intent::RestoreIntent;
 use super::new_epoch::NewEpoch;
-use super::past::go_back;
-use super::replay::Workspace;
-use super::restore_intent::RestoreIntent;
 use super::running_server::{self, old_data};
-use super::sources::log_copy;
-use super::state::{self, LoadedState, SnapshotSections, StateSummary};
-use super::{BackupError, BackupReport, Result, now_ms};
+use crate::commands::archive::Archive;
+use crate::commands::backup::args::DataPaths;
+use crate::commands::backup::choice::{BackupChoice, choose};
+use crate::commands::backup::folder::{check_room, remove, sync};
+use crate::commands::backup::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
+use crate::commands::backup::manifest::{self, Manifest, SavedEpochs};
+use crate::commands::backup::replay::Workspace;
+use crate::commands::backup::sources::log_copy;
+use crate::commands::backup::state::{self, LoadedState, SnapshotSections, StateSummary};
+use crate::commands::outcome::{BackupError, BackupReport, Result};
 use crate::console;
 use crate::console::guarded;
 use crate::console::identity::{User, as_caller, as_user, assumed_user, creator_of};
@@ -41,28 +41,17 @@ use crate::storage::{
     Compression, FileSystem, IDENTITY_NAME, LOCK_NAME, RealFileSystem, RecoveryOptions, StorageError, first_start, list_logs, loss_record,
     restore_record, umask_for_copy,
 };
-use crate::times;
+use crate::times::{self, now_ms};
 use crate::zab::{RestoreRecord, TreeDigest};
 
 /// The maximum number of file names in the error for a non-empty directory.
 const LISTED_MAX: usize = 5;
 
-/// A zxid: hexadecimal with `0x`, else decimal.
-pub(super) fn parse_zxid(text: &str) -> Option<Zxid> {
-    crate::history::parse_zxid(text).ok()
-}
-
 fn options(dir: &Path) -> RecoveryOptions {
     RecoveryOptions::new(dir, dir, false)
 }
 
-pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
-    let limit = arguments.moment()?;
-    let source = match (&arguments.subtree.path, &arguments.backup) {
-        (Some(path), _) => return go_back::restore(arguments, path, limit),
-        (None, Some(source)) if !arguments.subtree.session.connect.has_server_option() => source,
-        _ => return Err(BackupError::Arguments("--server needs --path: only a subtree is restored into running servers".to_owned())),
-    };
+pub(super) fn restore(arguments: &RestoreArguments, source: &Path, limit: Moment) -> Result<BackupReport> {
     let target = arguments.target()?;
     // This check comes first, because the next one advises moving files away.
     drop(as_caller(|| running_server::exclude(&target))?);
