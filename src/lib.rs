@@ -2,8 +2,6 @@
 
 // See `console`.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
-// Tests may use the deprecated methods that see only a disk store's cache: see `tree::memory_tree`.
-#![cfg_attr(test, allow(deprecated))]
 
 // The unit tests of the log thread include `tests/sim_fs`, which uses this name.
 #[cfg(test)]

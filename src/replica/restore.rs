@@ -263,6 +263,7 @@ mod tests {
     }
 
     fn usage(tree: &DataTree) -> Option<&[u8]> {
+        let tree = tree.in_memory().expect("a memory store");
         tree.data(tree.find(&quota::stats_path("/a")).expect("created"))
     }
 

@@ -550,7 +550,7 @@ mod tests {
         apply_create(&mut bench, "/a-2147483646", i32::MAX);
         for path in ["/a-2147483647", "/b-2147483647"] {
             apply_create(&mut bench, path, i32::MIN);
-            let root = bench.tree.find("/").expect("there is a root");
+            let root = bench.tree.in_memory().expect("a memory store").find("/").expect("there is a root");
             assert_eq!(bench.tree.stat_fields(root).cversion, i32::MAX, "{path}");
         }
     }
@@ -566,7 +566,7 @@ mod tests {
         let mut bench = Bench::new(WriteRules::default());
         apply_create(&mut bench, "/first", i32::MAX - 1);
         bench.apply(create("/b-", b"", 2));
-        assert!(bench.tree.find("/b-2147483646").is_some());
+        assert!(bench.tree.get("/b-2147483646").is_some());
         assert_eq!(bench.prepare(SESSION, create("/c-", b"", 2)), Err(ErrorCode::QUOTA_EXCEEDED), "behind an applied one");
         bench.prepare(SESSION, create("/without-a-number", b"", 0)).expect("it needs none");
     }
@@ -588,7 +588,7 @@ mod tests {
         assert_eq!(reported(&bench), [], "only sequential creates can fail");
         bench.apply(create("/queue/n-", b"", 2));
         assert_eq!(reported(&bench), [("/queue".to_owned(), 147_483_645)]);
-        let queue = bench.tree.find("/queue").expect("created");
+        let queue = bench.tree.in_memory().expect("a memory store").find("/queue").expect("created");
         let zxid = bench.zxid + 1;
         let header = TxnHeader { client_id: SESSION.0, cxid: 1, zxid, time: 1, type_: OpCode::DELETE.0 };
         let body = Body::Delete(records::DeleteTxn { path: Some(bench.tree.path(queue).into()) });

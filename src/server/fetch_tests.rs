@@ -485,7 +485,7 @@ fn a_proposal_is_logged_during_its_fetch_and_its_commit_waits() {
     seen.expect(&inform, &[]);
     drop(stalled);
     seen.expect(&inform, &[0]);
-    assert!(["/cold/0", "/cold/1"].iter().all(|path| server.node.shared.tree.read().find(path).is_some()));
+    assert!(["/cold/0", "/cold/1"].iter().all(|path| server.node.shared.tree.read().is_cached(path)));
 }
 
 /// A leadership transfer must not overtake proposals, or the new leader would lack them. Nor may a tree digest, because the follower skips
@@ -527,7 +527,7 @@ fn fetches_and_write_stalls_delay_forwarded_writes_but_not_acks() {
     seen.expect(&inputs, &[2, 3]);
     drop(stalled);
     seen.expect(&inputs, &[0, 1]);
-    assert!(server.node.shared.tree.read().find("/cold/0").is_some());
+    assert!(server.node.shared.tree.read().is_cached("/cold/0"));
     server.fill_layer();
     links.submit(inputs[..3].to_vec());
     seen.expect(&inputs, &[2]);

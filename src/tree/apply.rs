@@ -360,7 +360,7 @@ mod tests {
         for tree in [&mut leader, &mut learner] {
             [&later, &close].into_iter().for_each(|txn| drop(tree.apply(txn, &mut ())));
         }
-        assert!(learner.find("/kept/orphan").is_none());
+        assert!(learner.get("/kept/orphan").is_none());
         assert_eq!(learner.digest(), leader.digest());
     }
 
@@ -377,8 +377,8 @@ mod tests {
         for txn in &log[1..] {
             fuzzy.apply(txn, &mut ());
         }
-        let a = fuzzy.find("/a").expect("created last");
-        assert_eq!(fuzzy.child_names(a).collect::<Vec<_>>(), ["b"]);
+        let a = fuzzy.get("/a").expect("created last");
+        assert_eq!(a.child_names(), ["b"]);
         assert_eq!(fuzzy.digest(), right.digest());
     }
 
@@ -412,7 +412,7 @@ mod tests {
         let Applied::Multi(parts) = at_once.apply(&multi, &mut ()) else { panic!("a multi has parts") };
         assert_eq!((parts.len(), parts.last()), (4, Some(&Applied::Deleted)));
         assert_eq!((at_once.node_count(), at_once.digest()), (one_by_one.node_count(), one_by_one.digest()));
-        assert!(at_once.find("/m/b").is_some() && at_once.find("/m/a").is_none());
+        assert!(at_once.get("/m/b").is_some() && at_once.get("/m/a").is_none());
     }
 
     #[test]

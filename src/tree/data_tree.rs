@@ -723,7 +723,7 @@ mod tests {
         for stats in ["/zookeeper/quota/a/zookeeper_stats", "/zookeeper/quota/zookeeper/zookeeper_stats"] {
             create(&mut tree, stats, b"");
         }
-        let (a, b) = (tree.find("/a").expect("it is there"), tree.find("/a/b").expect("it is there"));
+        let (a, b) = (tree.store.find("/a").expect("it is there"), tree.store.find("/a/b").expect("it is there"));
         assert_eq!(tree.subtree_sizes.get(&a), Some(&(3, 6)));
         create(&mut tree, "/a/d", b"123");
         tree.set_data(a, "/a", None, 1, Zxid(50), 1);
@@ -733,9 +733,9 @@ mod tests {
             assert_eq!(*size, count_subtree(&tree, *id), "{}", tree.store.path(*id));
         }
         let stats = "/zookeeper/quota/a/zookeeper_stats";
-        tree.remove_subtree(tree.find(stats).expect("it is there"), stats);
+        tree.remove_subtree(tree.store.find(stats).expect("it is there"), stats);
         let id = create(&mut tree, stats, b"");
-        assert_eq!(tree.data(id), Some(&b"count=2,bytes=3"[..]));
+        assert_eq!(tree.store.data(id), Some(&b"count=2,bytes=3"[..]));
         tree.remove_subtree(a, "/a");
         assert_eq!(tree.subtree_sizes.len(), 1, "that of /zookeeper");
     }
@@ -745,9 +745,9 @@ mod tests {
         let tree = DataTree::new(1, OwnerRules::default(), true);
         assert_eq!(tree.digest(), 0x51c6_d660);
         assert_eq!(tree.node_count(), 5);
-        let stat = |path| tree.stat(tree.find(path).expect("predefined"));
+        let stat = |path| tree.stat(tree.store.find(path).expect("predefined"));
         assert_eq!((stat("/").cversion, stat("/zookeeper").cversion, stat("/zookeeper/quota").cversion), (-1, -2, 0));
         assert_eq!(stat("/zookeeper/config").aversion, -1);
-        assert_eq!(tree.descendant_count(ROOT), 3);
+        assert_eq!(tree.get("/").expect("there is a root").descendant_count(), 3);
     }
 }

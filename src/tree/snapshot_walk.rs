@@ -379,7 +379,7 @@ mod tests {
     use crate::tree::stat::OwnerRules;
 
     fn create(tree: &mut DataTree, path: &str, zxid: i64) {
-        let parent = tree.find(crate::tree::path::split(path).expect("absolute").0).expect("parent exists");
+        let parent = tree.store.find(crate::tree::path::split(path).expect("absolute").0).expect("parent exists");
         let acl = tree.acls.intern(vec![AclEntry { perms: perms::ALL, who: Identity::new("world", "anyone") }]);
         let data = Some(path.as_bytes());
         tree.create(parent, Creation { path, data, acl, owner: 0, parent_cversion: -1, zxid: Zxid(zxid), time_ms: 1 });
@@ -456,7 +456,7 @@ mod tests {
         let mut tree = DataTree::new(1, OwnerRules::default(), true);
         let set = |tree: &mut DataTree, index: usize, byte: u8| {
             let path = format!("/{index}");
-            tree.set_data(tree.find(&path).expect("created"), &path, Some(&vec![byte; 100_000]), 1, Zxid(1), 1);
+            tree.set_data(tree.store.find(&path).expect("created"), &path, Some(&vec![byte; 100_000]), 1, Zxid(1), 1);
         };
         for index in 0..60 {
             create(&mut tree, &format!("/{index}"), 1);
@@ -491,7 +491,7 @@ mod tests {
             walks.push((start.walk, body, count));
         }
         for count in 1..=3 {
-            let id = tree.find(&format!("/n{count}")).expect("created");
+            let id = tree.store.find(&format!("/n{count}")).expect("created");
             tree.set_data(id, &format!("/n{count}"), Some(b"changed"), 1, Zxid(9), 9);
         }
         for (walk, mut body, count) in walks {
@@ -516,15 +516,15 @@ mod tests {
 
     /// Deletes, recreates in reused slots, and changes znodes; does nothing when called again.
     fn change_everything(tree: &mut DataTree) {
-        if tree.find("/new").is_some() {
+        if tree.store.find("/new").is_some() {
             return;
         }
-        let a = tree.find("/a").expect("still there");
+        let a = tree.store.find("/a").expect("still there");
         tree.remove_subtree(a, "/a");
         create(tree, "/new", 10);
         create(tree, "/new/x", 11);
         create(tree, "/a", 12);
-        let d = tree.find("/d").expect("still there");
+        let d = tree.store.find("/d").expect("still there");
         tree.set_data(d, "/d", Some(b"changed"), 1, Zxid(13), 9);
     }
 }

@@ -53,6 +53,12 @@ impl DataTree {
         (!disk.slots[id].lacks_data()).then_some(id)
     }
 
+    /// Whether the znode is in memory, with or without its data.
+    #[cfg(test)]
+    pub(crate) fn is_cached(&self, path: &str) -> bool {
+        self.store.find(path).is_some()
+    }
+
     /// Like [`Self::get`], but reuses `found`, which [`Self::find_cached`] must have returned without the lock being released since.
     #[inline]
     pub(crate) fn get_found(&self, path: &str, found: Option<NodeId>) -> Option<Znode<'_>> {

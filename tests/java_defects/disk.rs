@@ -1,7 +1,5 @@
 //! Defects in the data directories of Java servers that Paddock reads (U2 and U9 in `docs/internals/java-defects.md`).
 
-#![allow(deprecated, reason = "these tests also show that the released functions of the tree work")]
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -86,7 +84,7 @@ fn u2_a_snapshot_is_readable_with_any_trailing_sections() {
                 write_snapshot(directories.snap_dir(), 4, &body("/a", 9), Sections { digest, last_zxid });
                 let start = start(&directories, digest_enabled);
                 assert_eq!((start.report.snapshot, start.sessions.as_slice()), (Some(Zxid(4)), [(SessionId(9), 4000)].as_slice()));
-                assert!(start.tree.find("/a").is_some(), "{digest:?}, {last_zxid:?}, {digest_enabled}");
+                assert!(start.tree.get("/a").is_some(), "{digest:?}, {last_zxid:?}, {digest_enabled}");
             }
         }
     }
@@ -108,5 +106,5 @@ fn u9_a_skipped_corrupt_snapshot_leaves_no_state_behind() {
     let start = start(&directories, true);
     assert_eq!((start.report.snapshot, start.report.last_zxid), (Some(Zxid(4)), Zxid(8)));
     assert_eq!(start.sessions, [(SessionId(9), 4000)]);
-    assert!(start.tree.find("/a").is_some() && start.tree.find("/residue").is_none());
+    assert!(start.tree.get("/a").is_some() && start.tree.get("/residue").is_none());
 }

@@ -1,7 +1,5 @@
 //! Defects in recovery from the files of a Java server: fuzzy snapshots, ACLs, odd txns (docs/protocol/quorum.md §14.4).
 
-#![allow(deprecated, reason = "these tests also show that the released functions of the tree work")]
-
 use paddock::ids::{SessionId, Zxid};
 use paddock::proto::op_code::OpCode;
 use paddock::proto::records::data::{Acl, Id};
@@ -124,7 +122,7 @@ fn zookeeper_4743_replay_takes_the_version_from_the_txn() {
             again.txn(&payload(2, FIRST, OpCode::SET_DATA, &set_data("/a", version))).expect("a txn");
         }
         let tree = tree_of(again);
-        assert_eq!(tree.stat_fields(tree.find("/a").expect("created")).version, version);
+        assert_eq!(tree.get("/a").expect("created").stat_fields().version, version);
     }
 }
 
@@ -134,14 +132,14 @@ fn zookeeper_4026_u7_a_multi_is_applied_whole_or_refused() {
     let parts = vec![(OpCode::CREATE2, create("/m", 1, false)), (OpCode::CREATE2, create("/m/a", 1, false))];
     let mut known = restored();
     known.txn(&payload(1, FIRST, OpCode::MULTI, &Body::Multi(parts))).expect("a txn");
-    assert!(tree_of(known).find("/m/a").is_some());
+    assert!(tree_of(known).get("/m/a").is_some());
 
     let parts = vec![(OpCode::CREATE, create("/m", 1, false)), (OpCode(99), create("/m/a", 1, false))];
     let mut unknown = restored();
     let error = unknown.txn(&payload(1, FIRST, OpCode::MULTI, &Body::Multi(parts))).expect_err("nobody knows 99");
     assert!(error.contains("99"), "{error}");
     let tree = tree_of(unknown);
-    assert_eq!((tree.find("/m"), tree.last_zxid()), (None, Zxid(0)));
+    assert_eq!((tree.get("/m").is_some(), tree.last_zxid()), (false, Zxid(0)));
 }
 
 /// An old ZooKeeper leader can log a check outside a multi, which ZooKeeper cannot read back. Paddock must accept such a log.
@@ -172,7 +170,7 @@ fn zookeeper_3306_4846_acl_reference_counts_are_computed_from_the_znodes() {
     image.snapshot_loaded(Zxid(7), None);
     image.txn(&payload(8, FIRST, OpCode::DELETE, &delete("/a"))).expect("a txn");
     let tree = tree_of(image);
-    let kept = tree.find("/b").expect("loaded");
+    let kept = tree.in_memory().expect("a memory store").find("/b").expect("loaded");
     assert!(tree.acl(kept).allows(perms::READ, &[]) && !tree.acl(kept).allows(perms::WRITE, &[]));
     assert_eq!((tree.acls().contains(AclId(5)), tree.acls().contains(AclId(9))), (true, false));
 }
@@ -189,7 +187,7 @@ fn zookeeper_4689_4846_a_replayed_create_replaces_the_acl_from_the_snapshot() {
     image.snapshot_loaded(Zxid(7), None);
     image.txn(&payload(8, FIRST, OpCode::CREATE, &create("/a", 1, false))).expect("a txn");
     let tree = tree_of(image);
-    let id = tree.find("/a").expect("loaded");
+    let id = tree.in_memory().expect("a memory store").find("/a").expect("loaded");
     assert_eq!(tree.acl(id).entries().iter().map(|entry| entry.perms).collect::<Vec<_>>(), [perms::ALL]);
     assert!(!tree.acls().contains(AclId(5)), "it is not in use any more");
 }
@@ -207,6 +205,6 @@ fn zookeeper_4689_a_dangling_acl_id_denies_all_access() {
     image.txn(&payload(8, FIRST, OpCode::CREATE, &create("/b", 1, false))).expect("a txn");
     let tree = tree_of(image);
     let anyone = [Identity::new("ip", "127.0.0.1"), Identity::new("digest", "a:b")];
-    let id = tree.find("/a").expect("loaded");
+    let id = tree.in_memory().expect("a memory store").find("/a").expect("loaded");
     assert!((0..5).all(|bit| !tree.acl(id).allows(1 << bit, &anyone)));
 }

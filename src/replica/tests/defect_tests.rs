@@ -167,7 +167,7 @@ fn zookeeper_5010_u8_orphaned_ephemerals_are_deleted_by_a_txn() {
     for index in ensemble.learners().into_iter().chain([ensemble.leader()]) {
         let node = &ensemble.nodes[index];
         let tree = node.shared.tree.read();
-        assert!(tree.find("/orphan").is_none() && node.replica.common.zab.last_logged() > before[index]);
+        assert!(tree.get("/orphan").is_none() && node.replica.common.zab.last_logged() > before[index]);
         assert_eq!(tree.digest(), ensemble.nodes[ensemble.leader()].shared.tree.read().digest());
         assert!(node.replica.sessions().get(session.id()).is_some(), "a session that is known lives on");
     }
@@ -210,11 +210,10 @@ fn zookeeper_5010_a_standalone_server_closes_the_session_of_orphaned_ephemerals(
     replica.handle(now, [], &mut outside);
     let zxid = replica.common.zab.last_proposed();
     assert!(
-        matches!(outside.outputs[..], [zab::Output::Storage(zab::StorageOp::Append { .. })])
-            && shared.tree.read().find("/orphan").is_some()
+        matches!(outside.outputs[..], [zab::Output::Storage(zab::StorageOp::Append { .. })]) && shared.tree.read().get("/orphan").is_some()
     );
     replica.handle(now, [Input::Zab(zab::Input::Persisted(zxid))], &mut outside);
-    assert!(shared.tree.read().find("/orphan").is_none() && shared.tree.read().find("/ttl").is_some());
+    assert!(shared.tree.read().get("/orphan").is_none() && shared.tree.read().get("/ttl").is_some());
     assert_eq!(replica.common.zab.last_proposed(), zxid, "nothing else has to end");
 }
 

@@ -559,7 +559,7 @@ fn a_partitioned_leader_disconnects_its_clients_and_is_replaced() {
     }
     assert!(ensemble.nodes[new].replica.sessions().get(session.id()).is_some());
     ensemble.advance(39 * TICK_MS);
-    let live = ensemble.nodes[new].shared.tree.read().find("/kept").is_some();
+    let live = ensemble.nodes[new].shared.tree.read().get("/kept").is_some();
     assert!(live, "the new leader gave the session its whole timeout");
 }
 
@@ -703,7 +703,7 @@ fn every_member_shows_the_configuration() {
     let ensemble = Ensemble::serving(3, 0);
     for node in &ensemble.nodes {
         let tree = node.shared.tree.read();
-        let id = tree.find("/zookeeper/config").expect("it is predefined");
-        assert_eq!(tree.data(id), Some(b"version=0".as_slice()));
+        let config = tree.get("/zookeeper/config").expect("it is predefined");
+        assert_eq!(config.data().as_deref(), Some(b"version=0".as_slice()));
     }
 }

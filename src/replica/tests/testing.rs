@@ -628,7 +628,7 @@ impl Ensemble {
 
     /// Whether a znode is there, on each server.
     pub(super) fn has(&self, path: &str) -> Vec<bool> {
-        self.nodes.iter().map(|node| node.shared.tree.read().find(path).is_some()).collect()
+        self.nodes.iter().map(|node| node.shared.tree.read().get(path).is_some()).collect()
     }
 
     /// Asserts that all servers have the same applied state.

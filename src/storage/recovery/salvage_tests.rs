@@ -160,7 +160,7 @@ struct Crashing {
 
 impl Crashing {
     fn change(&self) -> io::Result<RealFileSystem> {
-        let left = self.changes_left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        let left = self.changes_left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         left.map(|_| RealFileSystem).map_err(|_| io::Error::other("a crash"))
     }
 }

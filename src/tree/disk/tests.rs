@@ -284,7 +284,7 @@ fn a_large_quota_is_counted_during_writes_and_after_a_restart() {
 fn deep_paths_keep_their_order_and_are_looked_up_at_once() {
     let mut stores = cold(0, (1..260).map(|depth| "/d".repeat(depth)), 0);
     stores.disk.admit(stores.fetch(&"/d".repeat(255), Need::Stat));
-    assert!(stores.disk.find(&"/d".repeat(255)).is_some());
+    assert!(stores.disk.is_cached(&"/d".repeat(255)));
     stores.disk.admit(stores.fetch(&"/d".repeat(500_000), Need::Stat));
     [246, 247, 248, 259, 500_000].into_iter().for_each(|depth| stores.assert_same_at(&"/d".repeat(depth)));
     let mut depth = 0;
@@ -303,7 +303,7 @@ fn a_snapshot_is_loaded_in_any_order_and_its_quotas_are_counted() {
     let (mut loader, tree) = (Loader::new(Arc::new(stores.model.clone())), &stores.memory);
     tree.acls().iter().for_each(|(id, list)| loader.acl(id, list.entries().to_vec()));
     for id in tree.descendants(ROOT).into_iter().rev().chain([ROOT]) {
-        let data = tree.data(id).filter(|_| tree.name(id) != quota::STATS);
+        let data = tree.store.data(id).filter(|_| tree.name(id) != quota::STATS);
         loader.znode(&tree.path(id), data, tree.store.acl(id), tree.stat_fields(id)).expect("a path");
     }
     assert_eq!(loader.finish(tree.last_zxid(), false).map(|head| head.digest), Ok(tree.digest()));
