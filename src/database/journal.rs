@@ -236,11 +236,7 @@ impl Journal {
     }
 
     /// Makes the next snapshot installation preserve the old files in `version-2.damaged`.
-    pub fn keep_files(&mut self) {
-        self.keep_files_as(Keeping::Superseded);
-    }
-
-    pub(crate) fn keep_files_as(&mut self, keeping: Keeping) {
+    pub(crate) fn keep_files(&mut self, keeping: Keeping) {
         self.keeps_files = Some(keeping);
     }
 

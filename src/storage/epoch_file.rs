@@ -89,14 +89,6 @@ pub fn write(fs: &dyn FileSystem, dir: &Path, name: &str, epoch: i64) -> Result<
     whole_file::write(fs, &dir.join(name), epoch.to_string().as_bytes())
 }
 
-/// Atomically and durably replaces the epoch in the file `name`. `_old` is ignored, and remains for compatibility with the released API.
-///
-/// # Errors
-/// When a disk operation fails.
-pub fn raise(fs: &dyn FileSystem, dir: &Path, name: &str, _old: Option<i64>, epoch: i64) -> Result<(), StorageError> {
-    write(fs, dir, name, epoch)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -568,12 +568,6 @@ impl DataTree {
         self.rules
     }
 
-    /// The paths of a session's ephemerals, sorted.
-    #[must_use]
-    pub fn ephemerals_of(&self, session: SessionId) -> BTreeSet<String> {
-        self.ephemeral_paths(session).collect()
-    }
-
     /// The paths of a session's ephemerals, in no particular order.
     pub(crate) fn ephemeral_paths(&self, session: SessionId) -> impl Iterator<Item = String> {
         self.ephemerals.get(&session.0).into_iter().flat_map(|owned| &owned.ids).map(|&id| self.store.path(id))
@@ -611,11 +605,6 @@ impl DataTree {
             let first = if session == first_session.0 { first_id } else { ROOT };
             owned.ids.range(first..).map(move |&id| (SessionId(session), id))
         })
-    }
-
-    /// All paths that have a quota.
-    pub fn quota_paths(&self) -> impl Iterator<Item = &str> {
-        self.quotas.iter()
     }
 
     /// The paths with a quota that sort after `after`.

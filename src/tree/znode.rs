@@ -93,12 +93,6 @@ impl<'a> Znode<'a> {
         }
     }
 
-    /// Its id in the memory store; `None` in a disk store.
-    #[must_use]
-    pub fn memory_id(&self) -> Option<NodeId> {
-        self.cached_id().filter(|_| self.tree.disk.is_none())
-    }
-
     /// The memory store, and its id there.
     #[inline]
     pub(crate) fn in_memory(&self) -> Option<(MemoryTree<'a>, NodeId)> {

@@ -189,7 +189,7 @@ fn epochs_survive_power_cuts_and_faults() {
             let mut disk = Disk::from_image(&SimFileSystem::empty_image());
             let mut sure = None;
             for epoch in [8, 9, 10, 11, 12] {
-                let written = epoch_file::raise(&sim, dir, CURRENT_EPOCH, sure, epoch).is_ok();
+                let written = epoch_file::write(&sim, dir, CURRENT_EPOCH, epoch).is_ok();
                 let check = |disk: &Disk, sure: Option<i64>| {
                     images(disk, 500, &mut |_| 0, |image| {
                         let found = epoch_file::read(&SimFileSystem::from_image(&image), dir, CURRENT_EPOCH).expect("whole");

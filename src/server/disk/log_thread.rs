@@ -190,7 +190,7 @@ impl LogThread {
         if is_routine && !self.snapshots.measure(&self.node, false).plan().has_room_for_copy {
             return tracing::warn!("the volume is too small for a precautionary copy of the files that the leader's snapshot replaces");
         }
-        self.journal.keep_files_as(match reason {
+        self.journal.keep_files(match reason {
             KeepReason::Unconfirmed => Keeping::Unconfirmed,
             KeepReason::Superseded => Keeping::Superseded,
             KeepReason::Damaged | KeepReason::Differs | KeepReason::OtherHistory => Keeping::OnlyCopy,

@@ -99,7 +99,10 @@ impl Stores {
         let [disk, memory] = [&mut self.disk, &mut self.memory].map(|tree| {
             let mut due = tree.reapable(now_ms, 20, usize::MAX);
             due.sort();
-            let owned: Vec<_> = tree.ephemeral_owners().map(|owner| (tree.ephemerals_of(owner), tree.ephemeral_bytes_of(owner))).collect();
+            let owned: Vec<_> = tree
+                .ephemeral_owners()
+                .map(|owner| (std::collections::BTreeSet::from_iter(tree.ephemeral_paths(owner)), tree.ephemeral_bytes_of(owner)))
+                .collect();
             let mut snapshot = Vec::new();
             let walk = tree.begin_snapshot(&[], &mut snapshot).walk;
             while tree.continue_snapshot(&walk, snapshot.len() + 200, &mut snapshot) == Walked::More {}
