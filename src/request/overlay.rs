@@ -120,14 +120,14 @@ pub struct Overlay {
     closed: BTreeMap<i64, u64>,
     hasher: FixedState,
     digest: u64,
-    undo: Option<Mark>,
+    undo: Option<Savepoint>,
     pub(super) usage: PendingUsage,
     pub(super) growth: PendingGrowth,
 }
 
 /// A savepoint for rolling back pending changes. It is valid only until a change is applied.
 #[derive(Clone, Copy)]
-pub struct Mark {
+pub struct Savepoint {
     change_count: usize,
     digest: u64,
 }
@@ -304,8 +304,8 @@ impl Overlay {
 
     /// Returns a savepoint for [`Self::take_back`].
     #[must_use]
-    pub fn mark(&self) -> Mark {
-        Mark { change_count: self.changes.len(), digest: self.digest }
+    pub fn mark(&self) -> Savepoint {
+        Savepoint { change_count: self.changes.len(), digest: self.digest }
     }
 
     /// Begins a multi: the changes from here on can be undone.
@@ -327,7 +327,7 @@ impl Overlay {
     }
 
     /// Rolls back all changes made since `mark`.
-    pub fn take_back(&mut self, mark: Mark) {
+    pub fn take_back(&mut self, mark: Savepoint) {
         while self.changes.len() > mark.change_count {
             let number = self.numbers().end - 1;
             self.disown(number);
