@@ -29,7 +29,7 @@ pub(crate) enum RequestError {
     Stopped,
     #[error("It was restarted, or its disk is full; see its log")]
     Restarted,
-    #[error("the server does not answer; it is starting, or older than Paddock 0.3.0")]
+    #[error("the server does not answer; it may still be starting")]
     Late,
     #[error(transparent)]
     Storage(#[from] StorageError),

@@ -44,10 +44,10 @@ pub(in crate::server) fn run(
     snapshots: &Snapshots,
     settings: &Config,
     path: &Path,
-    has_older_member: bool,
+    has_zookeeper_member: bool,
 ) -> Result<(Zxid, PathBuf), RestoreError> {
-    // A leader from before 0.6.0 ignores the loss record, and would let the snapshot's sessions resume.
-    let skips_sessions = has_older_member;
+    // A ZooKeeper leader ignores the loss record, and would let the snapshot's sessions resume.
+    let skips_sessions = has_zookeeper_member;
     let resident = node.stats.measure_memory(&node.table).map_or(0, |reading| reading.resident as u64);
     // Only the system's limit kills the process. A restore may briefly exceed paddock.memory.
     let free_bytes = crate::config::system_memory_bytes().map_or(u64::MAX, |bytes| bytes.saturating_sub(resident));

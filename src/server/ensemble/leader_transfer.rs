@@ -29,7 +29,7 @@ pub(in crate::server) enum TransferFailure {
     #[error("{}", explain(*.0, *.1))]
     Refused(TransferRefusal, Option<ServerId>),
     /// The leader with this id has neither stepped down nor refused the leadership transfer.
-    #[error("the leader, server {0}, has not answered: it is ZooKeeper or Paddock before 0.3.0, or its election port cannot be reached")]
+    #[error("the leader, server {0}, has not answered: it is ZooKeeper, or its election port cannot be reached")]
     NoAnswer(ServerId),
     #[error("the leader has stepped down, and this server has found no new leader in {SERVING_LIMIT:?}: see its log")]
     NotServing,
@@ -61,15 +61,12 @@ fn explain(refusal: TransferRefusal, to: Option<ServerId>) -> String {
         TransferRefusal::Observer => format!("{server} is an observer, and cannot lead"),
         TransferRefusal::NoWeight => format!("{server} has the weight 0, and cannot lead"),
         TransferRefusal::Absent => format!("{server} does not follow the leader: it is down, partitioned, or still synchronizing"),
-        TransferRefusal::Unaware => format!("{server} is ZooKeeper or Paddock before 0.3.0, and cannot take over"),
+        TransferRefusal::Unaware => format!("{server} is ZooKeeper, and cannot take over"),
         TransferRefusal::Leaving => format!("{server} is about to stop"),
         TransferRefusal::NoCandidate => {
-            "no follower can take over: each is down, is about to stop, has the weight 0, or is ZooKeeper or Paddock before 0.3.0"
-                .to_owned()
+            "no follower can take over: each is down, is about to stop, has the weight 0, or is ZooKeeper".to_owned()
         }
-        TransferRefusal::NoQuorum => {
-            "too many voters are down, or are ZooKeeper or Paddock before 0.3.0: a transfer needs a quorum without them".to_owned()
-        }
+        TransferRefusal::NoQuorum => "too many voters are down, or are ZooKeeper: a transfer needs a quorum without them".to_owned(),
         TransferRefusal::Behind => {
             format!("{server} has not caught up within {TRANSFER_LIMIT_MS} ms, or no quorum has answered: see paddock_learner_lag_seconds")
         }

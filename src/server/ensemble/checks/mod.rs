@@ -27,7 +27,7 @@ use crate::zab::ServerState;
 const ROUND_WAIT: Duration = Duration::from_secs(20);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
-/// A query between members. Older releases answer with null.
+/// A query between members.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "camelCase")]
 pub(in crate::server) enum CheckQuery {
@@ -138,7 +138,7 @@ pub(in crate::server) fn report(node: &Node) -> Option<CheckReport> {
     Some(CheckReport { configuration: members.text(0), outcomes, is_running: state.finished_round < state.requested_round })
 }
 
-/// Substitutes for the report of a member that sends none, because it runs ZooKeeper or an older release, or does not list this server.
+/// Substitutes for the report of a member that sends none, because it runs ZooKeeper or does not list this server.
 pub(in crate::server) fn report_from_vote(node: &Node, id: ServerId) -> Option<CheckReport> {
     let members = node.peers()?.voted_members(id)?;
     let voters = tolerance::voters_with_weight(&tolerance::quorum_rule(&members));
