@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use paddock_console::size;
+
 use super::settings::DatabaseSettings;
 use super::store::DiskStore;
 use super::store::dir::Generation;
@@ -72,10 +74,10 @@ impl Upload {
             (Some(generation), state)
         } else if totals.tree_bytes > free_bytes {
             return Err(format!(
-                "the snapshot needs at least {} MiB of memory in addition to the current data, but only {} MiB are free. Give the server \
+                "the snapshot needs at least {} of memory in addition to the current data, but only {} are free. Give the server \
                  more memory, or stop the servers and use `paddock restore`",
-                totals.tree_bytes.div_ceil(1 << 20),
-                free_bytes >> 20
+                size::format(totals.tree_bytes),
+                size::format(free_bytes)
             ));
         } else {
             let mut target = settings.empty_state(seed);

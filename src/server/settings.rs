@@ -1,5 +1,7 @@
 //! Converts the parsed configuration into the settings types of the replica, storage and network modules.
 
+use paddock_console::size;
+
 use super::process::open_files;
 use crate::admin::Whitelist;
 use crate::config::{Config, MemoryPlan, SnapshotCompression};
@@ -104,8 +106,8 @@ fn prealloc_size_bytes(configured: u64) -> u64 {
         tracing::warn!(
             configured_kb = configured / 1024,
             used_kb = PREALLOC_SIZE_BYTES_MAX / 1024,
-            "preAllocSize is in kB, not in bytes: every log file would take {} MiB of disk space; it is limited",
-            configured >> 20
+            "preAllocSize is in kB, not in bytes: every log file would take {} of disk space; it is limited",
+            size::format(configured)
         );
     }
     configured.min(PREALLOC_SIZE_BYTES_MAX)

@@ -4,6 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use paddock_console::size;
+
 use crate::ids::{Epoch, Zxid};
 
 /// The advice for resynchronizing an ensemble member from the leader. The epoch files must be kept: a server that has epochs but no data
@@ -407,10 +409,10 @@ impl StorageError {
 
     /// The error of a snapshot that is not started, because it would fill the volume of `dir`.
     pub(crate) fn snapshot_does_not_fit(dir: &Path, needed_bytes: u64, free_bytes: u64) -> Self {
-        let needed_mib = needed_bytes.div_ceil(1 << 20);
+        let needed = size::format(needed_bytes);
+        let free = size::format(free_bytes);
         let text = format!(
-            "it needs {needed_mib} MiB, including the space that the server must keep free, but only {} MiB are free. Free space, or enlarge the volume",
-            free_bytes >> 20
+            "it needs {needed}, including the space that the server must keep free, but only {free} are free. Free space, or enlarge the volume"
         );
         Self::io("start a snapshot in", dir, io::Error::other(text))
     }

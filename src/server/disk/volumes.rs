@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use paddock_console::size;
+
 use super::budget::purge_files;
 use super::listing_cache::listing_interval;
 use super::snapshots::Snapshots;
@@ -166,13 +168,12 @@ impl Keeper {
     /// Starts the snapshot that the history needs, or reports why the history has none.
     fn keep_base(&mut self, measured: &Measurement, plan: &SpacePlan) {
         self.base_checked = Some((measured.applied, Instant::now()));
-        let mib = (plan.snapshot_bytes >> 20) + 1;
+        let needed = size::format(plan.snapshot_bytes.max(0) as u64);
         let remedy = if self.snapshots.budget.storage.purge_interval().is_none() {
             Some("Set autopurge.purgeInterval, so that the server writes one".to_owned())
         } else if !plan.wants_base {
             let is_too_large = !KeptHistory::can_hold(plan.history_bytes, plan.snapshot_bytes);
-            is_too_large
-                .then(|| format!("A snapshot needs about {mib} MiB: enlarge the volume, or raise paddock.historyBytes if it is set"))
+            is_too_large.then(|| format!("A snapshot needs about {needed}: enlarge the volume, or raise paddock.historyBytes if it is set"))
         } else if self.snapshots.has_failed_within(BASE_FAILURE_PAUSE) {
             Some("The last snapshot failed: see the server's log".to_owned())
         } else {

@@ -9,6 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use paddock_console::size;
 use parking_lot::Mutex;
 
 use super::node::Node;
@@ -171,10 +172,10 @@ pub(super) async fn watch(node: Arc<Node>) {
         let (member, bytes_max) = tree_use.ceiling.unwrap_or((ServerId(0), 0));
         let text = || {
             format!(
-                "the tree is near its memory limit: it uses {percent}% of {} MiB (paddock.maxTreeBytes of server {member}), and writes \
+                "the tree is near its memory limit: it uses {percent}% of {} (paddock.maxTreeBytes of server {member}), and writes \
                  that add data fail close to the limit. Delete znodes, or give that server more memory. The error is fatal to kazoo before 2.10 and \
                  node-zookeeper-client, unless paddock.limitError=compatible is set",
-                bytes_max >> 20
+                size::format(bytes_max as u64)
             )
         };
         findings::set(Code::TreeMemory, "", (percent >= WARNING_PERCENT).then(text));

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use paddock_console::size;
+
 use super::measurement::{Measurement, Volume, has_snapshot_schedule};
 use crate::config::SnapshotCompression;
 use crate::findings::Code;
@@ -338,7 +340,8 @@ impl<'a> Planner<'a> {
         }
         let own = self.measured.own_bytes(balance.volume);
         let others = (disk.bytes as i64 - disk.free_bytes as i64 - own).max(0);
-        let sizes = format!("{} MiB free of {} MiB, and other files take {} MiB", disk.free_bytes >> 20, disk.bytes >> 20, others >> 20);
+        let [free, total, foreign] = [disk.free_bytes, disk.bytes, others as u64].map(size::format);
+        let sizes = format!("{free} free of {total}, and other files take {foreign}");
         let has_others = others > disk.bytes as i64 / 16;
         if *has_failed {
             let advice = match has_others {
@@ -369,7 +372,8 @@ impl<'a> Planner<'a> {
         };
         self.is_short(balance).then(|| {
             let needed = balance.needed.max(balance.space - balance.available + balance.work + balance.margin);
-            let needs = format!("This server needs {} MiB to keep running, and can use {} MiB", (needed >> 20) + 1, balance.space >> 20);
+            let [needed, usable] = [needed, balance.space].map(|bytes| size::format(bytes.max(0) as u64));
+            let needs = format!("This server needs {needed} to keep running, and can use {usable}");
             format!("{volume} is nearly full: it has {sizes}. {needs}. {effect}. Remedies: {remedies}enlarge the volume{last}")
         })
     }
