@@ -88,7 +88,7 @@ mod tests {
         let failed = [0, -101, -2].map(|code| Applied::Failed(ErrorCode(code)));
         let mut out = Vec::new();
         encode_body(&Applied::Multi(failed.to_vec()), &mut out);
-        let hex: String = out.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = data_encoding::HEXLOWER.encode(&out);
         let expected = "ffffffff000000000000000000 ffffffff00ffffff9bffffff9b ffffffff00fffffffefffffffe ffffffff01ffffffff";
         assert_eq!(hex, expected.replace(' ', ""));
     }

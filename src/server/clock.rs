@@ -31,7 +31,7 @@ pub(super) fn until_next(period: Duration) -> Duration {
     period - Duration::from_nanos((BEGAN.elapsed().as_nanos() % period.as_nanos().max(1)) as u64)
 }
 
-/// The Unix time in milliseconds.
+/// The Unix time in milliseconds. Every write reads it, so it avoids the conversion and range checks of `times::now_ms`.
 pub(super) fn wall_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64)
 }

@@ -4,8 +4,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
+use paddock_console::times;
 use paddock_engine::{Budget, EngineError};
 
 use super::disk::budget::purge_full_disk;
@@ -213,7 +214,7 @@ fn count_quotas(node: &Node) {
 
 /// Whether the data has changed and the newest snapshot is `interval` old. Using the file's age makes the schedule survive restarts.
 fn is_snapshot_due(node: &Node, snapshots: &Snapshots, interval: Duration) -> bool {
-    let now_s = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs() as i64);
+    let now_s = times::now_ms() / 1000;
     let applied = node.shared.tree.read().last_zxid();
     snapshots.newest().is_none_or(|(zxid, written_s)| zxid < applied && now_s.abs_diff(written_s) >= interval.as_secs())
 }

@@ -6,6 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
+use ipnet::IpNet;
 
 use super::footprint::Footprint;
 use super::size_classes::Occupancy;
@@ -108,8 +109,7 @@ pub struct AclList {
 #[derive(Debug, PartialEq, Eq)]
 struct Network {
     perms: i32,
-    address: IpAddr,
-    bits: u32,
+    addresses: IpNet,
 }
 
 impl AclList {
@@ -121,10 +121,7 @@ impl AclList {
         let exact = (0..).zip(&entries).filter(|(_, entry)| matches!(entry.who.scheme.as_str(), "digest" | "sasl" | "x509"));
         let mut by_id: Box<[(u64, u32)]> = exact.map(|(at, entry)| (hash_of(&entry.who.id), at)).collect();
         by_id.sort_unstable();
-        let network = |entry: &AclEntry| {
-            let (address, bits) = parse_ip_pattern(&entry.who.id)?;
-            Some(Network { perms: entry.perms, address, bits })
-        };
+        let network = |entry: &AclEntry| Some(Network { perms: entry.perms, addresses: parse_ip_pattern(&entry.who.id)? });
         let networks = entries.iter().filter(|entry| entry.who.scheme == "ip").filter_map(network).collect();
         Self { entries, world_perms, by_id, networks }
     }
@@ -181,7 +178,7 @@ impl AclList {
     }
 
     fn allows_address(&self, wanted: i32, address: IpAddr) -> bool {
-        self.networks.iter().any(|network| network.perms & wanted != 0 && network.contains(address))
+        self.networks.iter().any(|network| network.perms & wanted != 0 && network.addresses.contains(&address))
     }
 }
 
@@ -189,27 +186,19 @@ fn hash_of(id: &str) -> u64 {
     FixedState::with_seed(0).hash_one(id)
 }
 
-impl Network {
-    fn contains(&self, address: IpAddr) -> bool {
-        match (address, self.address) {
-            (IpAddr::V4(a), IpAddr::V4(n)) => self.bits == 0 || (a.to_bits() ^ n.to_bits()) >> (32 - self.bits) == 0,
-            (IpAddr::V6(a), IpAddr::V6(n)) => self.bits == 0 || (a.to_bits() ^ n.to_bits()) >> (128 - self.bits) == 0,
-            _ => false,
-        }
-    }
-}
-
-/// The network and prefix length of an `ip` id; `None` if the syntax is wrong (`IPAuthenticationProvider.isValid`).
+/// The network of an `ip` id; `None` if the syntax is wrong (`IPAuthenticationProvider.isValid`). ZooKeeper accepts signs and leading
+/// zeros, so the parser of `IpNet` does not fit.
 #[must_use]
-pub fn parse_ip_pattern(pattern: &str) -> Option<(IpAddr, u32)> {
+pub fn parse_ip_pattern(pattern: &str) -> Option<IpNet> {
     let (address, bits) = match pattern.split_once('/') {
         Some((address, bits)) => (address, Some(bits.parse::<i32>().ok()?)),
         None => (pattern, None),
     };
-    let network = if address.contains(':') { parse_ipv6(address)?.into() } else { parse_ipv4(address)?.into() };
-    let longest = if address.contains(':') { 128 } else { 32 };
-    let bits = bits.map_or(Some(longest), |bits| u32::try_from(bits).ok())?;
-    (bits <= longest).then_some((network, bits))
+    let network: IpAddr = if address.contains(':') { parse_ipv6(address)?.into() } else { parse_ipv4(address)?.into() };
+    match bits {
+        Some(bits) => IpNet::new(network, u8::try_from(bits).ok()?).ok(),
+        None => Some(network.into()),
+    }
 }
 
 /// Four numbers as Java reads them: leading zeros and signs do not matter.

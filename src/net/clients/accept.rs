@@ -4,8 +4,9 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
+use paddock_console::times;
 use paddock_event_loop::{Handler, Next, Ready};
 use parking_lot::Mutex;
 use rustix::fs::OFlags;
@@ -154,7 +155,7 @@ pub(super) fn admit(
     if settings.keep_alive {
         let _ = SockRef::from(&stream).set_keepalive(true);
     }
-    let established_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_millis() as i64);
+    let established_ms = times::now_ms();
     let limits = context.limits.admission();
     let added = context.table.add(address.ip(), limits.connections_per_address_max, limits.connections_max, |id| {
         Arc::new(Connection::new(id, address, ClientSocket::default(), Arc::clone(context), established_ms))

@@ -18,7 +18,8 @@ use crate::net::ServerStats;
 use crate::request::auth::{AuthRules, user_name};
 use crate::tree::acl::Identity;
 
-/// The user of this process: its name, or its number if it has none.
+/// The user of this process: its name in `/etc/passwd`, or else its number. `getpwuid` would also ask directory services such as LDAP, and
+/// so change how audit logs name their users.
 static PROCESS_USER: LazyLock<String> = LazyLock::new(|| {
     let id = rustix::process::getuid().as_raw().to_string();
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();

@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use paddock_console::size;
 use parking_lot::Mutex;
+use procfs::FromRead;
+use procfs::process::StatM;
 
 use super::node::Node;
 use crate::config::{Config, MemoryPlan};
@@ -68,8 +70,8 @@ fn gauge(plan: MemoryPlan) -> std::io::Result<impl Fn() -> usize> {
 fn anonymous_bytes(statm: &File) -> Option<usize> {
     let mut text = [0; 128];
     let length = statm.read_at(&mut text, 0).ok()?;
-    let mut pages = std::str::from_utf8(&text[..length]).ok()?.split(' ').skip(1).map(|number| number.parse::<usize>().ok());
-    Some(pages.next()??.saturating_sub(pages.next()??) * rustix::param::page_size())
+    let pages = StatM::from_read(&text[..length]).ok()?;
+    Some(pages.resident.saturating_sub(pages.shared) as usize * rustix::param::page_size())
 }
 
 fn look_interval(plan: &MemoryPlan) -> Duration {

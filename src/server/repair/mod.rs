@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
+use paddock_console::times;
 use parking_lot::Mutex;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -79,7 +80,7 @@ fn is_recent(time: &u64) -> bool {
 }
 
 fn now_s() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs()
+    times::now_ms() as u64 / 1000
 }
 
 /// Whether the server may repair corruption by restarting or by fetching the leader's data.

@@ -15,12 +15,13 @@ mod rules;
 mod token_bucket;
 mod write_window;
 
-use std::fmt::{self, Write};
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU32, AtomicU64, Ordering::Relaxed};
 
 use foldhash::HashMap;
 use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use crate::admin::view::TenantView;
 use crate::config::TenantSettings;
@@ -103,11 +104,8 @@ impl Tenant {
 
     /// Creates the automatic tenant for a first path component. The name is percent-encoded, so that it is valid in every metrics format.
     fn automatic(component: &[u8]) -> Arc<Self> {
-        let mut name = "/".to_owned();
-        for &byte in component {
-            let is_plain = byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-            let _ = if is_plain { name.write_char(byte.into()) } else { write!(name, "%{byte:02X}") };
-        }
+        const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+        let name = format!("/{}", percent_encode(component, ESCAPED));
         Arc::new(Self { name: name.into(), component: Some(component.into()), ..Self::default() })
     }
 
