@@ -53,7 +53,7 @@ impl TestNode {
 
     fn new(runtime: Option<&Handle>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let settings = Config::from(Config::embedded_default(dir.path()));
+        let settings = Config::embedded_default(dir.path());
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
         let directories = Arc::new(Directories::open(&fs, dir.path(), dir.path(), true).expect("free"));
         let (tree, sessions) = Restored::new(1, OwnerRules::default(), true).finish();

@@ -5,7 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::error::{IoContext, StorageError};
 use super::fs::FileSystem;
@@ -76,6 +77,32 @@ pub struct StoreLink {
     pub has_schedule: bool,
 }
 
+/// The field of `paddock.store` that every format has.
+#[derive(Deserialize)]
+struct StoredFormat {
+    format: u64,
+}
+
+/// The JSON in `paddock.store`. The fields are in the order of the file, and the strings other than `dir` are hexadecimal numbers.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StoredLink {
+    database: String,
+    dir: String,
+    durable: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_txn_crc: Option<String>,
+    #[serde(default)]
+    format: u64,
+    generation: u64,
+    has_schedule: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    snapshot: Option<String>,
+    snapshot_bytes: u64,
+}
+
 impl StoreLink {
     /// Reads `paddock.store`. Returns `None` if the file does not exist.
     ///
@@ -89,7 +116,9 @@ impl StoreLink {
         let bytes = whole_file::read(fs, &path, LINK_BYTES_MAX)?;
         let (first, second) = bytes.split_at(bytes.len() / 2);
         let value = checked_line(first).or_else(|| checked_line(second)).unwrap_or_default();
-        if let Some(format) = value["format"].as_u64().filter(|format| *format > FORMAT_VERSION) {
+        if let Ok(StoredFormat { format }) = StoredFormat::deserialize(&value)
+            && format > FORMAT_VERSION
+        {
             return Err(StorageError::newer_store(&path, format));
         }
         let advice = "Restore it from a backup; or, if there is a snapshot beside it, move it and the store away. Keep both until \
@@ -108,43 +137,44 @@ impl StoreLink {
     }
 
     fn parse(value: &Value) -> Option<Self> {
-        let hex = |key: &str| u64::from_str_radix(value[key].as_str()?, 16).ok();
-        let zxid = |key| hex(key).map(|number| Zxid(number as i64));
+        let stored = StoredLink::deserialize(value).ok()?;
+        let hex = |text: &str| u64::from_str_radix(text, 16).ok();
+        let zxid = |text: &str| hex(text).map(|number| Zxid(number as i64));
         Some(Self {
-            database: hex("database")?,
-            dir: value["dir"].as_str()?.into(),
-            generation: value["generation"].as_u64()?,
-            durable: zxid("durable")?,
-            anchor: match zxid("log") {
-                Some(name) => Some(Anchor::Log(name, hex("firstTxnCrc")? as u32)),
-                None => zxid("snapshot").map(Anchor::Snapshot),
+            database: hex(&stored.database)?,
+            dir: stored.dir.into(),
+            generation: stored.generation,
+            durable: zxid(&stored.durable)?,
+            anchor: match stored.log.as_deref().and_then(zxid) {
+                Some(name) => Some(Anchor::Log(name, hex(&stored.first_txn_crc?)? as u32)),
+                None => stored.snapshot.as_deref().and_then(zxid).map(Anchor::Snapshot),
             },
-            snapshot_bytes: value["snapshotBytes"].as_u64()?,
-            has_schedule: value["hasSchedule"].as_bool()?,
+            snapshot_bytes: stored.snapshot_bytes,
+            has_schedule: stored.has_schedule,
         })
     }
 
     /// Atomically and durably replaces `paddock.store`.
     pub(crate) fn write(&self, fs: &dyn FileSystem, snap_dir: &Path) -> Result<(), StorageError> {
-        let hex = |number: i64| Value::from(format!("{number:x}"));
-        let mut value = json!({
-            "format": FORMAT_VERSION,
-            "database": hex(self.database as i64),
-            "dir": self.dir.to_string_lossy(),
-            "generation": self.generation,
-            "durable": hex(self.durable.0),
-            "snapshotBytes": self.snapshot_bytes,
-            "hasSchedule": self.has_schedule,
-        });
-        match self.anchor {
-            Some(Anchor::Log(name, crc)) => {
-                value["log"] = hex(name.0);
-                value["firstTxnCrc"] = hex(crc.into());
-            }
-            Some(Anchor::Snapshot(zxid)) => value["snapshot"] = hex(zxid.0),
-            None => {}
-        }
-        let text = value.to_string();
+        let hex = |number: i64| format!("{number:x}");
+        let (log, first_txn_crc, snapshot) = match self.anchor {
+            Some(Anchor::Log(name, crc)) => (Some(hex(name.0)), Some(hex(crc.into())), None),
+            Some(Anchor::Snapshot(zxid)) => (None, None, Some(hex(zxid.0))),
+            None => (None, None, None),
+        };
+        let stored = StoredLink {
+            database: hex(self.database as i64),
+            dir: self.dir.to_string_lossy().into_owned(),
+            durable: hex(self.durable.0),
+            first_txn_crc,
+            format: FORMAT_VERSION,
+            generation: self.generation,
+            has_schedule: self.has_schedule,
+            log,
+            snapshot,
+            snapshot_bytes: self.snapshot_bytes,
+        };
+        let text = serde_json::to_string(&stored).expect("strings and numbers are valid JSON");
         let line = format!("{:08x} {text}\n", crc32fast::hash(text.as_bytes()));
         whole_file::write(fs, &snap_dir.join(STORE_LINK_NAME), line.repeat(2).as_bytes())
     }
