@@ -140,8 +140,7 @@ impl DiskNode {
         let (settings, shared, clock) = (Config::embedded_default("data".as_ref()), Arc::new(Shared::new(tree, 1)), Clock::new(false));
         let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &[], clock.now());
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
-        let node =
-            Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None), &settings.clone().into());
+        let node = Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None), &settings);
         let fetcher = Fetcher::start(&shared, &node.stats.fetches).expect("threads");
         let net = NetSettings { session_timeout_ms_min: 1, own_descriptors_from: i32::MAX, ..settings::net(&settings) };
         let context =

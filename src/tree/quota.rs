@@ -145,11 +145,6 @@ impl QuotaIndex {
     pub(super) fn iter_after(&self, after: &str) -> impl Iterator<Item = &String> + use<'_> {
         self.paths.range::<str, _>((Bound::Excluded(after), Bound::Unbounded))
     }
-
-    /// All paths with a quota.
-    pub fn iter(&self) -> impl Iterator<Item = &str> {
-        self.paths.iter().map(String::as_str)
-    }
 }
 
 #[cfg(test)]

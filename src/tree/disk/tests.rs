@@ -1,6 +1,7 @@
 //! Tests of the disk store: the same txns go to it and to the memory store, and both must show the same, whatever is cached.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -101,7 +102,7 @@ impl Stores {
             due.sort();
             let owned: Vec<_> = tree
                 .ephemeral_owners()
-                .map(|owner| (std::collections::BTreeSet::from_iter(tree.ephemeral_paths(owner)), tree.ephemeral_bytes_of(owner)))
+                .map(|owner| (BTreeSet::from_iter(tree.ephemeral_paths(owner)), tree.ephemeral_bytes_of(owner)))
                 .collect();
             let mut snapshot = Vec::new();
             let walk = tree.begin_snapshot(&[], &mut snapshot).walk;
