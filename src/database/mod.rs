@@ -36,6 +36,6 @@ pub(crate) use store::engines::RealEngines;
 pub(crate) use store::inspect::{Extent, REPLAY_THREADS, TOOL_CACHE_BYTES, end_of_best_copy, inspect_either};
 pub(crate) use store::load::write_through;
 pub(crate) use store::read_ahead::{read_ahead, run_in_parts};
-pub(crate) use store::start::StoreStart;
+pub use store::start::StoreStart;
 pub(crate) use store::suspicion::note_read_error;
 pub(crate) use upload::Upload;

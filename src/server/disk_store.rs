@@ -64,7 +64,7 @@ pub(super) fn restore(
         check().or_else(|error| if purge_full_disk(&error, fs.as_ref(), directories, &settings.storage) { check() } else { Err(error) })?;
     }
     let (store, engines) = parts(data, settings);
-    DiskStore::start(how, fs, directories, database, store, engines, seed)
+    DiskStore::restore(how, fs, directories, database, store, engines, seed)
 }
 
 pub(super) fn parts(data: &Data, settings: &Config) -> (StoreSettings, Arc<dyn Engines>) {

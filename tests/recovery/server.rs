@@ -5,7 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use paddock::database::{DatabaseSettings, DiskStore, Journal, RestoredDatabase, SnapshotJob, StoreSettings, Truncated, inspect, restore};
+use paddock::database::{
+    DatabaseSettings, DiskStore, Journal, RestoredDatabase, SnapshotJob, StoreSettings, StoreStart, Truncated, inspect, restore,
+};
 use paddock::ids::{ConnectionId, ServerId, SessionId, Zxid};
 use paddock::proto::op_code::OpCode;
 use paddock::replica::{Effects, Input, LocalSessions, Now, Replica, ReplicaSettings, Request, Shared, View};
@@ -99,7 +101,8 @@ impl Setup {
         directories: &Directories,
     ) -> Result<(Option<Arc<DiskStore>>, RestoredDatabase), StorageError> {
         let Some(settings) = self.store.clone() else { return Ok((None, restore(fs, directories, &self.database, 1)?)) };
-        let (store, start) = DiskStore::restore(fs, directories, &self.database, settings, Arc::new(SimEngines::new(fs)), 1)?;
+        let (store, start) =
+            DiskStore::restore(StoreStart::Usual, fs, directories, &self.database, settings, Arc::new(SimEngines::new(fs)), 1)?;
         Ok((Some(store), start))
     }
 

@@ -66,23 +66,11 @@ pub struct DiskStore {
 
 impl DiskStore {
     /// Like [`restore`](super::restore()), but for the disk store, which is rebuilt if it is missing or outdated. The returned tree is not
-    /// marked as committed, and `report.snapshot` is the zxid at which log replay began.
+    /// marked as committed, and `report.snapshot` is the zxid at which log replay began. `how` selects how a corrupt store is handled.
     ///
     /// # Errors
     /// When the store does not belong to these files, or something durable is missing or damaged.
     pub fn restore(
-        fs: &Arc<dyn FileSystem>,
-        directories: &Directories,
-        database: &DatabaseSettings,
-        settings: StoreSettings,
-        engines: Arc<dyn Engines>,
-        seed: u64,
-    ) -> Result<(Arc<Self>, RestoredDatabase), StorageError> {
-        Self::start(StoreStart::Usual, fs, directories, database, settings, engines, seed)
-    }
-
-    /// Like [`Self::restore`], but `how` selects how a corrupt store is handled.
-    pub(crate) fn start(
         how: StoreStart,
         fs: &Arc<dyn FileSystem>,
         directories: &Directories,

@@ -33,7 +33,7 @@ pub(super) enum Standing {
 
 /// How startup treats the existing disk store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum StoreStart {
+pub enum StoreStart {
     /// Use the store if it is current, and rebuild it otherwise.
     Usual,
     /// The store is corrupt. Build a new one from a snapshot and the log, and keep the old one.

@@ -281,8 +281,16 @@ mod tests {
             let dir = self.dir.path().join("store");
             let store = StoreSettings { dir, server: Some(1), cache_bytes: 0, flush_bytes: 1, fetch_threads: 1, has_schedule: false };
             let Snapshots { fs, directories, settings, .. } = &self.snapshots;
-            let (store, found) =
-                DiskStore::restore(fs, directories, settings, store, Arc::new(OneModel(Model::default())), 1).expect("new");
+            let (store, found) = DiskStore::restore(
+                crate::database::StoreStart::Usual,
+                fs,
+                directories,
+                settings,
+                store,
+                Arc::new(OneModel(Model::default())),
+                1,
+            )
+            .expect("new");
             *self.node.shared.tree.write() = found.tree;
             self.snapshots.store = Some(store);
         }

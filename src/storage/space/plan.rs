@@ -16,7 +16,7 @@ use crate::storage::{Retention, StorageError};
 
 const MIB: i64 = 1 << 20;
 const GIB: i64 = 1 << 30;
-/// The volume limit of a server that can hardly log anything more. Leaders of 0.8.0 read it as 0.
+/// The volume limit of a server that can hardly log anything more.
 pub(crate) const ONLY_DELETIONS: i64 = -1;
 /// A log file is never closed for space before it has this size.
 const LOG_FILE_BYTES_MIN: i64 = 256 << 10;
