@@ -318,45 +318,5 @@ impl Packet {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::zab::Signal;
-
-    const ROUTES: [Route; 3] = [Route::ElectionPort, Route::FromLeader, Route::FromLearner];
-
-    /// This covers a new message without a change, and fails if the two directions use different codes or fields for it.
-    #[test]
-    fn every_message_that_decodes_encodes_with_its_code_and_round_trips() {
-        let mut codes = std::collections::BTreeSet::new();
-        for (code, route, value) in
-            (0..100).flat_map(|code| ROUTES.into_iter().flat_map(move |route| [0, 1, 3 << 32].map(|value| (code, route, value))))
-        {
-            let fields = SignalFields { code, epoch: Epoch(7), stamp: 3, value, zxid: Zxid(5) };
-            let Some(message) = Message::decode(fields, route) else { continue };
-            let encoded = message.encode(Epoch(7));
-            assert_eq!(encoded.code, code, "{message:?}");
-            assert_eq!(SignalFields::decode(&encoded.encode()), Some(encoded));
-            assert_eq!(Message::decode(encoded, route), Some(message));
-            codes.insert(code);
-        }
-        assert!((0..=37).filter(|code| ![18, 19, 33].contains(code)).all(|code| codes.contains(&code)), "{codes:?}");
-    }
-
-    /// The expected fields are those that 0.8.0 sends.
-    #[test]
-    fn messages_without_a_released_kind_keep_their_wire_format() {
-        let lineage = |restore| Message::Lineage(Lineage { lossless_since: Epoch(4), restore });
-        for (message, route, code, longs) in [
-            (lineage(None), Route::FromLeader, 35_i32, [4, -1, 0, 0]),
-            (lineage(Some((TreeDigest { zxid: Zxid(5), value: u64::MAX }, 0))), Route::FromLeader, 35, [4, 0, -1, 5]),
-            (Message::VolumeLimit(77), Route::FromLearner, 36, [0, 0, 77, 0]),
-        ] {
-            let data = [b"PDK1".as_slice(), &code.to_be_bytes(), longs.map(i64::to_be_bytes).as_flattened()].concat();
-            assert_eq!(message.packet(Epoch(7)), packet_of(data.clone()));
-            let decoded = |data: &[u8]| Message::of_packet(MARK, Some(Bytes::copy_from_slice(data)), route).map(|(message, _)| message);
-            assert_eq!(decoded(&data), Some(message));
-            assert_eq!(decoded(&data[..SIGNAL_BYTES - 1]), None);
-            assert_eq!(Signal::decode(&data), None);
-        }
-    }
-}
+#[path = "message_tests.rs"]
+mod tests;
