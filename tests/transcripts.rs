@@ -19,9 +19,9 @@ use std::path::Path;
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, HistoryLimits, HistorySlice, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output,
-    Packet, QuorumVerifier, Recovered, RoleChange, SessionPacketKind, Settings, Signal, SignalKind, StorageOp, SyncId, Timing, Zab,
-    answer_ping,
+    AdoptedEpoch, Configuration, DiskOp, DurableState, HistoryLimits, HistorySlice, Input, Introduction, LearnerOp, LinkId, Membership,
+    NetworkOp, Notification, Output, Packet, QuorumVerifier, Recovered, RoleChange, SessionPacketKind, Settings, Signal, SignalKind,
+    SyncId, Timing, Zab, answer_ping,
 };
 
 #[derive(Default)]
@@ -204,7 +204,7 @@ impl Cluster {
             recent: server.log.clone(),
             ..Recovered::default()
         };
-        server.zab = Some(Zab::start(settings, recovered, now_ms, &mut outputs));
+        server.zab = Some(Zab::new(settings, DurableState::new(recovered), 0, now_ms, &mut outputs));
         self.execute(id, outputs);
     }
 
@@ -313,31 +313,31 @@ impl Cluster {
     fn write(&mut self, id: i64) {
         let server = self.server(id);
         let (line, input) = match server.writes.pop_front().expect("there is one") {
-            Output::Storage(StorageOp::Append { mut zxid, payload }) => {
+            Output::Storage(DiskOp::Append { mut zxid, payload }) => {
                 server.log.push((zxid, payload));
-                while let Some(Output::Storage(StorageOp::Append { .. })) = server.writes.front() {
-                    let Some(Output::Storage(StorageOp::Append { zxid: next, payload })) = server.writes.pop_front() else { break };
+                while let Some(Output::Storage(DiskOp::Append { .. })) = server.writes.front() {
+                    let Some(Output::Storage(DiskOp::Append { zxid: next, payload })) = server.writes.pop_front() else { break };
                     server.log.push((next, payload));
                     zxid = next;
                 }
                 (format!("log durable up to {}", z(zxid)), Input::Persisted(zxid))
             }
-            Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => {
+            Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => {
                 server.accepted_epoch = Some(epoch);
                 (format!("acceptedEpoch {epoch} durable"), Input::AcceptedEpochStored(epoch))
             }
-            Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
+            Output::Storage(DiskOp::StoreCurrentEpoch(AdoptedEpoch { epoch, .. })) => {
                 server.current_epoch = Some(epoch);
                 (format!("currentEpoch {epoch} durable"), Input::CurrentEpochStored(epoch))
             }
-            Output::Storage(StorageOp::Truncate(to)) if to != server.base && !server.log.iter().any(|(zxid, _)| *zxid == to) => {
+            Output::Storage(DiskOp::Truncate(to)) if to != server.base && !server.log.iter().any(|(zxid, _)| *zxid == to) => {
                 (format!("cannot be truncated to {}", z(to)), Input::TruncationRefused(to))
             }
-            Output::Storage(StorageOp::Truncate(to)) => {
+            Output::Storage(DiskOp::Truncate(to)) => {
                 server.log.retain(|(zxid, _)| *zxid <= to);
                 (format!("log truncated to {}", z(to)), Input::Truncated(to))
             }
-            Output::Storage(StorageOp::InstallSnapshot(zxid)) => {
+            Output::Storage(DiskOp::InstallSnapshot(zxid)) => {
                 server.log.clear();
                 server.base = zxid;
                 (format!("snapshot {} installed", z(zxid)), Input::SnapshotInstalled(zxid))
@@ -351,13 +351,13 @@ impl Cluster {
     fn execute(&mut self, id: i64, outputs: Vec<Output>) {
         for output in outputs {
             match output {
-                Output::Storage(StorageOp::Append { zxid, .. }) => {
+                Output::Storage(DiskOp::Append { zxid, .. }) => {
                     self.say(&format!("  {id} appends {}", z(zxid)));
                     self.server(id).writes.push_back(output);
                 }
-                Output::Storage(StorageOp::StoreDiverged(has_diverged)) => self.say(&format!("  {id} has diverged: {has_diverged}")),
-                Output::Storage(StorageOp::StoreLoss(_)) => self.say(&format!("  {id} updates its loss record")),
-                Output::Storage(StorageOp::KeepFiles(_)) => self.say(&format!("  {id} keeps its old files")),
+                Output::Storage(DiskOp::StoreDiverged { has_diverged, .. }) => self.say(&format!("  {id} has diverged: {has_diverged}")),
+                Output::Storage(DiskOp::StoreLoss(_)) => self.say(&format!("  {id} updates its loss record")),
+                Output::Storage(DiskOp::KeepFiles { .. }) => self.say(&format!("  {id} keeps its old files")),
                 write @ Output::Storage(_) => self.server(id).writes.push_back(write),
                 Output::Deliver { zxid, .. } => self.say(&format!("  {id} delivers {}", z(zxid))),
                 Output::Network(NetworkOp::Notify { to, notification }) => {

@@ -21,7 +21,7 @@ use paddock::tree::apply::Applied;
 use paddock::tree::data_tree::DataTree;
 use paddock::tree::snapshot_walk::WalkId;
 use paddock::tree::watch::{EventType, Watcher, modes};
-use paddock::zab::{self, StorageOp};
+use paddock::zab::{self, DiskOp};
 
 use crate::check::{create, multi, open_acl, set_data, tree};
 use crate::choices::Choices;
@@ -67,8 +67,8 @@ impl World {
 }
 
 impl Effects for World {
-    fn storage(&mut self, op: StorageOp) {
-        let StorageOp::Append { zxid, payload } = op else { panic!("a standalone server only appends: {op:?}") };
+    fn disk(&mut self, op: DiskOp) {
+        let DiskOp::Append { zxid, payload } = op else { panic!("a standalone server only appends: {op:?}") };
         assert_eq!(zxid, self.log.last().map_or(Zxid(1), |(last, _)| last.next()), "the log has no gaps");
         self.log.push((zxid, payload));
     }
@@ -148,7 +148,7 @@ pub fn run(data: &[u8]) {
     // Derive this from the length, because consuming a byte would change the meaning of the existing corpus.
     let local_sessions = [LocalSessions::Off, LocalSessions::Kept, LocalSessions::Upgraded][data.len() % 3];
     let mut scenario = Scenario {
-        replica: Replica::standalone(settings(local_sessions), Arc::clone(&shared), &[], now),
+        replica: Replica::standalone(settings(local_sessions), Arc::clone(&shared), &[], None, now),
         shared,
         world: World::default(),
         waiting: Vec::new(),

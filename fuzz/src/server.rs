@@ -22,7 +22,7 @@ use paddock::tree::acl::AclList;
 use paddock::tree::apply::Applied;
 use paddock::tree::data_tree::DataTree;
 use paddock::tree::watch::{EventType, Watcher};
-use paddock::zab::{self, StorageOp};
+use paddock::zab::{self, DiskOp};
 use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -71,8 +71,8 @@ impl Turn<'_> {
 }
 
 impl Effects for Turn<'_> {
-    fn storage(&mut self, op: StorageOp) {
-        let StorageOp::Append { zxid, payload } = op else { panic!("a standalone server only appends: {op:?}") };
+    fn disk(&mut self, op: DiskOp) {
+        let DiskOp::Append { zxid, payload } = op else { panic!("a standalone server only appends: {op:?}") };
         self.bench.log.lock().push(payload);
         self.appended = Some(zxid);
     }
@@ -201,7 +201,7 @@ pub(crate) fn with_server(tls: Option<(Arc<ClientTls>, Incoming)>, clients: impl
         seed: SEED,
         rules,
     };
-    let replica = Replica::standalone(replica_settings, Arc::clone(&shared), &[], Now::default());
+    let replica = Replica::standalone(replica_settings, Arc::clone(&shared), &[], None, Now::default());
     let table = Arc::new(ConnectionTable::default());
     let bench = Arc::new(Bench {
         replica: Mutex::new(replica),

@@ -10,13 +10,13 @@ use crate::findings::{self, Code};
 use crate::ids::{ConnectionId, SessionId, Zxid};
 use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
-use crate::zab::{self, AuthInfo, CoreOutput, SessionPacket, SyncId, Zab};
+use crate::zab::{self, AuthInfo, Output, SessionPacket, SyncId, Zab};
 
 pub(super) struct Common {
     pub(super) settings: ReplicaSettings,
     pub(super) zab: Zab,
     /// Zab outputs that have not been processed yet.
-    pub(super) outputs: Vec<CoreOutput>,
+    pub(super) outputs: Vec<Output>,
     /// The global sessions, which are replicated to every server.
     pub(super) sessions: SessionTable,
     pub(super) local_sessions: LocalSessionTable,
@@ -34,7 +34,7 @@ pub(super) struct Common {
 }
 
 impl Common {
-    pub(super) fn new(settings: ReplicaSettings, zab: Zab, outputs: Vec<CoreOutput>, sessions: &[(SessionId, i32)], now: Now) -> Self {
+    pub(super) fn new(settings: ReplicaSettings, zab: Zab, outputs: Vec<Output>, sessions: &[(SessionId, i32)], now: Now) -> Self {
         let mut table = SessionTable::new(settings.server_id, now.wall_ms, settings.tick_time_ms);
         table.reload(sessions, now.monotonic_ms);
         Self {
@@ -53,7 +53,7 @@ impl Common {
     }
 
     pub(super) fn handle_zab(&mut self, input: zab::Input, now: Now) {
-        self.zab.step(input, now.monotonic_ms, &mut self.outputs);
+        self.zab.handle(input, now.monotonic_ms, &mut self.outputs);
     }
 
     pub(super) fn tell_leader(&mut self, packet: SessionPacket, now: Now) {

@@ -12,7 +12,7 @@ use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
 use crate::tree::data_tree::DataTree;
 use crate::tree::watch::{EventType, WatchAccess, Watcher};
-use crate::zab::{ConfigurationChange, DiskOp, FailoverOp, LearnerOp, NetworkOp, RoleChange, StorageOp};
+use crate::zab::{ConfigurationChange, DiskOp, FailoverOp, LearnerOp, NetworkOp, RoleChange};
 
 /// The tree and watches, as passed to an [`Effects`] callback. The tree stays locked while the view exists.
 pub struct View<'a> {
@@ -50,15 +50,7 @@ impl CloseCause {
 /// Executes a replica's effects. Calls come in the order that clients must observe: a watch event precedes any reply that reflects its txn.
 pub trait Effects {
     /// Queues a disk operation, to be executed in order. `zab::DiskOp` lists the input that reports each completion.
-    /// Only the default [`Self::disk`] calls this method.
-    fn storage(&mut self, op: StorageOp);
-
-    /// Queues a disk operation that carries every value to store, to be executed in order.
-    fn disk(&mut self, op: DiskOp) {
-        if let Some(op) = op.released() {
-            self.storage(op);
-        }
-    }
+    fn disk(&mut self, op: DiskOp);
 
     /// Executes an operation on the connections to other servers. Never called on a standalone server.
     fn network(&mut self, op: NetworkOp);

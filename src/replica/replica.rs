@@ -21,8 +21,8 @@ use crate::session::SessionTable;
 use crate::tree::data_tree::DataTree;
 use crate::tree::snapshot_walk::SnapshotStart;
 use crate::zab::{
-    Configuration, CoreOutput, DurableState, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Recovered,
-    RestorePoint, Settings, StartFindings, Timing, Waiting, Zab,
+    Configuration, DurableState, HistoryLimits, LearnerCounts, LearnerProgress, LinkId, Membership, ObserverTraffic, Output, Recovered,
+    RestorePoint, Settings, Timing, Zab,
 };
 
 /// Settings of a replica.
@@ -64,7 +64,7 @@ fn standalone(settings: &ReplicaSettings, last_zxid: Zxid, loss: Option<Zxid>, n
     };
     let mut outputs = Vec::new();
     let durable = DurableState { loss, ..DurableState::new(Recovered { last_zxid, ..Recovered::default() }) };
-    let zab = Zab::from_durable(zab_settings, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
+    let zab = Zab::new(zab_settings, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
     assert!(outputs.is_empty(), "a standalone server leads at once: {outputs:?}");
     zab
 }
@@ -80,24 +80,14 @@ pub struct Replica {
     /// Txns that Zab has delivered, and that have not been applied to the tree yet.
     pub(super) delivered: Vec<Bytes>,
     /// An empty vector that is swapped with `Common::outputs` to reuse its allocation.
-    pub(super) spare: Vec<CoreOutput>,
+    pub(super) spare: Vec<Output>,
 }
 
 impl Replica {
-    /// Creates a standalone server from the recovered tree and sessions. Each session's timeout starts again.
+    /// Creates a standalone server from the recovered tree and sessions, and the stored record of possible data loss. Each session's
+    /// timeout starts again.
     #[must_use]
-    pub fn standalone(settings: ReplicaSettings, shared: Arc<Shared>, sessions: &[(SessionId, i32)], now: Now) -> Self {
-        Self::standalone_after_loss(settings, shared, sessions, None, now)
-    }
-
-    /// Like [`Self::standalone`], with the stored record of possible data loss.
-    pub(crate) fn standalone_after_loss(
-        settings: ReplicaSettings,
-        shared: Arc<Shared>,
-        sessions: &[(SessionId, i32)],
-        loss: Option<Zxid>,
-        now: Now,
-    ) -> Self {
+    pub fn standalone(settings: ReplicaSettings, shared: Arc<Shared>, sessions: &[(SessionId, i32)], loss: Option<Zxid>, now: Now) -> Self {
         let (last_zxid, digest) = {
             let mut tree = shared.tree.write();
             // The data may come from an ensemble, and Curator would connect to its members.
@@ -115,22 +105,10 @@ impl Replica {
         replica
     }
 
-    /// Like [`Self::from_durable`], for a data directory that has no findings and no records.
-    #[must_use]
-    pub fn member(
-        settings: ReplicaSettings,
-        (ensemble, recovered): (Settings, Recovered),
-        shared: Arc<Shared>,
-        sessions: &[(SessionId, i32)],
-        now: Now,
-    ) -> Self {
-        Self::from_durable(settings, (ensemble, DurableState::new(recovered)), shared, sessions, now)
-    }
-
     /// Creates an ensemble member from the recovered tree and sessions. The first call of [`Self::handle`] emits its initial effects.
     /// [`DurableState::has_data`] is taken from the tree.
     #[must_use]
-    pub fn from_durable(
+    pub fn member(
         settings: ReplicaSettings,
         (mut ensemble, mut durable): (Settings, DurableState),
         shared: Arc<Shared>,
@@ -142,7 +120,7 @@ impl Replica {
         }
         durable.has_data = Some(has_client_data(&shared.tree.read()));
         let mut outputs = Vec::new();
-        let zab = Zab::from_durable(ensemble, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
+        let zab = Zab::new(ensemble, durable, now.wall_ms, now.monotonic_ms, &mut outputs);
         let mut common = Common::new(settings, zab, outputs, sessions, now);
         common.sessions.stop_serving();
         common.note_loaded(&shared.tree.read());
@@ -309,11 +287,11 @@ impl Replica {
         match accepted {
             Some(accepted) => {
                 self.role = Role::Idle { looking_since_ms: None };
-                self.common.zab.resign_after_restore(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
+                self.common.zab.restored(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
             }
             None => {
                 let ceiling = self.common.zab.own_ceiling();
-                *self = Self::standalone_after_loss(self.common.settings.clone(), Arc::clone(&self.shared), sessions, Some(zxid), now);
+                *self = Self::standalone(self.common.settings.clone(), Arc::clone(&self.shared), sessions, Some(zxid), now);
                 self.set_ceiling(ceiling);
             }
         }
@@ -338,29 +316,10 @@ impl Replica {
         self.common.zab.heard_of_ms().filter(|_| matches!(self.role, Role::Leading(_)))
     }
 
-    /// Explains why this server cannot rely on its data, and which voters it is waiting for. `None` if the data is intact.
-    #[must_use]
-    pub fn waiting(&self) -> Option<Waiting> {
-        self.common.zab.waiting()
-    }
-
     /// The Zab state machine, for read-only queries such as whether this server may vote.
     #[must_use]
     pub fn ordering(&self) -> &Zab {
         &self.common.zab
-    }
-
-    /// Tells Zab the condition in which startup found the data files. Call it on an ensemble member before the first input.
-    #[deprecated(note = "pass `DurableState::findings` to `Replica::from_durable`")]
-    pub fn note_findings(&mut self, findings: &StartFindings, now: Now) {
-        self.common.zab.note_replica_findings(findings, now.monotonic_ms, &mut self.common.outputs);
-    }
-
-    /// Passes the stored record of possible data loss to Zab. Call it on an ensemble member before the first input.
-    #[deprecated(note = "pass `DurableState::loss` to `Replica::from_durable`")]
-    #[allow(deprecated)]
-    pub fn note_loss(&mut self, record: Zxid) {
-        self.common.zab.note_loss(record);
     }
 
     /// The global sessions, which are replicated to every server.

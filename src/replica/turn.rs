@@ -14,7 +14,7 @@ use super::role::Role;
 use super::shared::Shared;
 use super::step::Step;
 use crate::ids::{ConnectionId, SessionId};
-use crate::zab::{ConfigurationChange, CoreOutput as Output};
+use crate::zab::{ConfigurationChange, Output};
 
 /// The capacity, in entries, that a reused table keeps after a burst.
 const CAPACITY_KEPT: usize = 4096;

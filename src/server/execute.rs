@@ -24,7 +24,7 @@ use crate::tree::acl::AclList;
 use crate::tree::apply::Applied;
 use crate::tree::watch::{EventType, Watcher};
 use crate::zab::{
-    ConfigurationChange, DiskOp, FailoverOp, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, SessionPacket, SessionPacketKind, StorageOp,
+    ConfigurationChange, DiskOp, FailoverOp, LearnerOp, LinkId, NetworkOp, Packet, RoleChange, SessionPacket, SessionPacketKind,
 };
 
 /// The length from which the list of notified connections takes no more duplicates. A shorter list is not worth the check.
@@ -178,10 +178,6 @@ impl<'a> Execute<'a> {
 }
 
 impl Effects for Execute<'_> {
-    fn storage(&mut self, _op: StorageOp) {
-        unreachable!("`disk` receives every disk operation");
-    }
-
     fn disk(&mut self, op: DiskOp) {
         self.commands.push(Command::Storage(op));
     }

@@ -138,7 +138,7 @@ impl DiskNode {
         let tree = DataTree::open(Arc::new(engine.clone()), options).expect("a store").0;
         let waits_at_start = tree.disk_figures().expect("on disk").waits;
         let (settings, shared, clock) = (Config::embedded_default("data".as_ref()), Arc::new(Shared::new(tree, 1)), Clock::new(false));
-        let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &[], clock.now());
+        let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &[], None, clock.now());
         let event_writer = EventWriter::start(|connection: &Arc<Connection>| connection.flush()).expect("a thread");
         let node = Node::new(replica, Arc::clone(&shared), clock, event_writer, None, Repairs::new(&settings, None), &settings);
         let fetcher = Fetcher::start(&shared, &node.stats.fetches).expect("threads");

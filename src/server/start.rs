@@ -228,9 +228,9 @@ fn new_node(
             let Records { loss, restore, ran_alone } = records;
             let durable = zab::DurableState { recovered, findings, has_data: None, loss, restore, ran_alone: ran_alone.is_some() };
             let ensemble = (join::zab_settings(settings, seed, succeeded, overridden), durable);
-            Replica::from_durable(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now())
+            Replica::member(replica_settings, ensemble, Arc::clone(&shared), &sessions, clock.now())
         }
-        None => Replica::standalone_after_loss(replica_settings, Arc::clone(&shared), &sessions, records.loss, clock.now()),
+        None => Replica::standalone(replica_settings, Arc::clone(&shared), &sessions, records.loss, clock.now()),
     };
     if ensemble.is_some() && settings.ensemble.keeps_connections {
         replica.keep_connections();

@@ -46,7 +46,7 @@ impl TestNode {
         let config = config::load(&dir.join("zoo.cfg"), &config::environment()).expect("valid").config;
         let ensemble = (join::zab_settings(&config, 1, None, Zxid::ZERO), DurableState::new(recovered));
         let shared = Arc::clone(&self.node.shared);
-        let member = Replica::from_durable(settings::replica(&config, 1, 1), ensemble, shared, &[], self.node.clock.now());
+        let member = Replica::member(settings::replica(&config, 1, 1), ensemble, shared, &[], self.node.clock.now());
         self.node.with_replica(|replica| *replica = member);
         config
     }
@@ -58,7 +58,7 @@ impl TestNode {
         let directories = Arc::new(Directories::open(&fs, dir.path(), dir.path(), true).expect("free"));
         let (tree, sessions) = Restored::new(1, OwnerRules::default(), true).finish();
         let (shared, clock) = (Arc::new(Shared::new(tree, 1)), Clock::new(false));
-        let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &sessions, clock.now());
+        let replica = Replica::standalone(settings::replica(&settings, 1, 1), Arc::clone(&shared), &sessions, None, clock.now());
         // Copy as little as possible per step, so that even a snapshot of the four built-in znodes takes several steps.
         let database = DatabaseSettings { slice_bytes: 1, ..settings::database(&settings) };
         let snapshots = Snapshots::new(Arc::clone(&fs), Arc::clone(&directories), Arc::new(database), &settings.storage);

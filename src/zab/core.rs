@@ -492,7 +492,7 @@ impl Core {
 mod tests {
     use super::super::output::{Reason, RoleChange};
     use super::super::wire::packet::Packet;
-    use super::super::{Output, StorageOp, Zab, fixture};
+    use super::super::{AdoptedEpoch, DiskOp, DurableState, Output, Zab, fixture};
     use super::*;
 
     fn settings() -> Settings {
@@ -508,7 +508,7 @@ mod tests {
     impl Server {
         fn start(recovered: Recovered) -> Self {
             let mut outputs = Vec::new();
-            let zab = Zab::start(settings(), recovered, 0, &mut outputs);
+            let zab = Zab::new(settings(), DurableState::new(recovered), 0, 0, &mut outputs);
             let mut server = Self { zab, outputs };
             server.write();
             server
@@ -519,10 +519,10 @@ mod tests {
             while let Some(output) = self.outputs.get(written).cloned() {
                 written += 1;
                 match output {
-                    Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => {
+                    Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => {
                         self.zab.handle(Input::AcceptedEpochStored(epoch), 0, &mut self.outputs)
                     }
-                    Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
+                    Output::Storage(DiskOp::StoreCurrentEpoch(AdoptedEpoch { epoch, .. })) => {
                         self.zab.handle(Input::CurrentEpochStored(epoch), 0, &mut self.outputs)
                     }
                     _ => {}
@@ -570,7 +570,7 @@ mod tests {
             self.input(Input::LeaderPacket(link, Packet::LeaderInfo { epoch: Epoch(2), version: 0x10000, is_paddock: true }), now_ms);
             self.input(Input::LeaderPacket(link, Packet::Snap { zxid: Zxid::new(Epoch(1), 9) }), now_ms);
             self.input(Input::SnapshotReceived(link), now_ms);
-            assert!(self.outputs.contains(&Output::Storage(StorageOp::InstallSnapshot(Zxid::new(Epoch(1), 9)))), "{:?}", self.outputs);
+            assert!(self.outputs.contains(&Output::Storage(DiskOp::InstallSnapshot(Zxid::new(Epoch(1), 9)))), "{:?}", self.outputs);
         }
     }
 

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
     use crate::zab::wire::message::Message;
     use crate::zab::{
-        CoreOutput, DurableState, Input, LinkId, Membership, Notification, Packet, Recovered, ServerState, Settings, TreeDigest, Vote, Zab,
+        DurableState, Input, LinkId, Membership, Notification, Output, Packet, Recovered, ServerState, Settings, TreeDigest, Vote, Zab,
         fixture,
     };
 
@@ -117,19 +117,19 @@ mod tests {
         let last = Zxid::new(Epoch(1), 4);
         let settings = Settings { membership: Membership::new(fixture::voters(1)), ..fixture::settings(1) };
         let mut outputs = Vec::new();
-        let mut zab = Zab::from_durable(settings, restored(last), 5000, 0, &mut outputs);
+        let mut zab = Zab::new(settings, restored(last), 5000, 0, &mut outputs);
         let mut queue = VecDeque::new();
         let mut written = Vec::new();
         while !zab.is_serving() {
             for output in outputs.drain(..) {
-                if let CoreOutput::Storage(op) = output {
+                if let Output::Storage(op) = output {
                     queue.push_back(op);
                 }
             }
             let op = queue.pop_front().expect("a sole voter waits only for its disk");
             match &op {
-                DiskOp::StoreAcceptedEpoch(epoch) => zab.step(Input::AcceptedEpochStored(*epoch), 0, &mut outputs),
-                DiskOp::StoreCurrentEpoch(adopted) => zab.step(Input::CurrentEpochStored(adopted.epoch), 0, &mut outputs),
+                DiskOp::StoreAcceptedEpoch(epoch) => zab.handle(Input::AcceptedEpochStored(*epoch), 0, &mut outputs),
+                DiskOp::StoreCurrentEpoch(adopted) => zab.handle(Input::CurrentEpochStored(adopted.epoch), 0, &mut outputs),
                 _ => {}
             }
             written.push(op);
@@ -153,7 +153,7 @@ mod tests {
         let epoch = Epoch(200);
         let recovered = Recovered { accepted_epoch: Some(Epoch(1)), current_epoch: Some(Epoch(1)), ..Recovered::default() };
         let mut outputs = Vec::new();
-        let mut zab = Zab::from_durable(fixture::settings(1), DurableState::new(recovered), 0, 0, &mut outputs);
+        let mut zab = Zab::new(fixture::settings(1), DurableState::new(recovered), 0, 0, &mut outputs);
         let vote = Vote { leader: ServerId(3), zxid: last, peer_epoch: Epoch(1) };
         let votes = [(2, ServerState::Following), (3, ServerState::Leading)].map(|(from, state)| {
             let notification = Notification { state, vote, election_epoch: 1, version: 2, config: None };
@@ -171,9 +171,9 @@ mod tests {
             Input::LeaderPacket(link, Packet::Proposal { zxid: Zxid::new(epoch, 1), payload: Bytes::from_static(b"txn") }),
             Input::SnapshotInstalled(last),
         ];
-        votes.into_iter().chain(synchronization).for_each(|input| zab.step(input, 0, &mut outputs));
+        votes.into_iter().chain(synchronization).for_each(|input| zab.handle(input, 0, &mut outputs));
         assert_eq!(zab.last_logged(), Zxid::new(epoch, 1));
         let adopted = AdoptedEpoch { epoch, is_only_voter: false, recovers_from: Some(last), is_waiting: false };
-        assert!(outputs.contains(&CoreOutput::Storage(DiskOp::StoreCurrentEpoch(adopted))), "{outputs:?}");
+        assert!(outputs.contains(&Output::Storage(DiskOp::StoreCurrentEpoch(adopted))), "{outputs:?}");
     }
 }

@@ -8,8 +8,6 @@
 //! Duties of the driver, the code that calls this module:
 //!
 //! * [`Output`] groups the effects by the part that carries them out, and says which input answers each.
-//! * [`Zab::disk_ops`] turns each `Output::Storage` into operations that carry the values to store. The server and the simulations get
-//!   those operations directly, from the hidden methods that `released.rs` wraps.
 //! * The applied state is changed by `Deliver`, `Truncate` and `InstallSnapshot` only. A snapshot for the disk may be taken of what is
 //!   applied while [`Zab::is_serving`]: only then is it committed.
 //! * Clients are served from `RoleChange::Serving` until `RoleChange::Looking`. A leader admits a client only after a quorum has
@@ -67,9 +65,7 @@ pub use master::progress::LearnerProgress;
 pub use master::synchronization::{Offer, Plan, choose};
 pub use master::traffic::{ObserverTraffic, PacketCounts};
 pub use membership::{Configuration, ConfigurationReader, Membership};
-pub use output::{
-    CloseReason, ConfigurationChange, CoreOutput, FailoverEvent, FailoverOp, LearnerOp, NetworkOp, Reason, RoleChange, SyncMode,
-};
+pub use output::{CloseReason, ConfigurationChange, FailoverEvent, FailoverOp, LearnerOp, NetworkOp, Output, Reason, RoleChange, SyncMode};
 pub use quorum::QuorumVerifier;
 pub use timing::Timing;
 pub use wire::authinfo::AuthInfo;
@@ -77,5 +73,4 @@ pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notificatio
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use wire::pulse::Pulse;
 pub use wire::signal::{Signal, SignalKind};
-pub use zab::released::{Doubt, Output, StorageOp, Waiting};
 pub use zab::{DurableState, Zab};

@@ -314,7 +314,7 @@ pub enum FailoverEvent {
 
 /// An effect that the caller must execute. The first four variants request IO. The others go to the replica layer, which owns the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CoreOutput {
+pub enum Output {
     /// A disk operation.
     Storage(DiskOp),
     /// An operation on the connections to other servers.
@@ -345,9 +345,6 @@ pub enum CoreOutput {
     /// The role has changed. The replica layer handles this output first, and then passes it on to the server layer.
     Role(RoleChange),
 }
-
-/// The name inside this module. Outside, `zab::Output` is the released type of `released.rs`.
-pub(super) type Output = CoreOutput;
 
 #[cfg(test)]
 mod tests {

@@ -229,7 +229,7 @@ pub(super) fn inform_and_activate(zxid: Zxid, designated_leader: ServerId, first
 #[cfg(test)]
 mod tests {
     use super::super::fixture::{self, READER};
-    use super::super::{Input, LinkId, Membership, Notification, Output, Recovered, ServerState, Settings, Vote, Zab};
+    use super::super::{DurableState, Input, LinkId, Membership, Notification, Output, Recovered, ServerState, Settings, Vote, Zab};
     use super::*;
 
     fn configuration(text: &str) -> Configuration {
@@ -245,7 +245,7 @@ mod tests {
         let mut outputs = Vec::new();
         let epoch = Some(last_zxid.epoch());
         let recovered = Recovered { accepted_epoch: epoch, current_epoch: epoch, last_zxid, recent, ..Recovered::default() };
-        (Zab::start(settings, recovered, 0, &mut outputs), outputs)
+        (Zab::new(settings, DurableState::new(recovered), 0, 0, &mut outputs), outputs)
     }
 
     /// The configuration files list only the old members, but an added server may be elected or be needed for a quorum.

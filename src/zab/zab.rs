@@ -11,8 +11,6 @@
 mod health;
 #[path = "eligibility/records.rs"]
 mod records;
-#[path = "released.rs"]
-pub(super) mod released;
 #[path = "views.rs"]
 mod views;
 
@@ -78,7 +76,7 @@ impl Zab {
     ///
     /// # Panics
     /// If an invariant is broken, or `input` reports a disk operation that was never requested. Continuing would be unsafe.
-    pub fn step(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub fn handle(&mut self, input: Input, now_ms: i64, outputs: &mut Vec<Output>) {
         if matches!(self.role, ZabRole::Stopped) {
             return;
         }
@@ -336,7 +334,7 @@ impl Zab {
 
     /// Ends this leadership after a snapshot restore. The caller must have replaced the durable history with the snapshot at `zxid`, and
     /// stored `accepted` as `acceptedEpoch`. No write may be pending. The election begins with the next input.
-    pub(crate) fn resign_after_restore(&mut self, zxid: Zxid, accepted: Epoch, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(crate) fn restored(&mut self, zxid: Zxid, accepted: Epoch, now_ms: i64, outputs: &mut Vec<Output>) {
         assert!(zxid > self.core.history.last() && zxid.epoch() == self.core.current_epoch, "{zxid} is the last proposal of this leader");
         self.end_role(Reason::Restored, now_ms, outputs);
         self.core.history.replace(zxid);
@@ -870,7 +868,7 @@ impl Zab {
     ///
     /// # Panics
     /// If this server is not a leader that may propose now ([`Self::can_propose`]).
-    pub fn propose_txn(&mut self, payload: Bytes, outputs: &mut Vec<Output>) -> Zxid {
+    pub fn propose(&mut self, payload: Bytes, outputs: &mut Vec<Output>) -> Zxid {
         match &mut self.role {
             ZabRole::Leading(leader) => leader.propose(payload, &mut self.core, outputs),
             _ => panic!("only a leader proposes"),

@@ -4,8 +4,8 @@
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, HistoryLimits, Input, Introduction, LinkId, Membership, NetworkOp, Notification, Output, Packet, QuorumVerifier, Reason,
-    Recovered, RoleChange, ServerState, Settings, StorageOp, Timing, Vote, Zab,
+    AdoptedEpoch, Configuration, DiskOp, DurableState, HistoryLimits, Input, Introduction, LinkId, Membership, NetworkOp, Notification,
+    Output, Packet, QuorumVerifier, Reason, Recovered, RoleChange, ServerState, Settings, Timing, Vote, Zab,
 };
 
 pub fn zxid(epoch: i64, counter: u32) -> Zxid {
@@ -64,7 +64,7 @@ impl Server {
             seed: 1,
         };
         let mut outputs = Vec::new();
-        let zab = Zab::start(settings, recovered, 0, &mut outputs);
+        let zab = Zab::new(settings, DurableState::new(recovered), 0, 0, &mut outputs);
         Self { zab, outputs, link: LinkId(0), round: 1 }
     }
 
@@ -148,7 +148,7 @@ impl Server {
     pub fn appended(&self) -> Vec<Zxid> {
         self.outputs
             .iter()
-            .filter_map(|output| if let Output::Storage(StorageOp::Append { zxid, .. }) = output { Some(*zxid) } else { None })
+            .filter_map(|output| if let Output::Storage(DiskOp::Append { zxid, .. }) = output { Some(*zxid) } else { None })
             .collect()
     }
 
@@ -221,4 +221,9 @@ impl Server {
         self.outputs.clear();
         self.zab.propose(txn(), &mut self.outputs)
     }
+}
+
+/// The output with which an intact voter of an ensemble stores `currentEpoch`.
+pub fn adoption(epoch: Epoch) -> Output {
+    Output::Storage(DiskOp::StoreCurrentEpoch(AdoptedEpoch { epoch, is_only_voter: false, recovers_from: None, is_waiting: false }))
 }

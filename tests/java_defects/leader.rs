@@ -1,7 +1,7 @@
 //! Defects that concern a leader of Java learners (docs/protocol/quorum.md §14.3).
 
 use paddock::ids::{Epoch, Zxid};
-use paddock::zab::{CloseReason, HistorySlice, Input, LearnerOp, LinkId, NetworkOp, Output, Packet, StorageOp};
+use paddock::zab::{CloseReason, HistorySlice, Input, LearnerOp, LinkId, NetworkOp, Output, Packet};
 
 use crate::harness::*;
 
@@ -133,7 +133,7 @@ fn zookeeper_2846_u4_txns_after_a_log_gap_are_not_sent() {
 fn zookeeper_1081_a_leader_serves_when_a_quorum_with_itself_has_adopted_the_epoch() {
     let mut server = Server::leading(FIRST, false);
     server.promise(FIRST, zxid(1, 9));
-    assert!(server.outputs.contains(&Output::Storage(StorageOp::StoreCurrentEpoch(Epoch(2)))));
+    assert!(server.outputs.contains(&adoption(Epoch(2))));
     server.says(FIRST, ack(2, 0));
     assert_eq!((server.told(FIRST), server.zab.is_serving()), (vec![], false), "its own is not durable");
     server.input(Input::CurrentEpochStored(Epoch(2)));

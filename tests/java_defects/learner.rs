@@ -1,7 +1,7 @@
 //! Defects that concern a learner of a Java leader (docs/protocol/quorum.md §14.2).
 
 use paddock::ids::{Epoch, ServerId, Zxid};
-use paddock::zab::{Input, NetworkOp, Notification, Output, Packet, Reason, Recovered, ServerState, StorageOp, SyncMode, Vote};
+use paddock::zab::{DiskOp, Input, KeepReason, NetworkOp, Notification, Output, Packet, Reason, Recovered, ServerState, SyncMode, Vote};
 
 use crate::harness::*;
 
@@ -29,7 +29,7 @@ fn zookeeper_4643_the_epoch_is_written_after_its_history() {
     server.hear(newleader(2));
     assert_eq!(server.outputs, []);
     server.input(Input::Persisted(zxid(1, 5)));
-    assert_eq!(server.outputs, [Output::Storage(StorageOp::StoreCurrentEpoch(Epoch(2)))]);
+    assert_eq!(server.outputs, [adoption(Epoch(2))]);
     assert_eq!(server.zab.current_epoch(), Epoch(1));
 }
 
@@ -111,14 +111,14 @@ fn zookeeper_4409_a_disk_write_that_completes_after_a_disconnect_is_harmless() {
 #[test]
 fn zookeeper_5094_txns_after_a_truncation_count_only_once_durable() {
     let mut server = Server::promised(zxid(1, 9));
-    assert_eq!(server.hear(Packet::Trunc { zxid: zxid(1, 6) }), [Output::Storage(StorageOp::Truncate(zxid(1, 6)))]);
+    assert_eq!(server.hear(Packet::Trunc { zxid: zxid(1, 6) }), [Output::Storage(DiskOp::Truncate(zxid(1, 6)))]);
     server.hear_all([proposal(2, 1), commit(2, 1)]);
     server.input(Input::Truncated(zxid(1, 6)));
     assert_eq!((server.appended(), server.delivered()), (vec![zxid(2, 1)], vec![zxid(2, 1)]));
     server.loses_leader();
     assert_eq!(server.votes(), [], "it is applied, and not durable");
     server.input(Input::Persisted(zxid(2, 1)));
-    assert_eq!(server.outputs, [Output::Storage(StorageOp::StoreCurrentEpoch(Epoch(2)))], "a server with a txn of an epoch has adopted it");
+    assert_eq!(server.outputs, [adoption(Epoch(2))], "a server with a txn of an epoch has adopted it");
     server.input(Input::CurrentEpochStored(Epoch(2)));
     assert_eq!(server.votes(), [(zxid(2, 1), Epoch(2))]);
 }
@@ -146,7 +146,13 @@ fn zookeeper_3642_a_snapshot_counts_only_once_installed() {
     let mut server = Server::promised(zxid(1, 4));
     server.hear(Packet::Snap { zxid: zxid(1, 9) });
     server.input(Input::SnapshotReceived(server.link));
-    assert_eq!(server.outputs, [Output::Storage(StorageOp::KeepFiles(None)), Output::Storage(StorageOp::InstallSnapshot(zxid(1, 9)))]);
+    assert_eq!(
+        server.outputs,
+        [
+            Output::Storage(DiskOp::KeepFiles { reason: KeepReason::Unconfirmed, discarded: None }),
+            Output::Storage(DiskOp::InstallSnapshot(zxid(1, 9)))
+        ]
+    );
     server.loses_leader();
     assert_eq!(server.votes(), []);
     server.input(Input::SnapshotInstalled(zxid(1, 9)));
@@ -215,7 +221,7 @@ fn u22_proposals_of_the_current_leader_survive_its_truncation_request() {
         server.find_leader(2);
         assert_eq!(server.told_leader(), [Packet::AckEpoch { last_zxid: zxid(2, 3), current_epoch: None }]);
         server.hear(Packet::Trunc { zxid: zxid(2, 1) });
-        assert!(!server.outputs.contains(&Output::Storage(StorageOp::Truncate(zxid(2, 1)))), "{:?}", server.outputs);
+        assert!(!server.outputs.contains(&Output::Storage(DiskOp::Truncate(zxid(2, 1)))), "{:?}", server.outputs);
         assert_eq!((server.looking(), server.zab.last_logged()), (Some(Reason::LeaderLost), zxid(2, 3)), "it comes back later");
     }
 }
@@ -275,7 +281,7 @@ fn u3_1653_2354_an_epoch_whose_history_is_durable_is_adopted_at_the_start() {
     let crashed =
         Recovered { accepted_epoch: Some(Epoch(2)), current_epoch: Some(Epoch(1)), last_zxid: zxid(2, 3), ..Recovered::default() };
     let mut server = Server::start(1, crashed, false);
-    assert!(server.outputs.contains(&Output::Storage(StorageOp::StoreCurrentEpoch(Epoch(2)))) && server.votes().is_empty());
+    assert!(server.outputs.contains(&adoption(Epoch(2))) && server.votes().is_empty());
     server.input(Input::CurrentEpochStored(Epoch(2)));
     assert_eq!(server.votes(), [(zxid(2, 3), Epoch(2))]);
 
@@ -294,7 +300,7 @@ fn u3_1653_2354_an_epoch_whose_history_is_durable_is_adopted_at_the_start() {
 fn zookeeper_2307_an_epoch_is_promised_when_its_file_is_written() {
     let mut server = Server::start(1, disk(zxid(1, 4)), false);
     server.find_leader(2);
-    assert_eq!(server.outputs, [Output::Storage(StorageOp::StoreAcceptedEpoch(Epoch(2)))]);
+    assert_eq!(server.outputs, [Output::Storage(DiskOp::StoreAcceptedEpoch(Epoch(2)))]);
     assert_eq!(server.zab.accepted_epoch(), Epoch(1));
     server.input(Input::AcceptedEpochStored(Epoch(2)));
     assert_eq!((server.zab.accepted_epoch(), server.told_leader().len()), (Epoch(2), 1));

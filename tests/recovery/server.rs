@@ -23,7 +23,8 @@ use paddock::tree::acl::{AclList, Identity};
 use paddock::tree::apply::Applied;
 use paddock::tree::watch::{EventType, Watcher};
 use paddock::zab::{
-    self, Configuration, ConfigurationChange, HistoryLimits, LearnerOp, Membership, NetworkOp, Output, RoleChange, StorageOp, Timing,
+    self, AdoptedEpoch, Configuration, ConfigurationChange, DiskOp, HistoryLimits, LearnerOp, Membership, NetworkOp, Output, RoleChange,
+    Timing,
 };
 
 use super::engines::SimEngines;
@@ -178,7 +179,7 @@ fn replica(
         rules,
     };
     if !setup.is_member {
-        return Ok(Replica::standalone(settings, Arc::clone(shared), sessions, now));
+        return Ok(Replica::standalone(settings, Arc::clone(shared), sessions, None, now));
     }
     let last_zxid = shared.tree.read().last_zxid();
     let Epochs { accepted, current } = Epochs::read(fs, directories.snap_dir(), last_zxid)?;
@@ -195,7 +196,7 @@ fn replica(
         has_observer_masters: false,
         seed: 1,
     };
-    Ok(Replica::member(settings, (ensemble, recovered), Arc::clone(shared), sessions, now))
+    Ok(Replica::member(settings, (ensemble, zab::DurableState::new(recovered)), Arc::clone(shared), sessions, now))
 }
 
 /// Collects the effects of a replica turn.
@@ -207,8 +208,8 @@ struct Sink<'a> {
 }
 
 impl Effects for Sink<'_> {
-    fn storage(&mut self, op: StorageOp) {
-        if let StorageOp::Append { zxid, payload } = op {
+    fn disk(&mut self, op: DiskOp) {
+        if let DiskOp::Append { zxid, payload } = op {
             self.history.push(zxid, &payload);
             self.appended.push((zxid, payload));
         } else {
@@ -307,11 +308,11 @@ impl Server {
             self.handle(vec![Input::Zab(zab::Input::Tick)], history);
             for output in std::mem::take(&mut self.outputs) {
                 let stored = match output {
-                    Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => {
+                    Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => {
                         self.journal.store_accepted_epoch(epoch)?;
                         zab::Input::AcceptedEpochStored(epoch)
                     }
-                    Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => {
+                    Output::Storage(DiskOp::StoreCurrentEpoch(AdoptedEpoch { epoch, .. })) => {
                         self.journal.store_current_epoch(epoch)?;
                         zab::Input::CurrentEpochStored(epoch)
                     }

@@ -14,7 +14,7 @@ use paddock::tree::data_tree::DataTree;
 use paddock::tree::watch::{EventType, Watcher};
 use paddock::zab::{
     self, ConfigurationChange, DiskOp, FailoverOp, HistoryLimits, KeepReason, LearnerOp, LinkId, Membership, NetworkOp, Notification,
-    Output, Packet, RoleChange, ServerState, Settings, StorageOp, Timing,
+    Output, Packet, RoleChange, ServerState, Settings, Timing,
 };
 
 use crate::connections::{Act, Behind, Connection, Sent, look};
@@ -126,9 +126,6 @@ fn answer(applied: &Applied<'_>) -> Answer {
 }
 
 impl Effects for Turn {
-    fn storage(&mut self, _op: StorageOp) {
-        unreachable!("`disk` receives every disk operation");
-    }
     fn disk(&mut self, op: DiskOp) {
         self.disk_ops.push(op);
     }
@@ -440,7 +437,7 @@ impl World {
         let mut durable = zab::DurableState::new(recovered);
         durable.findings.has_diverged = disk.has_diverged;
         durable.loss = disk.loss;
-        let mut replica = Replica::from_durable(settings, (ensemble, durable), Arc::clone(&shared), &sessions, self.clock());
+        let mut replica = Replica::member(settings, (ensemble, durable), Arc::clone(&shared), &sessions, self.clock());
         if node > 0 {
             replica.close_sessions_one_by_one();
         }

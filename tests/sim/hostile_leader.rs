@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, CoreOutput as Output, DiskOp, DurableState, FailoverOp, HistoryLimits, Input, KeepReason, LinkId, Membership, NetworkOp,
-    Notification, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Vote, Zab, answer_ping,
+    Configuration, DiskOp, DurableState, FailoverOp, HistoryLimits, Input, KeepReason, LinkId, Membership, NetworkOp, Notification, Output,
+    Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Vote, Zab, answer_ping,
 };
 
 use crate::disk::{Disk, State, Write, id_of};
@@ -75,7 +75,7 @@ fn zab(own: ServerId, disk: &mut Disk, outputs: &mut Vec<Output>) -> (Zab, State
         seed: 1,
     };
     let (recovered, state) = disk.recover(5);
-    (Zab::from_durable(settings, DurableState::new(recovered), 0, 0, outputs), state)
+    (Zab::new(settings, DurableState::new(recovered), 0, 0, outputs), state)
 }
 
 impl Follower {
@@ -112,7 +112,7 @@ impl Follower {
         self.pending.push_back(input);
         while let Some(input) = self.pending.pop_front() {
             let mut outputs = Vec::new();
-            self.zab.step(input, self.now_ms, &mut outputs);
+            self.zab.handle(input, self.now_ms, &mut outputs);
             assert!(outputs.len() <= OUTPUTS_MAX, "{} outputs", outputs.len());
             self.carry_out(outputs);
             (self.known.last, self.known.delivered) = (self.zab.last_logged(), self.zab.last_delivered());

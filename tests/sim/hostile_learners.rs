@@ -9,9 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, CoreOutput as Output, DiskOp, DurableState, HistoryLimits, Input, Introduction, LearnerOp, LinkId, Membership,
-    NetworkOp, Notification, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, SyncId, Timing, Vote, Zab,
-    answer_ping, follows,
+    Configuration, DiskOp, DurableState, HistoryLimits, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification,
+    Output, Packet, QuorumVerifier, RoleChange, ServerState, SessionPacketKind, Settings, SyncId, Timing, Vote, Zab, answer_ping, follows,
 };
 
 use crate::disk::{Disk, Write};
@@ -117,7 +116,7 @@ fn zab(outputs: &mut Vec<Output>) -> Zab {
         has_observer_masters: false,
         seed: 1,
     };
-    Zab::from_durable(settings, DurableState::default(), 0, 0, outputs)
+    Zab::new(settings, DurableState::default(), 0, 0, outputs)
 }
 
 impl Leader {
@@ -151,7 +150,7 @@ impl Leader {
         self.pending.push_back(input);
         while let Some(input) = self.pending.pop_front() {
             let mut outputs = Vec::new();
-            self.zab.step(input, self.now_ms, &mut outputs);
+            self.zab.handle(input, self.now_ms, &mut outputs);
             self.carry_out(outputs);
         }
     }
@@ -278,7 +277,7 @@ impl Leader {
     fn propose(&mut self) {
         if self.zab.can_propose() {
             let mut outputs = Vec::new();
-            self.zab.propose_txn(payload(&mut self.random), &mut outputs);
+            self.zab.propose(payload(&mut self.random), &mut outputs);
             self.carry_out(outputs);
         }
     }

@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    Configuration, ConfigurationChange, CoreOutput as Output, DiskOp, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership,
-    NetworkOp, Packet, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Zab, answer_ping,
+    Configuration, ConfigurationChange, DiskOp, DurableState, HistoryLimits, Input, LearnerOp, LinkId, Membership, NetworkOp, Output,
+    Packet, RoleChange, ServerState, SessionPacketKind, Settings, Timing, Zab, answer_ping,
 };
 
 use crate::checkers::Checkers;
@@ -395,7 +395,7 @@ impl World {
         durable.loss = disk.loss;
         durable.restore = disk.restore_record();
         durable.ran_alone = disk.ran_alone;
-        let zab = Zab::from_durable(settings, durable, self.now, now_ms, &mut outputs);
+        let zab = Zab::new(settings, durable, self.now, now_ms, &mut outputs);
         let old = &mut self.nodes[node];
         let (disk, file, keeps_file) = (std::mem::take(&mut old.disk), old.file.take(), old.keeps_file);
         let tree = trees::Tree::of(&disk);
@@ -473,7 +473,7 @@ impl World {
             self.nodes[node].leader_link.take_if(|own| *own == link);
         }
         let Some(zab) = self.nodes[node].zab.as_mut() else { return };
-        zab.step(input, local, &mut outputs);
+        zab.handle(input, local, &mut outputs);
         self.execute(node, outputs);
     }
 
@@ -862,7 +862,7 @@ impl World {
         let Node { zab, disk, .. } = &mut self.nodes[node];
         let zab = zab.as_mut().expect("it runs");
         self.session_ends.extend(disk.has_loss_after(zab.last_logged()).then_some(id));
-        let zxid = zab.propose_txn(payload, &mut outputs);
+        let zxid = zab.propose(payload, &mut outputs);
         self.say(|| format!("{node} proposes {zxid}"));
         self.checkers.broadcast(node, run, id, zxid);
         self.stamp_digest(node, id);

@@ -225,7 +225,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     }
 
     fn propose_payload(&mut self, payload: Bytes) {
-        self.common.zab.propose_txn(payload, &mut self.common.outputs);
+        self.common.zab.propose(payload, &mut self.common.outputs);
     }
 
     /// Proposes deleting a container or TTL znode that was due for removal at zxid `seen`, unless the znode has changed since.

@@ -205,12 +205,12 @@ fn zookeeper_5010_a_standalone_server_closes_the_session_of_orphaned_ephemerals(
         rules: crate::request::prepare::WriteRules { close_session_txn: true, ..Default::default() },
     };
     let now = crate::replica::Now { wall_ms: 1, monotonic_ms: 1 };
-    let mut replica = Replica::standalone(settings, std::sync::Arc::clone(&shared), &[], now);
+    let mut replica = Replica::standalone(settings, std::sync::Arc::clone(&shared), &[], None, now);
     let mut outside = crate::replica::tests::testing::Outside::default();
     replica.handle(now, [], &mut outside);
     let zxid = replica.common.zab.last_proposed();
     assert!(
-        matches!(outside.outputs[..], [zab::Output::Storage(zab::StorageOp::Append { .. })]) && shared.tree.read().get("/orphan").is_some()
+        matches!(outside.outputs[..], [zab::Output::Storage(zab::DiskOp::Append { .. })]) && shared.tree.read().get("/orphan").is_some()
     );
     replica.handle(now, [Input::Zab(zab::Input::Persisted(zxid))], &mut outside);
     assert!(shared.tree.read().get("/orphan").is_none() && shared.tree.read().get("/ttl").is_some());

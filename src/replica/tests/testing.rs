@@ -21,8 +21,8 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::stat::OwnerRules;
 use crate::tree::watch::{EventType, Watcher};
 use crate::zab::{
-    self, AuthInfo, Configuration, ConfigurationChange, HistoryLimits, LearnerOp, LinkId, Membership, NetworkOp, Output, Packet,
-    QuorumVerifier, Recovered, RoleChange, ServerState, SessionPacketKind, Settings, StorageOp, Timing,
+    self, AdoptedEpoch, AuthInfo, Configuration, ConfigurationChange, DiskOp, HistoryLimits, LearnerOp, LinkId, Membership, NetworkOp,
+    Output, Packet, QuorumVerifier, Recovered, RoleChange, ServerState, SessionPacketKind, Settings, Timing,
 };
 
 pub(super) const TICK_MS: i64 = 100;
@@ -64,7 +64,7 @@ pub(super) struct Outside {
 }
 
 impl Effects for Outside {
-    fn storage(&mut self, op: StorageOp) {
+    fn disk(&mut self, op: DiskOp) {
         self.outputs.push(Output::Storage(op));
     }
 
@@ -317,7 +317,7 @@ impl Ensemble {
             has_observer_masters: self.has_observer_masters,
             seed: id.0 as u64,
         };
-        let replica = Replica::member(settings, (ensemble, recovered), Arc::clone(&shared), &[], self.now());
+        let replica = Replica::member(settings, (ensemble, zab::DurableState::new(recovered)), Arc::clone(&shared), &[], self.now());
         Node { replica, shared, outside: Outside::default(), port_is_open: false, serves_observers: false }
     }
 
@@ -526,9 +526,11 @@ impl Ensemble {
     fn carry_out(&mut self, index: usize, output: Output) {
         let id = ServerId(index as i64 + 1);
         match output {
-            Output::Storage(StorageOp::Append { zxid, .. }) => self.zab(index, zab::Input::Persisted(zxid)),
-            Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => self.zab(index, zab::Input::AcceptedEpochStored(epoch)),
-            Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => self.zab(index, zab::Input::CurrentEpochStored(epoch)),
+            Output::Storage(DiskOp::Append { zxid, .. }) => self.zab(index, zab::Input::Persisted(zxid)),
+            Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => self.zab(index, zab::Input::AcceptedEpochStored(epoch)),
+            Output::Storage(DiskOp::StoreCurrentEpoch(AdoptedEpoch { epoch, .. })) => {
+                self.zab(index, zab::Input::CurrentEpochStored(epoch))
+            }
             Output::Network(NetworkOp::Notify { to, .. }) if self.are_apart(index, to.0 as usize - 1) => {}
             Output::Network(NetworkOp::Notify { to, mut notification }) => {
                 notification.config.take_if(|_| self.java_34.contains(&index));

@@ -80,7 +80,7 @@ impl Zab {
     /// # Panics
     /// If the findings describe corrupt files, but `Recovered::is_damaged` is not set.
     #[must_use]
-    pub fn from_durable(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
+    pub fn new(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         let DurableState { recovered, findings, has_data, loss, restore, ran_alone } = durable;
         let Recovered { accepted_epoch, current_epoch, .. } = recovered;
         let mut core = Core::new(settings, recovered, outputs);
@@ -142,7 +142,7 @@ impl Zab {
         self.core.pending_loss().is_some()
     }
 
-    /// The record of this member's restore. A driver that does not use [`Self::disk_ops`] must store it with `StorageOp::StoreLoss`.
+    /// The record of this member's restore.
     #[must_use]
     pub fn restore_record(&self) -> Option<RestoreRecord> {
         self.core.eligibility.restore_record()

@@ -7,8 +7,8 @@ use super::broadcast::COUNTER_MAX;
 use super::{Leader, LeaderPhase, Reason};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::{
-    CloseReason, Configuration, Input, Introduction, LinkId, Membership, NetworkOp, Notification, Output, Packet, QuorumVerifier,
-    Recovered, ServerState, SessionPacket, SessionPacketKind, Settings, StorageOp, SyncId, Vote, Zab, fixture,
+    CloseReason, Configuration, DiskOp, DurableState, Input, Introduction, LinkId, Membership, NetworkOp, Notification, Output, Packet,
+    QuorumVerifier, Recovered, ServerState, SessionPacket, SessionPacketKind, Settings, SyncId, Vote, Zab, fixture,
 };
 
 const LINK: LinkId = LinkId(7);
@@ -81,7 +81,7 @@ fn leader() -> Zab {
 }
 
 fn leader_with(settings: Settings) -> Zab {
-    let mut zab = Zab::start(settings, recovered(), 0, &mut Vec::new());
+    let mut zab = Zab::new(settings, DurableState::new(recovered()), 0, 0, &mut Vec::new());
     let vote = Vote { leader: ServerId(3), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
     let notification = Notification { state: ServerState::Looking, vote, election_epoch: 1, version: 2, config: None };
     let votes = [1, 2].map(|from| Input::Notification { from: ServerId(from), notification: notification.clone() });
@@ -139,7 +139,7 @@ fn a_leader_does_not_wait_for_voters_that_changed_their_vote() {
         reads_checksums: false,
     };
     for follows in [false, true] {
-        let mut zab = Zab::start(Settings { server_id: ServerId(2), ..settings() }, recovered(), 0, &mut Vec::new());
+        let mut zab = Zab::new(Settings { server_id: ServerId(2), ..settings() }, DurableState::new(recovered()), 0, 0, &mut Vec::new());
         let mut state_after = |input: Input| {
             zab.handle(input, 0, &mut Vec::new());
             zab.state()
@@ -163,7 +163,7 @@ fn a_zero_weight_follower_that_is_ahead_does_not_depose_the_leader() {
     for (weight, expected) in [(1, ServerState::Looking), (0, ServerState::Leading)] {
         let groups = [(1, [(1, 1), (2, weight), (3, 1)].map(|(sid, weight)| (ServerId(sid), weight)).into())].into();
         let membership = Membership::new(Configuration::of(0, QuorumVerifier::Hierarchical { groups }));
-        let mut zab = Zab::start(Settings { membership, ..settings() }, recovered(), 0, &mut Vec::new());
+        let mut zab = Zab::new(Settings { membership, ..settings() }, DurableState::new(recovered()), 0, 0, &mut Vec::new());
         let vote = Vote { leader: ServerId(3), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
         let notification = Notification { state: ServerState::Looking, vote, election_epoch: 1, version: 2, config: None };
         let votes = [1, 2].map(|from| Input::Notification { from: ServerId(from), notification: notification.clone() });
@@ -196,7 +196,7 @@ fn a_zero_weight_follower_that_is_ahead_does_not_depose_the_leader() {
 fn a_server_that_lost_its_database_does_not_lead() {
     let epoch = Some(Epoch(3));
     let lost = Recovered { accepted_epoch: epoch, current_epoch: epoch, is_uninitialized: true, ..Recovered::default() };
-    let mut zab = Zab::start(settings(), lost, 0, &mut Vec::new());
+    let mut zab = Zab::new(settings(), DurableState::new(lost), 0, 0, &mut Vec::new());
     let vote = Vote { leader: ServerId(3), zxid: zxid(2, 9), peer_epoch: Epoch(3) };
     let notification = Notification { state: ServerState::Following, vote, election_epoch: 1, version: 2, config: None };
     let votes = [1, 2].map(|from| Input::Notification { from: ServerId(from), notification: notification.clone() });
@@ -218,7 +218,7 @@ fn a_server_that_lost_its_database_does_not_lead() {
     for input in votes.into_iter().chain([1, 2].into_iter().flat_map(comes)).chain([Input::AcceptedEpochStored(Epoch(4))]).chain(promises) {
         zab.handle(input, 0, &mut outputs);
     }
-    assert!(!outputs.contains(&Output::Storage(StorageOp::StoreCurrentEpoch(Epoch(4)))), "{outputs:?}");
+    assert!(!outputs.iter().any(|output| matches!(output, Output::Storage(DiskOp::StoreCurrentEpoch(_)))), "{outputs:?}");
     assert_eq!(zab.state(), ServerState::Looking);
 }
 
@@ -390,7 +390,7 @@ fn zookeeper_1277_the_last_counter_of_an_epoch_is_never_assigned() {
 fn zookeeper_1277_a_standalone_server_starts_the_next_epoch_at_once() {
     let alone = Settings { membership: Membership::new(Configuration::alone(ServerId(3))), is_standalone: true, ..settings() };
     let recovered = Recovered { last_zxid: zxid(1, COUNTER_MAX - 1), ..Recovered::default() };
-    let mut zab = Zab::start(alone, recovered, 0, &mut Vec::new());
+    let mut zab = Zab::new(alone, DurableState::new(recovered), 0, 0, &mut Vec::new());
     let mut propose = || zab.propose(Bytes::from_static(b"txn"), &mut Vec::new());
     assert_eq!([propose(), propose(), propose()], [zxid(1, COUNTER_MAX), zxid(2, 1), zxid(2, 2)]);
 }
@@ -400,7 +400,7 @@ fn zookeeper_1277_a_standalone_server_starts_the_next_epoch_at_once() {
 fn a_learner_that_accepted_the_last_epoch_is_excluded() {
     let vote = Vote { leader: ServerId(3), zxid: zxid(1, 9), peer_epoch: Epoch(1) };
     let notification = Notification { state: ServerState::Looking, vote, election_epoch: 1, version: 2, config: None };
-    let mut zab = Zab::start(settings(), recovered(), 0, &mut Vec::new());
+    let mut zab = Zab::new(settings(), DurableState::new(recovered()), 0, 0, &mut Vec::new());
     for from in [1, 2] {
         zab.handle(Input::Notification { from: ServerId(from), notification: notification.clone() }, 0, &mut Vec::new());
     }

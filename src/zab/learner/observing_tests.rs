@@ -2,8 +2,8 @@
 
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::{
-    Configuration, Input, LinkId, Membership, NetworkOp, Notification, Output, Packet, Reason, Recovered, RoleChange, ServerState,
-    Settings, Timing, Vote, Zab, fixture,
+    Configuration, DurableState, Input, LinkId, Membership, NetworkOp, Notification, Output, Packet, Reason, Recovered, RoleChange,
+    ServerState, Settings, Timing, Vote, Zab, fixture,
 };
 
 const INIT_LIMIT_MS: i64 = 5000;
@@ -22,7 +22,8 @@ impl Observer {
         let timing = Timing { observer_reconnect_max_ms: reconnect_max_ms, ..Timing::new(500, 10, 4) };
         let settings = Settings { membership, timing, has_observer_masters, ..fixture::settings(9) };
         let recovered = Recovered { accepted_epoch: Some(Epoch(1)), current_epoch: Some(Epoch(1)), ..Recovered::default() };
-        let mut observer = Self { zab: Zab::start(settings, recovered, 0, &mut Vec::new()), outputs: Vec::new(), now_ms: 0 };
+        let mut observer =
+            Self { zab: Zab::new(settings, DurableState::new(recovered), 0, 0, &mut Vec::new()), outputs: Vec::new(), now_ms: 0 };
         observer.hear_votes();
         observer
     }

@@ -4,8 +4,8 @@ use super::REFUSAL_LIMIT_MS;
 use super::sync::{HELD_BYTES_MAX, UNCOMMITTED_BYTES_MAX};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::{
-    Input, LinkId, NetworkOp, Notification, Output, Packet, Reason, Recovered, RoleChange, ServerState, SessionPacket, SessionPacketKind,
-    Timing, Vote, Zab, answer_ping, fixture,
+    DurableState, Input, LinkId, NetworkOp, Notification, Output, Packet, Reason, Recovered, RoleChange, ServerState, SessionPacket,
+    SessionPacketKind, Timing, Vote, Zab, answer_ping, fixture,
 };
 
 const INIT_LIMIT_MS: i64 = 20_000;
@@ -18,7 +18,7 @@ fn started() -> Zab {
 /// A LOOKING server with a stored `acceptedEpoch`.
 fn recovered(accepted_epoch: Epoch) -> Zab {
     let recovered = Recovered { accepted_epoch: Some(accepted_epoch), current_epoch: Some(Epoch(0)), ..Recovered::default() };
-    Zab::start(fixture::settings(1), recovered, 0, &mut Vec::new())
+    Zab::new(fixture::settings(1), DurableState::new(recovered), 0, 0, &mut Vec::new())
 }
 
 /// Makes the server follow server 3 and send FOLLOWERINFO.

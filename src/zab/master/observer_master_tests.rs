@@ -6,8 +6,8 @@ use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::eligibility::TreeDigest;
 use crate::zab::wire::message::Message;
 use crate::zab::{
-    CloseReason, Configuration, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp, Notification, Output, Packet, Recovered,
-    ServerState, SessionPacket, SessionPacketKind, Settings, StorageOp, Vote, Zab, fixture,
+    AdoptedEpoch, CloseReason, Configuration, DiskOp, DurableState, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp,
+    Notification, Output, Packet, Recovered, ServerState, SessionPacket, SessionPacketKind, Settings, Vote, Zab, fixture,
 };
 
 const TICK_MS: i64 = 2000;
@@ -36,7 +36,8 @@ impl Follower {
         let membership = Membership::new(configuration);
         let settings = Settings { membership, reads_disk: true, has_observer_masters: true, ..fixture::settings(1) };
         let recovered = Recovered { accepted_epoch: Some(Epoch(1)), current_epoch: Some(Epoch(1)), ..Recovered::default() };
-        let mut follower = Self { zab: Zab::start(settings, recovered, 0, &mut Vec::new()), outputs: Vec::new(), now_ms: 0 };
+        let mut follower =
+            Self { zab: Zab::new(settings, DurableState::new(recovered), 0, 0, &mut Vec::new()), outputs: Vec::new(), now_ms: 0 };
         for (from, state) in [(2, ServerState::Following), (3, ServerState::Leading)] {
             let vote = Vote { leader: ServerId(3), zxid: Zxid(0), peer_epoch: Epoch(2) };
             let notification = Notification { state, vote, election_epoch: 1, version: 2, config: None };
@@ -61,9 +62,9 @@ impl Follower {
         while let Some(output) = self.outputs.get(written).cloned() {
             written += 1;
             let answer = match output {
-                Output::Storage(StorageOp::Append { zxid, .. }) => Input::Persisted(zxid),
-                Output::Storage(StorageOp::StoreAcceptedEpoch(epoch)) => Input::AcceptedEpochStored(epoch),
-                Output::Storage(StorageOp::StoreCurrentEpoch(epoch)) => Input::CurrentEpochStored(epoch),
+                Output::Storage(DiskOp::Append { zxid, .. }) => Input::Persisted(zxid),
+                Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => Input::AcceptedEpochStored(epoch),
+                Output::Storage(DiskOp::StoreCurrentEpoch(AdoptedEpoch { epoch, .. })) => Input::CurrentEpochStored(epoch),
                 _ => continue,
             };
             self.zab.handle(answer, self.now_ms, &mut self.outputs);
