@@ -19,8 +19,8 @@ use std::path::Path;
 use bytes::Bytes;
 use paddock::ids::{Epoch, ServerId, Zxid};
 use paddock::zab::{
-    AdoptedEpoch, Configuration, DiskOp, DurableState, HistoryLimits, HistorySlice, Input, Introduction, LearnerOp, LinkId, Membership,
-    NetworkOp, Notification, Output, Packet, QuorumVerifier, Recovered, RoleChange, SessionPacketKind, Settings, Signal, SignalKind,
+    self, AdoptedEpoch, Configuration, DiskOp, DurableState, HistoryLimits, HistorySlice, Input, Introduction, LearnerOp, LinkId,
+    Membership, NetworkOp, Notification, Output, Packet, QuorumVerifier, Recovered, RoleChange, Route, SessionPacketKind, Settings, Signal,
     SyncId, Timing, Zab, answer_ping,
 };
 
@@ -79,7 +79,7 @@ fn vote(notification: &Notification) -> String {
     format!("{state} vote {} zxid {} epoch {} round {election_epoch}", vote.leader, z(vote.zxid), vote.peer_epoch)
 }
 
-fn packet(packet: &Packet) -> String {
+fn packet(packet: &Packet, route: Route) -> String {
     match packet {
         Packet::FollowerInfo(info) => format!("FOLLOWERINFO accepted {}", info.accepted_epoch),
         Packet::ObserverInfo(info) => format!("OBSERVERINFO accepted {}", info.accepted_epoch),
@@ -98,13 +98,13 @@ fn packet(packet: &Packet) -> String {
         Packet::Commit { zxid } => format!("COMMIT {}", z(*zxid)),
         Packet::Inform { zxid, .. } => format!("INFORM {}", z(*zxid)),
         Packet::Session(packet) => format!("{:?} {}", packet.kind, z(packet.zxid)).to_uppercase(),
-        Packet::Unknown { data: Some(data), .. } => match Signal::decode(data).map(|signal| signal.kind) {
-            Some(SignalKind::Ends { floor, .. }) => format!("signal: can compare from {}", z(floor)),
-            Some(SignalKind::Common { zxid, .. }) => format!("signal: compare {}", z(zxid)),
-            Some(SignalKind::Willing(true)) => "signal: would lead".to_owned(),
-            Some(SignalKind::HandOver(successor)) => format!("signal: hand over to {successor}"),
-            None if data[4..8] == 35_i32.to_be_bytes() => "signal: lineage".to_owned(),
-            None if data[4..8] == 37_i32.to_be_bytes() => format!("signal: {}", if data[31] == 1 { "loading" } else { "progress" }),
+        Packet::Unknown { data: Some(data), .. } => match Signal::decode(data, route).map(|signal| signal.message) {
+            Some(zab::Message::Ends { floor, .. }) => format!("signal: can compare from {}", z(floor)),
+            Some(zab::Message::Common { zxid, .. }) => format!("signal: compare {}", z(zxid)),
+            Some(zab::Message::Willing(true)) => "signal: would lead".to_owned(),
+            Some(zab::Message::HandOver { successor, .. }) => format!("signal: hand over to {successor}"),
+            Some(zab::Message::Lineage(_)) => "signal: lineage".to_owned(),
+            Some(zab::Message::Progress { is_loading }) => format!("signal: {}", if is_loading { "loading" } else { "progress" }),
             other => format!("signal: {other:?}"),
         },
         other => format!("{other:?}"),
@@ -424,7 +424,8 @@ impl Cluster {
             Packet::LeaderInfo { epoch, version, .. } if is_java => Packet::LeaderInfo { epoch, version, is_paddock: false },
             other => other,
         };
-        self.say(&format!("  {id} → {peer} {}", packet(&sent)));
+        let route = if at_peer.0 > 1000 { Route::FromLearner } else { Route::FromLeader };
+        self.say(&format!("  {id} → {peer} {}", packet(&sent, route)));
         self.messages.push_back((id, peer, Message::Packet(at_peer, sent)));
     }
 

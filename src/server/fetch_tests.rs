@@ -31,7 +31,7 @@ use crate::tree::acl::AclId;
 use crate::tree::data_tree::DataTree;
 use crate::tree::disk::{DiskFigures, DiskOptions, Loader};
 use crate::tree::stat::{CONTAINER_OWNER, StatFields};
-use crate::zab::{Input, LinkId, Packet, SessionPacket, SessionPacketKind, Signal, SignalKind, TreeDigest};
+use crate::zab::{Input, LinkId, Message, Packet, SessionPacket, SessionPacketKind, TreeDigest};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -491,13 +491,14 @@ fn a_proposal_is_logged_during_its_fetch_and_its_commit_waits() {
 /// a digest whose zxid differs from its last applied zxid.
 #[test]
 fn a_handover_and_a_digest_wait_behind_a_commit_but_no_heartbeat_does() {
-    for kind in [SignalKind::HandOver(ServerId(2)), SignalKind::Tree(TreeDigest { zxid: Zxid(2), value: 7 })] {
+    for message in [Message::HandOver { successor: ServerId(2), cause: None }, Message::LeaderTree(TreeDigest { zxid: Zxid(2), value: 7 })]
+    {
         let server = DiskNode::new(&numbered(1, 1));
         let ((links, seen), stalled) = (server.links(), server.engine.disk.write());
         let header = TxnHeader { client_id: 1, cxid: 1, zxid: 2, time: 1, type_: OpCode::SET_DATA.0 };
         let proposal = Packet::Proposal { zxid: Zxid(2), payload: [header.to_vec(), set("/cold/0", b"").1].concat().into() };
-        let signal = |kind| Signal { kind, epoch: Epoch(1), stamp_ms: 0 }.packet();
-        let packets = [proposal, Packet::Commit { zxid: Zxid(2) }, signal(SignalKind::Heartbeat(500)), signal(kind)];
+        let heartbeat = Message::Heartbeat { window_ms: 500, sent_ms: 0 };
+        let packets = [proposal, Packet::Commit { zxid: Zxid(2) }, heartbeat.packet(Epoch(1)), message.packet(Epoch(1))];
         let inputs = packets.map(|packet| Input::LeaderPacket(LinkId(1), packet));
         links.submit(inputs.to_vec());
         seen.expect(&inputs, &[0, 2]);

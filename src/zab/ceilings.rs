@@ -111,7 +111,7 @@ impl Core {
         }
     }
 
-    /// Records a learner's own memory limit. A Paddock 0.3.0 follower also reports the limits of its observers, which are ignored.
+    /// Records a learner's own memory limit. A learner cannot speak for another server.
     pub(super) fn ceiling_from_learner(&mut self, handler: &LearnerHandler, server: ServerId, ceiling: Option<Ceiling>) {
         if server != self.own && handler.sid == Some(server) {
             self.announce_ceiling(server, ceiling);
@@ -121,7 +121,7 @@ impl Core {
         }
     }
 
-    /// Drops the memory limit of a learner that reported none on its current connection: it may now run ZooKeeper or an older Paddock.
+    /// Drops the memory limit of a learner that reported none on its current connection: it may now run ZooKeeper.
     pub(super) fn forget_unreported_ceiling(&mut self, handler: &LearnerHandler) {
         if let Some(sid) = handler.sid.filter(|sid| self.ceilings.told_on.get(sid) != Some(&handler.link)) {
             self.announce_ceiling(sid, None);
@@ -161,7 +161,7 @@ impl Leader {
 }
 
 impl Learner {
-    /// Sends this server's memory limit, if it has one, to a Paddock leader. Releases that do not share limits ignore the packet.
+    /// Sends this server's memory limit, if it has one, to a Paddock leader.
     pub(super) fn tell_own_ceiling(&self, core: &Core, outputs: &mut Vec<Output>) {
         if core.own_ceiling().is_some() {
             self.report_ceiling(core, outputs);

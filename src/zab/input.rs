@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use super::eligibility::Difference;
 use super::health::Vitals;
+use super::wire::message::Signal;
 use super::wire::notification::Notification;
 use super::wire::packet::{Packet, SessionPacket};
-use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// A connection on the quorum port. No id is reused while a process runs.

@@ -18,7 +18,7 @@
 //! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the damaged data files at that zxid and restarts the server.
 //! * The driver reports [`Input::Vitals`] every `Timing::pulse_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are off.
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
-//!   notification must not overtake the signals `Holds`, `SoleVoter`, `WasStandalone`, `Loss` and `Tree`.
+//!   notification must not overtake a signal for which `Message::precedes_vote` is true.
 
 mod ceilings;
 mod core;
@@ -69,8 +69,8 @@ pub use output::{CloseReason, ConfigurationChange, FailoverEvent, FailoverOp, Le
 pub use quorum::QuorumVerifier;
 pub use timing::Timing;
 pub use wire::authinfo::AuthInfo;
+pub use wire::message::{Message, Route, Signal};
 pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use wire::pulse::Pulse;
-pub use wire::signal::{Signal, SignalKind};
 pub use zab::{DurableState, Zab};

@@ -11,9 +11,9 @@ use super::health::MoveCause;
 use super::input::{LinkId, SyncId};
 use super::leader::transfer::TransferRefusal;
 use super::membership::Configuration;
+use super::wire::message::{Message, Signal};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacket};
-use super::wire::signal::Signal;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// How a learner was brought up to date.
@@ -344,6 +344,18 @@ pub enum Output {
     Configuration(ConfigurationChange),
     /// The role has changed. The replica layer handles this output first, and then passes it on to the server layer.
     Role(RoleChange),
+}
+
+impl Message {
+    /// The output that sends the message to a peer's election port.
+    pub(super) fn output(self, to: ServerId, epoch: Epoch) -> Output {
+        Output::Failover(FailoverOp::Signal { to, signal: Signal::new(self, epoch) })
+    }
+
+    /// Like [`Self::output`], for a report on the sender's data that precedes its vote in `round`.
+    pub(super) fn output_before_vote(self, to: ServerId, round: i64) -> Output {
+        Output::Failover(FailoverOp::Signal { to, signal: Signal { vote_round: Some(round), ..Signal::new(self, Epoch(0)) } })
+    }
 }
 
 #[cfg(test)]

@@ -164,7 +164,7 @@ impl Leader {
     /// Returns a connected member of `next` that may be unable to parse secure client ports. ZooKeeper servers do not report their release,
     /// so they are assumed to support such ports only if the current configuration already has one (`in_use`).
     pub(super) fn unaware_of_secure_ports(&self, next: &Configuration, in_use: bool) -> Option<ServerId> {
-        let unaware = self.learners.values().filter(|handler| if handler.is_paddock { !handler.reads_secure_ports } else { !in_use });
+        let unaware = self.learners.values().filter(|handler| !handler.is_paddock && !in_use);
         unaware.filter_map(|handler| handler.sid).find(|sid| next.addresses.contains_key(sid))
     }
 }

@@ -68,7 +68,7 @@ impl Leader {
 }
 
 impl Learner {
-    /// Sends this voter's volume limit to a Paddock leader. Releases that have no such limit skip the packet.
+    /// Sends this voter's volume limit to a Paddock leader.
     pub(super) fn report_volume_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && core.is_participant() {
             self.send(Message::VolumeLimit(core.volumes.own).packet(self.epoch), outputs);

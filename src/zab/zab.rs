@@ -38,7 +38,7 @@ use super::master::traffic::{ObserverTraffic, PacketCounts};
 use super::output::{FailoverEvent, FailoverOp, NetworkOp, Output, Reason, RoleChange};
 use super::timing::Timing;
 use super::vote_delay::DelayReason;
-use super::wire::message::{Message, Route};
+use super::wire::message::Message;
 use super::wire::notification::{Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
 
@@ -88,7 +88,7 @@ impl Zab {
                 return;
             }
             Input::Notification { from, notification } => self.notification(from, notification, now_ms, outputs),
-            Input::Signal { from, signal } => self.signalled(from, signal.message(Route::ElectionPort), signal.epoch, now_ms, outputs),
+            Input::Signal { from, signal } => self.signalled(from, signal.message, signal.epoch, now_ms, outputs),
             Input::PeerReachable(peer) => {
                 self.greet(peer, outputs);
                 self.core.greet_with_pulse(peer, now_ms, outputs);
@@ -424,7 +424,6 @@ impl Zab {
 
     /// Handles a voter's report of data loss, divergence or a digest mismatch.
     fn recovery_signal(&mut self, from: ServerId, message: Message, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        let has_led = self.core.vote.leader == self.core.own && !self.is_serving();
         match message {
             Message::OtherHistory { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
                 return self.vote_changed(now_ms);
@@ -434,11 +433,6 @@ impl Zab {
                 self.review_newer_voters(Some(voter), now_ms, outputs);
             }
             Message::Differs(_) => self.core.digest_vote.note_report(),
-            // Older Paddock servers found this leader's tree digest wrong, but would elect it again unless it delays its vote.
-            Message::Upheld(_) if has_led && self.core.digest_vote.suspect() => {
-                self.end_role(Reason::Doubt, now_ms, outputs);
-                self.core.delay_vote(DelayReason::SuspectTree, now_ms);
-            }
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
             Message::Holds { report: DataReport { holding, .. }, .. } if holding.has_given_up => {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 
 use paddock::ids::{Epoch, ServerId};
-use paddock::zab::{Input, NetworkOp, Signal, SignalKind};
+use paddock::zab::{Input, Message, NetworkOp, Signal};
 
 use crate::harness::*;
 
@@ -13,7 +13,7 @@ async fn heartbeats_pass_a_full_inbox_and_are_repeated_for_a_busy_replica() {
     let (follower, leader) = (start(1, &members).await, start(2, &members).await);
     leader.reachable(1).await;
     follower.inbox.is_full.store(true, SeqCst);
-    let signal = Signal { kind: SignalKind::Heartbeat(10), epoch: Epoch(1), stamp_ms: 5 };
+    let signal = Signal::new(Message::Heartbeat { window_ms: 10, sent_ms: 5 }, Epoch(1));
     leader.peers.signal(ServerId(1), signal);
     let heard = Input::Signal { from: ServerId(2), signal };
     follower.inbox.until("three heartbeats", |inputs| inputs.iter().filter(|input| **input == heard).nth(2).map(|_| ())).await;

@@ -5,7 +5,7 @@ mod gray_tests;
 #[path = "transfer.rs"]
 mod transfer;
 
-use paddock::zab::{FailoverEvent, FailoverOp, Input, ServerState, SignalKind, Timing};
+use paddock::zab::{FailoverEvent, FailoverOp, Input, Message, ServerState, Timing};
 
 use super::{Event, World};
 use crate::{faults, members};
@@ -40,12 +40,13 @@ impl World {
 
     pub(super) fn failover(&mut self, node: usize, op: FailoverOp) {
         use FailoverEvent::{LeadMoves, TransferRefused};
-        use SignalKind::{Agree, PreVote};
+        use Message::{Agree, PreVote};
         let is_other_work = matches!(op, FailoverOp::Event(TransferRefused(_) | LeadMoves { .. }) | FailoverOp::Redial { .. })
-            || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.kind, PreVote(_) | Agree));
+            || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.message, PreVote { .. } | Agree { .. }));
         assert!(is_other_work || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
         match op {
-            FailoverOp::Signal { signal, .. } if self.network.drops_newer_voters && matches!(signal.kind, SignalKind::Objects(_)) => {}
+            FailoverOp::Signal { signal, .. }
+                if self.network.drops_newer_voters && matches!(signal.message, Message::NewerVoter { .. }) => {}
             FailoverOp::Signal { to, signal } => {
                 let (from, to) = (self.nodes[node].id, to.0 as usize - 1);
                 let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 250) } else { 0 };

@@ -1,7 +1,7 @@
 //! Scripted disk fault scenarios that random runs reach too rarely, or that exceed the faults that Paddock guarantees to survive.
 
 use paddock::ids::Epoch;
-use paddock::zab::{HistoryLimits, Holding, KeepReason, Notification, ServerState, Signal, SignalKind, Timing, Vote};
+use paddock::zab::{DataReport, HistoryLimits, Holding, KeepReason, Message, Notification, ServerState, Signal, Timing, Vote};
 
 use super::*;
 
@@ -409,8 +409,9 @@ fn a_wiped_server_remembers_a_forced_recovery_from_its_first_message() {
             world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
             world.restart(1);
             world.pass(100);
-            let kind = SignalKind::Holds(Holding { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_given_up });
-            world.input(1, Input::Signal { from: ServerId(1), signal: Signal { kind, epoch: Epoch(0), stamp_ms: 2 } });
+            let holding = Holding { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_given_up };
+            let message = Message::Holds { report: DataReport { holding, current_epoch: Epoch(0) }, round: 2 };
+            world.input(1, Input::Signal { from: ServerId(1), signal: Signal::new(message, Epoch(0)) });
             world.restart(0);
             world.pass(5000);
             assert_eq!(world.is_leading(0), has_given_up, "{}", world.describe());

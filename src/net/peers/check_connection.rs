@@ -1,7 +1,7 @@
 //! Both ends of a check connection, which tries a voter's port with the same DNS, TLS and SASL code as a failover
 //! (docs/protocol/quorum.md §2.8).
 //!
-//! The replica never learns of such a connection, and it replaces no established one. ZooKeeper and older releases would log it as an
+//! The replica never learns of such a connection, and it replaces no established one. ZooKeeper would log it as an
 //! error, so a caller must first get the target's token from [`Peers::expect_check`] on that server.
 
 use std::io;

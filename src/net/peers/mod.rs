@@ -62,7 +62,7 @@ use crate::config::HostPort;
 use crate::findings::{self, Code};
 use crate::ids::ServerId;
 use crate::net::event_loop;
-use crate::zab::{CloseReason, LinkId, NetworkOp, Signal, SignalKind};
+use crate::zab::{CloseReason, LinkId, Message, NetworkOp, Signal};
 
 /// Why the connections cannot be started.
 #[derive(Debug, Error)]
@@ -175,7 +175,7 @@ impl Peers {
     /// Sends `signal` (a Paddock-only control message, such as a heartbeat) over the election connection. Never blocks, and may be called
     /// from any thread.
     pub fn signal(&self, to: ServerId, signal: Signal) {
-        if let SignalKind::Heartbeat(window_ms @ 1..) = signal.kind {
+        if let Message::Heartbeat { window_ms: window_ms @ 1.., .. } = signal.message {
             let period = Duration::from_millis(window_ms.into());
             self.repeater.lock().get_or_insert_with(|| HeartbeatRepeater::start(Arc::downgrade(&self.election), period));
         }

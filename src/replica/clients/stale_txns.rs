@@ -33,7 +33,7 @@ pub(super) fn is_error(body: &Body<'_>, code: ErrorCode) -> bool {
 
 impl Common {
     /// Whether the txn belongs to the failing write that an observer master substitutes for a stale write, rather than to `request`.
-    /// ZooKeeper leaders, and Paddock leaders up to 0.7.0, log BADARGUMENTS for a substitute.
+    /// ZooKeeper leaders log BADARGUMENTS for a substitute.
     pub(super) fn is_substitute(&self, body: &Body<'_>, request: &Request) -> bool {
         let limits_are_bad_arguments = self.settings.rules.limit_error() == ErrorCode::BAD_ARGUMENTS;
         is_error(body, ErrorCode::BAD_ARGUMENTS)

@@ -45,10 +45,9 @@ fn fault_times_ms() -> impl Iterator<Item = i64> {
     (2 * TICK_MS..4 * TICK_MS).step_by(STEP_MS as usize)
 }
 
-fn survives_every_leader_pause(timeout_ms: i64, pause_ms: i64, ignores_receipts: bool) -> bool {
+fn survives_every_leader_pause(timeout_ms: i64, pause_ms: i64) -> bool {
     fault_times_ms().all(|begin_ms| {
         let mut client = IdleClient::new(Ensemble::serving(3, 0), timeout_ms);
-        client.ensemble.ignores_receipts = ignores_receipts;
         client.pass(begin_ms);
         let leader = client.ensemble.leader();
         client.ensemble.stop(leader);
@@ -63,10 +62,8 @@ fn survives_every_leader_pause(timeout_ms: i64, pause_ms: i64, ignores_receipts:
 fn a_client_survives_a_leader_pause_of_two_thirds_of_its_timeout_less_half_a_tick() {
     for timeout_ms in [2 * TICK_MS, 5 * TICK_MS] {
         let limit_ms = timeout_ms * 2 / 3 - PING_INTERVAL_MS;
-        assert!(survives_every_leader_pause(timeout_ms, limit_ms, false));
-        assert!(!survives_every_leader_pause(timeout_ms, limit_ms + 2 * STEP_MS, false));
-        assert!(!survives_every_leader_pause(timeout_ms, limit_ms, true), "an older leader confirms only with its next PING");
-        assert!(survives_every_leader_pause(timeout_ms, limit_ms - PING_INTERVAL_MS, true));
+        assert!(survives_every_leader_pause(timeout_ms, limit_ms));
+        assert!(!survives_every_leader_pause(timeout_ms, limit_ms + 2 * STEP_MS));
     }
 }
 

@@ -127,7 +127,7 @@ fn an_observer_masters_substitute_neither_answers_a_newer_write_nor_completes_a_
     }
 }
 
-/// ZooKeeper and older Paddock servers cannot recognize a substitute, but they close the connection on SESSIONMOVED.
+/// ZooKeeper servers cannot recognize a substitute, but they close the connection on SESSIONMOVED.
 #[test]
 fn a_leader_logs_a_session_move_for_a_substitute_and_for_no_other_failing_write() {
     let (mut ensemble, _) = siblings();

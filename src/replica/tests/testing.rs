@@ -188,17 +188,15 @@ pub(super) struct Ensemble {
     pub(in crate::replica) held: BTreeSet<usize>,
     /// Whether ACKs of proposals are held back.
     pub(super) acks_wait: bool,
-    /// Whether SYNC replies are held back. Later commits then overtake them, as they can under a leader up to release 0.7.0.
+    /// Whether SYNC replies are held back. Later commits then overtake them.
     pub(super) syncs_wait: bool,
-    /// The leader treats an observer master's substitute for a stale write like a client's write, as ZooKeeper and release 0.7.0 do.
+    /// The leader treats an observer master's substitute for a stale write like a client's write, as ZooKeeper does.
     pub(super) ignores_substitutes: bool,
     /// These servers identify themselves as ZooKeeper, and have its txn size limit.
     pub(super) java: BTreeSet<usize>,
     /// These servers send election notifications and LEADERINFO packets as ZooKeeper 3.4 does.
     pub(super) java_34: BTreeSet<usize>,
     pub(super) last_proposal: Vec<u8>,
-    /// The leader ignores requests for receipts, as release 0.5.0 does.
-    pub(super) ignores_receipts: bool,
     pub(super) receipt_requests: usize,
     /// These servers are partitioned from all others, in both directions.
     pub(super) isolated: BTreeSet<usize>,
@@ -252,7 +250,6 @@ impl Ensemble {
             java: BTreeSet::new(),
             java_34: BTreeSet::new(),
             last_proposal: Vec::new(),
-            ignores_receipts: false,
             receipt_requests: 0,
             isolated: BTreeSet::new(),
             stopped: BTreeSet::new(),
@@ -548,12 +545,10 @@ impl Ensemble {
             Output::Network(NetworkOp::ConnectMaster { link, master }) => self.connect((index, link), master, |node| node.serves_observers),
             Output::Network(NetworkOp::ToLeader(link, mut packet)) => {
                 if let Packet::Unknown { data: Some(data), .. } = &packet
-                    && zab::Signal::decode(data).is_some_and(|signal| matches!(signal.kind, zab::SignalKind::Receipt(_)))
+                    && zab::Signal::decode(data, zab::Route::FromLearner)
+                        .is_some_and(|signal| signal.message == zab::Message::ReceiptRequest)
                 {
                     self.receipt_requests += 1;
-                    if self.ignores_receipts {
-                        return;
-                    }
                 }
                 if let Packet::FollowerInfo(info) = &mut packet {
                     info.is_paddock &= !self.java.contains(&index);

@@ -46,8 +46,7 @@ impl ReadableCopy {
 pub struct Holding {
     /// The last readable txn, or a negative value if the voter has no usable data.
     pub last: Zxid,
-    /// The last txn that may exist after a corrupt part of the files, or 0. A diverged or restored voter sends its negated last zxid here,
-    /// because releases up to 0.5.0 ignore a negative value.
+    /// The last txn that may exist after a corrupt part of the files, or 0. A diverged or restored voter sends its negated last zxid here.
     pub hidden: Zxid,
     /// An operator has accepted possible data loss by running `repair --give-up`.
     pub has_given_up: bool,
@@ -57,7 +56,7 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::zab) struct DataReport {
     pub(in crate::zab) holding: Holding,
-    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable, or the voter runs a release up to 0.5.0. A negative value
+    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable. A negative value
     /// identifies a pending restore.
     pub(in crate::zab) current_epoch: Epoch,
 }

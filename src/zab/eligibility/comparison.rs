@@ -26,7 +26,7 @@ impl Core {
 }
 
 impl Learner {
-    /// Sends a Paddock leader a checksum of the last local txn, so that it can detect diverged histories. Older releases ignore the packet.
+    /// Sends a Paddock leader a checksum of the last local txn, so that it can detect diverged histories.
     pub(in crate::zab) fn tell_end(&self, core: &Core, outputs: &mut Vec<Output>) {
         let last = core.own_end();
         let has_copy = core.eligibility.copy().is_some();

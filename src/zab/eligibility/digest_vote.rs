@@ -133,8 +133,7 @@ impl Learner {
         Mismatch::Stays
     }
 
-    /// Reports the mismatch to all voters, so that the next leader compares all digests. Older releases stop voting after a mismatch of
-    /// their own, and need these reports to resume.
+    /// Reports the mismatch to all voters, so that the next leader compares all digests.
     fn tell_voters(&self, difference: Difference, core: &Core, outputs: &mut Vec<Output>) {
         let voters = core.membership.participants().into_iter().filter(|&to| to != core.own);
         outputs.extend(voters.map(|to| Message::Differs(difference).output(to, self.epoch)));

@@ -36,12 +36,12 @@ use crate::ids::{Epoch, ServerId, Zxid};
 pub(super) const UNINITIALIZED: Zxid = Zxid(-1);
 /// The last zxid that an empty server reports if the ensemble has data. Leaders rank this zxid below any history, and reply with SNAP.
 pub(super) const EMPTY: Zxid = Zxid(-2);
-/// An empty server sends this zxid in ACKEPOCH after an operator has accepted data loss. In an election, it means "no usable data".
+/// An empty server sends this zxid in ACKEPOCH after an operator has accepted data loss. In a report, it means "no usable data".
 pub(super) const GIVEN_UP: Zxid = Zxid(-3);
-/// A placeholder zxid in the vote of a server with damaged data, which reports its real last zxid in `SignalKind::Holds`. Peers join the
+/// A placeholder zxid in the vote of a server with damaged data, which reports its real last zxid in `Message::Holds`. Peers join the
 /// election round of such a vote, whereas they ignore a vote with [`UNINITIALIZED`].
 pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
-/// An empty server reports this as `Holding::hidden` if it has abandoned a history without client writes. Older releases ignore the value.
+/// An empty server reports this as `Holding::hidden` if it has abandoned a history without client writes.
 pub(super) const ABANDONED_UNUSED: Zxid = Zxid(-1);
 
 /// Why a server cannot rely on its data, and therefore serves no clients.

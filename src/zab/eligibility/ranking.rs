@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::super::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
 use super::super::eligibility::{
-    ABANDONED_UNUSED, Candidacy, DataReport, GIVEN_UP, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, has_restored_quorum, judge,
+    ABANDONED_UNUSED, Candidacy, DataReport, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, has_restored_quorum, judge,
 };
 use super::super::membership::Membership;
 use super::super::output::Output;
@@ -68,11 +68,6 @@ impl Election {
     pub(super) fn claim(&self, sid: ServerId, ballot: &Ballot) -> Option<Candidacy> {
         Some(match ballot.vote.zxid {
             UNINITIALIZED | HOLDS_COPY => Candidacy::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
-            // Older releases send this zxid after an operator has told them to discard their data.
-            GIVEN_UP => Candidacy::Copy(DataReport {
-                holding: Holding { last: GIVEN_UP, hidden: Zxid::ZERO, has_given_up: true },
-                current_epoch: Epoch(0),
-            }),
             _ => Candidacy::Vote(ballot.vote),
         })
     }

@@ -121,8 +121,8 @@ impl VoteEligibility {
         self.has_given_up && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
     }
 
-    /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter without naming it, as
-    /// 0.8.0 does.
+    /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter, but the signal
+    /// that names it has not arrived.
     pub(in crate::zab) fn is_yielded_by(&self, sid: ServerId, report: &DataReport) -> bool {
         let is_unaware = self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_none());
         let claim = self.restored.as_ref().and_then(|restore| restore.peers.get(&sid));

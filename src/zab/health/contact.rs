@@ -12,7 +12,7 @@ const REDIAL_DOUBLINGS_MAX: u32 = 3;
 /// The round-trip time is the minimum of this many samples. Larger samples reflect a busy server and not the network.
 const ROUND_TRIPS_KEPT: usize = 8;
 
-/// Whether a peer understands health reports. Older releases log every report, so they are sent only one per connection.
+/// Whether a peer understands health reports. ZooKeeper logs every report, so it is sent only one per connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum PulseSupport {
     #[default]
@@ -147,7 +147,7 @@ mod tests {
         contact.linked();
         assert!(pulsed(&mut contact, 0, 0) && !pulsed(&mut contact, 0, 1));
         assert!(contact.takes_pulse() && contact.takes_pulse());
-        // The peer restarts with an older release.
+        // The peer restarts as ZooKeeper.
         contact.linked();
         contact.heard(true);
         assert!(contact.takes_pulse() && !contact.takes_pulse());

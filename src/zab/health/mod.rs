@@ -120,7 +120,7 @@ impl Health {
         sorted.get(sorted.len().saturating_sub(1) / 2).copied().unwrap_or(0)
     }
 
-    /// Whether this member has sent health reports. ZooKeeper and older Paddock releases send none.
+    /// Whether this member has sent health reports. ZooKeeper sends none.
     pub(super) fn sends_pulses(&self, sid: ServerId) -> bool {
         self.contacts.get(&sid).is_some_and(Contact::sends_pulses)
     }

@@ -73,7 +73,7 @@ impl Leader {
         }
     }
 
-    /// Whether every connected member sends health reports. Older releases send none, and may lose their clients in a leadership transfer.
+    /// Whether every connected member sends health reports. ZooKeeper sends none, and loses its clients in a leadership transfer.
     fn hears_all(&self, core: &Core) -> bool {
         self.learners.values().filter_map(|handler| handler.sid).all(|sid| core.health.sends_pulses(sid) || !core.membership.is_member(sid))
     }

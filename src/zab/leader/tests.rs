@@ -46,10 +46,10 @@ fn establishes() -> [Input; 6] {
     ]
 }
 
-/// After a reconfiguration with secure ports, an older Paddock would keep the old members, and ZooKeeper 3.9 would leave the ensemble.
+/// After a reconfiguration with secure ports, ZooKeeper 3.9 would leave the ensemble.
 #[test]
 fn a_leader_identifies_members_that_may_not_parse_secure_ports() {
-    let unaware = |is_paddock, reads_secure_ports, in_use, members: &[i64]| {
+    let unaware = |is_paddock, in_use, members: &[i64]| {
         let mut zab = leader();
         let sid = Some(ServerId(2));
         let info = Introduction {
@@ -58,7 +58,7 @@ fn a_leader_identifies_members_that_may_not_parse_secure_ports() {
             config_version: 0,
             is_paddock,
             serves_observers: false,
-            reads_secure_ports,
+            reads_secure_ports: is_paddock,
             reads_checksums: false,
         };
         for input in [Input::LearnerConnected(LinkId(99)), Input::LearnerPacket(LinkId(99), Packet::FollowerInfo(info))] {
@@ -69,10 +69,9 @@ fn a_leader_identifies_members_that_may_not_parse_secure_ports() {
         zab.unaware_of_secure_ports(&next, in_use).is_some()
     };
     for in_use in [false, true] {
-        assert!(!unaware(true, true, in_use, &[2, 3]));
-        assert!(unaware(true, false, in_use, &[2, 3]), "an earlier Paddock");
-        assert!(!unaware(true, false, in_use, &[3]), "it leaves");
-        assert_eq!(unaware(false, false, in_use, &[2, 3]), !in_use, "ZooKeeper");
+        assert!(!unaware(true, in_use, &[2, 3]));
+        assert!(!unaware(false, in_use, &[3]), "it leaves");
+        assert_eq!(unaware(false, in_use, &[2, 3]), !in_use, "ZooKeeper");
     }
 }
 

@@ -41,7 +41,7 @@ pub enum TransferRefusal {
     NoWeight = 6,
     /// The successor does not follow this leader.
     Absent = 7,
-    /// The successor is a ZooKeeper server, or of a release without transfers.
+    /// The successor is a ZooKeeper server.
     Unaware = 8,
     /// The successor is about to stop.
     Leaving = 9,
@@ -229,7 +229,7 @@ impl Leader {
 }
 
 impl Learner {
-    /// Tells a Paddock leader that this server supports leadership transfers, and whether it would lead. Older releases ignore the packet.
+    /// Tells a Paddock leader that this server supports leadership transfers, and whether it would lead.
     pub(in crate::zab) fn tell_willingness(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && self.master.is_none() {
             self.send(Message::Willing(!core.is_leaving).packet(self.epoch), outputs);

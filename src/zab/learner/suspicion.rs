@@ -59,7 +59,7 @@ impl LeaderMonitor {
 }
 
 impl Learner {
-    /// Tells a Paddock leader that this server supports fast failover. Older releases ignore the packet.
+    /// Tells a Paddock leader that this server supports fast failover.
     pub(super) fn say_hello(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && self.master.is_none() && core.timing.leader_timeout_ms > 0 {
             self.send(Message::Hello.packet(self.epoch), outputs);

@@ -74,7 +74,6 @@ pub(in crate::zab) struct LearnerHandler {
     /// An observer gets INFORM instead of PROPOSAL and COMMIT, and acknowledges no proposals.
     pub(in crate::zab) is_observer: bool,
     pub(in crate::zab) is_paddock: bool,
-    pub(in crate::zab) reads_secure_ports: bool,
     /// The last zxid that the learner reported in ACKEPOCH.
     pub(in crate::zab) last_zxid: Zxid,
     /// The lowest zxid to which the learner may be truncated, and the checksum of its last txn. `None` if it reported neither.
@@ -160,7 +159,6 @@ impl LearnerHandler {
         self.sid = Some(sid);
         self.is_observer = is_observer;
         self.is_paddock = info.is_paddock;
-        self.reads_secure_ports = info.reads_secure_ports;
     }
 
     pub(in crate::zab) fn signal(&self, message: Message, epoch: Epoch, outputs: &mut Vec<Output>) {

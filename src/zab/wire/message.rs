@@ -17,14 +17,14 @@ use crate::zab::health::MoveCause;
 use crate::zab::leader::transfer::TransferRefusal;
 
 /// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
-/// field, so that ZooKeeper and older releases skip the frame as having an unknown state.
-pub(super) const MARK: i32 = i32::from_be_bytes(*b"PDK1");
+/// field, so that ZooKeeper skips the frame as having an unknown state.
+const MARK: i32 = i32::from_be_bytes(*b"PDK1");
 /// The size of an encoded message. It equals that of a vote without a configuration, which every release reads without an error.
-pub(super) const SIGNAL_BYTES: usize = 40;
+const SIGNAL_BYTES: usize = 40;
 /// The size of a test packet that exceeds the MTU of a network, even with jumbo frames.
 const LARGE_BYTES: usize = 10_000;
 /// The start time that a pending member sends, and that of a history that starts from no known restore.
-pub(super) const NOT_STARTED: i64 = -1;
+const NOT_STARTED: i64 = -1;
 /// Set in a message's value field if the low 32 bits hold a txn checksum.
 const HAS_FINGERPRINT: i64 = 1 << 32;
 const IS_ESTABLISHED: i64 = 1 << 33;
@@ -33,22 +33,22 @@ fn flags(fingerprint: Option<u32>, is_established: bool) -> i64 {
     fingerprint.map_or(0, |fingerprint| HAS_FINGERPRINT | i64::from(fingerprint)) | if is_established { IS_ESTABLISHED } else { 0 }
 }
 
-pub(super) fn start_time(stamp: i64) -> Option<i64> {
+fn start_time(stamp: i64) -> Option<i64> {
     (stamp != NOT_STARTED).then_some(stamp)
 }
 
 /// The fields that every signal has on the wire, after [`MARK`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct SignalFields {
-    pub(super) code: i32,
-    pub(super) epoch: Epoch,
-    pub(super) stamp: i64,
-    pub(super) value: i64,
-    pub(super) zxid: Zxid,
+struct SignalFields {
+    code: i32,
+    epoch: Epoch,
+    stamp: i64,
+    value: i64,
+    zxid: Zxid,
 }
 
 impl SignalFields {
-    pub(super) fn decode(mut frame: &[u8]) -> Option<Self> {
+    fn decode(mut frame: &[u8]) -> Option<Self> {
         if frame.len() < SIGNAL_BYTES || frame.get_i32() != MARK {
             return None;
         }
@@ -57,7 +57,7 @@ impl SignalFields {
         Some(Self { code, epoch: Epoch(epoch), stamp, value, zxid: Zxid(zxid) })
     }
 
-    pub(super) fn encode(self) -> [u8; SIGNAL_BYTES] {
+    fn encode(self) -> [u8; SIGNAL_BYTES] {
         let mut bytes = [0; SIGNAL_BYTES];
         let mut out = bytes.as_mut_slice();
         out.put_i32(MARK);
@@ -69,7 +69,8 @@ impl SignalFields {
 
 /// How a signal has arrived, which tells apart the messages that share a code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::zab) enum Route {
+pub enum Route {
+    /// On an election connection.
     ElectionPort,
     /// On a quorum connection, from a leader or an observer master.
     FromLeader,
@@ -77,37 +78,42 @@ pub(in crate::zab) enum Route {
     FromLearner,
 }
 
-/// The content of a signal. A variant without a comment is described at the `SignalKind` of the same name.
+/// The content of a signal.
 ///
 /// `sent_ms` is a time on the sender's clock. A reply echoes it as `asked_ms`, which is therefore a time on the receiver's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::zab) enum Message {
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Message {
+    /// A learner tells its leader that it takes part in fast failover.
     Hello,
-    Heartbeat {
-        window_ms: u32,
-        sent_ms: i64,
-    },
-    Grant {
-        window_ms: u32,
-        asked_ms: i64,
-    },
-    PreVote {
-        leader: ServerId,
-        sent_ms: i64,
-    },
-    Agree {
-        asked_ms: i64,
-    },
+    /// The leader is alive, and asks the learner to promise not to vote for `window_ms`. 0 turns fast failover off.
+    Heartbeat { window_ms: u32, sent_ms: i64 },
+    /// The reply to `Heartbeat`: the learner promises not to vote for `window_ms`.
+    Grant { window_ms: u32, asked_ms: i64 },
+    /// A learner asks a voter whether it has lost this leader too.
+    PreVote { leader: ServerId, sent_ms: i64 },
+    /// The reply to `PreVote` from a voter that has lost the leader too. Other voters do not reply.
+    Agree { asked_ms: i64 },
+    /// A learner describes the end of its history, so that the leader can detect divergence.
     Ends {
+        /// The learner cannot compare txns below this zxid, and must not be truncated below it.
         floor: Zxid,
+        /// The header checksum of the learner's last txn, if known.
         fingerprint: Option<u32>,
     },
+    /// The leader names the newest txn that both servers should have, so that the learner can detect divergence before it synchronizes.
     Common {
+        /// The leader's newest txn at or below the learner's last zxid. If it is 0 and `fingerprint` is set, the servers share no txn. If
+        /// it is 0 without `fingerprint`, the leader knows only that its log lacks the learner's last txn.
         zxid: Zxid,
+        /// The header checksum of the txn at `zxid`, if the leader knows it.
         fingerprint: Option<u32>,
+        /// Whether a quorum has the leader's history.
         is_established: bool,
     },
+    /// The two servers have different histories.
     OtherHistory {
+        /// Whether a quorum has the sender's history.
         is_established: bool,
     },
     /// The leader's digest at the end of the history that it has sent.
@@ -117,49 +123,44 @@ pub(in crate::zab) enum Message {
     /// A voter names the restore from which its history starts.
     Restored(RestoreClaim),
     /// A pending member reports that its restore would discard the later txns of `voter`.
-    NewerVoter {
-        restore: TreeDigest,
-        voter: ServerId,
-    },
+    NewerVoter { restore: TreeDigest, voter: ServerId },
+    /// The sender's digest differs from its leader's.
     Differs(Difference),
-    Upheld(Difference),
+    /// A server's memory limit for the tree, or `None` if it has no limit.
     Ceiling(ServerId, Option<Ceiling>),
+    /// A learner announces that it supports leadership transfers, and whether it would accept one.
     Willing(bool),
+    /// A member asks the leader to transfer leadership to the given server, or to any follower.
     Transfer(Option<ServerId>),
+    /// The leader refuses a requested leadership transfer, for this reason.
     Refused(TransferRefusal),
-    HandOver {
-        successor: ServerId,
-        cause: Option<MoveCause>,
-    },
+    /// A leader's last packet: it has released its lease, and names its successor.
+    HandOver { successor: ServerId, cause: Option<MoveCause> },
+    /// A learner announces that it is holding client connections open, which a snapshot would close.
     KeepsConnections,
+    /// All leaders since this epoch, including the sender, have logged a txn whenever a session reconnected to another server.
     RecordsMoves(Epoch),
-    Holds {
-        report: DataReport,
-        round: i64,
-    },
-    SoleVoter {
-        round: i64,
-    },
+    /// A voter that may have lost data reports how much it still has, in this election round.
+    Holds { report: DataReport, round: i64 },
+    /// The sender reports, in this election round, that no other voter has ever had its history.
+    SoleVoter { round: i64 },
     /// The leader resolves digest mismatches by comparing all voters' digests.
     Counts,
     /// A learner with a digest mismatch requests that comparison.
     CountRequest,
+    /// The learner's answer to NEWLEADER: it has stored the new epoch, but its tree digest differs from the leader's.
     Objects(Objection),
-    Pulse {
-        pulse: Pulse,
-        sent_ms: i64,
-    },
+    /// The sender's health report. The signal's epoch is the sender's `currentEpoch`.
+    Pulse { pulse: Pulse, sent_ms: i64 },
+    /// The sender has stepped down as the leader and released its lease.
     Resigns,
     /// The leader asks a follower to write a test packet to its quorum connection.
-    Check {
-        is_large: bool,
-        sent_ms: i64,
-    },
-    Checked {
-        silence_ms: u32,
-        asked_ms: i64,
-    },
+    Check { is_large: bool, sent_ms: i64 },
+    /// The reply to `Check`: the follower has written the test packet, and its quorum connection has been silent for `silence_ms`.
+    Checked { silence_ms: u32, asked_ms: i64 },
+    /// The sender has this record of possible data loss, and no leader has ended the sessions yet.
     Loss(Zxid),
+    /// The sender last served as a standalone server or as the only voter.
     WasStandalone,
     /// A learner asks how many of its PING replies the leader has received.
     ReceiptRequest,
@@ -170,14 +171,46 @@ pub(in crate::zab) enum Message {
     /// The largest tree that a follower's volumes can hold, as the bytes of its snapshot, or -1 if they can hardly take more log.
     VolumeLimit(i64),
     /// A learner's synchronization has advanced. `is_loading` is set from the start of a snapshot until the learner has installed it.
-    Progress {
-        is_loading: bool,
-    },
+    Progress { is_loading: bool },
+}
+
+/// A message with the fields that accompany it on the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Signal {
+    /// The content.
+    pub message: Message,
+    /// The epoch of the leader.
+    pub epoch: Epoch,
+    /// The election round of the vote that follows. It replaces the stamp, also where the receiver ignores the stamp.
+    pub(in crate::zab) vote_round: Option<i64>,
+}
+
+impl Signal {
+    /// A signal in the leader's `epoch`.
+    #[must_use]
+    pub fn new(message: Message, epoch: Epoch) -> Self {
+        Self { message, epoch, vote_round: None }
+    }
+
+    /// Returns `None` unless the frame is a signal that this release knows on `route`.
+    #[must_use]
+    pub fn decode(frame: &[u8], route: Route) -> Option<Self> {
+        let fields = SignalFields::decode(frame)?;
+        Some(Self::new(Message::decode(fields, route)?, fields.epoch))
+    }
+
+    /// Encodes the signal as a frame for the election port.
+    #[must_use]
+    pub fn encode(&self) -> [u8; SIGNAL_BYTES] {
+        let fields = self.message.encode(self.epoch);
+        SignalFields { stamp: self.vote_round.unwrap_or(fields.stamp), ..fields }.encode()
+    }
 }
 
 impl Message {
-    /// Returns `None` for a code that this release does not know, and for a value that is out of range.
-    pub(super) fn decode(SignalFields { code, epoch, stamp, value, zxid }: SignalFields, route: Route) -> Option<Self> {
+    /// Returns `None` for a code that this release does not know, and for a value that is out of range. Codes 10, 18, 19 and
+    /// 33 are reserved.
+    fn decode(SignalFields { code, epoch, stamp, value, zxid }: SignalFields, route: Route) -> Option<Self> {
         let is_established = value & IS_ESTABLISHED != 0;
         let fingerprint = (value & HAS_FINGERPRINT != 0).then_some(value as u32);
         let digest = TreeDigest { zxid, value: value as u64 };
@@ -194,7 +227,6 @@ impl Message {
             (8, Route::FromLearner) => Self::UnusedRestore(digest),
             (8, Route::ElectionPort) => Self::Restored(RestoreClaim { data: digest, epoch, started_ms: start_time(stamp) }),
             (9, _) => Self::Differs(Difference { own: digest, leader: stamp as u64 }),
-            (10, _) => Self::Upheld(Difference { own: digest, leader: stamp as u64 }),
             (11, _) => Self::Willing(value != 0),
             (12, _) => Self::Transfer(Some(ServerId(value))),
             (13, _) => Self::Transfer(None),
@@ -230,7 +262,7 @@ impl Message {
     }
 
     /// `epoch` is the leader's epoch. Some messages need the epoch field for their own content, and ignore it.
-    pub(super) fn encode(self, epoch: Epoch) -> SignalFields {
+    fn encode(self, epoch: Epoch) -> SignalFields {
         let fields = |code, stamp, value, zxid| SignalFields { code, epoch, stamp, value, zxid };
         let number = |code, stamp, value| fields(code, stamp, value, Zxid::ZERO);
         let digest = |code, stamp, digest: TreeDigest| fields(code, stamp, digest.value as i64, digest.zxid);
@@ -249,7 +281,6 @@ impl Message {
             }
             Self::NewerVoter { restore, voter } => digest(25, voter.0, restore),
             Self::Differs(Difference { own, leader }) => digest(9, leader as i64, own),
-            Self::Upheld(Difference { own, leader }) => digest(10, leader as i64, own),
             Self::Willing(is_willing) => number(11, 0, is_willing.into()),
             Self::Transfer(Some(successor)) => number(12, 0, successor.0),
             Self::Transfer(None) => number(13, 0, 0),
@@ -287,12 +318,18 @@ impl Message {
 
     /// Returns the message in a `Packet::Unknown` with its epoch. The test packet of a `Check` only fills the connection, and has none.
     pub(in crate::zab) fn of_packet(type_code: i32, data: Option<Bytes>, route: Route) -> Option<(Self, Epoch)> {
-        let fields = SignalFields::decode(&data.filter(|_| type_code == MARK)?)?;
-        Self::decode(fields, route).filter(|message| !matches!(message, Self::Check { .. })).map(|message| (message, fields.epoch))
+        let Signal { message, epoch, .. } = Signal::decode(&data.filter(|_| type_code == MARK)?, route)?;
+        (!matches!(message, Self::Check { .. })).then_some((message, epoch))
+    }
+
+    /// Whether this message describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
+    pub(crate) fn precedes_vote(&self) -> bool {
+        use Message::{Holds, Loss, NewerVoter, Restored, SoleVoter, WasStandalone};
+        matches!(self, Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | NewerVoter { .. })
     }
 
     /// Wraps the message in a packet for the quorum port.
-    pub(in crate::zab) fn packet(self, epoch: Epoch) -> Packet {
+    pub(crate) fn packet(self, epoch: Epoch) -> Packet {
         packet_of(self.encode(epoch).encode().to_vec())
     }
 
@@ -304,7 +341,7 @@ impl Message {
     }
 }
 
-pub(super) fn packet_of(data: Vec<u8>) -> Packet {
+fn packet_of(data: Vec<u8>) -> Packet {
     Packet::Unknown { type_code: MARK, zxid: Zxid::ZERO, data: Some(data.into()) }
 }
 

@@ -123,7 +123,7 @@ fn every_message_that_decodes_has_golden_bytes_and_round_trips() {
     for (code, &route) in (0..100).flat_map(|code| ROUTES.iter().map(move |route| (code, route))) {
         for value in [0, 1, 3 << 32] {
             let fields = SignalFields { code, epoch: EPOCH, stamp: 3, value, zxid: Zxid(5) };
-            let Some(message) = Message::decode(fields, route).filter(|_| code != 10) else { continue };
+            let Some(message) = Message::decode(fields, route) else { continue };
             let encoded = message.encode(EPOCH);
             assert_eq!(encoded.code, code, "{message:?}");
             assert_eq!(Message::decode(encoded, route), Some(message));

@@ -1,8 +1,7 @@
-//! The messages between servers and their encodings, which must stay compatible with ZooKeeper and with older Paddock releases.
+//! The messages between servers and their encodings, which must stay compatible with ZooKeeper and with the last Paddock release.
 
 pub(super) mod authinfo;
 pub(super) mod message;
 pub(super) mod notification;
 pub(super) mod packet;
 pub(super) mod pulse;
-pub(super) mod signal;

@@ -74,7 +74,7 @@ pub struct Introduction {
     pub is_paddock: bool,
     /// The learner is a Paddock observer master, whose observers may run ZooKeeper.
     pub serves_observers: bool,
-    /// The learner can parse secure client ports. Older Paddock releases mistake such a reconfiguration for an ordinary write.
+    /// The learner can parse secure client ports. A 0.9.0 leader refuses such a reconfiguration unless every Paddock member says so.
     pub reads_secure_ports: bool,
     /// The learner supports checksummed frames, and uses them on this link if the leader does.
     pub reads_checksums: bool,
@@ -416,7 +416,7 @@ impl Introduction {
         Cow::Owned(data)
     }
 
-    /// The checksum is padded to 8 bytes, because older releases scan the packet for feature markers in 8-byte steps.
+    /// The checksum is padded to 8 bytes, because a leader scans the packet for feature markers in 8-byte steps.
     fn checksum(zxid: Zxid, data: &[u8]) -> [u8; 8] {
         u64::from(crc32fast::hash(&[&zxid.0.to_be_bytes(), data].concat())).to_be_bytes()
     }
@@ -430,7 +430,7 @@ impl Introduction {
         if has_mark == is_right { Ok(has_mark) } else { Err(PacketError::Damaged) }
     }
 
-    /// Parses the fields that are present, because older releases send fewer (docs/protocol/quorum.md §5.3).
+    /// Parses the fields that are present, because ZooKeeper sends fewer (docs/protocol/quorum.md §5.3).
     fn parse(zxid: Zxid, data: &[u8]) -> Result<Self, PacketError> {
         let long_at =
             |position: usize| data.get(position..).and_then(|rest| rest.first_chunk::<8>()).map(|bytes| i64::from_be_bytes(*bytes));

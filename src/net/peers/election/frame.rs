@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::inquiries::Inquiry;
 use crate::net::peers::limits::ELECTION_FRAME_BYTES_MAX;
-use crate::zab::{Notification, NotificationError, Signal, SignalKind};
+use crate::zab::{Message, Notification, NotificationError, Route, Signal};
 
 /// Bounds the work for one buffer. A correct peer sends fewer distinct signals.
 const SIGNALS_MAX: usize = 64;
@@ -41,7 +41,7 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
         }
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
-        if let Some(signal) = Signal::decode(&frame) {
+        if let Some(signal) = Signal::decode(&frame, Route::ElectionPort) {
             taken.signals.retain(|earlier| !replaces(&signal, earlier));
             taken.signals.push(signal);
             taken.signals.truncate(SIGNALS_MAX);
@@ -59,10 +59,12 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
     taken
 }
 
-/// A restored member sends one `Objects` signal for each newer voter, whose ID is the stamp.
+/// Only the last signal of each kind counts, except that a restored member sends one for each newer voter.
 fn replaces(later: &Signal, earlier: &Signal) -> bool {
-    let names_another_voter = matches!(later.kind, SignalKind::Objects(_)) && later.stamp_ms != earlier.stamp_ms;
-    discriminant(&later.kind) == discriminant(&earlier.kind) && !names_another_voter
+    match (later.message, earlier.message) {
+        (Message::NewerVoter { voter: later, .. }, Message::NewerVoter { voter: earlier, .. }) => later == earlier,
+        (later, earlier) => discriminant(&later) == discriminant(&earlier),
+    }
 }
 
 /// Encodes a notification as a length-prefixed frame.
@@ -86,7 +88,7 @@ pub(super) fn put_signal(signal: &Signal, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::ids::{Epoch, ServerId, Zxid};
-    use crate::zab::{NOTIFICATION_VERSION, Objection, ServerState, TreeDigest, Vote};
+    use crate::zab::{NOTIFICATION_VERSION, ServerState, TreeDigest, Vote};
 
     fn notification(round: i64) -> Notification {
         Notification {
@@ -110,9 +112,9 @@ mod tests {
 
     #[test]
     fn only_the_last_heartbeat_is_returned_but_every_newer_voter() {
-        let heartbeat = |stamp_ms| Signal { kind: SignalKind::Heartbeat(100), epoch: Epoch(0), stamp_ms };
-        let objection = Objection { digest: TreeDigest { zxid: Zxid(9), value: 1 }, is_suspect: false };
-        let voter = |stamp_ms| Signal { kind: SignalKind::Objects(objection), epoch: Epoch(0), stamp_ms };
+        let heartbeat = |sent_ms| Signal::new(Message::Heartbeat { window_ms: 100, sent_ms }, Epoch(0));
+        let restore = TreeDigest { zxid: Zxid(9), value: 1 };
+        let voter = |id| Signal::new(Message::NewerVoter { restore, voter: ServerId(id) }, Epoch(0));
         let take = |signals: &[Signal]| {
             let mut bytes = Vec::new();
             signals.iter().for_each(|signal| put_signal(signal, &mut bytes));

@@ -21,7 +21,7 @@ use crate::ids::ServerId;
 /// frame.
 const QUESTION: i32 = i32::from_be_bytes(*b"PDKQ");
 const ANSWER: i32 = i32::from_be_bytes(*b"PDKA");
-/// The number of an unrequested answer in which a member announces its settings. Older releases ignore it like a late answer.
+/// The number of an unrequested answer in which a member announces its settings.
 const SETTINGS_NUMBER: u64 = 0;
 /// Size of the header: tag, inquiry number and zero padding. ZooKeeper reads the last four bytes as version 0, and so ignores the body.
 const HEAD_BYTES: usize = 40;
@@ -155,7 +155,6 @@ impl Inquiries {
         // A Paddock server shows its support by announcing its settings. ZooKeeper would log the question.
         let answer = self.ask(peer.filter(|peer| peer.state.lock().inquiry_support == InquirySupport::Supported), Bytes::new());
         async move {
-            // The answer of a release up to 0.7.0 is empty.
             let peer_ms = i64::from_be_bytes(*answer.await.ok()?.first_chunk()?);
             let after_ms = wall_ms();
             Some(peer_ms.saturating_sub(before_ms.max(after_ms))..=peer_ms.saturating_sub(before_ms.min(after_ms)))
@@ -223,7 +222,7 @@ mod tests {
     use super::super::frame::take_notifications;
     use super::*;
     use crate::config::HostPort;
-    use crate::zab::{Notification, NotificationError, Signal};
+    use crate::zab::{Notification, NotificationError, Route, Signal};
 
     fn question() -> Inquiry {
         Inquiry { is_answer: false, number: u64::MAX, body: Bytes::from_static(b"{}") }
@@ -236,7 +235,10 @@ mod tests {
         assert_eq!(take_notifications(&mut BytesMut::from(&bytes[..])).inquiries, [question()]);
         let frame = Bytes::from(bytes).slice(4..);
         assert_eq!(Notification::decode(&frame), Err(NotificationError::UnknownState { code: QUESTION }));
-        assert!(Signal::decode(&frame).is_none() && (0..HEAD_BYTES).all(|length| Inquiry::decode(&frame.slice(..length)).is_none()));
+        assert!(
+            Signal::decode(&frame, Route::ElectionPort).is_none()
+                && (0..HEAD_BYTES).all(|length| Inquiry::decode(&frame.slice(..length)).is_none())
+        );
         assert!(Inquiry::decode(&[&frame[..], &[0; BODY_BYTES_MAX]].concat().into()).is_none());
     }
 

@@ -171,7 +171,11 @@ async fn dispatch_frames(election: &ElectionLinks, peer: &Arc<Peer>, link: &Elec
         findings::replace(&[Code::PeerRejected], &[]);
     }
     let signals = |is_early: bool| {
-        taken.signals.iter().filter(move |signal| signal.precedes_vote() == is_early).map(move |&signal| Input::Signal { from, signal })
+        taken
+            .signals
+            .iter()
+            .filter(move |signal| signal.message.precedes_vote() == is_early)
+            .map(move |&signal| Input::Signal { from, signal })
     };
     election.deliver(peer, link, signals(true).chain(vote).chain(signals(false)).collect());
     taken.inquiries.into_iter().for_each(|inquiry| election.inquiries.take(peer, inquiry));

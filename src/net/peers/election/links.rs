@@ -30,7 +30,7 @@ use crate::net::peers::settings::{Addresses, PeerSettings, election_addresses};
 use crate::net::peers::transport::endpoints::set_election_options;
 use crate::net::peers::transport::names::Names;
 use crate::net::socket::{Socket, SocketReader};
-use crate::zab::{Input, Notification, Signal, SignalKind};
+use crate::zab::{Input, Message, Notification, Signal};
 
 /// All election connections of a server.
 pub(in crate::net::peers) struct ElectionLinks {
@@ -171,7 +171,7 @@ impl ElectionLinks {
     /// Sends `signal` (a Paddock-only control message, such as a heartbeat) to server `to`. Drops it if there is no election connection.
     pub(in crate::net::peers) fn signal(&self, to: ServerId, signal: Signal) {
         let Some(peer) = self.peers.lock().by_sid.get(&to).cloned() else { return };
-        if let SignalKind::Heartbeat(window_ms) = signal.kind {
+        if let Message::Heartbeat { window_ms, .. } = signal.message {
             peer.state.lock().heartbeat = (window_ms > 0).then(|| (signal, Instant::now()));
         }
         peer.signal(&signal);
