@@ -2,6 +2,8 @@
 //!
 //! `make tidy` compiles this file without cargo, so it may use only the standard library.
 
+#[path = "tidy/agent_layers.rs"]
+mod agent_layers;
 #[path = "tidy/reading.rs"]
 mod reading;
 
@@ -169,6 +171,44 @@ fn imports_point_down() {
 #[test]
 fn modules_do_not_import_forbidden_ones() {
     assert_none(&all_sources(&["src"]).iter().flat_map(forbidden_imports).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_wire_format_of_zab_imports_nothing_else_of_zab() {
+    let sources = all_sources(&["src/zab"]);
+    let wire = sources.iter().filter(|source| source.path.starts_with("src/zab/wire") && !source.is_test());
+    let is_outside = |path: &String| reading::is_within(path, "crate::zab") && !reading::is_within(path, "crate::zab::wire");
+    let named =
+        |source: &Source| Vec::from_iter(source.paths().into_iter().filter(is_outside).map(|path| format!("{:?}: {path}", source.path)));
+    let complaints: Vec<_> = wire.flat_map(named).filter(|complaint| !complaint.ends_with("crate::zab")).collect();
+    assert_none(&complaints);
+    assert_eq!(named(&Source { path: "src/zab/wire/message.rs".into(), text: "use crate::zab::leader::Leader;".into() }).len(), 1);
+}
+
+#[test]
+fn the_methods_of_a_role_are_in_its_directory() {
+    let mut complaints = Vec::new();
+    for (role, directory) in [("Leader", "leader"), ("Learner", "learner"), ("Election", "election"), ("Zab", "zab")] {
+        let implements =
+            |source: &Source| source.text.lines().any(|line| line.starts_with("impl") && line.ends_with(&format!(" {role} {{")));
+        let found: Vec<_> = all_sources(&["src/zab"]).into_iter().filter(|source| !source.is_test() && implements(source)).collect();
+        assert!(!found.is_empty(), "the check sees the methods of {role}");
+        let outside = found.iter().filter(|source| !source.path.starts_with(Path::new("src/zab").join(directory)));
+        complaints.extend(outside.map(|source| format!("{}: move the methods of {role} to {directory}/", source.path.display())));
+    }
+    assert_none(&complaints);
+}
+
+/// A file is where its module path says. Only tests may be attached from elsewhere, and not even those in `zab`.
+#[test]
+fn no_module_has_a_path_attribute() {
+    let has_attribute = |source: &Source| {
+        let lines: Vec<_> = source.text.lines().map(str::trim).collect();
+        let is_allowed = |before: &str| before.starts_with("#[cfg(test)]") && !source.path.starts_with("src/zab");
+        !source.is_test() && lines.windows(2).any(|pair| pair[1].starts_with("#[path") && !is_allowed(pair[0]))
+    };
+    let sources = all_sources(&["src", "crates"]);
+    assert_none(&sources.iter().filter(|source| has_attribute(source)).map(|source| source.path.display().to_string()).collect::<Vec<_>>());
 }
 
 #[test]

@@ -316,6 +316,11 @@ impl Replica {
         self.common.zab.heard_of_ms().filter(|_| matches!(self.role, Role::Leading(_)))
     }
 
+    /// Whether this server cannot rely on its data.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.common.zab.doubt_cause().is_some()
+    }
+
     /// The Zab state machine, for read-only queries such as whether this server may vote.
     #[must_use]
     pub fn ordering(&self) -> &Zab {

@@ -7,45 +7,22 @@ use std::collections::BTreeMap;
 
 use super::core::Core;
 use super::input::LinkId;
-use super::leader::Leader;
-use super::learner::Learner;
 use super::master::handler::LearnerHandler;
 use super::output::Output;
 use super::wire::message::Message;
 use crate::ids::{Epoch, ServerId};
+use crate::zab::wire::payloads::Ceiling;
 
 /// Above this many stored memory limits, those of non-members are dropped, because unknown peers can connect with any number of ids.
 const SERVERS_MAX: usize = 512;
-/// A leader forgets the memory limit of a server that has been disconnected for this long, which is enough for a reboot.
-const ABSENCE_MS_MAX: i64 = 5 * 60_000;
 /// Some writes may exceed the tree's memory limit by a fixed reserve. The tree size from which that reserve is counted is sent to peers as
 /// if it were the memory limit of one of these pseudo servers: the first for the memory store, the second for the disk store.
-const RESERVE_BASES: [ServerId; 2] = [ServerId(i64::MIN), ServerId(i64::MIN + 1)];
-
-/// The most memory that the tree may take on one server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ceiling {
-    /// The limit, which is always positive.
-    pub bytes: i64,
-    /// Whether the server stores its tree on disk, so that only a part of the tree takes memory.
-    pub on_disk: bool,
-}
-
-impl Ceiling {
-    /// Encodes a memory limit for the wire: 0 means no limit, and the limit is negated if the server stores its tree on disk.
-    pub(super) fn encode(ceiling: Option<Self>) -> i64 {
-        ceiling.map_or(0, |Self { bytes, on_disk }| if on_disk { -bytes } else { bytes })
-    }
-
-    pub(super) fn decode(value: i64) -> Option<Self> {
-        (value != 0).then(|| Self { bytes: value.saturating_abs(), on_disk: value < 0 })
-    }
-}
+pub(super) const RESERVE_BASES: [ServerId; 2] = [ServerId(i64::MIN), ServerId(i64::MIN + 1)];
 
 #[derive(Debug, Default)]
 pub(super) struct Ceilings {
     /// The tree memory limit of each server that has a limit.
-    known: BTreeMap<ServerId, Ceiling>,
+    pub(super) known: BTreeMap<ServerId, Ceiling>,
     /// The memory limits in ascending order. Index 0 lists the servers with the tree in memory, and index 1 those with the tree on disk.
     rising: [Vec<(i64, ServerId)>; 2],
     /// The connection on which each learner last reported its memory limit.
@@ -55,7 +32,7 @@ pub(super) struct Ceilings {
 }
 
 impl Ceilings {
-    fn signal(&self, server: ServerId) -> Message {
+    pub(super) fn signal(&self, server: ServerId) -> Message {
         Message::Ceiling(server, self.known.get(&server).copied())
     }
 
@@ -138,43 +115,6 @@ impl Core {
     }
 }
 
-impl Leader {
-    /// Forgets the memory limits of members that have not been connected to this leader for `ABSENCE_MS_MAX`.
-    pub(super) fn forget_absent_ceilings(&mut self, core: &mut Core) {
-        for sid in self.learners.values().filter_map(|handler| handler.sid) {
-            self.linked_ms.insert(sid, self.now_ms);
-        }
-        let members = core.ceilings.known.keys().filter(|&&server| server != core.own && !RESERVE_BASES.contains(&server));
-        self.linked_ms = members.map(|&server| (server, self.linked_ms.get(&server).copied().unwrap_or(self.now_ms))).collect();
-        for (&server, _) in self.linked_ms.iter().filter(|&(_, &linked_ms)| self.now_ms - linked_ms > ABSENCE_MS_MAX) {
-            tracing::info!(%server, "ignoring the tree memory limit of a member that has been absent for a long time");
-            core.announce_ceiling(server, None);
-        }
-    }
-
-    /// Sends a changed memory limit to the learners that receive txns. The remaining learners get all limits when they synchronize.
-    pub(super) fn spread_ceiling(&self, server: ServerId, core: &Core, outputs: &mut Vec<Output>) {
-        for handler in self.learners.values().filter(|handler| handler.is_forwarding() && handler.sid != Some(server)) {
-            handler.signal(core.ceilings.signal(server), self.epoch, outputs);
-        }
-    }
-}
-
-impl Learner {
-    /// Sends this server's memory limit, if it has one, to a Paddock leader.
-    pub(super) fn tell_own_ceiling(&self, core: &Core, outputs: &mut Vec<Output>) {
-        if core.own_ceiling().is_some() {
-            self.report_ceiling(core, outputs);
-        }
-    }
-
-    pub(super) fn report_ceiling(&self, core: &Core, outputs: &mut Vec<Output>) {
-        if self.is_paddock {
-            self.send(core.ceilings.signal(core.own).packet(self.epoch), outputs);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::{Recovered, fixture};
@@ -200,23 +140,6 @@ mod tests {
         core.forget_unreported_ceiling(&learner(4, 2));
         core.ceiling_from_leader(Message::Ceiling(ServerId(1), of(1)));
         assert_eq!(core.lowest_ceiling(false), Some((ServerId(1), 900)));
-    }
-
-    #[test]
-    fn the_memory_limit_of_a_long_absent_member_expires() {
-        let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
-        let mut leader = Leader::standalone(&core, 0);
-        leader.learners.insert(LinkId(3), learner(3, 3));
-        for sid in [2, 3] {
-            core.ceiling_from_learner(&learner(sid as u64, sid), ServerId(sid), Ceiling::decode(100 * sid));
-        }
-        core.set_reserve_base(false, 900);
-        for (now_ms, lowest) in [(0, 2), (ABSENCE_MS_MAX, 2), (ABSENCE_MS_MAX + 1, 3), (9 * ABSENCE_MS_MAX, 3)] {
-            leader.now_ms = now_ms;
-            leader.forget_absent_ceilings(&mut core);
-            assert_eq!(core.lowest_ceiling(false), Some((ServerId(lowest), 100 * lowest)), "{now_ms}");
-        }
-        assert_eq!(core.reserve_base(false), 900);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::ceilings::Ceilings;
 use super::disk_op::DiskOp;
 use super::election::ElectionContext;
-use super::eligibility::{DigestVote, Lineage, UNINITIALIZED, VoteEligibility};
+use super::eligibility::{DigestVote, UNINITIALIZED, VoteEligibility};
 use super::health::Health;
 use super::history::History;
 use super::input::{Input, LinkId};
@@ -24,6 +24,7 @@ use super::vote_delay::{DelayReason, VoteDelay};
 use super::wire::message::Message;
 use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::Lineage;
 
 /// Once more peers than this are recorded as unreachable, non-voters are forgotten, because unknown peers can use any number of ids.
 const UNREACHABLE_MAX: usize = 1000;

@@ -6,12 +6,12 @@
 
 use bytes::Bytes;
 
-use super::eligibility::Difference;
 use super::health::Vitals;
 use super::wire::message::Signal;
 use super::wire::notification::Notification;
 use super::wire::packet::{Packet, SessionPacket};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::Difference;
 
 /// A connection on the quorum port. No id is reused while a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -45,19 +45,18 @@ mod wire;
 #[allow(clippy::module_inception)]
 mod zab;
 
-pub use ceilings::Ceiling;
 pub use core::{Recovered, Settings};
 pub use disk_op::{AdoptedEpoch, Discarded, DiskOp, KeepReason};
 pub(crate) use eligibility::data_loss;
-pub use eligibility::{Difference, DoubtCause, Holding, Objection, ReadableCopy, RestoreRecord, Stake, StartFindings, TreeDigest};
+pub use eligibility::{DoubtCause, ReadableCopy, RestoreRecord, Stake, StartFindings};
+pub use health::Vitals;
 pub use health::placement::Placement;
 pub use health::report::{Ailment, HealthReport, MemberHealth};
-pub use health::{MoveCause, Vitals};
 pub use history::{History, HistoryLimits, follows};
 pub use input::{HistorySlice, Input, LinkId, SyncId};
 pub use leader::LearnerCounts;
 pub use leader::restore_point::RestorePoint;
-pub use leader::transfer::{TRANSFER_LIMIT_MS, TransferRefusal};
+pub use leader::transfer::TRANSFER_LIMIT_MS;
 pub use learner::answer_ping;
 pub(crate) use learner::sync::UNCOMMITTED_BYTES_MAX;
 pub(crate) use master::failed_syncs::{FailedSync, SyncFailure};
@@ -72,5 +71,8 @@ pub use wire::authinfo::AuthInfo;
 pub use wire::message::{Message, Route, Signal};
 pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
+pub use wire::payloads::{
+    Ceiling, DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest,
+};
 pub use wire::pulse::Pulse;
 pub use zab::{DurableState, Zab};

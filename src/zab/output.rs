@@ -6,15 +6,13 @@
 use bytes::Bytes;
 
 use super::disk_op::DiskOp;
-use super::eligibility::TreeDigest;
-use super::health::MoveCause;
 use super::input::{LinkId, SyncId};
-use super::leader::transfer::TransferRefusal;
 use super::membership::Configuration;
 use super::wire::message::{Message, Signal};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacket};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{MoveCause, TransferRefusal, TreeDigest};
 
 /// How a learner was brought up to date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -344,6 +342,12 @@ pub enum Output {
     Configuration(ConfigurationChange),
     /// The role has changed. The replica layer handles this output first, and then passes it on to the server layer.
     Role(RoleChange),
+}
+
+impl TransferRefusal {
+    pub(super) fn report(self, outputs: &mut Vec<Output>) {
+        outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::TransferRefused(self))));
+    }
 }
 
 impl Message {

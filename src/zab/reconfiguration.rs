@@ -10,15 +10,13 @@
 use bytes::Bytes;
 
 use super::core::Core;
-use super::leader::Leader;
-use super::learner::Learner;
 use super::membership::Configuration;
-use super::output::{ConfigurationChange, Output, Reason};
+use super::output::{ConfigurationChange, Output};
 use super::wire::packet::Packet;
 use crate::ids::{Epoch, ServerId, Zxid};
 
 impl Core {
-    fn read_configuration(&self, text: &[u8]) -> Option<Configuration> {
+    pub(super) fn read_configuration(&self, text: &[u8]) -> Option<Configuration> {
         self.reader.and_then(|reader| (reader.parse)(text))
     }
 
@@ -94,117 +92,6 @@ impl Core {
     fn tell_activated(&self, outputs: &mut Vec<Output>) {
         outputs.push(Output::Configuration(ConfigurationChange::Activated(Box::new(self.membership.committed().clone()))));
         self.tell_proposed(outputs);
-    }
-}
-
-impl Leader {
-    /// Commits a reconfiguration that an earlier leader left pending, now that quorums of both configurations have established the epoch.
-    /// The leader steps down if it is not a voter in the new configuration.
-    pub(super) fn begin_with_last_seen(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
-        core.activate(outputs);
-        // Recheck the quorum: observers that have just become voters do not count until they reconnect as followers.
-        self.had_quorum = self.has_quorum(core);
-        if !core.membership.is_participant(core.own) {
-            self.dismissed = Some(Reason::Reconfigured { designated: None });
-        }
-    }
-
-    /// Commits a reconfiguration. Later proposals need a quorum of the new configuration only.
-    pub(super) fn commit_reconfiguration(&mut self, zxid: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
-        debug_assert!(self.is_acked_by_quorum(zxid, core), "{zxid} is committed without a quorum of both configurations");
-        let designated = self.designated(zxid, core);
-        let first = outputs.len();
-        core.deliver_up_to(zxid, outputs);
-        assert_eq!(core.history.delivered(), zxid, "a reconfiguration is committed in its turn");
-        core.committed = zxid;
-        core.activate(outputs);
-        // Record which of the added servers run Paddock. That was skipped when they connected, because they were not members yet.
-        for handler in self.learners.values() {
-            handler.sid.into_iter().for_each(|sid| core.note_kind(sid, handler.is_paddock));
-        }
-        self.had_quorum = self.has_quorum(core);
-        // If this server stays the leader, its lease for answering reads now needs heartbeat replies from a quorum of the new
-        // configuration. Otherwise the server releases the lease.
-        if designated == Some(core.own) {
-            self.count_grants(core, outputs);
-        } else {
-            self.lease.give_up(outputs);
-        }
-        let told = designated.unwrap_or(core.own);
-        self.activated.push((zxid, told));
-        for handler in self.learners.values_mut().filter(|handler| handler.is_forwarding()) {
-            handler.activate(zxid, told, first, outputs);
-        }
-        if designated != Some(core.own) {
-            self.dismissed = Some(Reason::Reconfigured { designated });
-        }
-    }
-
-    /// The next leader: this server if it stays a participant with the same addresses, else the new participant with the longest history
-    /// (`Leader.getDesignatedLeader`).
-    fn designated(&self, zxid: Zxid, core: &Core) -> Option<ServerId> {
-        let now = core.membership.committed();
-        let next = core.membership.last_seen();
-        if next.verifier.is_participant(core.own) && next.addresses.get(&core.own) == now.addresses.get(&core.own) {
-            return Some(core.own);
-        }
-        let acked = self.learners.values().filter(|handler| handler.is_in_sync() && handler.acked >= zxid);
-        let candidates = acked.filter_map(|handler| Some((handler.acked, handler.sid?)));
-        candidates.filter(|(_, sid)| next.verifier.is_participant(*sid) && next.verifier.weight(*sid) > 0).max().map(|(_, sid)| sid)
-    }
-
-    /// Whether a quorum of a configuration is in sync with this leader now (`Leader.isQuorumSynced`).
-    pub(super) fn is_quorum_in_sync(&self, configuration: &Configuration, core: &Core) -> bool {
-        let in_sync = self.learners.values().filter(|handler| handler.is_in_sync()).filter_map(|handler| handler.sid);
-        // A server that was just made an observer is about to connect again as one, and will not ack.
-        let in_sync = in_sync.filter(|sid| !core.membership.committed().observers.contains(sid));
-        configuration.verifier.contains_quorum(&in_sync.chain([core.own]).collect())
-    }
-
-    /// Returns a connected member of `next` that may be unable to parse secure client ports. ZooKeeper servers do not report their release,
-    /// so they are assumed to support such ports only if the current configuration already has one (`in_use`).
-    pub(super) fn unaware_of_secure_ports(&self, next: &Configuration, in_use: bool) -> Option<ServerId> {
-        let unaware = self.learners.values().filter(|handler| !handler.is_paddock && !in_use);
-        unaware.filter_map(|handler| handler.sid).find(|sid| next.addresses.contains_key(sid))
-    }
-}
-
-impl Learner {
-    /// Handles the commit of the reconfiguration `zxid`. Returns an error, which disconnects this learner, if the leader changes or this
-    /// server switches between follower and observer.
-    pub(super) fn activate(&mut self, zxid: Zxid, designated: ServerId, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        let first = outputs.len();
-        self.deliver(zxid, core, outputs)?;
-        if outputs.len() > first
-            && let Some(master) = self.observer_master()
-        {
-            master.activated(zxid, designated, first, core, outputs);
-        }
-        // Nothing is left to do if reconfiguration is disabled, or the configuration is already active.
-        let Some(committed) = core.membership.proposed_by(zxid).cloned() else { return Ok(()) };
-        core.adopt_configuration(committed, outputs);
-        if designated == self.leader && !self.changes_role(core) {
-            return Ok(());
-        }
-        Err(Reason::Reconfigured { designated: Some(designated) })
-    }
-
-    /// At UPTODATE, adopts the configuration from NEWLEADER, unless an uncommitted txn of this epoch proposed it. A configuration from an
-    /// earlier epoch counts as committed even if no log holds its txn: a ZooKeeper leader may have read it from its `dynamic.next` file.
-    pub(super) fn adopt_offered(&mut self, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        let offered = self.offered.take().and_then(|text| core.read_configuration(&text));
-        let delivered = core.history.delivered();
-        let epoch = self.epoch;
-        let committed = offered.filter(|offered| offered.zxid().is_none_or(|zxid| zxid <= delivered || zxid.epoch() < epoch));
-        let is_news = committed.is_some_and(|committed| core.adopt_configuration(committed, outputs));
-        if is_news && (self.changes_role(core) || !core.membership.is_participant(self.leader)) {
-            return Err(Reason::Reconfigured { designated: None });
-        }
-        Ok(())
-    }
-
-    fn changes_role(&self, core: &Core) -> bool {
-        self.is_observer != core.membership.observes(core.own)
     }
 }
 

@@ -4,22 +4,13 @@
 //! that a whole quorum reaches, so that one full disk cannot stop writes. Only synchronized voters count, because no others can store a
 //! write. A report belongs to its connection, and a voter that sends none, such as a ZooKeeper server, has no limit.
 
-use std::collections::BTreeMap;
-
-use super::core::Core;
-use super::input::LinkId;
-use super::leader::Leader;
-use super::learner::Learner;
-use super::output::Output;
-use super::wire::message::Message;
-
-const UNLIMITED: i64 = i64::MAX;
+pub(super) const UNLIMITED: i64 = i64::MAX;
 
 #[derive(Debug)]
 pub(super) struct VolumeLimits {
-    own: i64,
+    pub(super) own: i64,
     /// No follower's limit is below this value. It spares ordinary writes the search for a quorum.
-    lowest_reported: i64,
+    pub(super) lowest_reported: i64,
     /// Whether the leader has not been told `own` yet.
     pub(super) has_news: bool,
 }
@@ -43,50 +34,12 @@ impl VolumeLimits {
     }
 }
 
-impl Leader {
-    pub(super) fn volume_reported(&mut self, link: LinkId, limit: i64, core: &mut Core) {
-        if let Some(handler) = self.learners.get_mut(&link).filter(|handler| !handler.is_observer) {
-            handler.volume_limit = Some(limit);
-            core.volumes.lowest_reported = core.volumes.lowest_reported.min(limit);
-        }
-    }
-
-    /// Raises the lower bound of the followers' limits after a limit has risen or its follower has left.
-    pub(super) fn refresh_volume_limits(&self, core: &mut Core) {
-        core.volumes.lowest_reported = self.learners.values().filter_map(|handler| handler.volume_limit).min().unwrap_or(UNLIMITED);
-    }
-
-    /// The largest tree that a quorum can store. If the synchronized voters are no quorum, as during a reconfiguration, all must store it.
-    #[cold]
-    pub(super) fn volume_limit(&self, core: &Core) -> i64 {
-        let followers = self.learners.values().filter(|handler| handler.has_adopted() && !handler.is_observer);
-        let limits = followers.filter_map(|handler| Some((handler.sid?, handler.volume_limit.unwrap_or(UNLIMITED))));
-        let limits: BTreeMap<_, _> =
-            limits.filter(|(sid, _)| core.membership.is_participant(*sid)).chain([(core.own, core.volumes.own)]).collect();
-        core.membership.reached_by_quorum(&limits).or_else(|| limits.values().copied().min()).unwrap_or(UNLIMITED)
-    }
-}
-
-impl Learner {
-    /// Sends this voter's volume limit to a Paddock leader.
-    pub(super) fn report_volume_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
-        if self.is_paddock && core.is_participant() {
-            self.send(Message::VolumeLimit(core.volumes.own).packet(self.epoch), outputs);
-        }
-    }
-
-    /// Like [`Self::report_volume_limit`], for a new connection, on which no report means no limit.
-    pub(super) fn tell_volume_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
-        if core.volumes.own != UNLIMITED {
-            self.report_volume_limit(core, outputs);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use super::super::core::Core;
+    use super::super::leader::Leader;
     use super::super::master::handler::{LearnerHandler, Stage};
-    use super::super::{Configuration, Membership, QuorumVerifier, Recovered, fixture};
+    use super::super::{Configuration, LinkId, Membership, QuorumVerifier, Recovered, fixture};
     use super::*;
     use crate::ids::ServerId;
 

@@ -1,7 +1,7 @@
 //! Derives from a restore's options whether the operator accepts the loss of newer writes, and advises the next steps accordingly.
 //!
 //! Old data that was moved aside shows no such intent, and neither does `--to-zxid` with the source's last txn, because both also occur
-//! when an operator only repairs failed members (`zab/eligibility/newer_voter.rs`).
+//! when an operator only repairs failed members (`zab/election/newer_voter.rs`).
 
 use super::args::RestoreArguments;
 use crate::ids::Zxid;

@@ -54,7 +54,7 @@ impl Snapshots {
         measured.tree_bytes = tree.snapshot_bytes() as i64;
         measured.applied = tree.last_zxid();
         drop(tree);
-        measured.is_recovering = node.view_replica(Replica::waiting).is_some();
+        measured.is_recovering = node.view_replica(Replica::is_recovering);
         measured.may_reject = node.config.get().storage.has_volume_limit;
         let mut buffered_bytes = 0;
         if let Some(engine) = self.store.as_ref().map(|store| store.engine()) {

@@ -53,7 +53,7 @@ impl LogThread {
 
     /// Whether this server is recovering or has diverged. Its tree must not overwrite its files then.
     fn waits(&self) -> bool {
-        self.node.view_replica(Replica::waiting).is_some()
+        self.node.view_replica(Replica::is_recovering)
     }
 
     pub(in crate::server) fn check_and_repair_files(&mut self) -> Result<(), StorageError> {

@@ -12,6 +12,7 @@ use super::super::membership::Membership;
 use super::{EMPTY, Stake};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::notification::Vote;
+use crate::zab::wire::payloads::{DataReport, Holding};
 
 /// The history that can still be read from a server's corrupt files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,26 +40,6 @@ impl ReadableCopy {
     pub fn with_current_epoch(self, epoch: Option<Epoch>) -> Self {
         Self { current_epoch: epoch.unwrap_or_default(), ..self }
     }
-}
-
-/// A voter's report of how much data it still has after data loss or divergence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holding {
-    /// The last readable txn, or a negative value if the voter has no usable data.
-    pub last: Zxid,
-    /// The last txn that may exist after a corrupt part of the files, or 0. A diverged or restored voter sends its negated last zxid here.
-    pub hidden: Zxid,
-    /// An operator has accepted possible data loss by running `repair --give-up`.
-    pub has_given_up: bool,
-}
-
-/// A voter's report of how much data it still has, together with its `currentEpoch`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::zab) struct DataReport {
-    pub(in crate::zab) holding: Holding,
-    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable. A negative value
-    /// identifies a pending restore.
-    pub(in crate::zab) current_epoch: Epoch,
 }
 
 impl DataReport {

@@ -5,19 +5,22 @@
 
 use super::super::core::Core;
 use super::super::disk_op::{Discarded, KeepReason};
-use super::TreeDigest;
 use crate::ids::{Epoch, Zxid};
-
-/// What a server knows about restores and recoveries in the past of its history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::zab) struct Lineage {
-    /// No restore or recovery has ended the sessions after the start of this epoch.
-    pub(in crate::zab) lossless_since: Epoch,
-    /// The restore from which the history starts, and the wall clock time of that start.
-    pub(in crate::zab) restore: Option<(TreeDigest, i64)>,
-}
+use crate::zab::wire::payloads::Lineage;
 
 impl Core {
+    /// The last txn of this server's history, or the last readable txn if its files are corrupt.
+    pub(in crate::zab) fn own_end(&self) -> Zxid {
+        self.eligibility.last_readable(self.history.last())
+    }
+
+    pub(in crate::zab) fn own_fingerprint(&self, zxid: Zxid) -> Option<u32> {
+        match self.eligibility.copy() {
+            Some(copy) => copy.fingerprint.filter(|_| zxid == copy.last),
+            None => self.history.fingerprint(zxid),
+        }
+    }
+
     /// The lineage of the leader of `epoch`, if this server is that leader or has received it.
     pub(in crate::zab) fn lineage_of(&self, epoch: Epoch) -> Option<Lineage> {
         self.lineage.filter(|(of, _)| *of == epoch).map(|(_, lineage)| lineage)

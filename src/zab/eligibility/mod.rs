@@ -5,7 +5,6 @@
 //! newest data of all voters (`best_copy.rs`). A digest mismatch leaves a server eligible, because its log is intact (`digest_vote.rs`).
 
 mod best_copy;
-mod comparison;
 pub(crate) mod data_loss;
 mod digest_vote;
 mod discarded;
@@ -17,12 +16,9 @@ mod restore_model_tests;
 
 use std::collections::BTreeSet;
 
-pub(super) use best_copy::{Candidacy, DataReport, Winner, has_restored_quorum, judge, outranks};
-pub use best_copy::{Holding, ReadableCopy};
-pub use digest_vote::{Difference, Objection, TreeDigest};
-pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch};
-pub(super) use discarded::Lineage;
-pub(super) use restore::RestoreClaim;
+pub use best_copy::ReadableCopy;
+pub(super) use best_copy::{Candidacy, Winner, has_restored_quorum, judge, outranks};
+pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch, TreeState};
 pub use restore::RestoreRecord;
 
 use super::core::Recovered;
@@ -31,6 +27,7 @@ use super::membership::Membership;
 use super::wire::message::Message;
 use super::wire::notification::Vote;
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{DataReport, Holding};
 
 /// The last zxid that a server reports so that neither its vote nor its ACKEPOCH counts, as in ZooKeeper (ZOOKEEPER-261).
 pub(super) const UNINITIALIZED: Zxid = Zxid(-1);

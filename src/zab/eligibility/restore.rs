@@ -1,7 +1,8 @@
 //! Decides when a member may use the data that `paddock restore` gave it (docs/internals/recovery.md, "Restored members").
 //!
 //! One restored member may be a mistake, so it is *pending*: it has no ordinary vote, and ranks below every intact member. A majority with
-//! the same restore elects a leader (`matching.rs`), unless that would discard later txns without consent (`newer_voter.rs`).
+//! the same restore elects a leader (`election/matching.rs`), unless that would discard later txns without consent
+//! (`election/newer_voter.rs`).
 //!
 //! A pending member may also support a history that started from its restore, but only one that started after this member was restored.
 //! Otherwise the restore may have erased txns of that history which this member had acknowledged.
@@ -12,8 +13,9 @@ use super::super::core::Core;
 use super::super::output::Output;
 use super::super::wire::message::Message;
 use super::super::wire::notification::Vote;
-use super::{Candidacy, DataReport, Eligibility, HOLDS_COPY, TreeDigest, VoteEligibility};
+use super::{Candidacy, Eligibility, HOLDS_COPY, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{DataReport, RestoreClaim, TreeDigest};
 
 /// How many newer voters a record holds: all that are outside a restored majority of up to 17 voters.
 const NEWER_VOTERS_MAX: usize = 8;
@@ -70,16 +72,6 @@ impl RestoreRecord {
     pub(super) fn identity(&self) -> Epoch {
         Epoch(self.data.value as i64 | i64::MIN)
     }
-}
-
-/// A voter's signal that names the restore from which its history starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::zab) struct RestoreClaim {
-    pub(in crate::zab) data: TreeDigest,
-    /// The voter's `currentEpoch`.
-    pub(in crate::zab) epoch: Epoch,
-    /// The wall clock time at which the history started, or `None` if the voter has not synchronized since its restore.
-    pub(in crate::zab) started_ms: Option<i64>,
 }
 
 /// A member's restore, and what the member knows about the restores of the voters.

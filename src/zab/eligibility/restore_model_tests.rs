@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::Action::{Early, EarlyByOldRelease, Foreign, Keep, Late, Seed, Wipe};
 use self::Phase::{ForcedRun, Incident, Run};
 use super::data_loss::{applies, epoch_after_loss, has_gap_between, may_be_discarded};
-use super::{Candidacy, RestoreRecord, TreeDigest, VoteEligibility, Winner, judge};
+use super::{Candidacy, RestoreRecord, VoteEligibility, Winner, judge};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::restored_epoch::{after_gap, beyond_lost_history, of_clock};
+use crate::zab::TreeDigest;
 use crate::zab::{Membership, Recovered, Vote, fixture};
 
 const HISTORY: [Zxid; 3] = [Zxid(0x1_0000_0002), Zxid(0x1_0000_0003), Zxid(0x2_0000_0002)];

@@ -42,45 +42,6 @@ pub struct Vitals {
     pub cpu_wait_ms: Option<i64>,
 }
 
-/// Why a leader steps down. The discriminants are part of the wire format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MoveCause {
-    /// An operator requested a leadership transfer.
-    Operator = 1,
-    /// The leader is shutting down.
-    Stop = 2,
-    /// The leader's disk has stalled.
-    Disk = 3,
-    /// The followers are alive, but their quorum links are stuck or cannot be established.
-    Links = 4,
-    /// The leader waits much longer for a CPU than another voter does.
-    Cpu = 5,
-    /// The leader's round trip to a quorum is much longer than another voter's.
-    Distance = 6,
-    /// Another voter has a higher priority.
-    Priority = 7,
-}
-
-impl MoveCause {
-    /// All causes, in the order of their numbers.
-    pub const ALL: [Self; 7] = [Self::Operator, Self::Stop, Self::Disk, Self::Links, Self::Cpu, Self::Distance, Self::Priority];
-
-    /// The label of this cause in logs and metrics.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        ["operator", "stop", "disk", "links", "cpu", "distance", "priority"][self as usize - 1]
-    }
-
-    pub(super) fn of_number(number: i64) -> Option<Self> {
-        Self::ALL.into_iter().find(|cause| *cause as i64 == number)
-    }
-
-    /// Whether the leader itself is at fault.
-    pub(super) fn is_fault(self) -> bool {
-        matches!(self, Self::Disk | Self::Links | Self::Cpu | Self::Distance)
-    }
-}
-
 /// The part of this server's health whose changes are sent to peers immediately, without waiting for the next periodic report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct HealthStatus {

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::MoveCause;
 use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
+use crate::zab::wire::payloads::MoveCause;
 use crate::zab::wire::pulse::Pulse;
 
 /// A server's estimated write latency as the leader is "much lower" than another's if it is below 1/`COST_PART` of the other latency, and

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ids::Epoch;
-use crate::zab::{Recovered, fixture};
+use crate::zab::{MoveCause, Recovered, fixture};
 
 /// Server 1 of three, in epoch 1.
 fn server() -> Core {

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use super::{Leader, LeaderPhase};
 use crate::ids::ServerId;
 use crate::zab::core::Core;
-use crate::zab::health::MoveCause;
 use crate::zab::health::placement::STEADY_PULSES;
 use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{Output, Reason};
+use crate::zab::wire::payloads::MoveCause;
 
 /// A leader tolerates a stall of its disk for this many health report intervals (one second each) if the stall blocks clients. A stall
 /// blocks clients before the epoch is established, or when log writes have piled up.

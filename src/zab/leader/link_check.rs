@@ -9,13 +9,12 @@
 use std::collections::BTreeSet;
 
 use super::Leader;
-use crate::ids::{Epoch, ServerId};
+use crate::ids::ServerId;
 use crate::zab::core::Core;
-use crate::zab::health::MoveCause;
-use crate::zab::learner::Learner;
 use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{Output, Reason};
 use crate::zab::wire::message::Message;
+use crate::zab::wire::payloads::MoveCause;
 
 /// After a quorum connection has delivered no data for `SUSPECT_BEATS` heartbeat intervals, the leader sends large test packets. After
 /// `STUCK_BEATS` intervals, the connection counts as stuck.
@@ -100,16 +99,5 @@ impl Leader {
     pub(in crate::zab) fn stuck_followers(&self, core: &Core) -> BTreeSet<ServerId> {
         let limit_ms = core.health.failures.threshold_ms(core.timing.pulse_ms.max(STUCK_BEATS * core.timing.heartbeat_interval_ms()));
         self.learners.values().filter(|handler| handler.is_still_for(limit_ms)).filter_map(|handler| handler.sid).collect()
-    }
-}
-
-impl Learner {
-    /// Writes a test packet to the quorum connection, and tells the leader on the election port how long that connection has been silent.
-    pub(in crate::zab) fn answer_check(&self, epoch: Epoch, is_large: bool, sent_ms: i64, outputs: &mut Vec<Output>) {
-        if self.is_serving() && self.master.is_none() && epoch == self.epoch {
-            self.send(Message::Check { is_large, sent_ms }.filler(epoch, is_large), outputs);
-            let silence_ms = (self.now_ms - self.heard_ms.max(self.busy_ms)).try_into().unwrap_or(u32::MAX);
-            outputs.push(Message::Checked { silence_ms, asked_ms: sent_ms }.output(self.leader, epoch));
-        }
     }
 }

@@ -10,22 +10,25 @@
 
 mod acks;
 mod broadcast;
+mod digest_vote;
 mod discovery;
 mod epoch_count;
 mod fitness;
 pub(super) mod lease;
+mod limits;
 pub(super) mod link_check;
+mod reconfiguration;
 pub(super) mod restore_point;
 mod rollback;
 mod sync_confirmation;
+mod synchronization;
 pub(super) mod transfer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::core::Core;
 use super::election::beats;
-use super::eligibility::{DigestCount, TreeDigest, UNINITIALIZED};
-use super::health::MoveCause;
+use super::eligibility::{DigestCount, UNINITIALIZED};
 use super::input::{Input, LinkId};
 use super::learner::REFUSAL_LIMIT_MS;
 use super::master::failed_syncs::FailedSyncs;
@@ -36,6 +39,7 @@ use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacketKind};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{MoveCause, TreeDigest};
 use acks::Acks;
 use epoch_count::{Discovery, HistorySummary};
 use lease::Lease;

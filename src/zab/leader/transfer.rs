@@ -13,58 +13,13 @@ use std::collections::BTreeSet;
 use super::{Leader, LeaderPhase};
 use crate::ids::{ServerId, Zxid};
 use crate::zab::core::Core;
-use crate::zab::health::MoveCause;
-use crate::zab::learner::Learner;
 use crate::zab::master::handler::{LearnerHandler, Stage};
-use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
+use crate::zab::output::{Output, Reason};
 use crate::zab::wire::message::Message;
+use crate::zab::wire::payloads::{MoveCause, TransferRefusal};
 
 /// In a leadership transfer, the successor and a quorum must respond within this time, because a lagging successor would block writes.
 pub const TRANSFER_LIMIT_MS: i64 = 1000;
-
-/// Why a leadership transfer was refused. The discriminants are part of the wire format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransferRefusal {
-    /// The server that received the request has no established leader.
-    NoLeader = 0,
-    /// There is no ensemble.
-    Standalone = 1,
-    /// The leader is a ZooKeeper server.
-    ForeignLeader = 2,
-    /// Another transfer or a reconfiguration is in progress.
-    Busy = 3,
-    /// The successor is not a member of the ensemble.
-    Unknown = 4,
-    /// The successor has no vote.
-    Observer = 5,
-    /// The successor has the weight 0.
-    NoWeight = 6,
-    /// The successor does not follow this leader.
-    Absent = 7,
-    /// The successor is a ZooKeeper server.
-    Unaware = 8,
-    /// The successor is about to stop.
-    Leaving = 9,
-    /// No successor was named, and no follower can lead.
-    NoCandidate = 10,
-    /// The servers that support transfers do not form a quorum, so the remaining servers would elect their own leader.
-    NoQuorum = 11,
-    /// The successor or a quorum has not answered in time.
-    Behind = 12,
-}
-
-impl TransferRefusal {
-    pub(in crate::zab) fn of_number(number: i64) -> Option<Self> {
-        use TransferRefusal::*;
-        [NoLeader, Standalone, ForeignLeader, Busy, Unknown, Observer, NoWeight, Absent, Unaware, Leaving, NoCandidate, NoQuorum, Behind]
-            .into_iter()
-            .find(|refusal| *refusal as i64 == number)
-    }
-
-    pub(in crate::zab) fn report(self, outputs: &mut Vec<Output>) {
-        outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::TransferRefused(self))));
-    }
-}
 
 /// A leadership transfer that is waiting for the successor to catch up.
 #[derive(Debug)]
@@ -224,26 +179,6 @@ impl Leader {
             refusal.report(outputs);
         } else {
             outputs.push(Message::Refused(refusal).output(asker, self.epoch));
-        }
-    }
-}
-
-impl Learner {
-    /// Tells a Paddock leader that this server supports leadership transfers, and whether it would lead.
-    pub(in crate::zab) fn tell_willingness(&self, core: &Core, outputs: &mut Vec<Output>) {
-        if self.is_paddock && self.master.is_none() {
-            self.send(Message::Willing(!core.is_leaving).packet(self.epoch), outputs);
-        }
-    }
-
-    /// Forwards an operator's transfer request on the election port, because an observer may have no other connection to the leader.
-    pub(in crate::zab) fn ask_for_transfer(&self, to: Option<ServerId>, outputs: &mut Vec<Output>) {
-        if !self.is_serving() {
-            TransferRefusal::NoLeader.report(outputs);
-        } else if !self.is_paddock && self.master.is_none() {
-            TransferRefusal::ForeignLeader.report(outputs);
-        } else {
-            outputs.push(Message::Transfer(to).output(self.leader, self.epoch));
         }
     }
 }

@@ -11,12 +11,18 @@
 //!                                  PERSISTING ─ history durable ─► ADOPTING ─ currentEpoch durable: ACK ─► ADOPTED ─ UPTODATE ─► SERVING
 //! ```
 
+mod comparison;
+mod digest_vote;
 mod discovery;
+mod limits;
+mod link_check;
 pub(super) mod master_rotation;
 mod ping_answers;
 mod progress_reports;
+mod reconfiguration;
 mod suspicion;
 pub(super) mod sync;
+mod transfer;
 
 use std::collections::VecDeque;
 
@@ -24,8 +30,6 @@ use bytes::Bytes;
 use smart_default::SmartDefault;
 
 use super::core::Core;
-use super::eligibility::{Objection, TreeDigest};
-use super::health::MoveCause;
 use super::input::{Input, LinkId};
 use super::leader::LearnerCounts;
 use super::master::observer_master::ObserverMaster;
@@ -34,6 +38,7 @@ use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacket, SessionPacketKind};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{MoveCause, Objection, TreeDigest};
 use ping_answers::PingAnswers;
 use suspicion::LeaderMonitor;
 

@@ -20,7 +20,6 @@ use smart_default::SmartDefault;
 use super::failed_syncs::{Pace, SyncFailure};
 use super::traffic::PacketCounts;
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::eligibility::{Objection, TreeDigest};
 use crate::zab::history::History;
 use crate::zab::input::LinkId;
 use crate::zab::leader::lease::Heartbeats;
@@ -30,6 +29,7 @@ use crate::zab::reconfiguration::inform_and_activate;
 use crate::zab::timing::Timing;
 use crate::zab::wire::message::Message;
 use crate::zab::wire::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
+use crate::zab::wire::payloads::{Objection, TreeDigest};
 
 /// A learner's progress through discovery and synchronization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

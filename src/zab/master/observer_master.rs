@@ -179,5 +179,4 @@ impl LearnerMaster for ObserverMaster {
 }
 
 #[cfg(test)]
-#[path = "observer_master_tests.rs"]
 mod tests;

@@ -11,10 +11,9 @@ use bytes::{Buf, BufMut, Bytes};
 use super::packet::Packet;
 use super::pulse::Pulse;
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::ceilings::Ceiling;
-use crate::zab::eligibility::{DataReport, Difference, Holding, Lineage, Objection, RestoreClaim, TreeDigest};
-use crate::zab::health::MoveCause;
-use crate::zab::leader::transfer::TransferRefusal;
+use crate::zab::wire::payloads::{
+    Ceiling, DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest,
+};
 
 /// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
 /// field, so that ZooKeeper skips the frame as having an unknown state.
@@ -355,5 +354,4 @@ impl Packet {
 }
 
 #[cfg(test)]
-#[path = "message_tests.rs"]
 mod tests;

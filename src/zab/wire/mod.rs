@@ -4,4 +4,5 @@ pub(super) mod authinfo;
 pub(super) mod message;
 pub(super) mod notification;
 pub(super) mod packet;
+pub(super) mod payloads;
 pub(super) mod pulse;

@@ -511,5 +511,4 @@ impl Fields {
 }
 
 #[cfg(test)]
-#[path = "packet_tests.rs"]
 mod tests;

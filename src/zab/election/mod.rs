@@ -15,18 +15,15 @@
 //! A server that may have lost data is not eligible to vote, and normally only joins an existing leader (the lower path). If all other
 //! voters are LOOKING, no better history can appear, so the server supports the voter with the most data (`eligibility/best_copy.rs`).
 
-#[path = "eligibility/matching.rs"]
 mod matching;
-#[path = "eligibility/newer_voter.rs"]
 mod newer_voter;
-#[path = "eligibility/ranking.rs"]
 mod ranking;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use smart_default::SmartDefault;
 
-use super::eligibility::{DataReport, EMPTY, RestoreClaim, UNINITIALIZED, VoteEligibility, outranks};
+use super::eligibility::{EMPTY, UNINITIALIZED, VoteEligibility, outranks};
 use super::membership::Membership;
 use super::output::{NetworkOp, Output};
 use super::timing::Timing;
@@ -34,6 +31,7 @@ use super::vote_delay::DelayReason;
 use super::wire::message::Message;
 use super::wire::notification::{NOTIFICATION_VERSION, Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{DataReport, RestoreClaim};
 
 /// The longest resend interval on an observer, and on a voter that may have lost data. Both find a leader only from replies to their
 /// notifications.
@@ -473,5 +471,4 @@ fn has_quorum(ballots: &BTreeMap<ServerId, Ballot>, ballot: &Ballot, context: &E
 }
 
 #[cfg(test)]
-#[path = "election_tests.rs"]
 mod tests;

@@ -6,14 +6,15 @@
 use super::{Zab, ZabRole};
 use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
+use crate::zab::health::Vitals;
 use crate::zab::health::placement::Placement;
 use crate::zab::health::report::{Ailment, HealthReport};
-use crate::zab::health::{MoveCause, Vitals};
 use crate::zab::leader::LeaderPhase;
 use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
 use crate::zab::vote_delay::DelayReason;
 use crate::zab::wire::message::Message;
+use crate::zab::wire::payloads::MoveCause;
 
 impl Zab {
     /// Changes the settings for automatic leadership transfers.

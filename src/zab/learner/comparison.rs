@@ -3,27 +3,13 @@
 //! An ensemble that was restored, or restarted by empty servers, can reuse zxids for different txns. Two such histories must never be
 //! merged, so the servers compare a fingerprint of the txn at their last common zxid.
 
-use super::super::core::Core;
-use super::super::disk_op::{DiskOp, KeepReason};
-use super::super::learner::{Learner, LearnerPhase};
-use super::super::output::{Output, Reason};
-use super::data_loss::may_be_discarded;
+use super::{Learner, LearnerPhase};
 use crate::ids::Zxid;
+use crate::zab::core::Core;
+use crate::zab::disk_op::{DiskOp, KeepReason};
+use crate::zab::eligibility::data_loss::may_be_discarded;
+use crate::zab::output::{Output, Reason};
 use crate::zab::wire::message::Message;
-
-impl Core {
-    /// The last txn of this server's history, or the last readable txn if its files are corrupt.
-    fn own_end(&self) -> Zxid {
-        self.eligibility.last_readable(self.history.last())
-    }
-
-    fn own_fingerprint(&self, zxid: Zxid) -> Option<u32> {
-        match self.eligibility.copy() {
-            Some(copy) => copy.fingerprint.filter(|_| zxid == copy.last),
-            None => self.history.fingerprint(zxid),
-        }
-    }
-}
 
 impl Learner {
     /// Sends a Paddock leader a checksum of the last local txn, so that it can detect diverged histories.

@@ -5,16 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use super::super::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
-use super::super::eligibility::{
-    ABANDONED_UNUSED, Candidacy, DataReport, HOLDS_COPY, Holding, Stake, UNINITIALIZED, Winner, has_restored_quorum, judge,
-};
-use super::super::membership::Membership;
-use super::super::output::Output;
 use super::{Ballot, Elected, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
+use crate::zab::eligibility::{ABANDONED_UNUSED, Candidacy, HOLDS_COPY, Stake, UNINITIALIZED, Winner, has_restored_quorum, judge};
+use crate::zab::membership::Membership;
+use crate::zab::output::Output;
 use crate::zab::wire::message::Message;
 use crate::zab::wire::notification::{ServerState, Vote};
+use crate::zab::wire::payloads::{DataReport, Holding};
 
 /// How long an election after data loss waits for silent voters that are not required. This exceeds the one-second vote resend interval.
 const STRAGGLERS_MS: i64 = 1500;

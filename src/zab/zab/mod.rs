@@ -7,11 +7,8 @@
 //! ```
 //! A pausing server sends no votes, because a vote must describe only durable state.
 
-#[path = "health/roles.rs"]
 mod health;
-#[path = "eligibility/records.rs"]
 mod records;
-#[path = "views.rs"]
 mod views;
 
 use std::collections::BTreeMap;
@@ -19,17 +16,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 pub use self::records::DurableState;
-use super::ceilings::Ceiling;
 use super::core::Core;
 use super::disk_op::DiskOp;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
-use super::eligibility::{DataReport, Difference, DoubtCause, EMPTY, Mismatch, Stake, TreeDigest};
-use super::health::MoveCause;
+use super::eligibility::{DoubtCause, EMPTY, Mismatch, Stake};
 use super::input::{Input, LinkId, SyncId};
 use super::leader::lease::UNLIMITED;
 use super::leader::restore_point::RestorePoint;
-use super::leader::transfer::TransferRefusal;
 use super::leader::{Leader, LeaderPhase};
 use super::learner::Learner;
 use super::master::LearnerMaster;
@@ -41,6 +35,7 @@ use super::vote_delay::DelayReason;
 use super::wire::message::Message;
 use super::wire::notification::{Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::wire::payloads::{Ceiling, DataReport, Difference, MoveCause, TransferRefusal, TreeDigest};
 
 /// A vote that arrived at most this long before this server stopped leading or following still counts in the next election, because its
 /// sender merely lost the leader first. The sender of an older vote may have found a leader since.
@@ -538,9 +533,7 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use Message::{
-            Check, Checked, Differs, Holds, Loss, NewerVoter, OtherHistory, Pulse, Resigns, Restored, SoleVoter, Upheld, WasStandalone,
-        };
+        use Message::{Check, Checked, Differs, Holds, Loss, NewerVoter, OtherHistory, Pulse, Resigns, Restored, SoleVoter, WasStandalone};
         if let Pulse { .. } | Resigns | Check { .. } | Checked { .. } = message {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
@@ -551,8 +544,7 @@ impl Zab {
         | Restored(_)
         | NewerVoter { .. }
         | OtherHistory { .. }
-        | Differs(_)
-        | Upheld(_) = message
+        | Differs(_) = message
         {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
         }

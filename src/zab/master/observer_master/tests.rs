@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::eligibility::TreeDigest;
 use crate::zab::wire::message::Message;
+use crate::zab::wire::payloads::TreeDigest;
 use crate::zab::{
     AdoptedEpoch, CloseReason, Configuration, DiskOp, DurableState, Input, Introduction, LearnerOp, LinkId, Membership, NetworkOp,
     Notification, Output, Packet, Recovered, ServerState, SessionPacket, SessionPacketKind, Settings, Vote, Zab, fixture,

@@ -3,10 +3,10 @@
 //! These members hold an ordinary election, but adopt no vote for another history. Their votes for each other have the zxid `HOLDS_COPY`,
 //! which no other server adopts. A wrong result is safe, because the winner counts only members with its restore during discovery.
 
-use super::super::eligibility::{HOLDS_COPY, UNINITIALIZED};
-use super::super::output::Output;
 use super::{Ballot, Elected, Election, ElectionContext, beats};
 use crate::ids::{Epoch, ServerId};
+use crate::zab::eligibility::{HOLDS_COPY, UNINITIALIZED};
+use crate::zab::output::Output;
 use crate::zab::wire::notification::{ServerState, Vote};
 
 /// If members with the same restore have elected nobody after this time, they start a new round, because one may have other data by now.

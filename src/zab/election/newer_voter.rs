@@ -9,10 +9,10 @@
 //! A *silent voter* accepts connections but has not voted, so it may be a newer voter. The member waits for it without a time limit,
 //! because a timeout is not consent.
 
-use super::super::eligibility::{Candidacy, HOLDS_COPY, UNINITIALIZED};
-use super::super::output::Output;
 use super::{Ballot, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
+use crate::zab::eligibility::{Candidacy, HOLDS_COPY, UNINITIALIZED};
+use crate::zab::output::Output;
 use crate::zab::wire::notification::{ServerState, Vote};
 
 /// How long a voter's vote may be outstanding before the voter is asked for it, and reported to the operator.
