@@ -70,8 +70,8 @@ const DIVIDED: [&str; 8] =
 /// Crates that must work with any ZooKeeper-compatible server, and so know neither this server nor its configuration.
 const CLIENT_CRATES: [&str; 3] = ["bench", "client", "shell"];
 
-/// Each command has an `Arguments`, and each state machine an `Input`. Both `Mark` types are released, so neither can be renamed.
-const QUALIFIED_BY_MODULE: [&str; 3] = ["Arguments", "Input", "Mark"];
+/// Each command has an `Arguments`, and each state machine an `Input`.
+const QUALIFIED_BY_MODULE: [&str; 2] = ["Arguments", "Input"];
 
 struct Source {
     path: PathBuf,

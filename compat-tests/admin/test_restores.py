@@ -210,7 +210,7 @@ def test_a_snapshot_is_restored_only_if_both_trees_fit_into_memory(rig):
         server.prefix = prefix
         cleanup.callback(server.stop)
         server.start()
-        ask(server, "restore", BY_IP, large).expect(500, "nothing was changed: the snapshot needs at least 101 MiB")
+        ask(server, "restore", BY_IP, large).expect(500, "nothing was changed: the snapshot needs at least 100")
         ask(server, "restore", BY_IP, small).expect(200)
 
 

@@ -53,7 +53,7 @@ fn a_failed_check_gives_the_verdict_not_now() {
     let server = Server::standalone("4lw.commands.whitelist=*\n");
     let address = server.address();
     let lines = ["runs Paddock", "not now: blocking problems: 1"];
-    assert_ends(&migrate(&["verify", &address, "--member", &address, "--to", "java", "--patience", "0"]), 1, &lines);
+    assert_ends(&migrate(&["verify", &address, "--member", &address, "--to", "java", "--timeout", "0"]), 1, &lines);
     let both = format!("{address},127.0.0.1:1");
     assert_ends(&migrate(&["check", &both]), 1, &["stop  127.0.0.1:1: does not answer", "not now"]);
     let output = migrate(&["check", &both, "--json"]);
@@ -187,9 +187,9 @@ fn invalid_arguments_are_distinguished_from_failed_checks() {
     assert_ends(&migrate(&["check", "host:x"]), 2, &["\"x\" is not a port"]);
     assert_ends(&migrate(&["check"]), 2, &["Usage"]);
     assert_ends(
-        &migrate(&["verify", "127.0.0.1:1", "--member", "127.0.0.1:2", "--patience", "0"]),
+        &migrate(&["verify", "127.0.0.1:1", "--member", "127.0.0.1:2", "--timeout", "0"]),
         2,
         &["--member 127.0.0.1:2: matches none of"],
     );
-    assert_ends(&migrate(&["verify", "127.0.0.1:1", "--member", "1", "--patience", "0"]), 1, &["not among the servers that answered"]);
+    assert_ends(&migrate(&["verify", "127.0.0.1:1", "--member", "1", "--timeout", "0"]), 1, &["not among the servers that answered"]);
 }
