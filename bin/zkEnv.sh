@@ -36,13 +36,9 @@ paddock_has_env() {
   [ -f "$1/zookeeper-env.sh" ] || paddock_is_env "$1/java.env" || paddock_is_debians "$1"
 }
 
-# Sets paddock_marks to arguments of `paddock server` by which managers know ZooKeeper's process. A program before 0.4.0 refuses them.
-paddock_set_marks() {
-  case $("$PADDOCK" server --help) in
-    *--in-place-of*) paddock_marks='--in-place-of java org.apache.zookeeper.server.quorum.QuorumPeerMain' ;;
-    *) paddock_marks= ;;
-  esac
-}
+# Arguments of `paddock server` by which managers recognize ZooKeeper's process.
+# shellcheck disable=SC2034 # The scripts that source this file read it.
+paddock_marks='--in-place-of java org.apache.zookeeper.server.quorum.QuorumPeerMain'
 
 # Whether the file has only comments and assignments that mean the same to every shell.
 paddock_is_plain() {
@@ -173,13 +169,13 @@ paddock_set_zoocfg() {
 }
 
 # Root must not source files that another user controls. The program runs all of them as that user, and prints the resulting settings:
-# src/commands/manage/foreign_env.rs. Returns 1 if this shell may source paddock_file. A program up to 0.6.0 rejects the option with status 2.
+# src/commands/manage/foreign_env.rs. Returns 1 if this shell may source paddock_file.
 paddock_read_as_owner() {
   [ "${EUID:-0}" = 0 ] && [ "${PADDOCK_TRUST_CONFIG:-}" != true ] || return 1
   paddock_value=$(
     export PADDOCK ZOOBINDIR ZOOCFGDIR ZOOCFG
     "$PADDOCK" --env-files "$paddock_file"
-  ) || [ $? = 2 ] || exit 1
+  ) || exit 1
   case $paddock_value in
     'export PADDOCK_ENV_USER='*) eval "$paddock_value" ;;
     *) return 1 ;;

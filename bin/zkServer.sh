@@ -98,7 +98,6 @@ start() {
   own_session=$(command -v setsid)
   # The image has no nohup.
   no_hangup=$(command -v nohup)
-  paddock_set_marks
   # It appends, so that logrotate can truncate the file.
   # shellcheck disable=SC2086,SC2154 # These are several words, from zkEnv.sh.
   PADDOCK_ENV_BACKGROUND=true \
@@ -125,8 +124,8 @@ start() {
 # Whether root would act on a file or process of user $1 at the direction of another user, who can choose the PID file or its content.
 is_misdirected() {
   [ "$(stat -Lc %u /proc/self 2>/dev/null)" = 0 ] && [ "${PADDOCK_TRUST_CONFIG:-}" != true ] || return 1
-  # The program decides whom root trusts: src/commands/manage/identity. A program up to 0.7.0 rejects the option.
-  trusted=" 0 $1 $("$PADDOCK" --trusted-users 2>/dev/null) "
+  # The program decides whom root trusts: src/commands/manage/identity.
+  trusted=" 0 $1 $("$PADDOCK" --trusted-users) "
   for director in ${PADDOCK_ENV_USER:+"${PADDOCK_ENV_USER%:*}"} $directors; do
     case $trusted in *" $director "* | *' all '*) ;; *) return 0 ;; esac
   done
@@ -220,7 +219,6 @@ case ${1:-} in
   start-foreground)
     check_directories
     correct_default_id
-    paddock_set_marks
     # shellcheck disable=SC2086 # These are several words.
     set -- "$PADDOCK" server "$ZOOCFG" $paddock_marks
     ! use_log_file || exec 2>>"$out"

@@ -37,7 +37,6 @@ ZOOBINDIR=$(dirname "$(readlink -f "$0")")
 ZOOCFGDIR=/dev/null
 # shellcheck source=/dev/null
 . "$ZOOBINDIR/zkEnv.sh"
-paddock_set_marks
 # shellcheck disable=SC2086,SC2154 # These are several words, from zkEnv.sh.
 set -- "$PADDOCK" server "$@" $paddock_marks
 [ -n "$daemon" ] || exec "$@"
