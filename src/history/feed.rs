@@ -1,8 +1,10 @@
 //! Builds pages of the change feed: the txns after a zxid, as JSON or in the log's format.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::change::{Change, ZnodeAction, changes, decode};
+use super::documents::FeedTxn;
+use super::records;
 use super::source::starts_before;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::path::is_within;
@@ -95,10 +97,10 @@ fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
     let txn = decode(payload)?;
     let mut changes = changes(&txn);
     changes.retain(|change| matches!(change.action, ZnodeAction::CloseSession) || is_within(change.path, root));
-    let records: Vec<_> = changes.iter().map(Change::record).collect();
-    let zxid = Zxid(txn.header.zxid).to_string();
+    let changes: Vec<_> = changes.iter().map(Change::record).collect();
+    let zxid = Zxid(txn.header.zxid);
     let session = SessionId(txn.header.client_id).to_string();
-    Ok((!records.is_empty()).then(|| json!({"zxid": zxid, "time": txn.header.time, "session": session, "changes": records})))
+    Ok((!changes.is_empty()).then(|| records::to_json(&FeedTxn { changes, session, time: txn.header.time, zxid })))
 }
 
 /// Returns the zxid that precedes the first txn at or after `since_ms`.

@@ -9,6 +9,7 @@
 
 mod change;
 mod deletions;
+pub(crate) mod documents;
 pub mod feed;
 mod moment;
 pub(crate) mod records;

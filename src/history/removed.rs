@@ -6,9 +6,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::change::{Change, ZnodeAction, changes, decode};
+use super::documents::{self, RemovedDocument};
 use super::{HistorySource, Moment, Subtree, SubtreeZnode, parse_zxid};
 use crate::ids::Zxid;
 use crate::proto::path::is_within;
@@ -93,8 +95,8 @@ pub(crate) struct Removed {
     pub(crate) deleted_ancestors: Subtree,
     /// The deleted znodes that were later recreated, and then deleted again outside this deletion.
     pub(crate) deleted_again: BTreeSet<String>,
-    /// When the deletion began. Servers up to version 0.7.0 do not send it.
-    pub(crate) time_ms: Option<i64>,
+    /// When the deletion began.
+    pub(crate) time_ms: i64,
 }
 
 /// The paths that the deletion has removed.
@@ -176,37 +178,34 @@ impl Removed {
                 unknown.count()
             ));
         }
+        let time_ms = time_ms.expect("a txn has deleted the znodes that were found");
         Ok(Self { znodes, ancestors, deleted_ancestors, deleted_again, time_ms })
     }
 
     /// Builds the response body of `/v1/past`.
     pub(crate) fn to_json(&self) -> String {
-        let ancestors = json!(self.ancestors);
-        let time = json!(self.time_ms);
-        let again = json!(self.deleted_again);
-        let deleted = self.deleted_ancestors.to_json();
-        format!(
-            "{{\"ancestors\":{ancestors},\"deletedAgain\":{again},\"deletedAncestors\":{deleted},\"time\":{time},\"znodes\":{}}}\n",
-            self.znodes.to_json()
-        )
+        documents::line(&RemovedDocument {
+            ancestors: &self.ancestors,
+            deleted_again: &self.deleted_again,
+            deleted_ancestors: &self.deleted_ancestors,
+            time: self.time_ms,
+            znodes: &self.znodes,
+        })
     }
 
     /// Reads [`Self::to_json`]; `None` if the answer has another form.
     pub(crate) fn from_json(answer: &Value) -> Option<Self> {
-        let paths = |key: &str| serde_json::from_value(answer[key].clone()).ok();
-        let mut znodes = Subtree::below("/", usize::MAX);
-        znodes.read_json(&answer["znodes"])?;
-        let mut deleted_ancestors = Subtree::below("/", usize::MAX);
-        // Servers before 0.5.0 do not send this key.
-        if let Some(list) = answer.get("deletedAncestors") {
-            deleted_ancestors.read_json(list)?;
-        }
+        let document = RemovedDocument::deserialize(answer).ok()?;
+        let subtree = |records| {
+            let mut subtree = Subtree::below("/", usize::MAX);
+            subtree.add_records(records).map(|()| subtree)
+        };
         Some(Self {
-            znodes,
-            deleted_ancestors,
-            ancestors: paths("ancestors")?,
-            deleted_again: paths("deletedAgain")?,
-            time_ms: answer["time"].as_i64(),
+            ancestors: document.ancestors,
+            deleted_again: document.deleted_again,
+            deleted_ancestors: subtree(document.deleted_ancestors)?,
+            time_ms: document.time,
+            znodes: subtree(document.znodes)?,
         })
     }
 }

@@ -5,11 +5,9 @@
 
 use std::collections::VecDeque;
 
-use serde_json::Value;
-
 use super::change::{Change, ZnodeAction, acl_texts, changes, decode};
 use super::deletions::{DeletionFinder, FoundDeletions};
-use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData, to_json};
+use super::records::{ChangeRecord, ReportRecord, TxnEntry, ZnodeContent, ZnodeData};
 use super::time_search::{TimeCandidate, TimeSearch, TxnStamp};
 use super::{HistorySource, Moment, Subtree, undo_check};
 use crate::ids::Zxid;
@@ -116,15 +114,8 @@ fn ambiguity_note(candidates: &[TimeCandidate]) -> Option<String> {
     ))
 }
 
-/// Builds the report as JSON, without the authors of the changes. `writers::add_to` adds those.
-///
-/// # Errors
-/// When the source cannot be read.
-pub fn make(source: &mut dyn HistorySource, query: &ReportQuery) -> Result<Value, String> {
-    collect(source, query, false).map(|report| to_json(&report))
-}
-
-/// Like [`make`], but returns a record. With `lists_routine`, routine deletions are listed too, and deletions are not merged.
+/// Builds the report, without the authors of the changes, which `ReportRecord::add_writers` adds. With `lists_routine`, routine deletions
+/// are listed too, and deletions are not merged.
 pub(crate) fn collect(source: &mut dyn HistorySource, query: &ReportQuery, lists_routine: bool) -> Result<ReportRecord, String> {
     let deletions = DeletionFinder::new(&query.path, query.since_ms, lists_routine);
     let search = query.since_ms.map(|since_ms| TimeSearch::new(since_ms.saturating_sub(1)));

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value, json};
+use serde::{Deserialize, Serialize, Serializer};
+use serde_json::Value;
 
 use super::change::{Change, ZnodeAction, changes, decode};
+use super::documents::{self, PastZnodeRecord, SubtreeDocument};
 use crate::ids::Zxid;
-use crate::notation;
 use crate::proto::path::is_within;
 use crate::proto::records::data::{Acl, Id, StatPersisted};
 use crate::proto::txn::TxnHeader;
@@ -132,7 +133,8 @@ impl Subtree {
     }
 
     pub(super) fn too_large(bytes_max: usize) -> String {
-        format!("the subtree has more than {} MiB: choose a smaller subtree, or run the command on a member with --config", bytes_max >> 20)
+        let limit = crate::console::size::format(bytes_max as u64);
+        format!("the subtree has more than {limit}: choose a smaller subtree, or run the command on a member with --config")
     }
 
     fn holds(&self, path: &str) -> bool {
@@ -198,50 +200,60 @@ impl Subtree {
         }
     }
 
-    /// The znodes as a JSON list.
-    #[must_use]
-    pub fn to_json(&self) -> String {
-        let znodes = self.znodes.iter().map(|(path, znode)| {
-            let mut object = Map::new();
-            notation::add_data(&mut object, znode.data.as_deref());
-            let mut object = Value::Object(object);
-            object["path"] = path.as_str().into();
-            object["acl"] =
-                znode.acl.iter().map(|entry| json!([entry.perms, entry.id.scheme.as_deref(), entry.id.id.as_deref()])).collect();
-            object["counter"] = znode.counter.into();
-            object["ctime"] = znode.created_ms.into();
-            match znode.kind {
-                OwnerKind::None => {}
-                OwnerKind::Container => object["container"] = true.into(),
-                OwnerKind::Ttl(ms) => object["ttl"] = ms.into(),
-                OwnerKind::Ephemeral(_) => object["ephemeral"] = true.into(),
-            }
-            object.to_string()
-        });
-        format!("[{}]", znodes.collect::<Vec<_>>().join(","))
+    /// Builds the response body of `/v1/past`. `last` is the last txn that the subtree includes.
+    pub(crate) fn to_json(&self, last: Zxid) -> String {
+        documents::line(&SubtreeDocument { zxid: last, time: self.time_ms, znodes: self })
     }
 
-    /// Adds the znodes of [`Self::to_json`]. `None` if the list has another form.
-    pub fn read_json(&mut self, list: &Value) -> Option<()> {
-        for object in list.as_array()? {
-            let data = match object["base64"].as_str() {
+    /// Adds the znodes of [`Self::to_json`], and returns the last txn. `None` if the answer has another form.
+    pub(crate) fn read_json(&mut self, answer: &Value) -> Option<Zxid> {
+        let SubtreeDocument { zxid, time, znodes } = SubtreeDocument::deserialize(answer).ok()?;
+        self.time_ms = time;
+        self.add_records(znodes).map(|()| zxid)
+    }
+
+    /// Returns `None` if a record has invalid data, or is outside the subtree.
+    pub(super) fn add_records(&mut self, records: Vec<PastZnodeRecord>) -> Option<()> {
+        for record in records {
+            let data = match record.base64 {
                 Some(text) => Some(STANDARD.decode(text).ok()?),
-                None => object["data"].as_str().map(Vec::from),
+                None => record.data.flatten().map(String::into_bytes),
             };
-            let acl: Vec<SnapshotAclEntry> = serde_json::from_value(object["acl"].clone()).ok()?;
-            let acl = self.share(&acl.into_iter().map(|(perms, scheme, id)| entry(perms, scheme, id)).collect::<Vec<_>>());
-            let kind = match object["ttl"].as_i64() {
+            let acl = self.share(&record.acl.into_iter().map(|(perms, scheme, id)| entry(perms, scheme, id)).collect::<Vec<_>>());
+            let kind = match record.ttl {
                 Some(ms) => OwnerKind::Ttl(ms),
-                None if object["container"] == true => OwnerKind::Container,
-                None if object["ephemeral"] == true => OwnerKind::Ephemeral(0),
+                None if record.container => OwnerKind::Container,
+                None if record.ephemeral => OwnerKind::Ephemeral(0),
                 None => OwnerKind::None,
             };
-            let counter = object["counter"].as_i64()?.try_into().ok()?;
-            let created_ms = object["ctime"].as_i64()?;
-            let path = object["path"].as_str().filter(|path| self.holds(path))?;
-            self.put(path, Some(SubtreeZnode { data, acl, kind, counter, created_ms }));
+            let path = Some(record.path).filter(|path| self.holds(path))?;
+            self.put(&path, Some(SubtreeZnode { data, acl, kind, counter: record.counter, created_ms: record.ctime }));
         }
         Some(())
+    }
+}
+
+/// A subtree is serialized as the list of its znodes.
+impl Serialize for Subtree {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(self.znodes.iter().map(|(path, znode)| record(path, znode)))
+    }
+}
+
+fn record(path: &str, znode: &SubtreeZnode) -> PastZnodeRecord {
+    let text = znode.data.as_deref().map(str::from_utf8).transpose().ok();
+    let acl =
+        znode.acl.iter().map(|entry| (entry.perms, entry.id.scheme.as_deref().map(Into::into), entry.id.id.as_deref().map(Into::into)));
+    PastZnodeRecord {
+        acl: acl.collect(),
+        base64: znode.data.as_deref().filter(|_| text.is_none()).map(|bytes| STANDARD.encode(bytes)),
+        container: matches!(znode.kind, OwnerKind::Container),
+        counter: znode.counter,
+        ctime: znode.created_ms,
+        data: text.map(|text| text.map(str::to_owned)),
+        ephemeral: matches!(znode.kind, OwnerKind::Ephemeral(_)),
+        path: path.to_owned(),
+        ttl: if let OwnerKind::Ttl(ms) = znode.kind { Some(ms) } else { None },
     }
 }
 

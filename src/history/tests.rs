@@ -120,7 +120,8 @@ impl Log {
     }
 
     fn report(&self, is_recursive: bool, limit: usize) -> Value {
-        report::make(&mut self.files(), &ReportQuery { path: "/app".to_owned(), is_recursive, since_ms: None, limit }).expect("readable")
+        let query = ReportQuery { path: "/app".to_owned(), is_recursive, since_ms: None, limit };
+        super::records::to_json(&report::collect(&mut self.files(), &query, false).expect("readable"))
     }
 }
 
@@ -262,7 +263,7 @@ fn a_past_state_is_exact_or_refused_with_the_available_range() {
         let mut subtree = Subtree::below(root, 1000);
         let last = log.files().rebuild(moment, &mut subtree)?;
         let mut copy = Subtree::below(root, 1000);
-        copy.read_json(&serde_json::from_str(&subtree.to_json()).expect("JSON")).expect("a subtree");
+        copy.read_json(&serde_json::from_str(&subtree.to_json(last)).expect("JSON")).expect("a subtree");
         let znodes = subtree.into_znodes();
         assert_eq!(znodes, copy.into_znodes());
         Ok::<_, String>((last.0, znodes.len(), znodes.get(root).map(|znode| znode.counter)))
@@ -313,7 +314,7 @@ fn a_report_since_a_time_includes_a_deletion_that_a_wrong_clock_has_backdated() 
     let txns = vec![(1, create("/app", "")), (1, set("/app", b"")), (2, delete("/app")), (1, create("/other", ""))];
     let log = Log::with_clock(txns, |zxid| if zxid == 3 { 0 } else { zxid * 100_000 });
     let query = ReportQuery { path: "/app".to_owned(), is_recursive: false, since_ms: Some(150_000), limit: 9 };
-    let report = report::make(&mut log.files(), &query).expect("readable");
+    let report = super::records::to_json(&report::collect(&mut log.files(), &query, false).expect("readable"));
     assert_eq!(column(&report["deletions"], "zxid"), json!(["0x3"]));
     assert!(report["notes"].to_string().contains("after transaction 0x1 at the earliest, and after transaction 0x3"), "{report}");
 }

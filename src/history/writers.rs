@@ -7,7 +7,6 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::records::{Author, ReportRecord, TxnEntry, WriterLine, Writers, to_json};
 use crate::console::guarded;
@@ -26,22 +25,11 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 /// The tolerated clock skew. A line may appear to be later than its txn, because different servers set the two timestamps.
 const SKEW_MS: i64 = 2_000;
 
-/// Returns the sessions in a report, up to the limit for one query.
-#[must_use]
-pub fn sessions(report: &Value) -> Vec<String> {
-    ReportRecord::deserialize(report).unwrap_or_default().sessions()
-}
-
 /// Returns the lines that a data directory holds for `sessions`, oldest first.
 ///
 /// # Errors
 /// Fails if a file exists but cannot be read.
-pub fn find(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<Value>> {
-    Ok(find_lines(data_dir, sessions)?.iter().map(to_json).collect())
-}
-
-/// Like [`find`], but returns records instead of JSON.
-pub(crate) fn find_lines(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<WriterLine>> {
+pub(crate) fn find(data_dir: &Path, sessions: &[String]) -> io::Result<Vec<WriterLine>> {
     let wanted: BTreeSet<_> = sessions.iter().take(SESSIONS_MAX).map(String::as_str).collect();
     let path = |number| if number == 0 { data_dir.join(FILE_NAME) } else { data_dir.join(format!("{FILE_NAME}.{number}")) };
     // Open the newest file first, so that a concurrent rotation can cause a file to be read twice, but not to be skipped.
@@ -83,13 +71,7 @@ fn find_in(file: File, wanted: &BTreeSet<&str>, found: &mut Vec<WriterLine>) -> 
 }
 
 /// Drops lines until the rest fit in one response. The newest line of each session has priority over all older lines.
-#[must_use]
-pub fn bounded(lines: Vec<Value>) -> Vec<Value> {
-    bounded_lines(lines.into_iter().flat_map(serde_json::from_value).collect()).iter().map(to_json).collect()
-}
-
-/// Like [`bounded`], but for records instead of JSON.
-pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
+pub(crate) fn bounded(lines: Vec<WriterLine>) -> Vec<WriterLine> {
     let mut seen = BTreeSet::new();
     let (newest, older): (Vec<_>, Vec<_>) = lines.into_iter().rev().partition(|line| seen.insert(line.session.clone()));
     let mut kept = Vec::new();
@@ -102,15 +84,6 @@ pub(crate) fn bounded_lines(lines: Vec<WriterLine>) -> Vec<WriterLine> {
         }
     }
     kept
-}
-
-/// Adds the author (`who`) to each change and deletion in `report`. `answer` holds the client records in `lines`, and in `notes` the
-/// reasons why some members returned none.
-pub fn add_to(report: &mut Value, answer: &Value) {
-    if let Ok(mut record) = ReportRecord::deserialize(&*report) {
-        record.add_writers(Writers::deserialize(answer).unwrap_or_default());
-        *report = to_json(&record);
-    }
 }
 
 impl ReportRecord {
@@ -164,10 +137,11 @@ mod tests {
         std::fs::write(dir.path().join(FILE_NAME), newest).expect("writable");
         let change = |session, time_ms: i64, xid: i32| json!({"session": session, "time": time_ms, "xid": xid});
         let changes = [change("0x1", 1_000, 4), change("0x1", 1_000, 5), change("0x1", 29_500, 1), change("0x3", 0, 1)];
-        let mut report = json!({"changes": changes, "deletions": [], "notes": []});
-        let lines = bounded(find(dir.path(), &sessions(&report)).expect("readable"));
+        let mut report = ReportRecord::deserialize(json!({"changes": changes, "deletions": [], "notes": []})).expect("a report");
+        let lines = bounded(find(dir.path(), &report.sessions()).expect("readable"));
         assert_eq!(lines.len(), 3);
-        add_to(&mut report, &json!({"lines": lines, "notes": ["member 2 is down"]}));
+        report.add_writers(Writers { lines, notes: vec!["member 2 is down".to_owned()], error: None });
+        let report = to_json(&report);
         let names: Vec<_> = (0..4).map(|index| report["changes"][index]["who"]["identities"][0].as_str()).collect();
         assert_eq!(names, [Some("first"), Some("login"), Some("moved"), None]);
         assert_eq!(report["notes"], json!(["member 2 is down"]));
@@ -176,7 +150,7 @@ mod tests {
     #[test]
     fn a_session_with_many_records_does_not_displace_other_sessions() {
         let lines = [json!({"session": "0x1"})].into_iter().chain((0..10_000).map(|xid| json!({"session": "0x2", "xid": xid})));
-        let kept = Value::from(bounded(lines.collect()));
+        let kept = to_json(&bounded(lines.map(|line| serde_json::from_value(line).expect("a line")).collect()));
         assert!(kept.to_string().len() <= ANSWER_BYTES_MAX);
         assert_eq!((&kept[0]["xid"], &kept[1]["session"]), (&json!(9_999), &json!("0x1")));
     }

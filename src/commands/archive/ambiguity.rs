@@ -6,7 +6,6 @@
 use super::catalog::{ArchiveLine, LineEnd};
 use super::listing::ZXID_MAX;
 use super::reader::Archive;
-use super::steady_clock;
 use crate::commands::outcome::{BackupError, Result};
 use crate::history::time_search::{CLOCK_SKEW_MS_MAX, ClockStep, TimeCandidate, TxnStamp, require_one};
 use crate::ids::Zxid;
@@ -42,7 +41,7 @@ impl Archive {
         let mut steps = line.id.clock_steps(&self.store)?;
         for (index, base) in line.bases.iter().enumerate() {
             let passes_time = base.from_ms <= time_ms && line.bases.get(index + 1).is_none_or(|next| next.from_ms > time_ms);
-            if !passes_time || steady_clock::reading(&line.manifest(&self.store, base)?).is_some() {
+            if !passes_time || line.manifest(&self.store, base)?.steady_ms.is_some() {
                 continue;
             }
             // The next base is no limit, because it may have been taken while the clock was ahead.

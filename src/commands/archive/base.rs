@@ -7,9 +7,8 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
 use super::catalog::{Base, LineId, SnapshotId};
+use super::objects::BaseManifest;
 use super::segment::{compress, decompress};
 use super::store::{ObjectStore, with_retries};
 use crate::client::admin_server::Address;
@@ -63,7 +62,7 @@ pub(super) struct StoredSnapshot {
     pub(super) line: LineId,
     pub(super) id: SnapshotId,
     pub(super) bytes: u64,
-    pub(super) manifest: Value,
+    pub(super) manifest: BaseManifest,
 }
 
 impl LocalSnapshot {
@@ -109,7 +108,8 @@ impl LocalSnapshot {
             bytes += object.len() as u64;
         }
         let StateSummary { znodes, sessions, digest, .. } = self.summary;
-        let manifest = json!({"parts": parts, "znodes": znodes, "sessions": sessions, "digest": format!("{digest:#x}")});
+        let manifest =
+            BaseManifest { parts, znodes: Some(znodes), sessions: Some(sessions), digest: Some(format!("{digest:#x}")), steady_ms: None };
         Ok(StoredSnapshot { line, id: self.id, bytes, manifest })
     }
 }
@@ -166,7 +166,7 @@ pub(super) fn has_expired(store: &ObjectStore, line: LineId, base: &Base) -> Res
 /// Replaces the state of `target` with the content of a base snapshot.
 pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut impl Restore) -> Result<()> {
     let manifest = line.manifest(base);
-    let parts = store.get_json(&manifest)?["parts"].as_u64().filter(|parts| *parts > 0);
+    let parts = Some(store.get_object::<BaseManifest>(&manifest)?.parts).filter(|parts| *parts > 0);
     if parts.is_none() && has_expired(store, line, base)? {
         return Err(BackupError::Damaged(format!("{store}/{manifest} was just removed, probably because its retention period has ended")));
     }

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 
 use super::listing::{SegmentEntry, ZXID_MAX};
+use super::objects::{self, BaseManifest, TimelineProgress, TimelineStart};
 use super::segment::{self, TxnHead};
-use super::steady_clock;
 use super::store::ObjectStore;
 use crate::commands::backup::lost_writes::skips_epochs;
+use crate::commands::backup::manifest::FormatVersion;
 use crate::commands::outcome::{BackupError, Result};
 use crate::history::time_search::ClockStep;
 use crate::ids::Zxid;
@@ -26,7 +27,7 @@ const OVERLAP_MS_MAX: i64 = 2000;
 /// Whether the store holds an archive. Fails if this version cannot read it.
 pub(super) fn is_archive(store: &ObjectStore) -> Result<bool> {
     let Some(marker) = store.get(MARKER)? else { return Ok(false) };
-    match serde_json::from_slice::<Value>(&marker).ok().and_then(|marker| marker["format"].as_i64()) {
+    match serde_json::from_slice(&marker).ok().and_then(|marker| FormatVersion::of(&marker)) {
         Some(FORMAT) => Ok(true),
         Some(later) if later > FORMAT => Err(BackupError::new(format!(
             "{store} was written by a later version of Paddock (format {later}, this version reads {FORMAT}): use that version"
@@ -39,7 +40,7 @@ pub(super) fn is_archive(store: &ObjectStore) -> Result<bool> {
 }
 
 pub(super) fn marker_text() -> String {
-    format!("{}\n", json!({"format": FORMAT}))
+    objects::encode(&FormatVersion { format: FORMAT })
 }
 
 /// The number of a timeline, starting at 1. It is part of the name of each object in the timeline.
@@ -147,7 +148,7 @@ fn line_ids(store: &ObjectStore) -> Result<Vec<LineId>> {
 /// Opens a timeline. Returns `None` if it has no objects.
 pub(super) fn line(store: &ObjectStore, id: LineId) -> Result<Option<ArchiveLine>> {
     let mut line = ArchiveLine { id, bases: id.bases(store)?, ..ArchiveLine::default() };
-    let noted = zxid_of(&optional_json(store, &id.progress())?["last_zxid"]);
+    let noted = optional_object::<TimelineProgress>(store, &id.progress())?.last();
     let guess = noted.max(line.bases.last().map(|base| base.snapshot.zxid));
     line.last_segment = line.find_segment(store, guess.unwrap_or_default(), ZXID_MAX)?;
     let exists = !line.bases.is_empty() || line.last_segment.is_some() || store.any_name(&format!("{id}/"))?.is_some();
@@ -160,10 +161,10 @@ pub(super) fn line_before(store: &ObjectStore, limit: Option<LineId>) -> Result<
     earlier.map(|id| line(store, id)).find_map(Result::transpose).transpose()
 }
 
-/// Reads an object that the caller can do without. Returns `Null` if the store refuses it, as for an archival storage class.
-fn optional_json(store: &ObjectStore, name: &str) -> Result<Value> {
-    match store.get_json(name) {
-        Err(BackupError::Other(_)) => Ok(Value::Null),
+/// Reads an object that the caller can do without. Returns the default if the store refuses it, as for an archival storage class.
+fn optional_object<T: DeserializeOwned + Default>(store: &ObjectStore, name: &str) -> Result<T> {
+    match store.get_object(name) {
+        Err(BackupError::Other(_)) => Ok(T::default()),
         read => read,
     }
 }
@@ -218,8 +219,8 @@ pub(super) fn may_have_lost_writes(lines: &[(ArchiveLine, LineEnd)], index: usiz
     has_data && (is_taken_over || first < last || skips_epochs(last, first) || lacks_successor)
 }
 
-pub(super) fn zxid_of(value: &Value) -> Option<Zxid> {
-    hexadecimal(value.as_str()?.strip_prefix("0x")?)
+pub(super) fn zxid_of(text: &str) -> Option<Zxid> {
+    hexadecimal(text.strip_prefix("0x")?)
 }
 
 pub(super) fn hexadecimal(digits: &str) -> Option<Zxid> {
@@ -227,32 +228,32 @@ pub(super) fn hexadecimal(digits: &str) -> Option<Zxid> {
 }
 
 impl ArchiveLine {
-    /// The content of a base's manifest, or `Null` if it is unreadable.
-    pub(super) fn manifest(&self, store: &ObjectStore, base: &Base) -> Result<Value> {
-        optional_json(store, &self.id.manifest(base))
+    /// The content of a base's manifest, or the default if it is unreadable.
+    pub(super) fn manifest(&self, store: &ObjectStore, base: &Base) -> Result<BaseManifest> {
+        optional_object(store, &self.id.manifest(base))
     }
 
     /// Finds the timeline's end from its last segment and `progress.json`, which also covers idle periods and lost segments.
     pub(super) fn end(&self, store: &ObjectStore) -> Result<LineEnd> {
-        let progress = store.get_json(&self.id.progress())?;
+        let progress: TimelineProgress = store.get_object(&self.id.progress())?;
         let last_segment = self.last_segment;
         let head = match last_segment.map(|after| last_txn(store, self.id, after)) {
             None | Some(Err(BackupError::Damaged(_))) => None,
             // The segment may be in an archival storage class. It is not needed if the progress was recorded after it.
-            Some(Err(BackupError::Other(_))) if zxid_of(&progress["last_zxid"]) > last_segment => None,
+            Some(Err(BackupError::Other(_))) if progress.last() > last_segment => None,
             Some(read) => read?,
         };
-        let last = [zxid_of(&progress["last_zxid"]), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
+        let last = [progress.last(), last_segment, head.map(|head| head.zxid())].into_iter().max().flatten();
         // Subtract 1 ms from the last txn's time, because a later txn with the same timestamp may not be archived.
-        let complete_ms = progress["complete_ms"].as_i64().max(head.map(|head| head.time_ms().saturating_sub(1)));
-        let start = store.get_json(&self.id.start())?;
-        let began_ms = start["began_ms"].as_i64().max(start["previous_ms"].as_i64());
+        let complete_ms = progress.complete_ms.max(head.map(|head| head.time_ms().saturating_sub(1)));
+        let start: TimelineStart = store.get_object(&self.id.start())?;
+        let began_ms = start.began_ms.max(start.previous_ms);
         Ok(LineEnd {
-            first: zxid_of(&start["zxid"]),
-            takes_over: start["takes_over"] == true,
+            first: start.first(),
+            takes_over: start.takes_over,
             last: last.unwrap_or_default(),
             complete_ms: complete_ms.unwrap_or_default(),
-            steady_ms: steady_clock::reading(&progress),
+            steady_ms: progress.steady_ms,
             began_ms,
         })
     }

@@ -9,6 +9,7 @@ use super::store::OBJECT_BYTES_MAX;
 use crate::client::admin_server::{Address, AnswerHead};
 use crate::commands::locate::feed_members::{FeedFailure, FeedFault, FeedMembers};
 use crate::commands::locate::{AdminFailure, explain};
+use crate::history::documents::GoneDocument;
 use crate::ids::Zxid;
 
 /// The initial read timeout. It is short because it adds to the data lost in a disaster. It doubles when all members fail.
@@ -69,7 +70,7 @@ pub(super) fn probe(members: &mut FeedMembers, silence_max: &mut Duration) -> Re
         let (head, body) = fetch(member, Zxid::ZERO, ONE_TXN, *silence_max)?;
         let log_after = match head.status {
             200 => None,
-            410 => zxid_of(&serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default()["oldest"]),
+            410 => serde_json::from_slice(&body).ok().and_then(|gone: GoneDocument| zxid_of(&gone.oldest)),
             _ => return Err(failure(member, &head, &body, Zxid::ZERO)),
         };
         Ok(MemberCopy { id: copy_of(&head), log_after: log_after.unwrap_or_default() })
@@ -115,10 +116,7 @@ fn request(member: &Address, cursor: FeedCursor, limit: &str, silence_max: Durat
     if head.status != 200 {
         return Err(failure(member, &head, &body, after));
     }
-    let applied = head
-        .get("paddock-applied")
-        .and_then(|text| zxid_of(&text.into()))
-        .ok_or_else(|| unavailable(&"the response is not a change feed"))?;
+    let applied = head.get("paddock-applied").and_then(zxid_of).ok_or_else(|| unavailable(&"the response is not a change feed"))?;
     let txns = segment::parse(&body).map_err(|why| unavailable(&why))?;
     let anchor = txns.first().map(|txn| txn.head).filter(|head| head.zxid() == after);
     match (anchor, cursor.head) {

@@ -17,6 +17,7 @@ mod feed;
 mod listing;
 mod log;
 mod metrics;
+mod objects;
 mod owner;
 mod reader;
 mod report;

@@ -7,11 +7,10 @@
 
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
 use super::catalog::{self, LineId};
 use super::feed::MemberCopy;
 use super::log;
+use super::objects::{TimelineProgress, TimelineStart};
 use super::store::ObjectStore;
 use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
@@ -33,9 +32,9 @@ pub(super) struct KnownCopies(pub(super) Vec<String>);
 
 impl KnownCopies {
     /// Reads the copy ids from the contents of a timeline's `start.json` and `progress.json`.
-    pub(super) fn of(notes: [&Value; 2]) -> Self {
+    pub(super) fn of(start: &TimelineStart, progress: &TimelineProgress) -> Self {
         let mut copies = Self::default();
-        copies.add(notes.iter().filter_map(|note| note["copies"].as_array()).flatten().filter_map(Value::as_str));
+        copies.add(start.copies.iter().chain(&progress.copies).map(String::as_str));
         copies
     }
 
@@ -60,7 +59,7 @@ pub(super) struct Succession {
     /// If set, the timeline's last txn, which a member must have purged to start the next timeline. This rejects clones of the members'
     /// disks, which have the same copy ids but a different history.
     purged: Option<Zxid>,
-    progress: Value,
+    progress: TimelineProgress,
     /// The name of the segment that would continue the timeline. It reveals an archiver that cannot replace `progress.json`.
     next_segment: Option<String>,
     quiet_until: Instant,
@@ -68,14 +67,14 @@ pub(super) struct Succession {
 
 impl Succession {
     pub(super) fn new(store: &ObjectStore, line: LineId, why: String, purged: Option<Zxid>) -> Result<Self> {
-        let start = store.get_json(&line.start())?;
-        let progress = store.get_json(&line.progress())?;
-        let interval = Duration::from_millis(progress["interval_ms"].as_u64().unwrap_or(INTERVAL_DEFAULT_MS));
+        let start = store.get_object(&line.start())?;
+        let progress: TimelineProgress = store.get_object(&line.progress())?;
+        let interval = Duration::from_millis(progress.interval_ms.unwrap_or(INTERVAL_DEFAULT_MS));
         let listed = catalog::line(store, line)?.unwrap_or_default();
         let end = listed.end(store)?;
         let next_segment = listed.last_segment.is_none_or(|after| after < end.last).then(|| line.segment(end.last));
-        let age_ms = progress["complete_ms"]
-            .as_i64()
+        let age_ms = progress
+            .complete_ms
             .map(|noted_ms| noted_ms.max(end.complete_ms))
             .map_or(0, |complete_ms| now_ms().saturating_sub(complete_ms));
         let is_old = age_ms > CLOCK_DIFFERENCE_MAX_MS && Duration::from_millis(age_ms as u64) / 2 > interval;
@@ -89,7 +88,7 @@ impl Succession {
         Ok(Self {
             line,
             why,
-            copies: KnownCopies::of([&start, &progress]),
+            copies: KnownCopies::of(&start, &progress),
             purged,
             progress,
             next_segment,
@@ -109,7 +108,7 @@ impl Succession {
 
     pub(super) fn has_grown(&self, store: &ObjectStore) -> Result<bool> {
         let segment = self.next_segment.as_ref().map(|name| store.get(name)).transpose()?.flatten();
-        Ok(segment.is_some() || store.get_json(&self.line.progress())? != self.progress)
+        Ok(segment.is_some() || store.get_object::<TimelineProgress>(&self.line.progress())? != self.progress)
     }
 }
 

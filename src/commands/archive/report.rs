@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::catalog::{ArchiveLine, Base, LineEnd};
 use super::listing::ZXID_MAX;
+use super::objects::{self, BaseManifest};
 use super::reader::Archive;
 use super::{base, retention};
 use crate::commands::backup::replay::Workspace;
@@ -114,8 +115,10 @@ fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, 
     let found = state.checked().map_err(|zxid| wrong(format!("has a digest mismatch at transaction {zxid}")))?.summary();
     // An unreadable manifest is reported when its own base is verified.
     let expected = next.map(|next| store.get_json(&id.manifest(next))).transpose()?.filter(Value::is_object);
+    let agrees =
+        |manifest: BaseManifest| manifest.digest == Some(format!("{:#x}", found.digest)) && manifest.sessions == Some(found.sessions);
     match expected {
-        Some(expected) if expected["digest"] != format!("{:#x}", found.digest) || expected["sessions"] != found.sessions => {
+        Some(expected) if !agrees(objects::decode(&expected)) => {
             Err(wrong(format!("leads to {found}, but the next base snapshot has {expected}")))
         }
         _ => Ok(()),

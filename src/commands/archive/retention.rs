@@ -6,11 +6,9 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
 use super::catalog::{self, ArchiveLine, Base, LineEnd, SnapshotId};
 use super::listing::ZXID_MAX;
-use super::steady_clock;
+use super::objects::{self, RetentionRecord};
 use super::store::ObjectStore;
 use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
@@ -56,11 +54,12 @@ pub(super) struct Pruned {
 }
 
 pub(super) fn recorded(store: &ObjectStore) -> Result<Option<Duration>> {
-    Ok(store.get_json(RECORD)?["keep_ms"].as_u64().filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms).min(KEEP_MAX)))
+    let RetentionRecord { keep_ms } = store.get_object(RECORD)?;
+    Ok((keep_ms > 0).then(|| Duration::from_millis(keep_ms).min(KEEP_MAX)))
 }
 
 pub(super) fn record(store: &ObjectStore, keep: Duration) -> Result<()> {
-    store.replace(RECORD, format!("{}\n", json!({"keep_ms": keep.as_millis() as u64})).as_bytes())
+    store.replace(RECORD, objects::encode(&RetentionRecord { keep_ms: keep.as_millis() as u64 }).as_bytes())
 }
 
 /// The retention period for an archive that has none recorded: the default, extended if necessary to cover the oldest base.
@@ -145,7 +144,7 @@ fn first_needed(store: &ObjectStore, line: &ArchiveLine, limits: RetentionLimits
             continue;
         }
         // Without a reading, a base counts as no older than the bases before it, because its clock may have been behind.
-        match steady_clock::reading(&line.manifest(store, base)?) {
+        match line.manifest(store, base)?.steady_ms {
             steady_ms if steady_ms.unwrap_or(latest_ms) <= limits.steady_from_ms => first = index,
             Some(_) => break,
             None => {}

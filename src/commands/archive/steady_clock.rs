@@ -6,9 +6,8 @@
 
 use std::time::Instant;
 
-use serde_json::Value;
-
 use super::catalog::{self, ArchiveLine};
+use super::objects::TimelineProgress;
 use super::store::ObjectStore;
 use crate::commands::outcome::Result;
 
@@ -18,11 +17,6 @@ pub(super) struct SteadyClock {
     since: Instant,
 }
 
-/// The reading in a manifest or in `progress.json`. Archivers up to version 0.7.0 record none.
-pub(super) fn reading(record: &Value) -> Option<i64> {
-    record["steady_ms"].as_i64()
-}
-
 impl SteadyClock {
     pub(super) fn at(origin_ms: i64) -> Self {
         Self { origin_ms, since: Instant::now() }
@@ -30,10 +24,10 @@ impl SteadyClock {
 
     /// Continues from the last reading in the archive, whose newest timeline is `newest`.
     pub(super) fn resume(store: &ObjectStore, newest: &ArchiveLine, wall_ms: i64) -> Result<Self> {
-        let progress = store.get_json(&newest.id.progress())?;
+        let progress: TimelineProgress = store.get_object(&newest.id.progress())?;
         let manifest = newest.bases.last().map(|base| newest.manifest(store, base)).transpose()?.unwrap_or_default();
-        let end_ms = progress["complete_ms"].as_i64().or(newest.bases.last().map(|base| base.from_ms));
-        if let Some(origin_ms) = reading(&progress).max(reading(&manifest)).or(end_ms.map(|end_ms| end_ms.min(wall_ms))) {
+        let end_ms = progress.complete_ms.or(newest.bases.last().map(|base| base.from_ms));
+        if let Some(origin_ms) = progress.steady_ms.max(manifest.steady_ms).or(end_ms.map(|end_ms| end_ms.min(wall_ms))) {
             return Ok(Self::at(origin_ms));
         }
         // The archiver stopped before it had stored anything in this timeline.

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use paddock_objects::{FORMS, Limits, Objects};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::commands::outcome::{BackupError, Result};
@@ -25,7 +26,7 @@ pub(super) const OBJECT_BYTES_MAX: usize = 256 << 20;
 const TEMPORARY: &str = ".partial";
 /// The age at which a temporary file is assumed to be left over from a killed process.
 const ABANDONED_AGE: Duration = Duration::from_secs(3600);
-/// How many times a write may create its directory, which an archiver up to version 0.6.0 removes whenever it is empty.
+/// How many times a write may create its directory, which another archiver may remove while it is empty.
 const FOLDER_ATTEMPTS: u32 = 100;
 /// How long a reader retries a request. This is long, because a failed restore must start over.
 const READER_RETRY_TIME: Duration = Duration::from_secs(180);
@@ -196,6 +197,11 @@ impl ObjectStore {
     /// `Null` if the object is missing or is no JSON.
     pub(super) fn get_json(&self, name: &str) -> Result<Value> {
         Ok(self.get(name)?.and_then(|content| serde_json::from_slice(&content).ok()).unwrap_or_default())
+    }
+
+    /// Reads one of the types in `objects`. A missing or corrupt object gives the default.
+    pub(super) fn get_object<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T> {
+        self.get_json(name).map(|document| super::objects::decode(&document))
     }
 
     /// Writes an object unless it exists, and returns whether it was written. Concurrent archivers rely on this to detect each other.

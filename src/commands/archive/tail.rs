@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::json;
 
 use super::base::StoredSnapshot;
-use super::catalog::{self, ArchiveLine, Base, LineId, zxid_of};
+use super::catalog::{self, ArchiveLine, Base, LineId};
 use super::feed::{FeedCursor, LogPage};
 use super::listing::ZXID_MAX;
 use super::log;
+use super::objects::{self, BaseManifest, TimelineProgress, TimelineStart};
 use super::owner::KnownCopies;
 use super::segment::{TxnHead, compress, heads_of};
-use super::steady_clock::{self, SteadyClock};
+use super::steady_clock::SteadyClock;
 use super::store::ObjectStore;
 use crate::commands::backup::lost_writes::skips_epochs;
 use crate::commands::outcome::{BackupError, Result};
@@ -95,33 +95,35 @@ impl LineTail {
         tail.copies.add(copy);
         // Record the previous timeline's end, because its clock may have been ahead of this one. The same holds for all earlier ends.
         let previous = LineId(line.0 - 1);
-        let previous_ms = store.get_json(&previous.progress())?["complete_ms"].as_i64();
+        let previous_ms = store.get_object::<TimelineProgress>(&previous.progress())?.complete_ms;
         // The previous timeline may be unreadable, which must not prevent a new one.
-        let previous_ms = previous_ms.max(store.get_json(&previous.start()).unwrap_or_default()["previous_ms"].as_i64());
-        let start = json!({"began_ms": began_ms, "previous_ms": previous_ms, "zxid": cursor.zxid.to_string(), "txn_header": head, "copies": tail.copies.0, "takes_over": takes_over});
-        Ok(store.create(&line.start(), format!("{start}\n").as_bytes())?.then_some(tail))
+        let previous_ms = previous_ms.max(store.get_object::<TimelineStart>(&previous.start()).unwrap_or_default().previous_ms);
+        let zxid = Some(cursor.zxid.to_string());
+        let start =
+            TimelineStart { began_ms: Some(began_ms), previous_ms, zxid, txn_header: head, copies: tail.copies.0.clone(), takes_over };
+        Ok(store.create(&line.start(), objects::encode(&start).as_bytes())?.then_some(tail))
     }
 
     pub(super) fn resume(store: &ObjectStore, line: &ArchiveLine) -> Result<Self> {
-        let start = store.get_json(&line.id.start())?;
-        let progress = store.get_json(&line.id.progress())?;
-        let head = start["txn_header"].as_str().and_then(|text| STANDARD.decode(text).ok()?.try_into().ok()).map(TxnHead);
+        let start: TimelineStart = store.get_object(&line.id.start())?;
+        let progress: TimelineProgress = store.get_object(&line.id.progress())?;
+        let head = start.txn_header.as_ref().and_then(|text| STANDARD.decode(text).ok()?.try_into().ok()).map(TxnHead);
         let cursor = match line.last_segment {
             Some(after) => catalog::last_txn(store, line.id, after)?.map(FeedCursor::from),
-            None => zxid_of(&start["zxid"]).map(|zxid| FeedCursor { zxid, head }),
+            None => start.first().map(|zxid| FeedCursor { zxid, head }),
         };
         let cursor = cursor.ok_or_else(|| store.damaged(&line.id.to_string(), "its last transaction is not known"))?;
-        let mut tail = Self::new(line.id, cursor, start["began_ms"].as_i64().unwrap_or_default());
-        tail.copies = KnownCopies::of([&start, &progress]);
+        let mut tail = Self::new(line.id, cursor, start.began_ms.unwrap_or_default());
+        tail.copies = KnownCopies::of(&start, &progress);
         // Ignore the recorded progress if it refers to segments that were lost.
-        let noted_ms = progress["complete_ms"].as_i64().filter(|_| zxid_of(&progress["last_zxid"]) <= Some(cursor.zxid));
+        let noted_ms = progress.complete_ms.filter(|_| progress.last() <= Some(cursor.zxid));
         tail.stored_ms = noted_ms.max(cursor.head.map(|head| head.time_ms().saturating_sub(1))).unwrap_or_default();
         tail.read_ms = tail.stored_ms;
         if let Some(&base) = line.bases.last() {
             let zxid = base.snapshot.zxid;
             let parts = line.id.parts(store, zxid, zxid)?;
             tail.base = Some((base, parts.iter().filter(|part| part.0 == base.snapshot).map(|part| part.2).sum()));
-            tail.base_steady_ms = steady_clock::reading(&line.manifest(store, &base)?);
+            tail.base_steady_ms = line.manifest(store, &base)?.steady_ms;
             tail.log_bytes = line.log(store, zxid, ZXID_MAX)?.iter().map(|(_, bytes)| bytes).sum();
         }
         Ok(tail)
@@ -194,8 +196,15 @@ impl LineTail {
             self.log_bytes += bytes;
             self.records.clear();
         }
-        let progress = json!({"last_zxid": self.stored.to_string(), "complete_ms": self.read_ms, "members": self.members, "copies": self.copies.0, "steady_ms": self.steady_ms(), "interval_ms": self.interval.as_millis() as u64});
-        match store.replace(&self.line.progress(), format!("{progress}\n").as_bytes()) {
+        let progress = TimelineProgress {
+            last_zxid: Some(self.stored.to_string()),
+            complete_ms: Some(self.read_ms),
+            members: self.members.clone(),
+            copies: self.copies.0.clone(),
+            steady_ms: self.steady_ms(),
+            interval_ms: Some(self.interval.as_millis() as u64),
+        };
+        match store.replace(&self.line.progress(), objects::encode(&progress).as_bytes()) {
             Ok(()) => self.stored_ms = self.read_ms,
             Err(error) => {
                 self.stored_ms = self.stored_ms.max(self.cursor.head.map_or(0, |head| head.time_ms().saturating_sub(1)));
@@ -239,10 +248,9 @@ impl LineTail {
         let Some((snapshot, true)) = self.offered.as_ref().filter(|_| self.records.is_empty()) else { return Ok(None) };
         // The leader's clock may be ahead of this one.
         let base = Base { snapshot: snapshot.id, from_ms: snapshot.id.taken_ms.max(self.cursor.head.map_or(0, |head| head.time_ms())) };
-        let mut manifest = snapshot.manifest.clone();
         let steady_ms = self.steady_ms();
-        manifest["steady_ms"] = steady_ms.into();
-        store.create(&self.line.manifest(&base), format!("{manifest}\n").as_bytes())?;
+        let manifest = BaseManifest { steady_ms, ..snapshot.manifest.clone() };
+        store.create(&self.line.manifest(&base), objects::encode(&manifest).as_bytes())?;
         self.base_steady_ms = steady_ms;
         self.base = Some((base, snapshot.bytes));
         self.log_bytes = 0;

@@ -443,7 +443,7 @@ fn a_report_takes_no_earlier_value_from_an_abandoned_timeline() {
     let abandoned = Written::new().segment(1, 1).set(2, b"restored").set(3, b"abandoned");
     let written = abandoned.new_line(2, Zxid(2)).set(SECOND_EPOCH + 1, b"new");
     let query = ReportQuery { path: "/0x1".to_owned(), is_recursive: false, since_ms: None, limit: 9 };
-    let report = history::report::make(&mut written.open(), &query).expect("readable");
+    let report = history::records::to_json(&history::report::collect(&mut written.open(), &query, false).expect("readable"));
     let last = &report["changes"][3];
     assert_eq!([&last["before"]["data"], &last["data"]], ["restored", "new"], "{report}");
     assert!(report["notes"].to_string().contains("may have discarded changes before the gap"), "{report}");

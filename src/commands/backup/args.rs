@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use super::sources::in_step::Access;
 use super::sources::leader::LeaderSearch;
@@ -74,16 +76,55 @@ pub struct Arguments {
     /// writes that were lost since, as after a restore or a recovery.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
-    /// From a data directory: the log since the Nth newest snapshot is included, so that the backup can be restored to any transaction since
-    /// then. 0 leaves it out.
-    #[arg(long, value_name = "N", default_value_t = HISTORY_DEFAULT)]
-    pub history: usize,
+    #[command(flatten)]
+    pub(crate) history: HistoryOption,
     /// Prints the result as JSON.
     #[arg(long)]
     pub json: bool,
     /// The connection options.
     #[command(flatten)]
     pub connect: ConnectArguments,
+}
+
+/// The value of `--history`; `None` if the option is not given.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct HistoryOption(Option<usize>);
+
+impl HistoryOption {
+    /// The number of snapshots that the copied log reaches back.
+    pub(super) fn snapshots(self) -> usize {
+        self.0.unwrap_or(HISTORY_DEFAULT)
+    }
+
+    /// Whether the operator asked for the log explicitly.
+    pub(super) fn is_requested(self) -> bool {
+        self.0.is_some_and(|snapshots| snapshots > 0)
+    }
+}
+
+impl FromArgMatches for HistoryOption {
+    fn from_arg_matches(matches: &ArgMatches) -> std::result::Result<Self, clap::Error> {
+        Ok(Self(matches.get_one("history").copied().filter(|_| matches.value_source("history") == Some(ValueSource::CommandLine))))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> std::result::Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for HistoryOption {
+    fn augment_args(command: Command) -> Command {
+        static DEFAULT: LazyLock<String> = LazyLock::new(|| HISTORY_DEFAULT.to_string());
+        let help = "From a data directory: the log since the Nth newest snapshot is included, so that the backup can be restored to any \
+                    transaction since then. 0 leaves it out";
+        let option = Arg::new("history").long("history").value_name("N").value_parser(clap::value_parser!(usize));
+        command.arg(option.default_value(DEFAULT.as_str()).help(help))
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
 }
 
 /// The data directories of a server.
@@ -128,13 +169,12 @@ impl DataPaths {
         if storage.data_dir.as_os_str().is_empty() {
             return Err(BackupError::new(format!("{} has no dataDir", file.display())));
         }
-        Ok(Self {
+        let paths = Self {
             is_log_dir_given: true,
             other_files: [file.to_path_buf()].into_iter().chain(logs.audit_path(&storage.data_dir)).collect(),
             config_file: Some(file.to_path_buf()),
             store_dir: storage.store.on_disk.then(|| storage.store_dir()),
             is_member: Some(ensemble.is_member),
-            settings: Some(examined.config.clone().into()),
             leader_serves: ensemble.leader_serves,
             member_count: examined.members.servers.len(),
             trust_empty: storage.trust_empty_snapshot,
@@ -144,7 +184,8 @@ impl DataPaths {
                 ..Default::default()
             },
             ..Self::new(&storage.data_dir, Some(&storage.data_log_dir))
-        })
+        };
+        Ok(Self { settings: Some(Box::new(examined.config)), ..paths })
     }
 
     pub(crate) fn given(config: Option<&Path>, data_dir: Option<&Path>, data_log_dir: Option<&Path>) -> Result<Option<Self>> {
@@ -206,12 +247,6 @@ impl fmt::Display for BackupSource {
 }
 
 impl Arguments {
-    /// Whether the operator asked for the log. This struct cannot gain a field that tells the default from the same number.
-    pub(crate) fn asks_for_history(&self) -> bool {
-        let is_given = || std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--history"));
-        self.history > 0 && (self.history != HISTORY_DEFAULT || is_given())
-    }
-
     pub(crate) fn source(&self) -> Result<BackupSource> {
         let hosts = |text: &str| match servers::parse(text) {
             Ok((hosts, _)) => Ok(hosts),

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Read;
 use std::path::Path;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -12,10 +12,23 @@ use super::folder::Partial;
 use super::state::StateSummary;
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
+use crate::history::documents::zxid_text;
 use crate::ids::{Epoch, Zxid};
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::{RealFileSystem, StorageError};
 use crate::times;
+
+/// The key that every format of a backup's manifest and of an archive's marker has.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct FormatVersion {
+    pub(crate) format: i64,
+}
+
+impl FormatVersion {
+    pub(crate) fn of(document: &Value) -> Option<i64> {
+        Self::deserialize(document.as_object()?).ok().map(|version| version.format)
+    }
+}
 
 /// Name of the manifest in a backup.
 pub(crate) const NAME: &str = "backup.json";
@@ -65,10 +78,10 @@ struct Entry {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The first zxid to which the backup can be restored.
-    #[serde(rename = "first_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
+    #[serde(rename = "first_zxid", with = "zxid_text")]
     pub(crate) first: Zxid,
     /// The last zxid to which the backup can be restored.
-    #[serde(rename = "last_zxid", serialize_with = "write_zxid", deserialize_with = "read_zxid")]
+    #[serde(rename = "last_zxid", with = "zxid_text")]
     pub(crate) last: Zxid,
     znodes: u64,
     sessions: u64,
@@ -80,14 +93,6 @@ pub(crate) struct Manifest {
     #[serde(default)]
     pub(crate) sequence: Option<i64>,
     files: Vec<Entry>,
-}
-
-fn write_zxid<S: Serializer>(zxid: &Zxid, to: S) -> std::result::Result<S::Ok, S::Error> {
-    to.collect_str(zxid)
-}
-
-fn read_zxid<'de, D: Deserializer<'de>>(from: D) -> std::result::Result<Zxid, D::Error> {
-    crate::history::parse_zxid(&String::deserialize(from)?).map_err(|_| serde::de::Error::custom("no zxid"))
 }
 
 impl Manifest {
@@ -122,7 +127,7 @@ impl Manifest {
         read.map_err(|error| BackupError::io("read", &path, &error))?;
         let damaged = |why: &str| BackupError::new(format!("{} is corrupt: {why}. Restore another backup", path.display()));
         let value: Value = serde_json::from_str(&text).map_err(|error| damaged(&error.to_string()))?;
-        match value["format"].as_i64() {
+        match FormatVersion::of(&value) {
             Some(FORMAT) => {}
             Some(format) if format > FORMAT => {
                 return Err(BackupError::new(format!(
@@ -234,7 +239,7 @@ fn checksum(path: &Path) -> std::io::Result<(u64, String)> {
     loop {
         let count = file.read(&mut chunk)?;
         if count == 0 {
-            return Ok((bytes, hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()));
+            return Ok((bytes, data_encoding::HEXLOWER.encode(&hash.finalize())));
         }
         hash.update(&chunk[..count]);
         bytes += count as u64;

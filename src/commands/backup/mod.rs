@@ -81,10 +81,10 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let mut first = summary.last;
     if let BackupSource::Directory(directory) = &source {
         console::status("copying the log");
-        let history = sources::log_copy::copy(directory, &partial, &summary, arguments.history, is_on_disk)?;
+        let history = sources::log_copy::copy(directory, &partial, &summary, arguments.history.snapshots(), is_on_disk)?;
         first = history.first.unwrap_or(first);
         origin.notes.extend(history.note);
-    } else if arguments.asks_for_history() {
+    } else if arguments.history.is_requested() {
         origin.notes.push("the backup has no history (transaction log): --history needs --config or --data-dir as the source".to_owned());
     }
     let (path, manifest) = folder.write(|| {

@@ -76,7 +76,7 @@ impl Place {
             quorum: None,
             admin_server: None,
             keep,
-            history: 3,
+            history: Default::default(),
             connect: Default::default(),
             json: false,
         })
@@ -473,7 +473,7 @@ fn a_failed_history_request_names_its_cause() {
         (200, "<html>", "not JSON"),
         (200, r#"{"zxid": "0x1"}"#, "not a valid subtree"),
         (401, r#"{"message": "denied"}"#, "denied. Authenticate with"),
-        (400, r#"{"message": "zxid is unknown or given twice"}"#, "version is too old"),
+        (400, r#"{"message": "give one of zxid, before and time"}"#, "give one of"),
         (404, "<html>", "the server is ZooKeeper"),
         (502, "<html>", "any proxy"),
         (503, r#"{"message": "no leader"}"#, "no leader"),
@@ -908,4 +908,13 @@ fn a_server_refuses_a_log_from_before_the_restore() {
     assert_refused(open(&place, "log"), "left over from before the restore");
     log.set_modified(SystemTime::now() + Duration::from_secs(1)).expect("writable");
     open(&place, "log").expect("ZooKeeper has run on the restored data");
+}
+
+#[test]
+fn the_default_history_does_not_count_as_a_request() {
+    let place = Place::new(1);
+    for (line, snapshots, is_requested) in [("@b", 3, false), ("@b --history 3", 3, true), ("@b --history=0", 0, false)] {
+        let history = place.parse::<Arguments>(line).history;
+        assert_eq!((history.snapshots(), history.is_requested()), (snapshots, is_requested), "{line}");
+    }
 }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::options::{time_option, znode_path};
@@ -11,6 +13,7 @@ use crate::commands::locate::feed_members::{FeedFault, FeedMembers};
 use crate::commands::locate::{AdminArguments, ConfigOption};
 use crate::commands::outcome::{BackupError, Result, printable};
 use crate::console::{self, characters};
+use crate::history::documents::{FeedDocument, FeedTxn};
 use crate::history::parse_zxid;
 use crate::ids::Zxid;
 
@@ -60,8 +63,8 @@ pub struct ChangesArguments {
     admin: AdminArguments,
 }
 
-fn zxid(value: &Value) -> Option<Zxid> {
-    parse_zxid(value.as_str()?).ok()
+fn zxid_of(txn: &Value) -> Option<Zxid> {
+    FeedTxn::<IgnoredAny>::deserialize(txn).ok().map(|txn| txn.zxid)
 }
 
 /// Tries the members until one returns a page. If none is reachable and `has_answered` is false, fails at once, because a wrong address is
@@ -104,12 +107,10 @@ pub(crate) fn follow(arguments: &ChangesArguments) -> Result<()> {
     loop {
         let page = next_page(&mut members, &format!("/v1/changes{}?limit=10000&{position}", url_encoded(&arguments.path)), has_answered)?;
         has_answered = true;
-        let not_a_feed = || BackupError::new(format!("the response from {} is not a change feed", members.current().origin()));
-        let txns = page["txns"].as_array().ok_or_else(not_a_feed)?;
-        let next = zxid(&page["next"]).ok_or_else(not_a_feed)?;
-        let applied = zxid(&page["applied"]).ok_or_else(not_a_feed)?;
+        let FeedDocument { next, applied, txns } = serde_json::from_value(page)
+            .map_err(|_| BackupError::new(format!("the response from {} is not a change feed", members.current().origin())))?;
         let mut lines: String = txns.iter().map(|txn| characters::json_escaped(&txn.to_string(), false) + "\n").collect();
-        if arguments.progress && txns.last().map_or(told, |txn| zxid(&txn["zxid"])) != Some(next) {
+        if arguments.progress && txns.last().map_or(told, zxid_of) != Some(next) {
             lines += &format!("{{\"next\":\"{next}\"}}\n");
         }
         let is_read = console::print(lines).map_err(|error| BackupError::new(format!("cannot write the changes: {error}")))?;

@@ -20,7 +20,7 @@ use crate::commands::outcome::{BackupError, Result, print_notes};
 use crate::history::records::{ReportRecord, Writers};
 use crate::history::removed::{DeletionId, Removed};
 use crate::history::report::{self, ReportQuery};
-use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, parse_zxid, writers};
+use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, writers};
 use crate::ids::Zxid;
 use crate::storage::RealFileSystem;
 use crate::storage::directory::{VERSION_DIR, later_log_dir, require_latest_log};
@@ -83,11 +83,14 @@ pub(super) fn url_encoded(text: &str) -> PercentEncode<'_> {
     utf8_percent_encode(text, ESCAPED)
 }
 
+fn is_http(url: &str) -> bool {
+    url.starts_with("http://") || url.starts_with("https://")
+}
+
 /// Converts the value of `--admin-server` into an argument for `Past::open`.
 pub(crate) fn place_of(urls: &str, session: &SessionArguments) -> Result<PathBuf> {
     let url = first_reachable(urls, session);
-    // The option used to be an alias of --from, so it still accepts the same values.
-    if url.contains("://") || Path::new(url).exists() {
+    if is_http(url) {
         return Ok(url.into());
     }
     Ok(named_address(url, session)?.origin().into())
@@ -100,7 +103,7 @@ pub(super) fn ask(member: &Address, target: &str, silence_max: Duration) -> std:
         .fetch(target, silence_max, ANSWER_BYTES_MAX)
         .map_err(|error| failure(FeedFault::Silent, &explain(member, AdminFailure::Connection(&error))))?;
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let if_unknown = "the server is ZooKeeper or Paddock before 0.3.0, and has no history over HTTP";
+    let if_unknown = "the server is ZooKeeper, and has no history over HTTP";
     match head.status {
         200 if answer.is_object() => Ok(answer),
         200 => Err(failure(FeedFault::Silent, "the answer is not JSON")),
@@ -123,7 +126,7 @@ impl Past {
 
     /// Opens a source given on the command line: a URL, an archive, a zoo.cfg, one or more backups, or a data directory.
     pub(crate) fn open(place: &Path, session: &SessionArguments) -> Result<Self> {
-        if let Some(url) = place.to_str().filter(|url| url.starts_with("http://") || url.starts_with("https://")) {
+        if let Some(url) = place.to_str().filter(|url| is_http(url)) {
             return Ok(Self::Member(named_address(url, session)?));
         }
         if let Some(archive) = Archive::open_for_history(place)? {
@@ -155,8 +158,7 @@ impl Past {
                     Moment::Time(time_ms) => format!("time={time_ms}"),
                 };
                 let answer = ask(member, &format!("/v1/past{}?{query}", url_encoded(path)), SILENCE_MAX).map_err(BackupError::new)?;
-                let last = subtree.read_json(&answer["znodes"]).and_then(|()| parse_zxid(answer["zxid"].as_str()?).ok());
-                subtree.time_ms = answer["time"].as_i64();
+                let last = subtree.read_json(&answer);
                 last.ok_or_else(|| format!("{}: the response is not a valid subtree", member.origin()))
             }
         };
@@ -210,7 +212,7 @@ fn find_writers(data_dir: &Path, sessions: &[String]) -> Writers {
         Err(RequestError::Storage(error)) => format!("{error}; run this as the server's user or as root"),
         Err(error) => error.to_string(),
     };
-    let found = writers::find_lines(data_dir, sessions);
+    let found = writers::find(data_dir, sessions);
     let notes = [format!("no other member was asked for its client records: {why}")]
         .into_iter()
         .chain(found.as_ref().err().map(ToString::to_string));

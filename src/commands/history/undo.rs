@@ -303,7 +303,7 @@ pub(crate) fn undo(arguments: &UndoArguments) -> Result<(BackupReport, ExitCode)
     let json = json!({
         "path": arguments.path,
         "deletion": arguments.deletion.to_string(),
-        "time": time_ms.map(times::utc),
+        "time": times::utc(time_ms),
         "dry_run": arguments.dry_run,
         "created": created,
         "fillers": plan.counts.fillers,
@@ -314,7 +314,7 @@ pub(crate) fn undo(arguments: &UndoArguments) -> Result<(BackupReport, ExitCode)
         "unreadable": recreated.unreadable,
     });
     let mut notes = notes(&wanted, &left, &recreated, &created);
-    notes.extend(time_ms.map(|time_ms| format!("the deletion began at {}", Times::local().own(time_ms))));
+    notes.push(format!("the deletion began at {}", Times::local().own(time_ms)));
     notes.extend(denial_note(&denied));
     let status = match is_complete {
         true => ExitCode::SUCCESS,

@@ -3,7 +3,7 @@
 use std::io;
 
 use paddock_http::RefusalCode;
-use serde_json::Value;
+use serde::Deserialize;
 
 use crate::client::admin_server::{AUTHORIZATION, Address, AnswerHead};
 use crate::client::cause::ConnectionCause;
@@ -30,28 +30,19 @@ impl<'a> AdminFailure<'a> {
     }
 }
 
-/// Infers the code of a response that has none from the text of ZooKeeper, a proxy, or Paddock up to 0.7.0. `reason` is the message in a
-/// JSON body, and `text` is the start of the body.
-fn code_of_other_server(status: u16, reason: Option<&str>, text: &str) -> Option<RefusalCode> {
-    match (status, reason) {
-        (400, None) if text.contains("HTTPS") => Some(RefusalCode::HttpsOnly),
-        (403, None) if text.contains("admin.allowedHosts") => Some(RefusalCode::UnknownHost),
-        (400, Some(reason)) if reason.contains("is unknown or given twice") => Some(RefusalCode::UnknownParameter),
-        (401 | 403, Some(reason)) if reason.contains("only a super user may") || reason.contains("must belong to a super user") => {
-            Some(RefusalCode::SuperUserOnly)
-        }
-        _ => None,
-    }
+/// The keys of a JSON error response that the advice depends on.
+#[derive(Default, Deserialize)]
+struct ErrorBody {
+    /// The message of a command, or the code of a `/v1` route.
+    error: Option<String>,
+    message: Option<String>,
+    /// The command's name, which an AdminServer repeats.
+    command: Option<String>,
 }
 
 /// Whether `reason` is ZooKeeper's message for an unknown command, which Paddock repeats because scripts match it.
 fn is_unknown_to_zookeeper(reason: &str) -> bool {
     reason.starts_with("Unknown command")
-}
-
-/// Version 0.2.0 treats an unknown route as a znode path.
-fn is_unknown_to_version_0_2_0(reason: &str) -> bool {
-    reason.starts_with("data over HTTP")
 }
 
 /// Whether a TLS handshake has failed because the port speaks plain HTTP.
@@ -79,8 +70,8 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
                     format!("If the AdminServer has no HTTPS, give --admin-server http://{host}, or {locally}")
                 }
                 Some(cause) if cause.is_tls_refusal() => format!(
-                    "Check --tls-ca and --tls-cert, or {locally}. With separate CAs, --tls-ca must include the servers' CA. ZooKeeper and \
-                     older Paddock versions accept only a server's certificate"
+                    "Check --tls-ca and --tls-cert, or {locally}. With separate CAs, --tls-ca must include the servers' CA. ZooKeeper \
+                     accepts only a server's certificate"
                 ),
                 Some(ConnectionCause::NotHttp) => format!("If this is an AdminServer with HTTPS, {use_https}"),
                 _ => format!(
@@ -91,15 +82,18 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
             return format!("{error}. {advice}");
         }
     };
-    let document: Value = serde_json::from_slice(body).unwrap_or_default();
-    let reason = document["message"].as_str().or(document["error"].as_str()).map(|reason| escaped(reason, false));
+    let document: ErrorBody = serde_json::from_slice(body).unwrap_or_default();
+    let reason = document.message.as_deref().or(document.error.as_deref()).map(|reason| escaped(reason, false));
     let text = String::from_utf8_lossy(&body[..body.len().min(300)]);
-    let code = code.or_else(|| code_of_other_server(status, reason.as_deref(), &text));
+    // A proxy sends no code, and says only in its text that the port takes HTTPS.
+    let code = code.or((status == 400 && reason.is_none() && text.contains("HTTPS")).then_some(RefusalCode::HttpsOnly));
     match (status, reason) {
         _ if code == Some(RefusalCode::HttpsOnly) => format!("this port takes only HTTPS: {use_https}"),
         _ if code == Some(RefusalCode::UnknownHost) => escaped(text.trim(), false).into_owned(),
-        (_, Some(reason)) if is_unknown_to_zookeeper(&reason) || is_unknown_to_version_0_2_0(&reason) => if_unknown.to_owned(),
-        _ if document["error"] == "DISABLED" => format!("history over HTTP is off; set admin.changes.enabled=true, or {locally}"),
+        (_, Some(reason)) if is_unknown_to_zookeeper(&reason) => if_unknown.to_owned(),
+        _ if document.error.as_deref() == Some("DISABLED") => {
+            format!("history over HTTP is off; set admin.changes.enabled=true, or {locally}")
+        }
         (401 | 403, reason) => {
             let reason = reason.as_deref().unwrap_or("Not authorized");
             format!("{reason}. {}. Without credentials, or with Kerberos, {locally}", login_advice(address, code))
@@ -107,7 +101,7 @@ pub(crate) fn explain(address: &Address, failure: AdminFailure<'_>) -> String {
         (_, Some(reason)) if code == Some(RefusalCode::UnknownParameter) => {
             format!("{reason}. The server's version is too old for this: {locally}")
         }
-        (_, Some(reason)) if status != 404 || document["command"].is_string() => reason.into_owned(),
+        (_, Some(reason)) if status != 404 || document.command.is_some() => reason.into_owned(),
         (200 | 404 | 405, _) => format!("HTTP status {status}: {if_unknown}"),
         _ => format!("HTTP status {status}: check the server, and any proxy in front of it"),
     }
@@ -147,7 +141,6 @@ mod tests {
             (400, "this port takes only HTTPS", "https://zk1:8080"),
             (401, "", ON_THE_HOST),
             (403, r#"{"error": "Not authorized"}"#, "PADDOCK_AUTH"),
-            (403, r#"{"error": "only a super user may read it"}"#, "PASSWORD', as a super user"),
             (404, r#"{"command": "expire_session", "error": "no session"}"#, "no session"),
             (502, "<html>", "proxy"),
             (404, "<html>", "too old"),
@@ -175,24 +168,18 @@ mod tests {
     }
 
     #[test]
-    fn a_reworded_refusal_with_a_code_gets_the_same_advice_as_the_text_of_an_older_release() {
+    fn the_advice_follows_the_refusal_code() {
         let address = Address::parse("zk1", &Default::default()).expect("valid");
-        let json = |message: &str| serde_json::json!({ "message": message }).to_string();
-        let advice = |status, code, body: &str| {
-            explain(&address, AdminFailure::Response { status, code, body: body.as_bytes(), if_unknown: "no route" })
-        };
-        for (status, code, is_json, old) in [
-            (400, "https-only", false, "this port takes only HTTPS"),
-            (403, "unknown-host", false, "\"zk1\" is not a known name of this server; add it to admin.allowedHosts"),
-            (400, "unknown-parameter", true, "zxid is unknown or given twice; this request takes since"),
-            (403, "super-user-only", true, "while / is open only a super user may read it"),
-            (403, "super-user-only", true, "a client's certificate or SASL password must belong to a super user"),
+        let json = r#"{"message": "reworded"}"#;
+        for (status, code, body, expected) in [
+            (400, "https-only", "reworded", "https://zk1:8080"),
+            (403, "unknown-host", "reworded", "reworded"),
+            (400, "unknown-parameter", json, "version is too old"),
+            (403, "super-user-only", json, "PASSWORD', as a super user"),
         ] {
-            let body = |message: &str| if is_json { json(message) } else { message.to_owned() };
-            let reworded = advice(status, RefusalCode::parse(code), &body("reworded"));
-            assert_eq!(reworded.replace("reworded", old), advice(status, None, &body(old)));
-            assert_ne!(reworded, advice(status, None, &body("reworded")));
+            let advice = |code| explain(&address, AdminFailure::Response { status, code, body: body.as_bytes(), if_unknown: "no route" });
+            assert!(advice(RefusalCode::parse(code)).contains(expected), "{code}");
+            assert!(!advice(None).contains(expected), "{code}");
         }
-        assert_eq!(advice(403, None, &json("data over HTTP is off; set admin.data.enabled=true")), "no route");
     }
 }

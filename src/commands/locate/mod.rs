@@ -140,6 +140,12 @@ impl Args for IsServerFromVariable {
     }
 }
 
+/// The key that every response of an AdminServer has.
+#[derive(serde::Deserialize)]
+struct CommandEcho {
+    command: String,
+}
+
 // `--admin-server`. A command gives it a default with `mut_arg`.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AdminArguments {
@@ -192,8 +198,9 @@ impl AdminArguments {
             }
         }
         // Many other programs use the default port. Every AdminServer repeats the name of a command, even of an unknown command.
-        let is_admin_server =
-            |address: &Address| same_ensemble::ask(address, "identity", PROBE_LIMIT).is_some_and(|it| it["command"] == "identity");
+        let is_admin_server = |address: &Address| {
+            same_ensemble::ask(address, "identity", PROBE_LIMIT).is_some_and(|echo: CommandEcho| echo.command == "identity")
+        };
         if self.is_default.0 && addresses[0].offers_password() && !is_admin_server(&addresses[0]) {
             addresses[0].withhold_passwords();
         }
@@ -288,7 +295,7 @@ pub(crate) fn check_default_client_port(tls: &TlsArguments) -> Result<(), Locate
     let hosts = [Host { name: "localhost".to_owned(), port: servers::DEFAULT_PORT }];
     let session = target::with_variables(tls);
     let addresses: Vec<_> = urls.split(',').filter_map(|url| named_address(url, &session).ok()).collect();
-    let responds = |admin| same_ensemble::ask(&admin, "identity", MEMBER_LIMIT).map(|_| admin);
+    let responds = |admin| same_ensemble::ask::<serde::de::IgnoredAny>(&admin, "identity", MEMBER_LIMIT).map(|_| admin);
     match target::first_answer(addresses, MEMBER_LIMIT, responds).map(|admin| same_ensemble::compare(&admin, &hosts, None, tls)) {
         // The command itself reports a closed port.
         None | Some(EnsembleMatch::Stopped) => Ok(()),
@@ -335,7 +342,7 @@ pub fn server_option(program: &ArgMatches) -> Result<Option<OsString>, LocateErr
     }
     let tls = TlsArguments::from_arg_matches(matches).unwrap_or_default();
     let wants_tls = if name == "cli" { tls.is_on_with(&paddock_properties::flags::client_properties()) } else { tls.is_on() };
-    let settings = examine(file)?.config.clone();
+    let settings = examine(file)?.config;
     let Some((host, is_tls)) = LocalPorts::of(&settings).choose(wants_tls) else {
         return Err(LocateError::Config(format!("{} has no client port; name another member with --server", file.display())));
     };

@@ -4,10 +4,13 @@
 //! port with the ids that the AdminServer knows. Equal addresses confirm a match, but different spellings prove nothing.
 //! Nothing here needs a quorum or credentials. An unreachable AdminServer passes, because the command itself reports that failure.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::admin::identity::{ANY_HOST, INSTANCE_PREFIX, MemberIdentity, ServerIdentity, directory_id};
@@ -38,8 +41,8 @@ pub(super) enum EnsembleMatch {
 
 /// Compares the ensemble of `admin` with that of the client ports `hosts`. `file` is the configuration that names these ports, if any.
 pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> EnsembleMatch {
-    let Some(response) = ask(admin, "identity", SILENCE_MAX) else { return EnsembleMatch::Accepted };
-    let Ok(identity) = serde_json::from_value::<ServerIdentity>(response) else { return compare_old_server(admin, hosts, file, tls) };
+    let Some(response) = ask::<Value>(admin, "identity", SILENCE_MAX) else { return EnsembleMatch::Accepted };
+    let Ok(identity) = serde_json::from_value::<ServerIdentity>(response) else { return compare_zookeeper(admin, hosts, file, tls) };
     let quorum: Vec<_> = identity.members.iter().flat_map(|member| member.quorum_addresses.clone()).collect();
     let lines = quorum_addresses(file);
     // Two ensembles cannot share a quorum address.
@@ -66,7 +69,7 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
         return EnsembleMatch::Accepted;
     }
     // The peers are asked last, because a hung peer delays the response.
-    let with_peers = ask(admin, "identity?peers=true", MEMBER_LIMIT).and_then(|response| serde_json::from_value(response).ok());
+    let with_peers = ask(admin, "identity?peers=true", MEMBER_LIMIT);
     let members = with_peers.unwrap_or(identity).members;
     let are_all_known = members.iter().all(|member| member.instance_id.is_some());
     if has_id(&members) {
@@ -80,7 +83,7 @@ pub(super) fn compare(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
     }
 }
 
-pub(super) fn ask(admin: &Address, command: &str, silence_max: Duration) -> Option<Value> {
+pub(super) fn ask<T: DeserializeOwned>(admin: &Address, command: &str, silence_max: Duration) -> Option<T> {
     let (_, body) = Exchange::open_anonymous(admin, command, silence_max).and_then(Exchange::finish).ok()?;
     serde_json::from_slice(&body).ok()
 }
@@ -95,24 +98,54 @@ fn value_of(hosts: &[Host], tls: &TlsArguments, word: &'static str, prefix: &'st
     })
 }
 
-/// For an AdminServer without the `identity` command, which is ZooKeeper or Paddock before 0.6.0.
-fn compare_old_server(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> EnsembleMatch {
-    let view = ask(admin, "voting_view", SILENCE_MAX).unwrap_or_default();
+/// ZooKeeper's response to `voting_view`.
+#[derive(Deserialize)]
+struct VotingViewResponse {
+    current_config: BTreeMap<String, VoterAddresses>,
+}
+
+#[derive(Deserialize)]
+struct VoterAddresses {
+    #[serde(default)]
+    server_addresses: Vec<String>,
+    client_address: Option<String>,
+}
+
+/// ZooKeeper's response to `configuration`.
+#[derive(Deserialize)]
+struct ConfigurationResponse {
+    client_port: u16,
+}
+
+/// ZooKeeper's response to `server_stats`.
+#[derive(Deserialize)]
+struct ServerStatsResponse {
+    server_stats: ProcessedZxid,
+}
+
+#[derive(Deserialize)]
+struct ProcessedZxid {
+    last_processed_zxid: i64,
+}
+
+/// For ZooKeeper's AdminServer, which has no `identity` command.
+fn compare_zookeeper(admin: &Address, hosts: &[Host], file: Option<&Examined>, tls: &TlsArguments) -> EnsembleMatch {
+    let view = ask::<VotingViewResponse>(admin, "voting_view", SILENCE_MAX);
     // A server without a quorum may not report its voters.
-    let is_standalone = view["current_config"].as_object().is_some_and(serde_json::Map::is_empty);
-    let voters = || view["current_config"].as_object().into_iter().flat_map(|voters| voters.values());
+    let is_standalone = view.as_ref().is_some_and(|view| view.current_config.is_empty());
+    let voters = || view.iter().flat_map(|view| view.current_config.values());
     let pair = |host: Host| (host.name, host.port);
-    let quorum: Vec<_> = voters().filter_map(|voter| voter["server_addresses"].as_array()).flatten().filter_map(parse).map(pair).collect();
+    let quorum: Vec<_> = voters().flat_map(|voter| &voter.server_addresses).filter_map(|address| parse(address)).map(pair).collect();
     let lines = quorum_addresses(file);
     if has_any(&quorum, &lines) {
         return EnsembleMatch::Accepted;
     }
-    // A server that answers `whoi` is newer, so it is another process. If either is standalone, they cannot share an ensemble.
+    // A server that answers `whoi` is Paddock, so it is another process. If either is standalone, they cannot share an ensemble.
     let is_either_standalone = is_standalone || (file.is_some() && lines.is_empty());
     if is_either_standalone && value_of(hosts, tls, "whoi", INSTANCE_PREFIX).is_some() {
         return EnsembleMatch::Different;
     }
-    let port = ask(admin, "configuration", SILENCE_MAX).and_then(|response| u16::try_from(response["client_port"].as_i64()?).ok());
+    let port = ask(admin, "configuration", SILENCE_MAX).map(|response: ConfigurationResponse| response.client_port);
     let clients: Vec<_> = voters().filter_map(voter_client_address).map(pair).collect();
     if port.is_none_or(|port| hosts.iter().any(|host| host.port == port)) || has_any(&clients, hosts) {
         EnsembleMatch::Accepted
@@ -127,21 +160,21 @@ fn compare_old_server(admin: &Address, hosts: &[Host], file: Option<&Examined>, 
 
 /// The zxid of a standalone server only grows, so its client port reports a value between two readings from its AdminServer.
 fn has_other_zxid(admin: &Address, hosts: &[Host], tls: &TlsArguments) -> Option<bool> {
-    let read = || ask(admin, "server_stats", SILENCE_MAX)?["server_stats"]["last_processed_zxid"].as_i64();
+    let read = || ask(admin, "server_stats", SILENCE_MAX).map(|response: ServerStatsResponse| response.server_stats.last_processed_zxid);
     let before = read()?;
     let named = i64::from_str_radix(&value_of(hosts, tls, "srvr", "Zxid: 0x")?, 16).ok()?;
     Some(!(before..=read()?).contains(&named))
 }
 
-fn parse(address: &Value) -> Option<Host> {
-    servers::parse(address.as_str()?).ok()?.0.pop()
+fn parse(address: &str) -> Option<Host> {
+    servers::parse(address).ok()?.0.pop()
 }
 
 /// The client address in an entry of `voting_view`. A wildcard address is replaced by the host of the voter's quorum address.
-fn voter_client_address(voter: &Value) -> Option<Host> {
-    let mut client = parse(&voter["client_address"])?;
+fn voter_client_address(voter: &VoterAddresses) -> Option<Host> {
+    let mut client = parse(voter.client_address.as_ref()?)?;
     if client.name.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
-        client.name = parse(&voter["server_addresses"][0])?.name;
+        client.name = parse(voter.server_addresses.first()?)?.name;
     }
     Some(client)
 }
@@ -208,7 +241,7 @@ mod tests {
     #[test]
     fn a_voter_that_listens_on_all_addresses_has_the_host_of_its_quorum_address() {
         for (written, expected) in [("0.0.0.0:2182", Some("zk2:2182")), ("[::1]:2182", Some("[::1]:2182")), ("", None)] {
-            let voter = serde_json::json!({"client_address": written, "server_addresses": ["zk2:2888"]});
+            let voter = VoterAddresses { client_address: Some(written.to_owned()), server_addresses: vec!["zk2:2888".to_owned()] };
             assert_eq!(voter_client_address(&voter).map(|host| host.to_string()).as_deref(), expected);
         }
     }

@@ -7,7 +7,6 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::io;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::failure::{INVALID_INVOCATION, OK, ToolError};
 use super::outline::{Outline, ROOT};
@@ -127,7 +126,7 @@ impl SnapshotVisitor for Details<'_, '_> {
 
 /// The JSON form of the disk usage viewer ncdu.
 fn print_json(outline: &Outline, printer: &mut Printer<'_>) -> io::Result<()> {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
+    let now_ms = crate::times::now_ms();
     printer.print(&format!("[1,0,{{\"progname\":\"SnapshotFormatter.java\",\"progver\":\"0.01\",\"timestamp\":{now_ms}}}"))?;
     let mut inode = 1000_u64;
     // `Some` is a znode to print, and `None` closes a parent's list of children.

@@ -40,7 +40,7 @@ pub(super) fn file_system(prints: bool) -> Box<dyn FileSystem> {
         line.is_shown = true;
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let percent = offset.saturating_mul(100).checked_div(len).unwrap_or(100);
-        console::progress(format_args!("{}: {percent} % of {} MiB", super::printer::one_line(&name), len >> 20));
+        console::progress(format_args!("{}: {percent} % of {}", super::printer::one_line(&name), console::size::format(len)));
     };
     Box::new(WatchedFileSystem(Arc::new(RealFileSystem), Purpose::Progress(Arc::new(show))))
 }

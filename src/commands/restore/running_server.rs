@@ -1,6 +1,6 @@
 //! Detects a server that still runs on the target of a restore. Such a server would overwrite the restored data from its memory.
 //!
-//! A server locks `dataDir` and `dataLogDir` themselves. ZooKeeper and Paddock up to 0.6.0 do not, and a lock moves with a renamed
+//! A server locks `dataDir` and `dataLogDir` themselves. ZooKeeper does not, and a lock moves with a renamed
 //! directory, so the moved lock files and the visible processes are checked too.
 
 use std::fs;
@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use procfs::process::{Process, all_processes};
+use procfs::{Current as _, Uptime};
+
 use crate::commands::backup::args::DataPaths;
 use crate::commands::outcome::{BackupError, Result};
 use crate::storage::directory::VERSION_DIR;
@@ -17,8 +20,6 @@ use crate::storage::inventory::MOVED_AWAY;
 use crate::storage::{File, FileSystem, LOCK_NAME, RealFileSystem};
 use crate::{console, time_limit};
 
-/// The unit of times in `/proc/PID/stat`.
-const TICKS_PER_SECOND: f64 = 100.0;
 const PROCESS_WAIT: Duration = Duration::from_secs(3);
 
 /// Fails if a server is running. Otherwise returns the locks of the target directories that exist.
@@ -49,7 +50,7 @@ pub(super) fn exclude(target: &DataPaths) -> Result<Vec<Box<dyn File>>> {
 fn find_server(dirs: &[PathBuf], target: &DataPaths) -> Option<PathBuf> {
     static WARNING: Once = Once::new();
     let shared = Arc::new((dirs.to_vec(), target.clone()));
-    entries(Path::new("/proc")).filter(|path| name(path).parse::<u32>().is_ok()).find(|process| {
+    all_processes().ok()?.flatten().map(|process| Path::new("/proc").join(process.pid.to_string())).find(|process| {
         let shared = Arc::clone(&shared);
         let path = process.clone();
         let is_server = move || shared.0.iter().any(|dir| writes_in(&path, dir)) || runs_configuration(&path, &shared.1) == Some(true);
@@ -102,26 +103,24 @@ fn writes_in(process: &Path, dir: &Path) -> bool {
 /// Whether a process is a server that was started with the target's configuration file. An idle ZooKeeper has no data file open.
 fn runs_configuration(process: &Path, target: &DataPaths) -> Option<bool> {
     let config = target.config_file.as_ref()?;
-    let command = fs::read_to_string(process.join("cmdline")).ok()?;
-    let words: Vec<&str> = command.split('\0').collect();
+    let details = Process::new_with_root(process.to_owned()).ok()?;
+    let words = details.cmdline().ok()?;
     let is_server = match name(Path::new(words.first()?)) {
         "java" => words.iter().any(|word| word.ends_with(".QuorumPeerMain") || word.ends_with(".ZooKeeperServerMain")),
-        program => program.starts_with("paddock") && words.get(1) == Some(&"server"),
+        program => program.starts_with("paddock") && words.get(1).is_some_and(|word| word == "server"),
     };
     if !is_server || !words.iter().any(|word| is_same_file(process, Path::new(word), config)) {
         return Some(false);
     }
     let existing = target.data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new("."));
     // An operator may have changed dataDir since the start, to prepare a new directory while the server runs on the old directory.
-    let is_edited = config.metadata().ok()?.modified().ok()?.elapsed().ok()?.as_secs_f64() < age_seconds(process)?;
+    let is_edited = config.metadata().ok()?.modified().ok()?.elapsed().ok()?.as_secs_f64() < age_seconds(&details)?;
     let has_old_data = old_data(&target.data_dir).any(|old| !old.ends_with(VERSION_DIR));
     Some(is_same_file(process, existing, existing) && (has_old_data || !is_edited))
 }
 
 /// A lower bound of the time since a process started.
-fn age_seconds(process: &Path) -> Option<f64> {
-    let stat = fs::read_to_string(process.join("stat")).ok()?;
-    let started_ticks: f64 = stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?;
-    let uptime: f64 = fs::read_to_string("/proc/uptime").ok()?.split(' ').next()?.parse().ok()?;
-    Some(uptime - (started_ticks + 2.0) / TICKS_PER_SECOND)
+fn age_seconds(process: &Process) -> Option<f64> {
+    let started_ticks = process.stat().ok()?.starttime;
+    Some(Uptime::current().ok()?.uptime - (started_ticks + 2) as f64 / procfs::ticks_per_second() as f64)
 }

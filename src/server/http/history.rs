@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use paddock_http::{Method, RefusalCode, Request, Response, blocking};
 use paddock_web::Error;
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::authorization::challenged;
@@ -13,6 +12,7 @@ use super::commands::has_role;
 use super::{Services, authorization, copy_id, writers};
 use crate::admin::ServerView;
 use crate::admin::view::Mode;
+use crate::history::documents::{FeedDocument, GoneDocument};
 use crate::history::feed::{self, FeedError, FeedPage, Selection};
 use crate::history::records::{quoted, to_json};
 use crate::history::removed::{DeletionId, Removed};
@@ -104,7 +104,7 @@ fn refusal(error: FeedError) -> Response {
                 "this member's log does not continue from the requested point: the log was purged, has a gap, or has diverged. It has the \
                  transactions after {oldest}. Ask another member, or read the whole tree again"
             );
-            Response::json(410, &json!({"error": "GONE", "message": message, "oldest": oldest.to_string()}))
+            Response::json(410, &to_json(&GoneDocument { error: "GONE".to_owned(), message, oldest: oldest.to_string() }))
         }
     }
 }
@@ -113,8 +113,7 @@ fn page_response(FeedPage { body, next, .. }: FeedPage, is_raw: bool, applied: Z
     let response = if is_raw {
         Response::new(200, "application/octet-stream", body)
     } else {
-        let head = format!(r#"{{"next":"{next}","applied":"{applied}","txns":["#);
-        Response::new(200, "application/json", [head.as_bytes(), &body, b"]}\n"].concat())
+        Response::new(200, "application/json", FeedDocument::body(next, applied, &body))
     };
     response.with_header("Paddock-Next", next.to_string()).with_header("Paddock-Applied", applied.to_string())
 }
@@ -285,8 +284,7 @@ impl HistoryRoutes {
         let read = move |files: &mut Files| {
             let mut subtree = Subtree::below(&path, SUBTREE_BYTES_MAX);
             let last = files.rebuild(moment, &mut subtree)?;
-            let time = serde_json::Value::from(subtree.time_ms);
-            Ok(format!("{{\"zxid\":\"{last}\",\"time\":{time},\"znodes\":{}}}\n", subtree.to_json()))
+            Ok(subtree.to_json(last))
         };
         let body = self.with_files(read).await?.map_err(missing)?;
         Ok(Response::new(200, "application/json", body))

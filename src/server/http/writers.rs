@@ -19,7 +19,7 @@ use crate::tree::acl::Identity;
 
 /// Looks up the client address and identities that this server recorded for each session. Falls back to the session's open connection.
 pub(super) fn own(services: &Services, sessions: &[String]) -> Value {
-    let found = writers::find_lines(&services.settings.storage.data_dir, sessions);
+    let found = writers::find(&services.settings.storage.data_dir, sessions);
     let error = found.as_ref().err().map(ToString::to_string);
     let mut lines = found.unwrap_or_default();
     let is_recorded = services.settings.logs.writers_bytes_max > 0;
@@ -32,7 +32,7 @@ pub(super) fn own(services: &Services, sessions: &[String]) -> Value {
             lines.push(WriterLine { session, time: Some(0), xid: None, who });
         }
     }
-    to_json(&Writers { lines: writers::bounded_lines(lines), notes: Vec::new(), error })
+    to_json(&Writers { lines: writers::bounded(lines), notes: Vec::new(), error })
 }
 
 /// Asks all servers for the client address and identities of each session. Adds a note for each server that could not provide them.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use super::diagnosis::{self, Diagnosis, FileAction, RepairStep};
 use super::{FileEditor, RepairReport, refusal};
@@ -61,9 +61,8 @@ pub(super) fn run(
     let others: BTreeSet<ServerId> = members.servers.into_keys().filter(|&sid| sid != own).collect();
     let snap_dir = &change.place.options.snap_dir;
     let epochs = Epochs::read(fs, snap_dir, last)?;
-    let now_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as i64);
     let known = epochs.accepted.unwrap_or_default().max(last.epoch());
-    let epoch = epoch_after_loss(known, restored_epoch::of_clock(now_ms)).max(known);
+    let epoch = epoch_after_loss(known, restored_epoch::of_clock(crate::times::now_ms())).max(known);
     let step = RepairStep {
         problem: format!("the ensemble has no quorum without {}, which cannot be reached", names(&absent)),
         remedy: format!("{} is rewritten with server {own} as the only member, and all sessions end", file.display()),
