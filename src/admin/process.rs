@@ -18,8 +18,8 @@ pub(crate) fn max_file_descriptors() -> i64 {
     getrlimit(Resource::Nofile).current.map_or(i64::MAX, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
 }
 
-/// The name, type and value of each standard Prometheus process metric. An unavailable value is NaN.
-pub(super) fn standard_metrics() -> [(&'static str, &'static str, f64); 6] {
+/// The name and value of each standard Prometheus process metric. An unavailable value is NaN.
+pub(super) fn standard_metrics() -> [(&'static str, f64); 6] {
     let read = |file| std::fs::read_to_string(file).unwrap_or_default();
     let number = |text: Option<&str>| text.and_then(|text| text.parse().ok()).unwrap_or(f64::NAN);
     let process = read("/proc/self/stat");
@@ -29,12 +29,12 @@ pub(super) fn standard_metrics() -> [(&'static str, &'static str, f64); 6] {
     let booted = number(system.lines().find_map(|line| line.strip_prefix("btime ")));
     let ticks = clock_ticks_per_second() as f64;
     [
-        ("process_cpu_seconds_total", "counter", (field(14) + field(15)) / ticks),
-        ("process_start_time_seconds", "gauge", booted + field(22) / ticks),
-        ("process_open_fds", "gauge", open_file_descriptors() as f64),
-        ("process_max_fds", "gauge", max_file_descriptors() as f64),
-        ("process_virtual_memory_bytes", "gauge", field(23)),
-        ("process_resident_memory_bytes", "gauge", field(24) * page_size() as f64),
+        ("process_cpu_seconds_total", (field(14) + field(15)) / ticks),
+        ("process_start_time_seconds", booted + field(22) / ticks),
+        ("process_open_fds", open_file_descriptors() as f64),
+        ("process_max_fds", max_file_descriptors() as f64),
+        ("process_virtual_memory_bytes", field(23)),
+        ("process_resident_memory_bytes", field(24) * page_size() as f64),
     ]
 }
 

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use paddock_http::prometheus::{Kind, Page, Style};
+
 use super::format::java_double;
 use super::gauges::{self, Number};
 use super::histogram::Histogram;
@@ -13,33 +15,26 @@ use super::summary::{Distribution, Summary, Values};
 use super::view::{LearnerView, Mode, ServerView};
 use super::{own_metrics, process};
 
-/// The media type of the page.
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
 const MEDIAN: &[f64] = &[0.5];
 /// ZooKeeper 3.9 reports 0.9, and 3.10 reports 0.95.
 const PERCENTILES: &[f64] = &[0.5, 0.9, 0.95, 0.99];
 
 /// Renders all metrics. `prefix` is prepended to ZooKeeper's metric names, but not to the `process_` and `paddock_` metrics.
-#[must_use]
-pub fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str) -> String {
-    page_with_suffix(view, window, prefix, false)
-}
-
-/// Like [`page`]. With `ends_in_total`, ZooKeeper's counters have the names of ZooKeeper 3.10. A page never has both names, because some
-/// parsers append `_total` themselves, and would then see each series twice.
-pub(crate) fn page_with_suffix(view: &dyn ServerView, window: &QuantileWindow, prefix: &str, ends_in_total: bool) -> String {
-    let mut page = Page { text: String::with_capacity(64 << 10), prefix, family: String::new() };
+///
+/// With `ends_in_total`, ZooKeeper's counters have the names of ZooKeeper 3.10. A page never has both names, because some parsers append
+/// `_total` themselves, and would then see each series twice.
+pub(crate) fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str, ends_in_total: bool) -> String {
+    let mut writer = Writer { page: Page::with_capacity(Style::Java(java_double), 64 << 10), prefix };
     let learners = view.learners();
-    page.gauges(view);
-    page.counters(view, ends_in_total);
-    page.summaries(view, window);
-    page.learner_summaries(&learners);
-    for (name, kind, value) in process::standard_metrics() {
-        page.single(name, kind, value);
+    writer.gauges(view);
+    writer.counters(view, ends_in_total);
+    writer.summaries(view, window);
+    writer.learner_summaries(&learners);
+    for (name, value) in process::standard_metrics() {
+        writer.single(name, Kind::of_name(name), value);
     }
-    page.own(view, &learners);
-    page.text
+    writer.own(view, &learners);
+    writer.page.finish()
 }
 
 /// Implements the `name[]` query parameter: keeps only the samples with these names, and their HELP and TYPE lines.
@@ -61,14 +56,13 @@ pub fn select(page: &str, names: &[&str]) -> String {
     selected
 }
 
-struct Page<'a> {
-    text: String,
+struct Writer<'a> {
+    page: Page<'a>,
+    /// The prefix of ZooKeeper's metric names.
     prefix: &'a str,
-    /// Full name of the family that is being written.
-    family: String,
 }
 
-impl Page<'_> {
+impl Writer<'_> {
     fn gauges(&mut self, view: &dyn ServerView) {
         let mut all = gauges::of_server(view);
         if let Some(mut ensemble) = view.ensemble() {
@@ -79,12 +73,12 @@ impl Page<'_> {
             all.extend(gauges::of_member(view, &ensemble));
         }
         for (name, value) in all.into_iter().filter(|(name, _)| *name != gauges::FOLLOWERS) {
-            self.single(name, "gauge", value.into());
+            self.single(name, Kind::Gauge, value.into());
         }
         let quotas = view.quotas();
         for (name, value) in gauges::OF_QUOTA {
-            self.begin(name, "gauge", name);
-            quotas.iter().for_each(|quota| self.sample("", &[("key", &quota.namespace)], Number::from(value(quota)).into()));
+            self.begin(name, Kind::Gauge, name);
+            quotas.iter().for_each(|quota| self.page.sample(&[("key", &quota.namespace)], Number::from(value(quota)).into()));
         }
     }
 
@@ -95,27 +89,27 @@ impl Page<'_> {
         };
         let metrics = view.metrics();
         for (name, counter) in metrics.counters.all().into_iter().chain(metrics.newer.all()).chain(metrics.own.all()) {
-            self.single(&full_name(name), "counter", counter.value() as f64);
+            self.single(&full_name(name), Kind::Counter, counter.value() as f64);
         }
         let name = full_name("quota_exceeded_error_per_namespace");
-        self.begin(&name, "counter", &name);
+        self.begin(&name, Kind::Counter, &name);
         for (label, counter) in metrics.namespaces.quota_exceeded_error.all() {
-            self.sample("", &[("key", &label)], counter.value() as f64);
+            self.page.sample(&[("key", &label)], counter.value() as f64);
         }
     }
 
     fn summaries(&mut self, view: &dyn ServerView, window: &QuantileWindow) {
         let metrics = view.metrics();
         for (name, summary) in metrics.summaries.all() {
-            self.begin(name, "summary", name);
+            self.begin(name, Kind::Summary, name);
             self.summary(&[], MEDIAN, &window.recent(name, "", summary.distribution()), summary.values());
         }
         for (name, summary) in metrics.percentile_summaries.all() {
-            self.begin(name, "summary", name);
+            self.begin(name, Kind::Summary, name);
             self.summary(&[], PERCENTILES, &window.recent(name, "", summary.distribution()), summary.values());
         }
         for (name, set) in metrics.namespaces.summaries() {
-            self.begin(name, "summary", name);
+            self.begin(name, Kind::Summary, name);
             for (label, summary) in set.all() {
                 self.summary(&[("key", &label)], MEDIAN, &window.recent(name, &label, summary.distribution()), summary.values());
             }
@@ -125,22 +119,21 @@ impl Page<'_> {
     /// These have no values: a link queues bytes, not packets, and one ack covers many proposals. `paddock_learner_*` replaces them.
     fn learner_summaries(&mut self, learners: &[LearnerView]) {
         for (name, quantiles) in [("learner_handler_qp_size", MEDIAN), ("learner_handler_qp_time_ms", PERCENTILES)] {
-            self.begin(name, "summary", name);
+            self.begin(name, Kind::Summary, name);
             for learner in learners {
                 self.summary(&[("key", &learner.id.to_string())], quantiles, &Distribution::default(), Summary::default().values());
             }
         }
-        self.begin("ack_latency", "summary", "ack_latency");
+        self.begin("ack_latency", Kind::Summary, "ack_latency");
     }
 
     fn own(&mut self, view: &dyn ServerView, learners: &[LearnerView]) {
-        self.begin("paddock_build_info", "gauge", "Always 1; the label is the version of Paddock.");
-        self.sample("", &[("version", env!("CARGO_PKG_VERSION"))], 1.0);
+        self.begin("paddock_build_info", Kind::Gauge, "Always 1; the label is the version of Paddock.");
+        self.page.sample(&[("version", env!("CARGO_PKG_VERSION"))], 1.0);
         for family in own_metrics::families(view, learners) {
-            let kind = if family.name.ends_with("_total") { "counter" } else { "gauge" };
-            self.begin(&format!("paddock_{}", family.name), kind, family.help);
+            self.begin(&format!("paddock_{}", family.name), Kind::of_name(family.name), family.help);
             for (label, value) in family.samples {
-                self.sample("", family.label.map(|name| (name, label.as_str())).as_slice(), value.into());
+                self.page.sample(family.label.map(|name| (name, label.as_str())).as_slice(), value.into());
             }
         }
         let histograms = &view.metrics().histograms;
@@ -154,47 +147,34 @@ impl Page<'_> {
     fn summary(&mut self, labels: &[(&str, &str)], quantiles: &[f64], recent: &Distribution, values: Values) {
         for &quantile in quantiles {
             let value = recent.quantile(quantile).map_or(f64::NAN, |value| value as f64);
-            self.sample("", &[labels, &[("quantile", &quantile.to_string())]].concat(), value);
+            self.page.sample(&[labels, &[("quantile", &quantile.to_string())]].concat(), value);
         }
-        self.sample("_count", labels, values.count as f64);
-        self.sample("_sum", labels, values.sum as f64);
+        self.page.sample_with_suffix("_count", labels, values.count as f64);
+        self.page.sample_with_suffix("_sum", labels, values.sum as f64);
     }
 
     fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
-        self.begin(name, "histogram", help);
+        self.begin(name, Kind::Histogram, help);
         // Take the count from the last bucket, so that the two agree even while values are being recorded.
         let mut total = 0;
         for (bound, count) in histogram.cumulative() {
             let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
-            self.sample("_bucket", &[("le", &bound)], count as f64);
+            self.page.sample_with_suffix("_bucket", &[("le", &bound)], count as f64);
             total = count;
         }
-        self.sample("_count", &[], total as f64);
-        self.sample("_sum", &[], histogram.totals().1.as_secs_f64());
+        self.page.sample_with_suffix("_count", &[], total as f64);
+        self.page.sample_with_suffix("_sum", &[], histogram.totals().1.as_secs_f64());
     }
 
-    fn single(&mut self, name: &str, kind: &str, value: f64) {
+    fn single(&mut self, name: &str, kind: Kind, value: f64) {
         self.begin(name, kind, name);
-        self.sample("", &[], value);
+        self.page.sample(&[], value);
     }
 
-    fn begin(&mut self, name: &str, kind: &str, help: &str) {
+    fn begin(&mut self, name: &str, kind: Kind, help: &str) {
         let has_prefix = name.starts_with("paddock_") || name.starts_with("process_");
-        self.family = [if has_prefix { "" } else { self.prefix }, name].concat();
-        self.text.extend(["# HELP ", &self.family, " ", help, "\n# TYPE ", &self.family, " ", kind, "\n"]);
-    }
-
-    fn sample(&mut self, suffix: &str, labels: &[(&str, &str)], value: f64) {
-        self.text.extend([&self.family, suffix]);
-        if !labels.is_empty() {
-            self.text.push('{');
-            for &(name, text) in labels {
-                let escaped = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-                self.text.extend([name, "=\"", &escaped, "\","]);
-            }
-            self.text.push('}');
-        }
-        self.text.extend([" ", &java_double(value), "\n"]);
+        self.page.set_prefix(if has_prefix { "" } else { self.prefix });
+        self.page.family(name, kind, help);
     }
 }
 
@@ -204,7 +184,7 @@ mod tests {
     use super::*;
 
     fn value(server: &FakeServer, window: &QuantileWindow, sample: &str) -> String {
-        let page = page(server, window, "");
+        let page = page(server, window, "", false);
         page.lines().find_map(|line| line.strip_prefix(sample)?.strip_prefix(' ')).expect(sample).to_owned()
     }
 
@@ -248,7 +228,7 @@ mod tests {
 
     #[test]
     fn samples_are_selected_by_their_full_name() {
-        let page = page(&FakeServer::busy(), &QuantileWindow::default(), "zk_");
+        let page = page(&FakeServer::busy(), &QuantileWindow::default(), "zk_", false);
         let expected = "# HELP zk_znode_count znode_count\n# TYPE zk_znode_count gauge\nzk_znode_count 9.0\n";
         assert_eq!(select(&page, &["zk_znode_count", "zk_watch", "uptime"]), expected);
     }
@@ -256,7 +236,7 @@ mod tests {
     #[test]
     fn counters_have_the_names_of_either_release_but_never_both() {
         for ends_in_total in [false, true] {
-            let page = page_with_suffix(&FakeServer::busy(), &QuantileWindow::default(), "", ends_in_total);
+            let page = page(&FakeServer::busy(), &QuantileWindow::default(), "", ends_in_total);
             let has = |name| !select(&page, &[name]).is_empty();
             assert_eq!(["commit_count_total", "commit_count"].map(has), [ends_in_total, !ends_in_total]);
             assert!(["op_count_total", "paddock_reload_failures", "znode_count"].into_iter().all(has));

@@ -6,6 +6,7 @@ mod budget;
 mod connection;
 mod guard;
 mod listener;
+pub mod prometheus;
 mod refusal_code;
 mod request;
 mod response;

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 
+use paddock_http::prometheus::CONTENT_TYPE;
 use paddock_http::{Handler, Https, Method, Options, Reply, Request, Response};
 use parking_lot::Mutex;
 
@@ -65,14 +66,14 @@ pub(super) async fn page(services: &Arc<Services>, request: Request) -> Response
     let make = move || {
         let config = shared.node.config.get();
         let window = shared.exporter.window.lock();
-        prometheus::page_with_suffix(shared.view.as_ref(), &window, &config.metrics.prefix, config.metrics.counters_end_in_total).into()
+        prometheus::page(shared.view.as_ref(), &window, &config.metrics.prefix, config.metrics.counters_end_in_total).into()
     };
     let mut page = services.exporter.cache.get(make).await;
     let names: Vec<&str> = request.query_pairs().iter().filter(|(key, _)| key == "name[]").map(|(_, name)| name.as_str()).collect();
     if !names.is_empty() {
         page = prometheus::select(&String::from_utf8_lossy(&page), &names).into();
     }
-    Response::new(200, prometheus::CONTENT_TYPE, page)
+    Response::new(200, CONTENT_TYPE, page)
 }
 
 /// Periodically advances the sliding time window over which quantiles are computed.
