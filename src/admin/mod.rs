@@ -8,6 +8,7 @@
 
 mod answer;
 mod connections;
+pub(crate) mod documents;
 mod dump;
 mod environment;
 #[cfg(test)]

@@ -1,21 +1,20 @@
 //! Builds the tables of `top`: parses the query, groups one server's samples by a key, and merges the results of several servers.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
+use super::documents::top::{EnsembleLoad, LoadRow, Rates, SessionClient};
 use super::load::{SECONDS_KEPT, Sample, TEXT_BYTES_MAX};
 use crate::ids::SessionId;
 use crate::proto::op_code::OpCode;
 use crate::request::auth::{AuthRules, digest_id};
 
-/// The measures of load. The first is the default sort key.
-pub const MEASURES: [&str; 4] = ["cost", "requests", "bytes", "events"];
-/// All quantities that are summed. Servers exchange them by position, and releases up to 0.5.0 know only [`MEASURES`].
-pub(crate) const ALL_MEASURES: [&str; 6] = [MEASURES[0], MEASURES[1], MEASURES[2], MEASURES[3], "errors", "growth"];
+/// The measures of load. The first is the default sort key. Servers exchange them by position.
+pub const MEASURES: [&str; 6] = ["cost", "requests", "bytes", "events", "errors", "growth"];
 /// The table of error codes, which is added when rows are sorted by errors.
 pub(crate) const ERROR_TABLE: &str = "error";
 /// The keys by which load is summed, and `size` for the largest subtrees.
@@ -26,15 +25,15 @@ pub const LIMIT_MAX: usize = 100;
 const ROWS_BYTES_MAX: usize = 32 << 10;
 const DEPTH_MAX: usize = 16;
 
-/// A sum for each of [`ALL_MEASURES`].
-type Sums = [f64; ALL_MEASURES.len()];
+/// A sum for each of [`MEASURES`].
+type Sums = [f64; MEASURES.len()];
 
 /// The parameters of a `top` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query {
     /// Some of [`TABLES`].
     pub tables: Vec<&'static str>,
-    /// The index of the sort key in [`ALL_MEASURES`].
+    /// The index of the sort key in [`MEASURES`].
     sort: usize,
     /// The maximum number of rows per table.
     pub limit: usize,
@@ -69,7 +68,7 @@ impl Query {
                     let wanted = text.split(',').map(|word| Ok(TABLES[place(word, &TABLES)?])).collect::<Result<Vec<_>, String>>()?;
                     query.tables = TABLES.into_iter().filter(|table| wanted.contains(table)).collect();
                 }
-                "sort" => query.sort = place(text, &ALL_MEASURES)?,
+                "sort" => query.sort = place(text, &MEASURES)?,
                 "limit" => query.limit = count(LIMIT_MAX)?,
                 "seconds" => query.seconds = count(SECONDS_KEPT as usize)? as u32,
                 "depth" => query.depth = count(DEPTH_MAX)?,
@@ -95,7 +94,7 @@ impl Query {
     /// The name of the measure that orders the rows.
     #[must_use]
     pub fn sort(&self) -> &'static str {
-        ALL_MEASURES[self.sort]
+        MEASURES[self.sort]
     }
 
     /// Whether the query has no session, identity or address filter.
@@ -233,26 +232,21 @@ fn read_sums(sums: &Value) -> Sums {
 }
 
 /// Converts sums to rates per second.
-fn rates(sums: Sums, query: &Query) -> Map<String, Value> {
-    let rate = |sum: f64| (sum * 100.0 / f64::from(query.seconds)).round() / 100.0;
-    ALL_MEASURES.into_iter().zip(sums).map(|(name, sum)| (name.to_owned(), rate(sum).into())).collect()
+fn rates(sums: Sums, query: &Query) -> Rates {
+    let [cost, requests, bytes, events, errors, growth] = sums.map(|sum| (sum * 100.0 / f64::from(query.seconds)).round() / 100.0);
+    Rates { cost, requests, bytes, events, errors, growth }
 }
 
-/// Returns the total rates in one server's summary, omitting the measures that an older release does not report.
-#[must_use]
-pub fn total(part: &Value, query: &Query) -> Value {
-    let mut known = rates(read_sums(&part["total"]), query);
-    if part["total"][MEASURES.len()].is_null() {
-        known.retain(|name, _| MEASURES.contains(&name.as_str()));
-    }
-    known.into()
+/// Returns the total rates in one server's summary.
+pub(crate) fn total(part: &Value, query: &Query) -> Rates {
+    rates(read_sums(&part["total"]), query)
 }
 
 /// Merges the servers' summaries, each given with its server id, into `total` and `tables`. `visible` returns the prefix of a path that the
 /// caller may see. Paths that are truncated to the same prefix form one row, marked `is_cut`.
-pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str) -> &str) -> Value {
+pub(crate) fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str) -> &str) -> EnsembleLoad {
     let mut total = Sums::default();
-    let mut tables = Map::new();
+    let mut tables = BTreeMap::new();
     parts.iter().for_each(|(_, part)| add(&mut total, read_sums(&part["total"])));
     for table in query.load_tables() {
         let mut rows = HashMap::<(&str, bool), (Sums, _)>::new();
@@ -265,22 +259,17 @@ pub fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str
         }
         rows.retain(|_, (sums, _)| sums[query.sort] > 0.0);
         let rows = query.ordered(rows).into_iter().take(query.limit).map(|((key, is_cut), (sums, (server, first)))| {
-            let mut row = Value::from(rates(sums, query));
-            row["key"] = key.into();
-            match table {
-                "path" | "subtree" => row["is_cut"] = is_cut.into(),
-                "session" => {
-                    row["server"] = json!(server);
-                    row["address"] = first[2].clone();
-                    row["identity"] = first[3].clone();
-                }
-                _ => {}
+            let text = |place: usize| first[place].as_str().unwrap_or_default().to_owned();
+            LoadRow {
+                key: key.to_owned(),
+                rates: rates(sums, query),
+                is_cut: matches!(table, "path" | "subtree").then_some(is_cut),
+                client: (table == "session").then(|| SessionClient { server: *server, address: text(2), identity: text(3) }),
             }
-            row
         });
         tables.insert(table.to_owned(), rows.collect());
     }
-    json!({ "total": rates(total, query), "tables": tables })
+    EnsembleLoad { total: rates(total, query), tables }
 }
 
 /// Formats indented JSON that is safe on a terminal. serde alone escapes only ASCII control characters.

@@ -35,8 +35,12 @@ impl Server {
 
     fn top(&self, parameters: &str, now_ms: i64) -> Value {
         let query = query(parameters).expect("valid");
-        merge(&[(1, self.part(&query, now_ms))], &query, &mut |path| path)
+        merged(&[(1, self.part(&query, now_ms))], &query, &mut |path| path)
     }
+}
+
+fn merged(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnMut(&str) -> &str) -> Value {
+    json!(merge(parts, query, visible))
 }
 
 fn body(path: &str) -> Vec<u8> {
@@ -72,7 +76,7 @@ fn the_top_ten_keys_of_a_zipf_load_are_ranked_correctly() {
         }
         (id, server.part(&query, 60_000))
     });
-    let top = merge(&parts, &query, &mut |path| path);
+    let top = merged(&parts, &query, &mut |path| path);
     let ranks: Vec<usize> =
         column(&top, "path", "requests").iter().map(|(key, _)| key["/keys/".len()..].parse().expect("a rank")).collect();
     assert!(ranks.len() == 10 && ranks.iter().enumerate().all(|(place, rank)| rank.abs_diff(place) <= 1), "{ranks:?}");
@@ -151,7 +155,7 @@ fn hidden_paths_merge_into_one_row_and_malformed_responses_are_tolerated() {
     let (mut server, query) = (Server::new(1), query("by=path&seconds=1").expect("valid"));
     ["/hidden/a", "/hidden/b", "/hidden"].into_iter().for_each(|path| server.get(path, 1, 0));
     let parts = [(1, server.part(&query, 1000)), (2, json!({"total": "x", "path": [7, [null, [-1]], {}]})), (3, Value::Null)];
-    let top = merge(&parts, &query, &mut |path| path.get(.."/hidden".len()).unwrap_or(path));
+    let top = merged(&parts, &query, &mut |path| path.get(.."/hidden".len()).unwrap_or(path));
     assert_eq!(column(&top, "path", "cost"), [("/hidden", 2.0), ("/hidden", 1.0)]);
     assert_eq!([0, 1].map(|place| top["tables"]["path"][place]["is_cut"].as_bool()), [Some(true), Some(false)]);
 }
@@ -163,7 +167,7 @@ fn sorting_by_events_includes_requests_from_servers_without_events() {
     written.get("/a", 3, 0);
     watched.work(Work::Event(&event), 1, 0);
     let query = query("by=path&seconds=1&sort=events").expect("valid");
-    let top = merge(&[(1, written.part(&query, 1000)), (2, watched.part(&query, 1000))], &query, &mut |path| path);
+    let top = merged(&[(1, written.part(&query, 1000)), (2, watched.part(&query, 1000))], &query, &mut |path| path);
     assert_eq!(column(&top, "path", "cost"), [("/a", 4.0)]);
 }
 
@@ -195,15 +199,14 @@ fn json_output_has_no_terminal_control_characters() {
 }
 
 #[test]
-fn deletions_offset_the_growth_on_other_servers_and_older_releases_add_only_load() {
+fn deletions_offset_the_growth_on_other_servers() {
     let query = query("by=subtree&seconds=1&sort=growth").expect("valid");
     let parts = [
         (1, json!({"subtree": [["/queue", [90, 30, 0, 0, 0, 30]], ["/leak", [6, 2, 0, 0, 0, 2]]]})),
         (2, json!({"subtree": [["/queue", [90, 30, 0, 0, 0, -30]]]})),
-        (3, json!({"subtree": [["/leak", [1, 1, 0, 0]]]})),
+        (3, json!({"subtree": [["/leak", [1, 1, 0, 0, 0, 0]]]})),
     ];
-    let top = merge(&parts, &query, &mut |path| path);
+    let top = merged(&parts, &query, &mut |path| path);
     assert_eq!(column(&top, "subtree", "growth"), [("/leak", 2.0)]);
     assert_eq!(column(&top, "subtree", "cost"), [("/leak", 7.0)]);
-    assert_eq!(total(&json!({"total": [1, 1, 0, 0]}), &query).get("errors"), None);
 }

@@ -9,12 +9,14 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::admin_request;
 use super::top::printable;
+use crate::admin::documents::QueryOutcome;
+use crate::admin::documents::ensemble::{LearnerState, MemberState, MemberStates};
 use crate::admin::reached_limit::ReachedLimit;
-use crate::admin::tolerance::{self, CheckOutcome, CheckReport, CheckedPair};
+use crate::admin::tolerance::{self, CheckOutcome, CheckedPair};
 use crate::admin::top::printable_json;
 use crate::client::connect_args::ConnectArguments;
 use crate::client::servers::Host;
@@ -36,23 +38,6 @@ const UNKNOWN: &str = "unknown";
 /// The findings of a serving voter that threaten the quorum. Findings such as `no-quorum` are missing, because the roles already show
 /// those problems, and the findings outlast them by a few seconds.
 const THREATS: [Code; 5] = [Code::ListenFailed, Code::DuplicateMyid, Code::MembershipMismatch, Code::DiskStalled, Code::FrequentElections];
-
-/// The response to the AdminServer's `ensemble` command.
-#[derive(Deserialize)]
-struct MemberStates {
-    server_id: i64,
-    leader_id: Option<i64>,
-    /// How long a learner has not heard from its leader or observer master. Releases up to 0.8.0 do not report it.
-    leader_silence_ms: Option<i64>,
-    client_port: u16,
-    tick_time: i64,
-    /// The `server`, `group` and `weight` lines. `None` on a standalone server.
-    configuration: Option<String>,
-    states: BTreeMap<i64, Value>,
-    /// The members that have repeated their connection checks for this request.
-    #[serde(default)]
-    checked_by: Vec<i64>,
-}
 
 #[derive(Serialize)]
 struct Row {
@@ -120,7 +105,7 @@ fn print(admin: &AdminArguments, config: Option<&Path>, is_json: bool) -> ExitCo
         Ok(Err(reason)) => return console::fail(reason, ExitCode::FAILURE),
         Err(error) => return error.report(),
     };
-    let Some(summary) = MemberStates::deserialize(&response).ok().and_then(|report| report.summarize()) else {
+    let Some(summary) = <MemberStates>::deserialize(&response).ok().and_then(|report| report.summarize()) else {
         return console::fail("cannot read the AdminServer's response; use the same Paddock version as the server", ExitCode::FAILURE);
     };
     let status = match summary.has_quorum {
@@ -137,7 +122,7 @@ impl MemberStates {
             Some(text) => Members::parse(text.as_bytes()).ok()?.0,
             None => Members::default(),
         };
-        let report = |state: &Value| CheckReport::deserialize(&state["checks"]).ok();
+        let report = |state: &MemberState| state.check_report().cloned();
         let mut reports: BTreeMap<_, _> = self.states.iter().filter_map(|(&id, state)| Some((ServerId(id), report(state)?))).collect();
         let outdated = reports.iter_mut().filter(|(id, _)| !self.checked_by.contains(&id.0));
         for outcome in outdated.flat_map(|(_, report)| report.outcomes.values_mut()).filter(|outcome| **outcome == CheckOutcome::Passed) {
@@ -151,7 +136,7 @@ impl MemberStates {
         };
         let mut rows: Vec<_> = self.states.iter().map(|(&id, state)| self.row(id, state, &members, &verifier)).collect();
         let unlisted = verifier.participants().into_iter().filter(|id| !self.states.contains_key(&id.0));
-        rows.extend(unlisted.map(|id| self.row(id.0, &Value::Null, &leader_members, &verifier)));
+        rows.extend(unlisted.map(|id| self.row(id.0, &MemberState::default(), &leader_members, &verifier)));
         std::thread::scope(|scope| {
             for row in rows.iter_mut().filter(|row| row.zxid.is_none() && (row.serves() || row.role == UNKNOWN)) {
                 if let Some(host) = self.client_address(&members, ServerId(row.id)) {
@@ -175,15 +160,15 @@ impl MemberStates {
             has_quorum,
             tolerated_failures,
             configured_failures: tolerance.configured,
-            reached_limit: leader.and_then(|state| ReachedLimit::deserialize(&state["growthLimit"]).ok()),
+            reached_limit: leader.and_then(|state| state.growth_limit.flatten()),
             checks: tolerance.checks,
             members: rows,
         })
     }
 
     /// The state of the reporting server's leader, or of any leader if the reporting server has none.
-    fn leader_state(&self) -> Option<&Value> {
-        let mut leaders = self.states.iter().filter(|(_, state)| state["mode"] == "leader");
+    fn leader_state(&self) -> Option<&MemberState> {
+        let mut leaders = self.states.iter().filter(|(_, state)| state.is_leader());
         leaders.find(|(id, _)| self.leader_id.is_none_or(|leader| leader == **id)).map(|(_, state)| state)
     }
 
@@ -192,39 +177,39 @@ impl MemberStates {
         silence_ms / 2 <= self.tick_time
     }
 
-    fn is_recent(&self, learner: &Value) -> bool {
-        learner["silenceMs"].as_i64().is_some_and(|ms| self.is_short(ms))
+    fn is_recent(&self, learner: &LearnerState) -> bool {
+        self.is_short(learner.silence_ms)
     }
 
-    /// Whether the reporting server has recently heard from its leader, which has not reported its `state`.
-    fn hears_leader(&self, state: &Value) -> bool {
-        self.leader_silence_ms.map_or(state["silence"] != "unreachable", |ms| self.is_short(ms))
+    /// Whether the reporting server has recently heard from its leader.
+    fn hears_leader(&self) -> bool {
+        self.leader_silence_ms.is_some_and(|ms| self.is_short(ms))
     }
 
     /// Whether the leader can count this member's acknowledgements. A follower may not yet know that the leader has dropped it.
     fn is_counted(&self, row: &Row) -> bool {
-        let learner = self.leader_state().map(|leader| &leader["learners"][row.id.to_string()]);
+        let learner = self.leader_state().map(|leader| leader.learners.get(&row.id));
         match row.role.as_str() {
-            "follower" => learner.is_none_or(|learner| learner["isSynced"] == true && self.is_recent(learner)),
+            "follower" => learner.is_none_or(|learner| learner.is_some_and(|learner| learner.is_synced && self.is_recent(learner))),
             _ => row.leads() && self.leader_id.is_none_or(|leader| leader == row.id),
         }
     }
 
-    fn row(&self, id: i64, state: &Value, members: &Members, verifier: &QuorumVerifier) -> Row {
+    fn row(&self, id: i64, state: &MemberState, members: &Members, verifier: &QuorumVerifier) -> Row {
         let member = members.servers.get(&ServerId(id));
         let is_voter = verifier.is_participant(ServerId(id));
-        let learner = self.states.values().map(|state| &state["learners"][id.to_string()]).find(|learner| self.is_recent(learner));
-        let has_leader_view = self.states.values().any(|state| state["mode"] == "leader");
-        let role = match (state["mode"].as_str(), state["silence"].as_str(), learner) {
+        let learner = self.states.values().filter_map(|state| state.learners.get(&id)).find(|learner| self.is_recent(learner));
+        let has_leader_view = self.states.values().any(MemberState::is_leader);
+        let role = match (state.mode.as_deref(), state.silence, learner) {
             (Some("waiting" | "healing"), ..) => "recovering",
             (Some("differs"), ..) => "diverged",
             (Some(mode), ..) => mode,
-            (_, Some("late"), _) => "unresponsive",
-            (.., Some(learner)) if learner["isSynced"] != true => "synchronizing",
+            (_, Some(QueryOutcome::Late), _) => "unresponsive",
+            (.., Some(learner)) if !learner.is_synced => "synchronizing",
             (.., Some(_)) if is_voter => "follower",
             (.., Some(_)) => "observer",
-            _ if self.leader_id == Some(id) && self.hears_leader(state) => "leader",
-            (_, Some("unreachable"), _) => "unreachable",
+            _ if self.leader_id == Some(id) && self.hears_leader() => "leader",
+            (_, Some(QueryOutcome::Unreachable), _) => "unreachable",
             _ if self.leader_id == Some(id) => "unresponsive",
             _ if has_leader_view && is_voter => "disconnected",
             _ => UNKNOWN,
@@ -237,12 +222,12 @@ impl MemberStates {
             is_voter,
             group: members.group_of.get(&ServerId(id)).copied(),
             weight: members.weights().get(&ServerId(id)).copied().filter(|_| members.is_hierarchical()),
-            product: state["version"].is_string().then_some("Paddock"),
-            version: state["version"].as_str().map(str::to_owned),
-            zxid: state["zxid"].as_str().map(str::to_owned),
-            lag: learner.filter(|_| role == "follower").and_then(|learner| learner["lagTxns"].as_u64()),
-            clients: state["connections"].as_u64(),
-            findings: Vec::<String>::deserialize(&state["findingCodes"]).ok(),
+            product: state.version.is_some().then_some("Paddock"),
+            version: state.version.clone(),
+            zxid: state.zxid.clone(),
+            lag: learner.filter(|_| role == "follower").and_then(|learner| learner.lag_txns),
+            clients: state.connections,
+            findings: state.finding_codes.clone(),
         }
     }
 
@@ -390,14 +375,24 @@ impl EnsembleTable {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+
+    fn read_states(states: [(i64, Value); 3]) -> BTreeMap<i64, MemberState> {
+        states.into_iter().map(|(id, state)| (id, serde_json::from_value(state).expect("a valid state"))).collect()
+    }
+
+    fn learner(silence_ms: i64) -> Value {
+        json!(LearnerState { is_synced: true, lag_txns: None, silence_ms, queued_bytes: 0 })
+    }
 
     /// Server 1 follows server 2, which has the synchronized `learners`. Server 1 has `codes`, and `outcome` for its check of server 3.
     fn table_of(learners: &[&str], codes: &[&str], outcome: &str) -> EnsembleTable {
         let lines = "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\nversion=0";
-        let learners = Value::from_iter(learners.iter().map(|&id| (id, json!({"isSynced": true, "silenceMs": 0}))));
+        let learners = Value::from_iter(learners.iter().map(|&id| (id, learner(0))));
         let checks = json!({"configuration": lines, "outcomes": {"2": "passed", "3": outcome}, "is_running": false});
-        let states = BTreeMap::from([
+        let states = read_states([
             (1, json!({"mode": "follower", "findingCodes": codes, "checks": checks})),
             (2, json!({"mode": "leader", "learners": learners})),
             (3, json!({"mode": "follower"})),
@@ -445,7 +440,7 @@ mod tests {
     fn a_zookeeper_member_counts_only_if_its_role_is_known() {
         let summary = |leader: i64, own: Value| {
             let configuration = Some("server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\nversion=0".to_owned());
-            let states = [(1, own), (2, json!({"silence": "unsupported"})), (3, json!({"silence": "unsupported"}))].into();
+            let states = read_states([(1, own), (2, json!({"silence": "unsupported"})), (3, json!({"silence": "unsupported"}))]);
             let report = MemberStates {
                 server_id: 1,
                 leader_id: Some(leader),
@@ -460,7 +455,6 @@ mod tests {
             assert!(summary.has_quorum);
             (Vec::from_iter(summary.members.into_iter().map(|row| row.role)).join(" "), summary.tolerated_failures)
         };
-        let learner = |ms: i64| json!({"isSynced": true, "silenceMs": ms});
         let leader = |ms| json!({"mode": "leader", "learners": {"2": learner(0), "3": learner(ms)}});
         assert_eq!(summary(2, json!({"mode": "follower"})), ("follower leader unknown".to_owned(), 0));
         assert_eq!(summary(1, leader(900)), ("leader follower follower".to_owned(), 1));
@@ -472,7 +466,7 @@ mod tests {
         for (silence, leader_silence_ms, role) in [
             ("unsupported", Some(900), "leader"),
             ("unreachable", Some(900), "leader"),
-            ("unsupported", None, "leader"),
+            ("unsupported", None, "unresponsive"),
             ("unsupported", Some(9000), "unresponsive"),
             ("unreachable", Some(9000), "unreachable"),
             ("unreachable", None, "unreachable"),
@@ -483,10 +477,11 @@ mod tests {
                 "leader_silence_ms": leader_silence_ms,
                 "client_port": 0,
                 "tick_time": 2000,
+                "checked_by": [],
                 "configuration": "server.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\nserver.3=127.0.0.1:5:6\nversion=0",
                 "states": {"1": {"mode": "follower"}, "2": {"silence": silence}, "3": {"silence": silence}},
             });
-            let table = MemberStates::deserialize(&report).expect("a valid response").summarize().expect("a valid configuration");
+            let table = <MemberStates>::deserialize(&report).expect("a valid response").summarize().expect("a valid configuration");
             assert_eq!((table.members[1].role.as_str(), table.has_quorum), (role, role == "leader"), "{report}");
         }
     }

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
 
 use super::top::printable;
 use super::{admin_request, examine};
+use crate::admin::documents::ScrubReport;
 use crate::commands::locate::{AdminArguments, ZooCfg};
 use crate::console;
 use crate::storage::RealFileSystem;
@@ -81,10 +81,10 @@ fn scrub_by_files(config: &Path) -> ExitCode {
 }
 
 fn report(answer: &str) -> Result<String, String> {
-    let answer: Value = serde_json::from_str(answer).unwrap_or_default();
-    let Some(findings) = answer["findings"].as_array() else {
-        return Err(format!("The reason: {}", answer["error"].as_str().unwrap_or("its answer cannot be read")));
+    let answer: ScrubReport = serde_json::from_str(answer).unwrap_or_default();
+    let Some(findings) = answer.findings else {
+        return Err(format!("The reason: {}", answer.error.as_deref().unwrap_or("its answer cannot be read")));
     };
-    let repaired: String = findings.iter().filter_map(Value::as_str).map(|finding| format!("repaired: {finding}\n")).collect();
+    let repaired: String = findings.iter().map(|finding| format!("repaired: {finding}\n")).collect();
     Ok(repaired + "files and tree are intact\n")
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::top::printable;
 use super::{admin_request, local_findings};
+use crate::admin::documents::ModeReport;
 use crate::admin::top::printable_json;
 use crate::client::cause::ConnectionCause;
 use crate::client::connect_args::{ConnectArguments, SERVER_VARIABLE};
@@ -316,11 +317,10 @@ fn without_port(arguments: &Status, examined: Option<&Examined>) -> ExitCode {
 fn ask_local_socket(examined: &Examined) -> Option<SrvrAnswer> {
     let state =
         admin_request::send_within(&[local_socket(&examined.config.storage.data_dir).ok()?], "GET", "mode", CONNECT_TIMEOUT).ok()?;
-    Some(match state["mode"].as_str()? {
+    let ModeReport { mode, version } = serde_json::from_value(state).ok()?;
+    Some(match mode.as_str() {
         "leader" if !examined.config.ensemble.leader_serves => SrvrAnswer::Refuses(NOT_SERVING),
-        mode @ ("leader" | "follower" | "observer" | "standalone" | "read-only") => {
-            SrvrAnswer::Serves { mode: mode.to_owned(), kind: Kind::Paddock(state["version"].as_str()?.to_owned()) }
-        }
+        "leader" | "follower" | "observer" | "standalone" | "read-only" => SrvrAnswer::Serves { mode, kind: Kind::Paddock(version) },
         _ => SrvrAnswer::Refuses(NOT_SERVING),
     })
 }

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::admin_request;
-use crate::admin::top::{ALL_MEASURES, ERROR_TABLE, MEASURES, Query, TABLES, printable_json};
+use crate::admin::documents::QueryOutcome;
+use crate::admin::documents::top::{LoadRow, Rates, SizeTable, TopReport};
+use crate::admin::top::{ERROR_TABLE, MEASURES, Query, TABLES, printable_json};
 use crate::commands::locate::{ADMIN_DEFAULT, AdminArguments, LocateError, ZooCfg};
-use crate::console::{self, duration};
+use crate::console::{self, duration, size};
 
 /// Long enough for the server's scan for the largest subtrees, which takes up to 20 s.
 const SILENCE_MAX: Duration = Duration::from_secs(40);
@@ -52,7 +55,7 @@ pub struct Top {
     #[arg(long, value_name = "TABLE,…", value_delimiter = ',', value_parser = PossibleValuesParser::new(TABLES))]
     by: Vec<String>,
     /// The order of the rows [default: cost].
-    #[arg(long, value_name = "MEASURE", value_parser = PossibleValuesParser::new(ALL_MEASURES))]
+    #[arg(long, value_name = "MEASURE", value_parser = PossibleValuesParser::new(MEASURES))]
     sort: Option<String>,
     /// Rows of each table, up to 100 [default: 10 with --by, else 5].
     #[arg(long, value_name = "N")]
@@ -100,6 +103,15 @@ impl Top {
         let encoded = |text| percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC);
         Ok(format!("top?{}", given.iter().map(|(name, value)| format!("{name}={}", encoded(value))).collect::<Vec<_>>().join("&")))
     }
+
+    /// `--json` prints the response itself, including the keys that only a later release knows.
+    fn text(&self, response: &Value) -> Result<String, String> {
+        if self.json {
+            return Ok(printable_json(response));
+        }
+        let report = TopReport::deserialize(response).map_err(|error| format!("cannot read the AdminServer's response: {error}"))?;
+        Ok(tables(&report))
+    }
 }
 
 /// Prints the tables once, or with `--every` until standard output is closed.
@@ -113,10 +125,8 @@ pub fn top(arguments: &Top) -> ExitCode {
         Err(error) => return error.report(),
     };
     loop {
-        let ask = |address| admin_request::send_within(address, "GET", &command, SILENCE_MAX);
-        let report =
-            addresses.chunks(1).find_map(|one| ask(one).map_err(|reason| console::message(format_args!("paddock: {reason}"))).ok());
-        let text = report.map(|report| if arguments.json { printable_json(&report) } else { tables(&report) });
+        let ask = |address| admin_request::send_within(address, "GET", &command, SILENCE_MAX).and_then(|report| arguments.text(&report));
+        let text = addresses.chunks(1).find_map(|one| ask(one).map_err(|reason| console::message(format_args!("paddock: {reason}"))).ok());
         let Some(pause) = arguments.every else {
             return text.map_or(ExitCode::FAILURE, |text| console::finish(text, ExitCode::SUCCESS));
         };
@@ -134,35 +144,16 @@ pub(super) fn printable(text: &str) -> String {
     console::characters::json_escaped(text, false)
 }
 
-fn text_of(value: &Value) -> String {
-    value.as_str().map_or_else(|| printable(&value.to_string()), printable)
-}
-
-fn amount(value: &Value) -> f64 {
-    value.as_f64().unwrap_or(0.0)
-}
-
-fn number(value: &Value) -> String {
-    let amount = amount(value);
+fn number(amount: f64) -> String {
     if amount.abs() >= 10.0 || amount.fract() == 0.0 { format!("{amount:.0}") } else { format!("{amount:.2}") }
 }
 
-fn bytes(value: &Value) -> String {
-    let power = (amount(value).max(1.0).log2() as i32 / 10).min(4);
-    let unit = ["B", "KiB", "MiB", "GiB", "TiB"][power as usize];
-    format!("{:.*} {unit}", usize::from(power > 0), amount(value) / 1024_f64.powi(power))
+fn share(part: f64, whole: f64) -> String {
+    format!("{:.0}%", 100.0 * part / whole.max(f64::MIN_POSITIVE))
 }
 
-fn share(part: &Value, whole: &Value) -> String {
-    format!("{:.0}%", 100.0 * amount(part) / amount(whole).max(f64::MIN_POSITIVE))
-}
-
-fn key(row: &Value) -> String {
-    format!("{}{}", text_of(&row["key"]), if row["is_cut"] == true { "/…" } else { "" })
-}
-
-fn rows(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
+fn key(text: &str, is_cut: bool) -> String {
+    printable(text) + if is_cut { "/…" } else { "" }
 }
 
 /// The key is the last column, so that a long or malicious key cannot shift or imitate the numbers.
@@ -170,60 +161,70 @@ fn line([share, cost, requests, bytes, events, errors, growth]: [&str; 7], key: 
     format!("{share:>5} {cost:>10} {requests:>11} {bytes:>11} {events:>9} {errors:>9} {growth:>9}  {key}\n")
 }
 
-fn tables(report: &Value) -> String {
-    let sort = report["sort"].as_str().unwrap_or_default();
+/// The rate of which a row's share is shown. Growth can be negative, so a share of its total has no meaning.
+fn shared_rate(rates: &Rates, sort: &str) -> Option<f64> {
+    match sort {
+        "cost" => Some(rates.cost),
+        "requests" => Some(rates.requests),
+        "bytes" => Some(rates.bytes),
+        "events" => Some(rates.events),
+        "errors" => Some(rates.errors),
+        _ => None,
+    }
+}
+
+fn tables(report: &TopReport) -> String {
+    let sort = report.sort.as_str();
     let heading = |name: &str| line(["SHARE", "COST/S", "REQUESTS/S", "BYTES/S", "EVENTS/S", "ERRORS/S", "GROWTH/S"], name);
-    let load = |row: &Value, key: &str| {
-        // Growth can be negative, so a share of its total has no meaning.
-        let share = if sort == "growth" { "-".to_owned() } else { share(&row[sort], &report["total"][sort]) };
-        let cell = |measure: &str| row.get(measure).map_or_else(|| "-".to_owned(), number);
-        line([&share, &cell("cost"), &cell("requests"), &bytes(&row["bytes"]), &cell("events"), &cell("errors"), &cell("growth")], key)
+    let load = |rates: &Rates, key: &str| {
+        let part_and_whole = shared_rate(rates, sort).zip(shared_rate(&report.load.total, sort));
+        let share = part_and_whole.map_or_else(|| "-".to_owned(), |(part, whole)| share(part, whole));
+        let [cost, requests, events, errors, growth] = [rates.cost, rates.requests, rates.events, rates.errors, rates.growth].map(number);
+        line([&share, &cost, &requests, &size::format(rates.bytes.round() as u64), &events, &errors, &growth], key)
     };
     let mut blocks = Vec::new();
-    if rows(&report["servers"]).next().is_some() {
-        let mut text = format!("Load of the last {} s, by {}\n\n{}", number(&report["seconds"]), printable(sort), heading("SERVER"));
-        for server in rows(&report["servers"]) {
-            let missing = |reason| line(["-"; 7], &format!("{} is missing: {reason}", text_of(&server["id"])));
-            text += &match server["state"].as_str() {
-                Some("answered") if rows(&report["servers"]).count() == 1 => load(&server["total"], "this server"),
-                Some("answered") => load(&server["total"], &text_of(&server["id"])),
-                Some("unreachable") => missing("it is down or partitioned"),
-                Some("unsupported") if !MEASURES.contains(&sort) => missing("ZooKeeper and Paddock up to 0.5.0 do not report this measure"),
-                Some("unsupported") => missing("ZooKeeper and Paddock before 0.3.0 do not report load"),
-                _ => missing("it did not answer in time"),
+    if !report.servers.is_empty() {
+        let mut text = format!("Load of the last {} s, by {}\n\n{}", report.seconds, printable(sort), heading("SERVER"));
+        for server in &report.servers {
+            let missing = |reason| line(["-"; 7], &format!("{} is missing: {reason}", server.id));
+            text += &match (&server.total, server.state) {
+                (Some(total), _) if report.servers.len() == 1 => load(total, "this server"),
+                (Some(total), _) => load(total, &server.id.to_string()),
+                (None, QueryOutcome::Unreachable) => missing("it is down or partitioned"),
+                (None, QueryOutcome::Unsupported) => missing("ZooKeeper does not report load"),
+                (None, _) => missing("it did not answer in time"),
             };
-            text.extend(rows(&server["throttled"]).map(|finding| format!("      Finding: {}\n", text_of(finding))));
+            text.extend(server.throttled.iter().flatten().map(|finding| format!("      Finding: {}\n", printable(finding))));
         }
         blocks.push(text);
     }
-    for table in [ERROR_TABLE].into_iter().chain(TABLES).filter(|table| rows(&report["tables"][table]).next().is_some()) {
-        let lines = rows(&report["tables"][table]).map(|row| match table {
-            "session" if row["server"].as_i64() > Some(0) => {
-                load(row, &format!("{} on server {}, {}", key(row), text_of(&row["server"]), client(row)))
-            }
-            "session" => load(row, &format!("{} {}", key(row), client(row))),
-            _ => load(row, &key(row)),
-        });
-        blocks.push(heading(&table.to_uppercase()) + &lines.collect::<String>());
+    for table in [ERROR_TABLE].into_iter().chain(TABLES) {
+        if let Some(rows) = report.load.tables.get(table).filter(|rows| !rows.is_empty()) {
+            blocks.push(heading(&table.to_uppercase()) + &rows.iter().map(|row| load(&row.rates, &label(row))).collect::<String>());
+        }
     }
-    blocks.extend(report.get("size").map(largest));
+    blocks.extend(report.size.as_ref().map(largest));
     blocks.join("\n")
 }
 
-fn client(session: &Value) -> String {
-    let address = text_of(&session["address"]);
-    let identity = text_of(&session["identity"]);
-    if identity.starts_with("ip:") { format!("from {address}") } else { format!("from {address} as {identity}") }
+/// The row's key, and for a session also its server and client.
+fn label(row: &LoadRow) -> String {
+    let key = key(&row.key, row.is_cut == Some(true));
+    let Some(client) = &row.client else { return key };
+    let server = if client.server > 0 { format!(" on server {},", client.server) } else { String::new() };
+    let login = if client.identity.starts_with("ip:") { String::new() } else { format!(" as {}", printable(&client.identity)) };
+    format!("{key}{server} from {}{login}", printable(&client.address))
 }
 
-fn largest(size: &Value) -> String {
+fn largest(table: &SizeTable) -> String {
     let line = |share: &str, bytes: &str, znodes: &str, key: &str| format!("{share:>5} {bytes:>10} {znodes:>11}  {key}\n");
-    let lines = rows(&size["rows"])
-        .map(|row| line(&share(&row["bytes"], &size["bytes"]), &bytes(&row["bytes"]), &number(&row["znodes"]), &key(row)));
-    let note = match (size["is_complete"] == true, size["is_exact"] == true) {
-        (false, _) => format!("The scan stopped after {} znodes. Use `--by size` alone to scan for up to 20 s.\n", number(&size["znodes"])),
+    let lines = table.rows.iter().map(|row| {
+        line(&share(row.bytes as f64, table.bytes as f64), &size::format(row.bytes), &row.znodes.to_string(), &key(&row.key, row.is_cut))
+    });
+    let note = match (table.is_complete, table.is_exact) {
+        (false, _) => format!("The scan stopped after {} znodes. Use `--by size` alone to scan for up to 20 s.\n", table.znodes),
         (true, false) => "There are very many subtrees, so these sizes may be too low.\n".to_owned(),
-        (true, true) if size["znodes"] == 0 => "There is no znode below this path.\n".to_owned(),
+        (true, true) if table.znodes == 0 => "There is no znode below this path.\n".to_owned(),
         (true, true) => String::new(),
     };
     line("SHARE", "BYTES", "ZNODES", "LARGEST SUBTREE") + &lines.collect::<String>() + &note

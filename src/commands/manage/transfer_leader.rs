@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::admin_request;
+use crate::admin::documents::TransferReport;
 use crate::commands::locate::{ADMIN_DEFAULT, AdminArguments, ConfigOption};
 use crate::console;
 
@@ -42,11 +43,11 @@ pub fn transfer_leader(arguments: &TransferLeader) -> ExitCode {
     };
     let command = arguments.id.map_or_else(|| "transfer_leader".to_owned(), |id| format!("transfer_leader?id={id}"));
     let answer = admin_request::send(&addresses, "POST", &command);
-    match answer.map(|answer| ["leader_id", "epoch", "previous_leader_id", "took_ms"].map(|key| answer[key].as_i64())) {
-        Ok([Some(leader), Some(epoch), Some(previous), Some(ms)]) => {
+    match answer.map(serde_json::from_value) {
+        Ok(Ok(TransferReport { previous_leader_id: previous, leader_id: leader, epoch, took_ms: ms })) => {
             console::finish(format_args!("server {leader} leads in epoch {epoch}, after server {previous} ({ms} ms)\n"), ExitCode::SUCCESS)
         }
-        Ok(_) => console::fail("the response names no leader; check `paddock status --ensemble`", ExitCode::FAILURE),
+        Ok(Err(_)) => console::fail("the response names no leader; check `paddock status --ensemble`", ExitCode::FAILURE),
         Err(reason) => console::fail(reason, ExitCode::FAILURE),
     }
 }

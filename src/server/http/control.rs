@@ -11,7 +11,8 @@ use serde_json::{Map, Value, json};
 use super::Services;
 use super::authorization::require_control;
 use super::commands::{answer, failure, name_in};
-use super::json::{Json, fields};
+use super::json::{fields, fields_of};
+use crate::admin::documents::{ScrubReport, TransferReport};
 use crate::admin::sessions::parse_id;
 use crate::config::Change;
 use crate::ids::ServerId;
@@ -152,10 +153,10 @@ fn transfer_leader(services: &Services, operator: Operator<'_>, request: &Reques
     services.node.audit.operation(NAME, operator, argument, result.is_ok());
     tracing::info!(command = NAME, argument, client = %request.peer, is_done = result.is_ok(), "ran an admin command");
     match result {
-        Ok(Transferred { previous, leader, epoch, took }) => answer(
-            NAME,
-            fields! { "previous_leader_id": previous.0, "leader_id": leader.0, "epoch": epoch.0, "took_ms": took.as_millis() as u64 },
-        ),
+        Ok(Transferred { previous, leader, epoch, took }) => {
+            let took_ms = took.as_millis() as u64;
+            answer(NAME, fields_of(&TransferReport { previous_leader_id: previous.0, leader_id: leader.0, epoch: epoch.0, took_ms }))
+        }
         Err(reason) => failure(reason.status(), NAME, &reason.to_string()),
     }
 }
@@ -173,7 +174,7 @@ fn scrubbed(services: &Services, operator: Operator<'_>) -> Response {
     let findings = scrub::at_once(&services.node, &services.snapshots);
     services.node.audit.operation("scrub", operator, "", findings.is_ok());
     match findings {
-        Ok(findings) => answer("scrub", fields! { "findings": Json::array(findings) }),
+        Ok(findings) => answer("scrub", fields_of(&ScrubReport { findings: Some(findings), error: None })),
         Err(reason) => failure(503, "scrub", &reason),
     }
 }

@@ -1,5 +1,9 @@
 //! Formats AdminServer responses as JSON. Key order and whitespace must match ZooKeeper's, because scripts grep for `"error" : null`.
 
+use std::fmt;
+
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserializer, Serialize};
 use serde_json::Value;
 
 /// The members of an object, in their order.
@@ -22,6 +26,30 @@ pub(super) use fields;
 #[inline(never)]
 pub(super) fn named(keys: &[&str], values: Vec<Json>) -> Fields {
     keys.iter().map(|&key| key.to_owned()).zip(values).collect()
+}
+
+/// The fields of a struct in their declared order, which a conversion to [`Value`] would replace by alphabetical order.
+pub(super) fn fields_of(document: &impl Serialize) -> Fields {
+    let text = serde_json::to_vec(document).expect("a document has only string keys");
+    serde_json::Deserializer::from_slice(&text).deserialize_map(OrderedFields).expect("a struct is written as an object")
+}
+
+struct OrderedFields;
+
+impl<'de> Visitor<'de> for OrderedFields {
+    type Value = Fields;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
+        let mut fields = Fields::new();
+        while let Some((key, value)) = map.next_entry::<String, Value>()? {
+            fields.push((key, value.into()));
+        }
+        Ok(fields)
+    }
 }
 
 macro_rules! scalars {
@@ -97,4 +125,17 @@ impl Json {
 fn new_line(out: &mut Vec<u8>, depth: usize) {
     out.push(b'\n');
     out.resize(out.len() + 2 * depth, b' ');
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::documents::TransferReport;
+
+    #[test]
+    fn the_fields_of_a_struct_keep_their_order() {
+        let fields = fields_of(&TransferReport { previous_leader_id: 1, leader_id: 2, epoch: 3, took_ms: 4 });
+        let expected = "{\n  \"previous_leader_id\" : 1,\n  \"leader_id\" : 2,\n  \"epoch\" : 3,\n  \"took_ms\" : 4\n}";
+        assert_eq!(Json::Object(fields).to_bytes(), expected.as_bytes());
+    }
 }

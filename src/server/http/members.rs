@@ -1,21 +1,25 @@
 //! Exchanges JSON queries with the other servers, so that any server can show the whole ensemble in commands and on the web page.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use paddock_http::{Request, blocking};
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::{Services, authorization};
 use crate::admin::ServerView;
+use crate::admin::documents::QueryOutcome;
+use crate::admin::documents::ensemble::{LearnerState, MemberState, MemberStates, PageAddress};
 use crate::admin::reached_limit::{ReachedLimit, Resource};
 use crate::admin::sessions::parse_id;
 use crate::admin::tolerance::CheckReport;
 use crate::admin::top::{self, Query};
+use crate::admin::view::LearnerView;
 use crate::config::HostPort;
 use crate::findings::{self, Code};
 use crate::ids::SessionId;
@@ -67,19 +71,8 @@ pub(super) async fn serve(services: Arc<Services>, port: Option<SocketAddr>) {
 fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Value {
     match question["ask"].as_str() {
         // The zxid is optional, because the web page shows the plain state to unauthenticated visitors.
-        Some("state") if question["withZxid"] == true => {
-            let mut state = state(services, port);
-            let epoch = services.node.ensemble.as_ref().map(|ensemble| ensemble.status().epoch).unwrap_or_default();
-            state["zxid"] = services.node.shared.tree.read().last_zxid().max(epoch.zxid()).to_string().into();
-            let report = checks::report(&services.node);
-            state["findingCodes"] = finding_codes(report.as_ref()).into();
-            state["checks"] = json!(report);
-            if matches!(state["mode"].as_str(), Some("leader" | "standalone")) {
-                state["growthLimit"] = json!(reached_growth_limit(&services.node));
-            }
-            state
-        }
-        Some("state") => state(services, port),
+        Some("state") if question["withZxid"] == true => json!(detailed_state(services, port)),
+        Some("state") => json!(state(services, port)),
         Some("top") => {
             let query = serde_json::from_value::<Vec<_>>(question["query"].clone()).ok().and_then(|pairs| Query::parse(&pairs).ok());
             query.map_or(Value::Null, |query| load(services, &query))
@@ -117,14 +110,14 @@ fn reached_growth_limit(node: &Node) -> Option<ReachedLimit> {
     reached.min_by_key(|limit| limit.free_bytes)
 }
 
-fn finding_codes(report: Option<&CheckReport>) -> Vec<&'static str> {
+fn finding_codes(report: Option<&CheckReport>) -> Vec<String> {
     let mut codes: BTreeSet<_> = findings::current().iter().map(|finding| finding.code).collect();
     // The table of findings lags up to a second behind the checks that the caller has just run.
     codes.remove(&Code::FailoverCheckFailed);
     if report.is_some_and(|report| report.outcomes.values().any(|outcome| outcome.has_failed())) {
         codes.insert(Code::FailoverCheckFailed);
     }
-    codes.into_iter().map(Code::name).collect()
+    codes.into_iter().map(|code| code.name().to_owned()).collect()
 }
 
 /// Asks all other members at once, and returns the answers by their ids.
@@ -160,33 +153,33 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
     let checked_by = if request.query("check") == Some("true") { checks::run_everywhere(node).await } else { Vec::new() };
     let answers = ask_all(services, json!({"ask": "state", "withZxid": true})).await.into_iter();
     let states = answers.map(|(id, answer)| {
-        let mut state = answer.unwrap_or_else(|silence| json!({"silence": word(silence)}));
+        let mut state = answer.unwrap_or_else(|silence| json!({"silence": outcome(silence)}));
         // With dynamic reconfiguration, the last vote may be outdated, and all members adopt the leader's configuration anyway.
         if state["checks"].is_null() && !settings.ensemble.reconfig_enabled {
             state["checks"] = json!(checks::report_from_vote(node, crate::ids::ServerId(id)));
         }
-        (id.to_string(), state)
+        (id, state)
     });
     let leader = node.ensemble.as_ref().map(Ensemble::status).and_then(|status| status.serving.and(status.leader));
     let heard_ms = node.view_replica(Replica::master_heard_ms);
-    Ok(json!({
-        "server_id": settings.ensemble.server_id,
-        "leader_id": leader.map(|id| id.0),
-        "leader_silence_ms": heard_ms.map(|heard_ms| node.clock.monotonic().now_ms() - heard_ms),
-        "client_port": if settings.network.has_client_port { settings.network.client_port } else { 0 },
-        "tick_time": settings.session.tick_time_ms,
-        "configuration": node.ensemble.as_ref().map(|ensemble| ensemble.members.current().text(0)),
-        "checked_by": checked_by,
-        "states": Value::from_iter(states),
+    Ok(json!(MemberStates {
+        server_id: settings.ensemble.server_id,
+        leader_id: leader.map(|id| id.0),
+        leader_silence_ms: heard_ms.map(|heard_ms| node.clock.monotonic().now_ms() - heard_ms),
+        client_port: if settings.network.has_client_port { settings.network.client_port } else { 0 },
+        tick_time: settings.session.tick_time_ms.into(),
+        configuration: node.ensemble.as_ref().map(|ensemble| ensemble.members.current().text(0)),
+        checked_by,
+        states: states.collect(),
     }))
 }
 
-/// The JSON value that explains why a server did not answer.
-pub(super) fn word(silence: NoAnswer) -> &'static str {
+/// Explains in a JSON document why a server did not answer.
+pub(super) fn outcome(silence: NoAnswer) -> QueryOutcome {
     match silence {
-        NoAnswer::Unreachable => "unreachable",
-        NoAnswer::Late => "late",
-        NoAnswer::Unsupported => "unsupported",
+        NoAnswer::Unreachable => QueryOutcome::Unreachable,
+        NoAnswer::Late => QueryOutcome::Late,
+        NoAnswer::Unsupported => QueryOutcome::Unsupported,
     }
 }
 
@@ -214,52 +207,65 @@ pub(super) fn mode(services: &Services) -> &'static str {
 }
 
 /// The synchronization state and lag of each learner, keyed by server id.
-pub(super) fn learners(services: &Services) -> Map<String, Value> {
+pub(super) fn learners(services: &Services) -> BTreeMap<i64, LearnerState> {
     let all = services.view.learners().into_iter().map(|learner| {
-        let state = json!({
-            "isSynced": learner.is_synced,
-            "lagTxns": learner.lag_txns,
-            "silenceMs": learner.silence_ms,
-            "queuedBytes": learner.queued_bytes,
-        });
-        (learner.id.to_string(), state)
+        let LearnerView { id, is_synced, lag_txns, silence_ms, queued_bytes, .. } = learner;
+        (id, LearnerState { is_synced, lag_txns, silence_ms, queued_bytes })
     });
     all.collect()
 }
 
-fn state(services: &Services, port: Option<SocketAddr>) -> Value {
+fn state(services: &Services, port: Option<SocketAddr>) -> MemberState {
     let http = &services.settings.http;
     let page = port.filter(|_| http.page_enabled).map(|port| {
         let host = http.address.clone().unwrap_or_else(|| port.ip().to_string());
         let host = (!port.ip().is_unspecified()).then_some(host);
-        json!({"isHttps": http.force_https, "host": host, "port": port.port(), "isLoopback": port.ip().is_loopback()})
+        PageAddress { is_https: http.force_https, host, port: port.port(), is_loopback: port.ip().is_loopback() }
     });
-    json!({
-        "version": env!("CARGO_PKG_VERSION"),
-        "mode": mode(services),
-        "connections": services.view.connection_count(),
-        "learners": learners(services),
-        "findings": services.view.health().map(|health| health.link_findings).unwrap_or_default(),
-        "page": page,
-        "tolerance": checks::failure_tolerance(&services.node, services.settings.session.tick_time_ms),
-    })
+    MemberState {
+        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        mode: Some(mode(services).to_owned()),
+        connections: Some(services.view.connection_count()),
+        learners: learners(services),
+        findings: services.view.health().map(|health| health.link_findings).unwrap_or_default(),
+        page,
+        tolerance: checks::failure_tolerance(&services.node, services.settings.session.tick_time_ms),
+        ..MemberState::default()
+    }
+}
+
+/// The state with the keys that only authorized callers may see.
+fn detailed_state(services: &Services, port: Option<SocketAddr>) -> MemberState {
+    let node = &services.node;
+    let state = state(services, port);
+    let epoch = node.ensemble.as_ref().map(|ensemble| ensemble.status().epoch).unwrap_or_default();
+    let zxid = node.shared.tree.read().last_zxid().max(epoch.zxid());
+    let report = checks::report(node);
+    MemberState {
+        zxid: Some(zxid.to_string()),
+        finding_codes: Some(finding_codes(report.as_ref())),
+        checks: Some(report),
+        growth_limit: matches!(state.mode.as_deref(), Some("leader" | "standalone")).then(|| reached_growth_limit(node)),
+        ..state
+    }
 }
 
 /// The URL of another server's web page, unless the page is disabled or unreachable. `host` comes from that server's `server.N` line.
 fn page_url(page: &Value, host: &str) -> Option<String> {
+    let page = PageAddress::deserialize(page).ok()?;
     let is_here = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-    let host = page["host"].as_str().unwrap_or(host).trim_matches(['[', ']']);
+    let host = page.host.as_deref().unwrap_or(host).trim_matches(['[', ']']);
     let is_name = host.chars().all(|character| character.is_ascii_alphanumeric() || "-_.:".contains(character));
-    let place = HostPort { host: host.to_owned(), port: page["port"].as_u64()?.try_into().ok()? };
-    let scheme = if page["isHttps"] == true { "https" } else { "http" };
-    (is_name && (is_here || page["isLoopback"] == false)).then(|| format!("{scheme}://{place}/"))
+    let place = HostPort { host: host.to_owned(), port: page.port };
+    let scheme = if page.is_https { "https" } else { "http" };
+    (is_name && (is_here || !page.is_loopback)).then(|| format!("{scheme}://{place}/"))
 }
 
 /// Maps each other server's id to its reported state and page `url`, or to a `silence` field if it did not answer.
 pub(super) async fn states(services: &Services) -> Value {
     let servers = services.node.ensemble.as_ref().map(|ensemble| ensemble.members.current().servers).unwrap_or_default();
     let answers = ask_others(services, &json!({"ask": "state"})).await.into_iter().map(|(id, answer)| {
-        let mut state = answer.unwrap_or_else(|silence| json!({"silence": word(silence)}));
+        let mut state = answer.unwrap_or_else(|silence| json!({"silence": outcome(silence)}));
         let address = servers.get(&crate::ids::ServerId(id)).and_then(|member| member.addresses.first());
         state["url"] = address.and_then(|address| page_url(&state["page"], &address.host)).into();
         (id.to_string(), state)

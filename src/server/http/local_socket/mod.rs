@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use super::commands::report;
 use super::control::Control;
 use super::{Services, archive_port, members, router};
+use crate::admin::documents::ModeReport;
 use crate::admin::identity::directory_id;
 use crate::admin::local_access::{AccessSecret, GRANTED, proof_name, socket_name};
 
@@ -120,7 +121,7 @@ fn handler(services: Arc<Services>) -> Arc<dyn Handler> {
 
 async fn command(services: Arc<Services>, name: String, request: Request) -> Response {
     if name == "mode" {
-        let state = json!({"mode": members::mode(&services), "version": env!("CARGO_PKG_VERSION")});
+        let state = json!(ModeReport { mode: members::mode(&services).to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() });
         report(&name, &request, async { Ok(state) }).await
     } else if router::REPORTS.contains(&name.as_str()) {
         router::own_report(&services, &name, request).await

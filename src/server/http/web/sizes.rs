@@ -5,12 +5,12 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use paddock_web::Error;
-use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
 use super::disk_search::has_step_budget;
 use super::steps;
 use super::tree_reader::TreeReader;
+use crate::admin::documents::top::{SizeRow, SizeTable};
 use crate::admin::load::TEXT_BYTES_MAX;
 use crate::admin::top::Query;
 use crate::tree::disk::FrozenTree;
@@ -93,7 +93,7 @@ impl SizeCount {
         })
     }
 
-    fn to_json(&self, visible: &dyn Fn(&str) -> &str) -> Value {
+    fn table(&self, visible: &dyn Fn(&str) -> &str) -> SizeTable {
         let mut rows = HashMap::<_, Size>::new();
         for (path, size) in &self.subtrees {
             let shown = visible(path);
@@ -104,34 +104,34 @@ impl SizeCount {
         let mut rows: Vec<_> = rows.into_iter().collect();
         rows.sort_unstable_by_key(|&(key, size)| (Reverse(size.bytes), key));
         let rows = rows.into_iter().take(self.query.limit);
-        let rows = rows.map(|((key, is_cut), size)| json!({"key": key, "is_cut": is_cut, "znodes": size.znodes, "bytes": size.bytes}));
-        json!({
-            "rows": Value::from_iter(rows),
-            "znodes": self.total.znodes,
-            "bytes": self.total.bytes,
-            "is_complete": self.is_complete,
-            "is_exact": self.is_complete && !self.has_dropped_trees,
-        })
+        let rows = rows.map(|((key, is_cut), size)| SizeRow { key: key.to_owned(), is_cut, znodes: size.znodes, bytes: size.bytes });
+        SizeTable {
+            rows: rows.collect(),
+            znodes: self.total.znodes,
+            bytes: self.total.bytes,
+            is_complete: self.is_complete,
+            is_exact: self.is_complete && !self.has_dropped_trees,
+        }
     }
 }
 
 /// Returns the largest subtrees. The result is marked incomplete if counting takes longer than `time`.
-pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) -> Result<Value, Error> {
+pub(super) async fn largest(caller: &HttpCaller, query: &Query, time: Duration) -> Result<SizeTable, Error> {
     let caller = caller.clone();
     let mut count = SizeCount::new(query.clone());
     let deadline = Instant::now() + time;
     let mut reader = None;
-    let step = move |result: &mut Value, from| {
+    let step = move |result: &mut SizeTable, from| {
         let reader = reader.get_or_insert_with(|| TreeReader::new(&caller));
         let next = count.step(reader, from);
         count.is_complete = next.is_none();
         let next = next.filter(|_| Instant::now() < deadline);
         if next.is_none() {
-            *result = count.to_json(&|path| reader.visible(path));
+            *result = count.table(&|path| reader.visible(path));
         }
         Ok(next)
     };
-    steps::repeat(Value::Null, Box::new(step)).await
+    steps::repeat(SizeTable::default(), Box::new(step)).await
 }
 
 #[cfg(test)]
@@ -139,6 +139,7 @@ mod tests {
     use std::sync::Arc;
 
     use paddock_engine::Model;
+    use serde_json::json;
 
     use super::*;
     use crate::ids::Zxid;
@@ -166,7 +167,7 @@ mod tests {
         let mut count = count_below("/a");
         assert_eq!(std::iter::repeat_with(|| count.step_on_disk(&tree)).take_while(|has_step_budget| *has_step_budget).count(), 3);
         let many = json!({"key": "/a/many", "is_cut": false, "znodes": STEP_UNITS + 2, "bytes": 9 + 15 * (STEP_UNITS + 1)});
-        assert_eq!(count.to_json(&|path| path)["rows"], json!([many, {"key": "/a/-", "is_cut": false, "znodes": 3, "bytes": 24}]));
+        assert_eq!(json!(count.table(&|path| path))["rows"], json!([many, {"key": "/a/-", "is_cut": false, "znodes": 3, "bytes": 24}]));
     }
 
     #[test]
@@ -175,7 +176,7 @@ mod tests {
             let mut count = SizeCount { is_complete: true, ..count_below("/") };
             (0..3 * SUBTREES_MAX).for_each(|number| count.add(&format!("/{number}"), if number == 7 { 1000 } else { 0 }, has_children));
             assert!(count.subtrees.len() <= SUBTREES_MAX);
-            let result = count.to_json(&|path| path);
+            let result = json!(count.table(&|path| path));
             assert_eq!((&result["rows"][0]["key"], &result["is_exact"]), (&json!("/7"), &json!(!has_children)));
         }
     }
@@ -187,6 +188,6 @@ mod tests {
         count.add("/a", 0, true);
         (0..3 * SUBTREES_MAX).for_each(|number| count.add(&format!("/a/{number}"), 0, false));
         assert!(!count.subtrees.contains_key("/a"));
-        assert_eq!(count.to_json(&|path| path)["is_exact"], true);
+        assert_eq!(json!(count.table(&|path| path))["is_exact"], true);
     }
 }

@@ -122,7 +122,7 @@ impl StatusSource {
         let learners = members::learners(&self.services);
         let members = ensemble.members.current().servers.into_iter().map(|(id, member)| {
             let address = member.addresses.first().map(|first| HostPort { host: first.host.clone(), port: first.quorum_port }.to_string());
-            json!({"id": id.0, "address": address, "isObserver": member.role == Role::Observer, "learner": learners.get(&id.0.to_string())})
+            json!({"id": id.0, "address": address, "isObserver": member.role == Role::Observer, "learner": learners.get(&id.0)})
         });
         json!({
             "id": settings.ensemble.server_id,

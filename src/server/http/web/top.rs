@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use paddock_http::{Request, Response, blocking};
 use paddock_web::Error;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
 use super::tree_reader::TreeReader;
 use super::{Services, sizes, steps};
+use crate::admin::documents::QueryOutcome;
+use crate::admin::documents::top::{ServerLoad, TopReport};
 use crate::admin::top::{self, Query};
 use crate::server::http::{authorization, commands, members};
 
@@ -42,29 +45,29 @@ async fn report(caller: HttpCaller, parameters: Vec<(String, String)>) -> Result
         for (id, answer) in members::ask_others(&caller.services, &json!({"ask": "top", "query": parameters})).await {
             match answer {
                 Ok(part) => parts.push((id, part)),
-                Err(silence) => servers.push(json!({"id": id, "state": members::word(silence), "total": null})),
+                Err(silence) => servers.push(ServerLoad { id, state: members::outcome(silence), total: None, throttled: None }),
             }
         }
         for (id, part) in &parts {
-            servers.push(json!({"id": id, "state": "answered", "total": top::total(part, &query), "throttled": part["throttled"]}));
+            let throttled = Vec::deserialize(&part["throttled"]).ok();
+            servers.push(ServerLoad { id: *id, state: QueryOutcome::Answered, total: Some(top::total(part, &query)), throttled });
         }
-        servers.sort_by_key(|server| server["id"].as_i64());
+        servers.sort_by_key(|server| server.id);
     }
     let merged_for = caller.clone();
     let merged_query = query.clone();
-    let mut report = blocking(move || {
+    let load = blocking(move || {
         let reader = TreeReader::new(&merged_for);
         top::merge(&parts, &merged_query, &mut |path| reader.visible(path))
     })
     .await;
+    let mut report = TopReport { seconds: query.seconds, sort: query.sort().to_owned(), servers, load, size: None };
     // Sizes cannot be filtered by client, because a znode does not record its creator.
     if query.tables == ["size"] || (query.tables.contains(&"size") && query.is_for_all_clients()) {
-        report["size"] = sizes::largest(&caller, &query, if query.tables.len() == 1 { COUNT_TIME_ALONE } else { COUNT_TIME }).await?;
+        let time = if query.tables.len() == 1 { COUNT_TIME_ALONE } else { COUNT_TIME };
+        report.size = Some(sizes::largest(&caller, &query, time).await?);
     }
-    report["seconds"] = query.seconds.into();
-    report["sort"] = query.sort().into();
-    report["servers"] = servers.into();
-    Ok(report)
+    Ok(json!(report))
 }
 
 async fn own_part(caller: HttpCaller, query: Query) -> Result<Value, Error> {
