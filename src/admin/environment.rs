@@ -3,7 +3,9 @@
 use std::env;
 use std::fmt::{self, Write};
 
-use super::process::proc_mebibytes;
+use nix::unistd::{Uid, User};
+use procfs::process::Process;
+use procfs::{Current, Meminfo};
 
 /// The entries that `envi` prints after the version, in order. The JVM keys have placeholder values, because tools expect them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +32,9 @@ impl Environment {
     pub fn of_process() -> Self {
         let system = rustix::system::uname();
         let text = |value: &std::ffi::CStr| value.to_string_lossy().into_owned();
-        let mebibytes = |file, key| format!("{}MB", proc_mebibytes(file, key));
+        let mebibytes = |bytes: Option<u64>| format!("{}MB", bytes.unwrap_or(0) >> 20);
+        let memory = Meminfo::current().ok();
+        let own_pages = Process::myself().and_then(|process| process.statm()).ok();
         Self::new(vec![
             ("host.name", text(system.nodename())),
             ("java.version", "none".to_owned()),
@@ -46,9 +50,9 @@ impl Environment {
             ("user.name", user_name()),
             ("user.home", env::home_dir().map_or_else(|| "?".to_owned(), |home| home.display().to_string())),
             ("user.dir", env::current_dir().map_or_else(|_| String::new(), |dir| dir.display().to_string())),
-            ("os.memory.free", mebibytes("/proc/meminfo", "MemAvailable")),
-            ("os.memory.max", mebibytes("/proc/meminfo", "MemTotal")),
-            ("os.memory.total", mebibytes("/proc/self/status", "VmRSS")),
+            ("os.memory.free", mebibytes(memory.as_ref().and_then(|memory| memory.mem_available))),
+            ("os.memory.max", mebibytes(memory.as_ref().map(|memory| memory.mem_total))),
+            ("os.memory.total", mebibytes(own_pages.map(|pages| pages.resident * procfs::page_size()))),
         ])
     }
 }
@@ -71,16 +75,10 @@ fn java_architecture() -> &'static str {
     }
 }
 
-/// The user's name: from the password file by user id, then from the environment, `?` when neither knows, as in Java.
+/// The user's name: from the user database by user id, then from the environment, `?` when neither knows, as in Java.
 fn user_name() -> String {
-    let uid = rustix::process::getuid().as_raw().to_string();
-    let passwd = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    name_of_uid(&passwd, &uid).or_else(|| env::var("USER").ok()).unwrap_or_else(|| "?".to_owned())
-}
-
-fn name_of_uid(passwd: &str, uid: &str) -> Option<String> {
-    let mut rows = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    rows.find(|fields| fields.get(2) == Some(&uid)).map(|fields| fields[0].to_owned())
+    let user = User::from_uid(Uid::current()).ok().flatten();
+    user.map(|user| user.name).or_else(|| env::var("USER").ok()).unwrap_or_else(|| "?".to_owned())
 }
 
 #[cfg(test)]
@@ -98,13 +96,5 @@ mod tests {
         assert_eq!(keys, KEYS.split_whitespace().collect::<Vec<_>>());
         let max = &environment.entries[15].1;
         assert!(max.strip_suffix("MB").and_then(|n| n.parse::<u64>().ok()).is_some_and(|n| n > 0), "{max}");
-    }
-
-    #[test]
-    fn users_are_found_by_id() {
-        let passwd = "root:x:0:0:root:/:/bin/sh\nshort\nzk:x:1000:1000::/:/bin/sh\n";
-        assert_eq!(name_of_uid(passwd, "1000").as_deref(), Some("zk"));
-        assert_eq!(name_of_uid(passwd, "x"), None);
-        assert_eq!(name_of_uid(passwd, "7"), None);
     }
 }

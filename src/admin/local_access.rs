@@ -38,8 +38,7 @@ pub(crate) fn socket_name((device, inode): (u64, u64)) -> String {
 
 /// A user who can only list the directory learns nothing from this name. Startup removes leftover files with its suffix.
 pub(crate) fn proof_name(secret: &AccessSecret) -> String {
-    let hash: Vec<_> = Sha256::digest(secret).iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}{}.tmp", inventory::ACCESS, hash.concat())
+    format!("{}{}.tmp", inventory::ACCESS, data_encoding::HEXLOWER.encode(&Sha256::digest(secret)))
 }
 
 /// Returns an authenticated connection to the server that uses `data_dir`.

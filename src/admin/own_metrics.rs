@@ -1,7 +1,5 @@
 //! Paddock-specific metrics, which `mntr`, `monitor` and Prometheus report with the prefix `paddock_`.
 
-use std::time::UNIX_EPOCH;
-
 use super::gauges::Number;
 use super::view::{HealthView, LearnerView, Mode, QueueView, ServerView, TenantView, WaitingView};
 use crate::findings::{self, Code, disk_space};
@@ -194,7 +192,7 @@ fn of_certificates(view: &dyn ServerView) -> [Family; 4] {
     let family = |name, help, value| labelled(name, help, "store", &stores, |(label, _)| label.to_string(), value);
     [
         family("certificate_expiry_seconds", "Time until the first certificate of a store expires.", |(_, store)| {
-            let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
+            let now = crate::times::now_ms() / 1000;
             store.not_after.lock().map(|not_after| not_after.saturating_sub(now).into())
         }),
         family("certificate_reloads_total", "Successful certificate reloads.", |(_, store)| Some(store.reloads.value().into())),

@@ -1,6 +1,7 @@
 //! Reads this process's file descriptor count, memory use and CPU time from the operating system.
 
-use rustix::param::{clock_ticks_per_second, page_size};
+use procfs::process::{Process, Stat};
+use procfs::{CurrentSI, KernelStats, page_size, ticks_per_second};
 use rustix::process::{Resource, getrlimit};
 
 /// The number of open file descriptors, or -1 if it is unavailable.
@@ -20,32 +21,19 @@ pub(crate) fn max_file_descriptors() -> i64 {
 
 /// The name and value of each standard Prometheus process metric. An unavailable value is NaN.
 pub(super) fn standard_metrics() -> [(&'static str, f64); 6] {
-    let read = |file| std::fs::read_to_string(file).unwrap_or_default();
-    let number = |text: Option<&str>| text.and_then(|text| text.parse().ok()).unwrap_or(f64::NAN);
-    let process = read("/proc/self/stat");
-    let system = read("/proc/stat");
-    // Numbered as in proc_pid_stat(5). The second field is a name in parentheses, which may hold spaces.
-    let field = |at: usize| number(process.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(at - 3)));
-    let booted = number(system.lines().find_map(|line| line.strip_prefix("btime ")));
-    let ticks = clock_ticks_per_second() as f64;
+    let stat = Process::myself().and_then(|process| process.stat()).ok();
+    let field = |read: fn(&Stat) -> u64| stat.as_ref().map_or(f64::NAN, |stat| read(stat) as f64);
+    // Unlike `procfs::boot_time_secs`, this is not cached, so it follows a step of the wall clock.
+    let booted = KernelStats::current().map_or(f64::NAN, |kernel| kernel.btime as f64);
+    let ticks = ticks_per_second() as f64;
     [
-        ("process_cpu_seconds_total", (field(14) + field(15)) / ticks),
-        ("process_start_time_seconds", booted + field(22) / ticks),
+        ("process_cpu_seconds_total", field(|stat| stat.utime + stat.stime) / ticks),
+        ("process_start_time_seconds", booted + field(|stat| stat.starttime) / ticks),
         ("process_open_fds", open_file_descriptors() as f64),
         ("process_max_fds", max_file_descriptors() as f64),
-        ("process_virtual_memory_bytes", field(23)),
-        ("process_resident_memory_bytes", field(24) * page_size() as f64),
+        ("process_virtual_memory_bytes", field(|stat| stat.vsize)),
+        ("process_resident_memory_bytes", field(|stat| stat.rss * page_size())),
     ]
-}
-
-/// A value in mebibytes from a file of `/proc` with lines like `VmRSS:  1234 kB`; 0 when it is not there.
-pub(crate) fn proc_mebibytes(file: &str, key: &str) -> u64 {
-    std::fs::read_to_string(file).map_or(0, |text| kibibytes_in(&text, key) / 1024)
-}
-
-fn kibibytes_in(text: &str, key: &str) -> u64 {
-    let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(':'));
-    value.and_then(|rest| rest.split_whitespace().next()?.parse().ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -64,12 +52,9 @@ mod tests {
     }
 
     #[test]
-    fn values_of_proc_files_are_found() {
-        let text = "VmRSSX:\t 9 kB\nVmRSS:\t  204800 kB\nBad: x\n";
-        assert_eq!(kibibytes_in(text, "VmRSS"), 204_800);
-        assert_eq!(kibibytes_in(text, "Bad"), 0);
-        assert_eq!(kibibytes_in(text, "None"), 0);
-        assert!(proc_mebibytes("/proc/meminfo", "MemTotal") > 0);
-        assert_eq!(proc_mebibytes("/proc/no-such-file", "MemTotal"), 0);
+    fn all_standard_metrics_are_available() {
+        for (name, value) in standard_metrics() {
+            assert!(value >= 0.0, "{name} is {value}");
+        }
     }
 }

@@ -13,7 +13,7 @@ use crate::console;
 use crate::storage::directory::{self, VERSION_DIR};
 use crate::storage::kept_history::KeptHistory;
 use crate::storage::{FileSystem, FilesLock, RealFileSystem, purge as purge_files};
-use crate::times::Times;
+use crate::times::{Times, now_ms};
 
 /// The smallest number of snapshots to keep, as in ZooKeeper.
 const COUNT_MIN: usize = 3;
@@ -95,7 +95,7 @@ fn history_warning(start_ms: Option<i64>, age_ms: u64) -> Option<String> {
                     deletions cannot be undone. Run `paddock snapshot take`, or set paddock.storeSnapshotInterval";
         return Some(text.to_owned());
     };
-    let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    let now_ms = now_ms().max(0).unsigned_abs();
     (now_ms.saturating_sub(start_ms.unsigned_abs()) < age_ms).then(|| {
         format!(
             "deletions before {} can no longer be undone. To keep the history for paddock.historyAge, set autopurge.purgeInterval \
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn only_a_history_below_its_configured_age_causes_a_warning() {
         const HOUR_MS: u64 = 3_600_000;
-        let start_ms = UNIX_EPOCH.elapsed().expect("a clock").as_millis() as i64 - 2 * HOUR_MS as i64;
+        let start_ms = now_ms() - 2 * HOUR_MS as i64;
         assert_eq!([0, 1, 3].map(|hours| history_warning(Some(start_ms), hours * HOUR_MS).is_some()), [false, false, true]);
         assert!(history_warning(None, 0).is_some_and(|text| text.contains("only copy")));
     }

@@ -80,7 +80,7 @@ pub fn show_settings(arguments: &ShowSettings) -> ExitCode {
 /// Formats a table with the key, effective value and meaning of each memory limit.
 fn memory_table(settings: &Config) -> String {
     let plan = MemoryPlan::of(settings);
-    let size = |key, bytes: u64, what: &str| (key, bytes, format!("{:.1} MiB: {what}", bytes as f64 / f64::from(1 << 20)));
+    let size = |key, bytes: u64, what: &str| (key, bytes, format!("{}: {what}", crate::console::size::format(bytes)));
     let or_none = |key, bytes: Option<u64>, what, none: &str| bytes.map_or((key, 0, none.to_owned()), |bytes| size(key, bytes, what));
     let tree = if settings.storage.store.on_disk { "the limit for ephemerals and ACLs" } else { "the tree memory limit" };
     let rows = [

@@ -127,11 +127,11 @@ pub(super) fn refusal(shared: &Shared, word: Word, free_bytes: usize) -> Option<
     let bytes = count * ENTRY_BYTES + path_bytes * PATH_COPIES;
     (bytes > free_bytes).then(|| {
         format!(
-            "{} is not executed because its list needs about {} MiB of memory, and the server has {} MiB free. Use {alternative}, or give \
+            "{} is not executed because its list needs about {} of memory, and the server has {} free. Use {alternative}, or give \
              the server more memory (paddock.memory).",
             word.name(),
-            bytes.div_ceil(1 << 20),
-            free_bytes >> 20
+            paddock_console::size::format(bytes),
+            paddock_console::size::format(free_bytes)
         )
     })
 }

@@ -6,6 +6,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use procfs::process::{Process, all_processes};
+
 use super::{at, dpkg, exists, read, scripts, step};
 use crate::commands::manage::env_files;
 use crate::config;
@@ -184,16 +186,15 @@ impl Installation {
 
     /// Returns the process id of a running Paddock server that these scripts started.
     pub fn running_paddock(&self) -> Option<String> {
-        let words = |process: &Path, name| fs::read(process.join(name)).unwrap_or_default();
-        let names_bin = |word: &[u8]| {
-            let folder = word.strip_prefix(b"PADDOCK_ZOOBINDIR=").map(|folder| Path::new(OsStr::from_bytes(folder)));
-            folder.and_then(|folder| folder.canonicalize().ok()).is_some_and(|folder| folder == self.bin)
+        // `Process::cmdline` fails if any argument, such as the path of zoo.cfg, is not UTF-8.
+        let is_server = |process: &Process| {
+            let mut words = Vec::new();
+            let is_read = process.open_relative("cmdline").is_ok_and(|mut file| io::Read::read_to_end(&mut file, &mut words).is_ok());
+            is_read && words.split(|byte| *byte == 0).nth(1) == Some(b"server")
         };
-        let process = fs::read_dir("/proc").ok()?.flatten().find(|process| {
-            words(&process.path(), "cmdline").split(|byte| *byte == 0).nth(1) == Some(b"server")
-                && words(&process.path(), "environ").split(|byte| *byte == 0).any(names_bin)
-        })?;
-        process.file_name().into_string().ok()
+        let bin_dir = |process: &Process| Path::new(process.environ().ok()?.get(OsStr::new("PADDOCK_ZOOBINDIR"))?).canonicalize().ok();
+        let mut servers = all_processes().ok()?.flatten().filter(is_server);
+        servers.find(|process| bin_dir(process).is_some_and(|dir| dir == self.bin)).map(|process| process.pid.to_string())
     }
 }
 

@@ -124,10 +124,13 @@ pub fn is_only_hook(text: &[u8]) -> bool {
 fn invoked_paths() -> Vec<PathBuf> {
     const LINKS_MAX: usize = 40;
     let name = PathBuf::from(env::args_os().next().unwrap_or_default());
-    let variable = |name| env::var_os(name).unwrap_or_default();
-    let folders = if name.components().count() > 1 { vec![variable("PWD").into()] } else { env::split_paths(&variable("PATH")).collect() };
+    // Unlike the working directory that `which` uses, PWD still contains the links to directories.
+    let found = match name.components().count() {
+        0 | 1 => which::which_all(&name).into_iter().flatten().collect(),
+        _ => vec![PathBuf::from(env::var_os("PWD").unwrap_or_default()).join(&name)],
+    };
     let with_targets = |path| std::iter::successors(Some(path), |path: &PathBuf| Some(path.parent()?.join(path.read_link().ok()?)));
-    let paths = folders.iter().filter_map(|folder: &PathBuf| std::path::absolute(folder.join(&name)).ok());
+    let paths = found.into_iter().filter_map(|path| std::path::absolute(path).ok());
     paths.flat_map(|path| with_targets(path).take(LINKS_MAX)).map(|path| without_dots(&path)).collect()
 }
 
