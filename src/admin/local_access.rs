@@ -105,7 +105,7 @@ fn offer(stream: &mut UnixStream, secret: &AccessSecret) -> io::Result<bool> {
 
 fn described(error: io::Error) -> io::Error {
     io::Error::other(match error.kind() {
-        ErrorKind::ConnectionRefused => "the server is stopped, is in another container, or runs ZooKeeper or an older Paddock",
+        ErrorKind::ConnectionRefused => "the server is stopped, is in another container, or runs ZooKeeper",
         ErrorKind::WouldBlock => "the server did not answer in time",
         ErrorKind::UnexpectedEof => "the server closed the connection",
         _ => return error,

@@ -74,8 +74,8 @@ pub(crate) struct FailureTolerance {
     pub(crate) checks: Vec<CheckedPair>,
 }
 
-/// `verifier` is the leader's quorum rule, and `serving` has the leader and its synchronized followers. Members that run ZooKeeper or an
-/// older release have no entry in `reports`.
+/// `verifier` is the leader's quorum rule, and `serving` has the leader and its synchronized followers. Members that run ZooKeeper have
+/// no entry in `reports`.
 pub(crate) fn assess(
     verifier: &QuorumVerifier,
     serving: &BTreeSet<ServerId>,

@@ -76,7 +76,7 @@ pub(crate) fn record_exit(error: &dyn Display) {
     time_limit::run(EXIT_WAIT, move || WRITER.lock().take().map(|mut writer| writer.write(&[finding])));
 }
 
-/// Returns the lines of the file. A server before 0.5.0 writes no file, so a missing file has no findings.
+/// Returns the lines of the file. ZooKeeper writes no file, so a missing file has no findings.
 pub(crate) fn read(data_dir: &Path) -> io::Result<Vec<String>> {
     let mut bytes = Vec::new();
     match paddock_console::guarded::open(data_dir.join(NAME)) {

@@ -51,7 +51,7 @@ function describeMember(member, { mode, ensemble }) {
   if (said.mode) return [String(said.mode), modeTone(said.mode), counted(said.connections, "connection")];
   if (member.id === ensemble.leader) return ["leader", said.silence === "late" ? "warning" : "good", SILENCES[said.silence] ?? ""];
   if (said.silence === "unreachable" || (!member.isObserver && (mode === "leader" || leader?.learners))) return ["not connected", "bad", "Down or partitioned"];
-  if (said.silence === "unsupported") return [configured, "", "Reachable. Runs ZooKeeper or an older Paddock"];
+  if (said.silence === "unsupported") return [configured, "", "Reachable. Runs ZooKeeper"];
   return [configured, said.silence ? "warning" : "", SILENCES[said.silence] ?? ""];
 }
 

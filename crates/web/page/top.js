@@ -17,7 +17,7 @@ const TOP_FILTERS = ["path", "identity", "address", "session"];
 const SILENCES = {
   unreachable: "Down or partitioned",
   late: "Timed out",
-  unsupported: "No report: runs ZooKeeper or an older Paddock",
+  unsupported: "No report: runs ZooKeeper",
 };
 const topView = { query: {}, loader: new Loader(), sizeLoader: new Loader() };
 

@@ -49,7 +49,6 @@ fn response(address: &Address, exchange: Exchange, method: &str, command: &str) 
     if head.status == 200 && document["error"].is_null() && document["command"] == command {
         return Ok(document);
     }
-    let if_unknown =
-        &format!("the server has no command {command}. It is ZooKeeper, an earlier Paddock or another program; name another member");
+    let if_unknown = &format!("the server has no command {command}. It is ZooKeeper or another program; name another member");
     Err(explain(address, AdminFailure::response(&head, &body, if_unknown)))
 }

@@ -50,7 +50,7 @@ pub struct Status {
     #[command(flatten)]
     config: ZooCfg,
     /// The client addresses of the servers. Each one is asked [default: localhost:2181].
-    #[arg(long, alias = "servers", env = SERVER_VARIABLE, value_name = "HOST:PORT,…")]
+    #[arg(long, env = SERVER_VARIABLE, value_name = "HOST:PORT,…")]
     server: Option<String>,
     /// Succeeds if the server is running, even without a quorum. Use this option for liveness probes.
     #[arg(long)]
@@ -353,7 +353,7 @@ fn ask(host: &Host, transport: &Transport, arguments: &Status, findings: &mut Ve
     }
 }
 
-/// Fetches a member's findings with the four-letter word `hlth`. ZooKeeper and older Paddock releases just close the connection.
+/// Fetches a member's findings with the four-letter word `hlth`. ZooKeeper just closes the connection.
 fn public_findings(host: &Host, transport: &Transport) -> Vec<String> {
     let Answer::Text(text) = words::ask_host(host, transport, "hlth") else { return Vec::new() };
     text.lines().filter_map(|line| line.strip_prefix("Finding: ")).map(|finding| printable(finding).to_string()).collect()

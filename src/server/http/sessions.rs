@@ -81,7 +81,7 @@ pub(super) fn expire(services: &Arc<Services>, session: SessionId) -> Result<(),
             return Err((404, "the session does not exist; it may have expired already"));
         } else if exists() {
             let reason = "neither the leader nor the client's server confirmed the request. One of them must be reachable, and run \
-                          Paddock 0.5.0 or newer. Check `paddock status --ensemble`, and whether the session still exists";
+                          Paddock. Check `paddock status --ensemble`, and whether the session still exists";
             return Err((503, reason));
         }
     }

@@ -198,7 +198,7 @@ async fn receive(services: &Services, request: &mut Request) -> Result<Backgroun
     Err(refusal)
 }
 
-/// Whether a connected member runs a release before 0.6.0, which introduced this query.
+/// Whether a connected member runs ZooKeeper, which answers no queries.
 async fn has_older_member(services: &Services) -> bool {
     let answers = ask_others(services, &serde_json::json!({"ask": "identity"})).await;
     answers.iter().any(|(_, answer)| matches!(answer, Err(NoAnswer::Unsupported)))
