@@ -2,9 +2,12 @@
 
 pub mod archive;
 pub mod backup;
+mod command;
 pub mod history;
 pub mod locate;
 pub mod manage;
 pub mod offline;
 mod outcome;
 pub mod restore;
+
+pub use command::ProgramCommand;

@@ -3,7 +3,6 @@
 
 mod address_limit;
 mod admin_request;
-mod command;
 mod disk_program;
 mod ensemble_status;
 mod env_files;
@@ -28,7 +27,6 @@ use crate::config::{self, Examined};
 use crate::console;
 
 pub use address_limit::fit_into_address_limit;
-pub use command::ProgramCommand;
 pub use disk_program::DiskProgram;
 pub use env_files::EnvFiles;
 pub use foreign_env::print_foreign_env;

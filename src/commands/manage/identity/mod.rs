@@ -13,8 +13,8 @@ use std::time::Duration;
 use clap::{ArgMatches, FromArgMatches};
 
 use self::data_dirs::{DataDirs, IdentityPlan};
-use super::command::ProgramCommand;
 use super::foreign_env;
+use crate::commands::ProgramCommand;
 use crate::commands::offline::{LogAction, SnapshotAction, toolkit_file};
 use crate::console::identity::{self, NOBODY, User};
 use crate::console::{self, guarded, named_files, trust};

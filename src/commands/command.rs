@@ -1,8 +1,8 @@
-//! The commands of the binary. They are defined in the library, so that `identity` can match on them.
+//! The commands of the binary. They are defined in the library, so that `manage::identity` can match on them.
 
 use clap::Subcommand;
 
-use crate::commands::{archive, backup, history, manage, offline, restore};
+use super::{archive, backup, history, manage, offline, restore};
 use crate::{bench, manual, shell};
 
 #[expect(missing_docs, reason = "clap would show doc comments in place of the help of the program and of each command")]
