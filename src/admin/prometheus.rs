@@ -24,7 +24,7 @@ const PERCENTILES: &[f64] = &[0.5, 0.9, 0.95, 0.99];
 /// With `ends_in_total`, ZooKeeper's counters have the names of ZooKeeper 3.10. A page never has both names, because some parsers append
 /// `_total` themselves, and would then see each series twice.
 pub(crate) fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str, ends_in_total: bool) -> String {
-    let mut writer = Writer { page: Page::with_capacity(Style::Java(java_double), 64 << 10), prefix };
+    let mut writer = ServerPage { page: Page::with_capacity(Style::Java(java_double), 64 << 10), prefix };
     let learners = view.learners();
     writer.gauges(view);
     writer.counters(view, ends_in_total);
@@ -56,13 +56,13 @@ pub fn select(page: &str, names: &[&str]) -> String {
     selected
 }
 
-struct Writer<'a> {
+struct ServerPage<'a> {
     page: Page<'a>,
     /// The prefix of ZooKeeper's metric names.
     prefix: &'a str,
 }
 
-impl Writer<'_> {
+impl ServerPage<'_> {
     fn gauges(&mut self, view: &dyn ServerView) {
         let mut all = gauges::of_server(view);
         if let Some(mut ensemble) = view.ensemble() {
