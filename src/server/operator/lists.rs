@@ -130,8 +130,8 @@ pub(super) fn refusal(shared: &Shared, word: Word, free_bytes: usize) -> Option<
             "{} is not executed because its list needs about {} of memory, and the server has {} free. Use {alternative}, or give \
              the server more memory (paddock.memory).",
             word.name(),
-            paddock_console::size::format(bytes),
-            paddock_console::size::format(free_bytes)
+            paddock_console::size::format(bytes as u64),
+            paddock_console::size::format(free_bytes as u64)
         )
     })
 }
