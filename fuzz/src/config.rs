@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use paddock::config::{Members, from_arguments, load, with_dynamic_file};
+use paddock::config::{Members, from_arguments, load, parse_member, with_dynamic_file};
 
 /// The bytes before the first 0xff are the value of `SERVER_JVMFLAGS`, the rest is the file. Without a 0xff all bytes are the file.
 pub fn run(data: &[u8]) {
@@ -41,8 +41,9 @@ fn configuration(text: &[u8]) {
         }
         Err(error) => assert!(!error.to_string().is_empty()),
     }
-    let rewritten = with_dynamic_file(text, "/c/zoo.cfg.dynamic.1", true);
-    assert_eq!(with_dynamic_file(&rewritten, "/c/zoo.cfg.dynamic.1", true), rewritten, "once more changes nothing");
+    let own = parse_member("a:1:2;3;4").expect("a server line");
+    let rewritten = with_dynamic_file(text, "/c/zoo.cfg.dynamic.1", Some(&own));
+    assert_eq!(with_dynamic_file(&rewritten, "/c/zoo.cfg.dynamic.1", Some(&own)), rewritten, "once more changes nothing");
 }
 
 /// A file that is removed after the run.

@@ -13,7 +13,7 @@ use tracing_subscriber::filter::Targets;
 use self::Effect::{Audit, Copied, ReadOnUse};
 use super::*;
 use crate::admin::{FourLetterWords, Word};
-use crate::config::{self, RELOADABLE_KEYS};
+use crate::config::{self, reloadable_keys};
 use crate::ids::SessionId;
 use crate::replica::Restored;
 use crate::server::audit::Operator;
@@ -200,8 +200,8 @@ fn cases() -> impl Iterator<Item = (String, Effect)> {
 
 #[test]
 fn every_reloadable_key_has_a_case() {
-    let covered = BTreeSet::from_iter(CASES.iter().flat_map(|(names, ..)| *names));
-    let reloadable = BTreeSet::from_iter(RELOADABLE_KEYS);
+    let covered = BTreeSet::from_iter(CASES.iter().flat_map(|(names, ..)| *names).copied());
+    let reloadable = BTreeSet::from_iter(reloadable_keys());
     let unmatched = Vec::from_iter(reloadable.symmetric_difference(&covered));
     assert!(unmatched.is_empty(), "CASES needs one row for each reloadable key, and no other: {unmatched:?}");
 }

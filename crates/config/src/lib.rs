@@ -38,7 +38,7 @@ pub use error::{ConfigError, Problem, Reason, Refusal};
 pub use http::{HttpSettings, Written};
 pub use jvm_flags::why_flag_is_ignored;
 pub use jvm_flags::{environment, has_jvm_option, is_flag_difference, jvm_properties, key_of_property};
-pub use keys::RELOADABLE_KEYS;
+pub use keys::reloadable_keys;
 pub use logs::LogSettings;
 pub use members::{HostPort, Member, MemberAddress, MemberError, Members, Role, parse_member};
 pub use memory::limit_bytes as system_memory_bytes;
@@ -48,7 +48,7 @@ pub use nearby::{DataNearby, IGNORE_NEARBY_NAME, check_nearby, holds_data, holds
 pub use notice::{Level, Notice, Origin};
 use paddock_properties::file as properties;
 pub use reload::{Change, Changes, Values};
-pub use rewrite::{with_dynamic_file, with_dynamic_file_of};
+pub use rewrite::with_dynamic_file;
 pub use settings::*;
 pub use store::ZnodeStoreSettings;
 pub use tenants::{TenantLimits, TenantMatch, TenantSettings};

@@ -5,16 +5,10 @@ use super::members::{Member, Members};
 use super::properties;
 use super::text::{decode, trim};
 
-/// Rewrites a static file to take its members from `dynamic_file`. Also removes `clientPort` if `erases_client_port` is set, which is for a
-/// server whose own line contains that port.
+/// Rewrites a static file to take its members from `dynamic_file`. Also removes the keys of each client port that the server line `own`
+/// specifies.
 #[must_use]
-pub fn with_dynamic_file(text: &[u8], dynamic_file: &str, erases_client_port: bool) -> Vec<u8> {
-    without_members(text, dynamic_file, if erases_client_port { &["clientPort"] } else { &[] })
-}
-
-/// Like `with_dynamic_file`, but removes the keys of each client port that the server line `own` specifies.
-#[must_use]
-pub fn with_dynamic_file_of(text: &[u8], dynamic_file: &str, own: Option<&Member>) -> Vec<u8> {
+pub fn with_dynamic_file(text: &[u8], dynamic_file: &str, own: Option<&Member>) -> Vec<u8> {
     let plain = own.and_then(|own| own.client_address.as_ref()).map(|_| "clientPort");
     let secure = own.and_then(|own| own.secure_client_address.as_ref()).map(|_| "secureClientPort");
     without_members(text, dynamic_file, &plain.into_iter().chain(secure).collect::<Vec<_>>())
@@ -84,7 +78,8 @@ mod tests {
     use super::*;
 
     fn rewritten(text: &str, erases_client_port: bool) -> String {
-        String::from_utf8(with_dynamic_file(text.as_bytes(), "/c/zoo.cfg.dynamic.100000000", erases_client_port)).expect("text")
+        let own = erases_client_port.then(|| crate::parse_member("a:1:2;3").expect("a server line"));
+        String::from_utf8(with_dynamic_file(text.as_bytes(), "/c/zoo.cfg.dynamic.100000000", own.as_ref())).expect("text")
     }
 
     #[test]
@@ -103,7 +98,7 @@ mod tests {
         let secure = "secureClientPort=4\nsecureClientPortAddress=h\n";
         let both = format!("{plain}{secure}");
         for (line, kept) in [("a:1:2", both.as_str()), ("a:1:2;3", secure), ("a:1:2;;4", plain), ("a:1:2;3;4", "")] {
-            let text = with_dynamic_file_of(both.as_bytes(), "/d", crate::parse_member(line).ok().as_ref());
+            let text = with_dynamic_file(both.as_bytes(), "/d", crate::parse_member(line).ok().as_ref());
             assert_eq!(String::from_utf8_lossy(&text), format!("{kept}dynamicConfigFile=/d\n"), "{line}");
         }
     }
@@ -119,7 +114,7 @@ mod tests {
     fn other_encodings_and_line_endings_are_rewritten() {
         let expected = "dataDir=/d\ndynamicConfigFile=/c/zoo.cfg.dynamic.100000000\n";
         let units: Vec<u8> = "\u{feff}server.1=a:1:2\ndataDir=/d\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(with_dynamic_file(&units, "/c/zoo.cfg.dynamic.100000000", false), expected.as_bytes());
+        assert_eq!(with_dynamic_file(&units, "/c/zoo.cfg.dynamic.100000000", None), expected.as_bytes());
         assert_eq!(rewritten("\u{feff}server.1=a:1:2\r\ndataDir=/d\r\n", false), expected.replacen('\n', "\r\n", 1));
         assert_eq!(rewritten("server.1=a:1:2\rdataDir=/d\rserver.2=b:1:2\r", false), expected.replacen('\n', "\r\n", 1));
     }
@@ -127,7 +122,7 @@ mod tests {
     #[test]
     fn the_name_of_the_dynamic_file_is_read_back() {
         let name = "/données \\ д/zoo.cfg.dynamic.1";
-        let text = with_dynamic_file(b"", name, false);
+        let text = with_dynamic_file(b"", name, None);
         assert_eq!(properties::parse(&text).expect("well formed")[0].value, name);
     }
 }

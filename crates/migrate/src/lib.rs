@@ -65,7 +65,7 @@ const DENIALS_MAX: u32 = 3;
 
 /// Runs the action and prints its report. The exit status is 0 if it is safe to continue, 1 if not, and 2 for invalid arguments.
 /// `read_files` examines the data files of the member that `--config` names.
-pub fn run_with_files(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCode {
+pub fn run(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCode {
     let common = action.common();
     let report = Plan::new(common).and_then(|plan| match action {
         Action::Check(_) => Ok(check_all(&plan, common, read_files)),

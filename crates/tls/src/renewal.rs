@@ -186,14 +186,9 @@ impl Tls {
         Verdict::of(&self.current().builders, Waiting::Never)
     }
 
-    /// Reloads the files if they have changed. Blocks.
-    pub fn refresh(&self) -> Refresh {
-        self.refresh_with_quorum(None)
-    }
-
-    /// Like [`Tls::refresh`], but also rejects a new key store that `quorum` has too, and rejects. Only the quorum's settings name the
-    /// server's hosts and CA, so other ports cannot detect a wrong name or issuer by themselves.
-    pub fn refresh_with_quorum(&self, quorum: Option<&Self>) -> Refresh {
+    /// Reloads the files if they have changed. Blocks. Rejects a new key store that `quorum` also has and rejects: only the quorum's
+    /// settings name the server's hosts and CA, so other ports cannot detect a wrong name or issuer by themselves.
+    pub fn refresh(&self, quorum: Option<&Self>) -> Refresh {
         self.state.refresh(|| self.directions.read(), |current, files| current.successor(&self.directions, files, quorum))
     }
 

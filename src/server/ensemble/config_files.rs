@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::config::{Members, with_dynamic_file_of};
+use crate::config::{Members, with_dynamic_file};
 use crate::ids::ServerId;
 use crate::storage::{FileSystem, StorageError, whole_file};
 use crate::zab::Configuration;
@@ -61,7 +61,7 @@ impl ConfigFiles {
         let members = Members::parse(&committed.text).map(|(members, _)| members).unwrap_or_default();
         // Replace the target of a symbolic link, not the link itself.
         let file = std::fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
-        let text = with_dynamic_file_of(&text, &dynamic.display().to_string(), members.servers.get(&self.server_id));
+        let text = with_dynamic_file(&text, &dynamic.display().to_string(), members.servers.get(&self.server_id));
         whole_file::write_like(self.fs.as_ref(), &file, &text, &file)?;
         // The proposal in `dynamic.next` is now either committed or obsolete.
         self.forget_proposed();

@@ -160,7 +160,7 @@ impl Certificates {
 impl PortStores {
     fn refresh(&self, all: &Certificates, metrics: &Metrics) -> Refresh {
         let quorum = all.quorum().filter(|_| self.ports != "quorum");
-        match self.tls.refresh_with_quorum(quorum.as_deref()) {
+        match self.tls.refresh(quorum.as_deref()) {
             Refresh::Failed(error) => {
                 tracing::error!(ports = self.ports, %error, "changed certificates cannot be used: the old ones stay in use");
                 self.publish(metrics, Some(false));

@@ -103,32 +103,8 @@ pub(super) fn take_reloadable(running: &mut Config, new: &Config) {
 }
 
 /// The keys that can be changed without a restart, including their aliases.
-pub const RELOADABLE_KEYS: &[&str] = &{
-    let mut names = [""; list_reloadable(&mut [])];
-    list_reloadable(&mut names);
-    names
-};
-
-/// Stores as many reloadable names as fit in `names`, and returns their total count. Uses loops because a `const fn` cannot use iterators.
-const fn list_reloadable(names: &mut [&'static str]) -> usize {
-    let mut count = 0;
-    let mut sections = TABLE;
-    while let [section, rest @ ..] = sections {
-        sections = rest;
-        let mut keys = section.keys;
-        while let [key, rest @ ..] = keys {
-            keys = rest;
-            let mut aliases = if key.reload.is_some() { key.names } else { &[] };
-            while let [name, rest @ ..] = aliases {
-                aliases = rest;
-                if count < names.len() {
-                    names[count] = name;
-                }
-                count += 1;
-            }
-        }
-    }
-    count
+pub fn reloadable_keys() -> impl Iterator<Item = &'static str> {
+    all().filter(|key| key.reload.is_some()).flat_map(|key| key.names).copied()
 }
 
 /// Makes the sections of the table. `table.rs` explains the form of a row.

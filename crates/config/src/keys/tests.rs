@@ -118,9 +118,9 @@ fn a_reload_applies_only_reloadable_keys() {
         let Some(new) = changed(&name) else { continue };
         let mut running = defaults();
         take_reloadable(&mut running, &new);
-        assert!(running == if RELOADABLE_KEYS.contains(&name.as_str()) { new } else { defaults() }, "{name}");
+        assert!(running == if reloadable_keys().any(|key| key == name) { new } else { defaults() }, "{name}");
     }
-    assert!(["maxCnxns", "connectionMaxTokens"].iter().all(|name| RELOADABLE_KEYS.contains(name)));
+    assert!(["maxCnxns", "connectionMaxTokens"].into_iter().all(|name| reloadable_keys().any(|key| key == name)));
 }
 
 #[test]

@@ -68,10 +68,10 @@ fn both_directions_are_renewed_unless_members_would_refuse_the_result() {
     let tls = load_member(&options).expect("loads");
     folder.add_cas(&["next"]);
     folder.issue("out", leaf("new"), Role::Client, "next");
-    assert!(matches!(tls.refresh(), Refresh::Failed(_)));
+    assert!(matches!(tls.refresh(None), Refresh::Failed(_)));
     assert_outcome("the old certificate", handshake_of(tls.server(), tls.client()), "accepted");
     folder.join("private", &["next"]);
-    assert_eq!(tls.refresh(), Refresh::Renewed);
+    assert_eq!(tls.refresh(None), Refresh::Renewed);
     assert_outcome("the new certificate", handshake_of(load(&folder.options("in", "next")).server(), tls.client()), "accepted");
     assert!(tls.trusts_client(&[folder.certificate("out")]));
 }
@@ -86,10 +86,10 @@ fn a_renewed_client_certificate_for_another_host_causes_only_a_warning() {
         let tls = load_member(&options).expect("loads");
         assert_eq!(tls.verdict(), Verdict::default());
         folder.join("live", &["common.pem"]);
-        assert_eq!(tls.refresh(), Refresh::Renewed);
+        assert_eq!(tls.refresh(None), Refresh::Renewed);
         let verdict = tls.verdict();
         assert_eq!((verdict.faults.len(), verdict.doubts.len()), (0, usize::from(verify_client_name)));
         folder.join("live", &["old-localhost.pem"]);
-        assert!(matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("expired")));
+        assert!(matches!(tls.refresh(None), Refresh::Failed(error) if error.to_string().contains("expired")));
     }
 }

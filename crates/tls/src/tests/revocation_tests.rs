@@ -24,7 +24,7 @@ fn assert_client(folder: &Folder, server: &Tls, name: &str, expected: &str) {
 
 fn replace(folder: &Folder, server: &Tls, name: &str) -> Result<(), Error> {
     folder.join("live", &[&format!("{name}.crl")]);
-    match server.refresh() {
+    match server.refresh(None) {
         Refresh::Failed(error) => Err(error),
         _ => Ok(()),
     }

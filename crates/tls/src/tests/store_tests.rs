@@ -99,10 +99,10 @@ fn changed_files_are_used_and_broken_ones_are_not() {
     symlink("good.pem", folder.path("live")).expect("is linked");
     let (server, client) = (load(&folder.options("live", "ca.crt")), folder.options("good.pem", "ca.crt"));
     let served = || handshake(&server, &client).expect("serves").peer_certificates().expect("a chain")[0].to_vec();
-    assert_eq!(server.refresh(), Refresh::Unchanged);
+    assert_eq!(server.refresh(None), Refresh::Unchanged);
     let assert_kept = || {
-        assert_eq!(server.refresh(), Refresh::Failed(server.failure().expect("is kept")));
-        assert_eq!((server.refresh(), served()), (Refresh::Unchanged, folder.certificate("good.crt")));
+        assert_eq!(server.refresh(None), Refresh::Failed(server.failure().expect("is kept")));
+        assert_eq!((server.refresh(None), served()), (Refresh::Unchanged, folder.certificate("good.crt")));
     };
     fs::remove_file(folder.path("live")).expect("is removed");
     assert_kept();
@@ -110,7 +110,7 @@ fn changed_files_are_used_and_broken_ones_are_not() {
     assert_kept();
     fs::remove_file(folder.path("live")).expect("is removed");
     symlink("v1.pem", folder.path("live")).expect("is linked");
-    assert_eq!((server.refresh(), server.failure(), served()), (Refresh::Renewed, None, folder.certificate("v1.crt")));
+    assert_eq!((server.refresh(None), server.failure(), served()), (Refresh::Renewed, None, folder.certificate("v1.crt")));
     let expiries = server.expiries();
     let names: Vec<_> = expiries.iter().map(|expiry| (expiry.store, &*expiry.subject)).collect();
     assert_eq!(names, [("key", "CN=localhost"), ("key", "CN=ca"), ("trust", "CN=ca")]);

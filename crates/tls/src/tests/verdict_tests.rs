@@ -64,14 +64,14 @@ fn a_renewed_certificate_that_members_would_reject_is_not_loaded() {
     let tls = member(folder.options("live", "trusted"));
     for name in ["server", "common", "old-localhost", "foreign"] {
         folder.join("live", &[&format!("{name}.pem")]);
-        assert!(matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("members would refuse")), "{name}");
-        assert_eq!(tls.refresh(), Refresh::Unchanged);
+        assert!(matches!(tls.refresh(None), Refresh::Failed(error) if error.to_string().contains("members would refuse")), "{name}");
+        assert_eq!(tls.refresh(None), Refresh::Unchanged);
         assert_outcome(name, handshake_of(tls.server(), tls.client()), "accepted");
     }
     // After the last step, the member no longer trusts its own certificate. Such a change must be accepted.
     for step in [&["ca.crt", "other.crt"][..], &["ca.crt"]] {
         folder.join("trusted", step);
-        assert_eq!(tls.refresh(), Refresh::Renewed, "{step:?}");
+        assert_eq!(tls.refresh(None), Refresh::Renewed, "{step:?}");
     }
 }
 
@@ -85,11 +85,11 @@ fn a_renewal_is_loaded_although_this_machine_cannot_download_its_revocation_list
     assert_eq!(worst(&tls), "none");
     let draft = || leaf("new").with(issuing::ALT_NAMES, false, &issuing::nested(&[asn1::SEQUENCE, 0x82], b"localhost"));
     folder.write_pem("live", Some("new"), &[draft().by("next")]);
-    assert!(matches!(tls.refresh(), Refresh::Failed(error) if error.to_string().contains("names no distribution point")));
+    assert!(matches!(tls.refresh(None), Refresh::Failed(error) if error.to_string().contains("names no distribution point")));
     let url = format!("file:{}", folder.path("absent").display());
     let points = issuing::nested(&[asn1::SEQUENCE, asn1::SEQUENCE, 0xa0, 0xa0, 0x86], url.as_bytes());
     folder.write_pem("live", Some("new"), &[draft().with(DISTRIBUTION_POINTS, false, &points).by("next")]);
-    assert_eq!(tls.refresh(), Refresh::Renewed);
+    assert_eq!(tls.refresh(None), Refresh::Renewed);
     assert!(worst(&tls).contains("without the revocation list at"), "{}", worst(&tls));
 }
 

@@ -80,7 +80,7 @@ struct FilesArguments {
 /// Runs `paddock migrate`.
 pub fn run_migrate(arguments: &MigrateArguments) -> ExitCode {
     match &arguments.action {
-        MigrateAction::Ensemble(action) => migrate::run_with_files(action, digest_charset::find),
+        MigrateAction::Ensemble(action) => migrate::run(action, digest_charset::find),
         MigrateAction::Files(files) => super::run(true, |_, printer| adapt(files, printer)),
     }
 }

@@ -152,7 +152,7 @@ fn write_members(
 ) -> Result<(), StorageError> {
     let server_lines: String = members.text(0).split_inclusive('\n').filter(|line| line.starts_with("server.")).collect();
     let dynamic_file = file.with_added_extension(format!("dynamic.{:x}", dynamic_epoch.unwrap_or_default().zxid().0));
-    let rewritten = with_dynamic_file(text, &dynamic_file.display().to_string(), false);
+    let rewritten = with_dynamic_file(text, &dynamic_file.display().to_string(), None);
     let mut lines: Vec<&[u8]> = rewritten.split_inclusive(|&byte| byte == b'\n').collect();
     if dynamic_epoch.is_some() {
         whole_file::write_like(fs, &dynamic_file, server_lines.as_bytes(), file)?;
