@@ -1,8 +1,8 @@
 //! The agent's HTTP endpoints: health checks, `/state` and `/metrics`. They have no authentication, so they must stay read-only.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
+use paddock_http::prometheus::{self, Kind, Page};
 use paddock_http::{Method, Request, Response};
 use serde_json::{Map, Value, json};
 
@@ -26,7 +26,7 @@ pub(crate) fn respond(agent: &Agent, request: &Request) -> Response {
         ["role", name] => reply(&view, Some(name), body(&answers::fresh(agent, &view).and_then(|until| view.holder(name).map(|_| until)))),
         ["serve", name] if agent.config.serves.contains_key(name) => reply(&view, None, service_body(agent, name)),
         ["state"] => Response::json(200, &state(agent)),
-        ["metrics"] => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics(agent)),
+        ["metrics"] => Response::new(200, prometheus::CONTENT_TYPE, metrics(agent)),
         _ => {
             let reason =
                 "no such path, role or service; the endpoints are /role/NAME[/writable|/readable], /serve/NAME, /state and /metrics";
@@ -84,23 +84,27 @@ fn state(agent: &Agent) -> Value {
     state
 }
 
-fn certificate_samples() -> Vec<(String, f64)> {
-    paddock_tls::watcher::seconds_left().into_iter().map(|(store, left)| (format!("{{store=\"{store}\"}}"), left as f64)).collect()
+/// The name and value of a sample's label, if it has one, and the sample's value.
+type Sample = (Option<(&'static str, String)>, f64);
+
+fn certificate_samples() -> Vec<Sample> {
+    paddock_tls::watcher::seconds_left().into_iter().map(|(store, left)| (Some(("store", store.to_owned())), left as f64)).collect()
 }
 
-/// Renders the Prometheus metrics. Label values need no escaping, because they are service names that have already been validated.
+/// Renders the Prometheus metrics.
 fn metrics(agent: &Agent) -> String {
     let view = agent.view();
     let now = Moment::now();
-    let mut page = String::new();
-    let mut family = |name: &str, help: &str, samples: Vec<(String, f64)>| {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let _ = writeln!(page, "# HELP paddock_agent_{name} {help}\n# TYPE paddock_agent_{name} {kind}");
-        page.extend(samples.iter().map(|(labels, value)| format!("paddock_agent_{name}{labels} {value}\n")));
+    let mut page = Page::new("paddock_agent_");
+    let mut family = |name: &str, help: &str, samples: Vec<Sample>| {
+        page.family(name, Kind::of_name(name), help);
+        for (label, value) in &samples {
+            page.sample(label.as_ref().map(|(key, text)| (*key, text.as_str())).as_slice(), *value);
+        }
     };
-    let one = |value: Option<f64>| value.map(|value| (String::new(), value)).into_iter().collect();
+    let one = |value: Option<f64>| value.map(|value| (None, value)).into_iter().collect();
     let roles = |value: &dyn Fn(&str) -> Option<f64>| {
-        view.roles.keys().filter_map(|name| Some((format!("{{role=\"{name}\"}}"), value(name)?))).collect()
+        view.roles.keys().filter_map(|name| Some((Some(("role", name.clone())), value(name)?))).collect()
     };
     let count = |take: fn(&State) -> u64| roles(&|name| Some(take(&agent.candidacies.get(name)?.state.lock()) as f64));
     let own = |name: &str| answers::own_report(agent, &view, name);
@@ -130,7 +134,7 @@ fn metrics(agent: &Agent) -> String {
     family("demotions_total", "Demotions of this host as the holder.", count(|state| state.demotions));
     family("fences_total", "Demotions that failed or took too long.", count(|state| state.fences));
     let rules = &agent.config.serves;
-    let sample = |name: &String, value: bool| (format!("{{name=\"{name}\"}}"), f64::from(value));
+    let sample = |name: &String, value: bool| (Some(("name", name.clone())), f64::from(value));
     let services = |value: &dyn Fn(&str) -> bool| rules.keys().map(|name| sample(name, value(name))).collect();
     let is_permitted = |name: &str| rules.get(name).is_some_and(|rules| answers::serve(agent, rules).is_ok());
     family("may_serve", "Whether this host may serve.", services(&is_permitted));
@@ -146,5 +150,5 @@ fn metrics(agent: &Agent) -> String {
         "Whether this agent knows a host of the service that is permitted and healthy.",
         names.into_iter().map(|name| sample(name, is_available(name))).collect(),
     );
-    page
+    page.finish()
 }
