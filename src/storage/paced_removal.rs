@@ -64,7 +64,7 @@ mod tests {
 
     use super::super::tests::{files_lock, write_snapshot};
     use super::*;
-    use crate::storage::{Compression, RealFileSystem, purge};
+    use crate::storage::{Compression, RealFileSystem, Retention, purge};
 
     /// Sparse log files of these sizes.
     fn logs(dir: &Path, mebibytes: &[u64]) -> Vec<PathBuf> {
@@ -109,7 +109,10 @@ mod tests {
             write_snapshot(dir.path(), zxid, Compression::None);
         }
         let began = Instant::now();
-        assert_eq!(purge(&RealFileSystem, dir.path(), dir.path(), 3, &files_lock(dir.path())).expect("removable"), paths[..3]);
+        assert_eq!(
+            purge(&RealFileSystem, dir.path(), dir.path(), Retention::of_snapshots(3), &files_lock(dir.path())).expect("removable"),
+            paths[..3]
+        );
         assert!(began.elapsed() >= 2 * PAUSE);
     }
 }

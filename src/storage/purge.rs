@@ -14,21 +14,9 @@ use super::replacement;
 use super::snapshot::is_sound;
 use crate::ids::Zxid;
 
-/// Removes all but the newest `retain` intact snapshots and the log files that they need, and returns the removed paths. Corrupt snapshots
-/// do not count toward `retain`. With a disk store that takes no snapshots, old log files are removed too.
-///
-/// Verifying the snapshots can take a long time, so `files` is locked only while files are being removed. Nothing is removed if a retained
-/// snapshot has disappeared in the meantime, or if a log truncation or snapshot installation is unfinished.
-///
-/// # Errors
-/// When a directory cannot be listed, a snapshot not read, or a file not removed.
-pub fn purge(fs: &dyn FileSystem, snap_dir: &Path, log_dir: &Path, retain: usize, files: &FilesLock) -> Result<Vec<PathBuf>, StorageError> {
-    purge_keeping(fs, snap_dir, log_dir, Retention::of_snapshots(retain), files)
-}
-
 /// What a purge keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Retention {
+pub struct Retention {
     /// This many intact snapshots stay, with the log that they need.
     pub(crate) snapshots: usize,
     /// This snapshot and all later files stay, for the history.
@@ -42,13 +30,22 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    pub(super) fn of_snapshots(snapshots: usize) -> Self {
+    /// Keeps this many intact snapshots, and the log that they or a synchronizing learner need.
+    #[must_use]
+    pub fn of_snapshots(snapshots: usize) -> Self {
         Self { snapshots, base: None, keeps_learner_log: true, spare_log_bytes: None, displaces_snapshots: false }
     }
 }
 
-/// Like [`purge`], but keeps what `retention` says.
-pub(crate) fn purge_keeping(
+/// Removes the snapshots and log files that `retention` does not keep, and returns the removed paths. Corrupt snapshots do not count toward
+/// the retained number. With a disk store that takes no snapshots, old log files are removed too.
+///
+/// Verifying the snapshots can take a long time, so `files` is locked only while files are being removed. Nothing is removed if a retained
+/// snapshot has disappeared in the meantime, or if a log truncation or snapshot installation is unfinished.
+///
+/// # Errors
+/// When a directory cannot be listed, a snapshot not read, or a file not removed.
+pub fn purge(
     fs: &dyn FileSystem,
     snap_dir: &Path,
     log_dir: &Path,

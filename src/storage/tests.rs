@@ -760,7 +760,7 @@ fn purging_keeps_the_files_that_recovery_needs() {
     for from in [1, 3, 5, 7] {
         write_log(dir.path(), from, from + 1);
     }
-    let removed = purge(&RealFileSystem, dir.path(), dir.path(), 3, &files_lock(dir.path())).expect("removable");
+    let removed = purge(&RealFileSystem, dir.path(), dir.path(), Retention::of_snapshots(3), &files_lock(dir.path())).expect("removable");
     let names: Vec<_> = removed.iter().filter_map(|path| path.file_name()?.to_str()).collect();
     assert_eq!(names, ["snapshot.0", "log.1"]);
 }
@@ -773,7 +773,8 @@ fn nothing_is_purged_while_the_history_is_being_replaced() {
     }
     let marker = dir.path().join("paddock-truncate.2");
     std::fs::write(&marker, b"").expect("writable");
-    let purged = || purge(&RealFileSystem, dir.path(), dir.path(), 3, &files_lock(dir.path())).expect("readable").len();
+    let purged =
+        || purge(&RealFileSystem, dir.path(), dir.path(), Retention::of_snapshots(3), &files_lock(dir.path())).expect("readable").len();
     assert_eq!(purged(), 0, "the next start needs snapshot.0 to truncate to 2");
     std::fs::remove_file(marker).expect("removable");
     assert_eq!(purged(), 1);
@@ -787,7 +788,8 @@ fn nothing_is_purged_while_another_program_locks_the_directory() {
     }
     let held = files_lock(dir.path());
     let held = held.lock().expect("free");
-    let purged = || purge(&RealFileSystem, dir.path(), dir.path(), 3, &files_lock(dir.path())).expect("readable").len();
+    let purged =
+        || purge(&RealFileSystem, dir.path(), dir.path(), Retention::of_snapshots(3), &files_lock(dir.path())).expect("readable").len();
     assert_eq!(purged(), 0, "the other program may rely on snapshot.0");
     drop(held);
     assert_eq!(purged(), 1);
@@ -801,10 +803,10 @@ fn a_corrupt_snapshot_does_not_count_for_a_purge() {
     }
     std::fs::write(dir.path().join("snapshot.9"), b"ZKSN").expect("writable");
     assert_eq!(
-        purge(&RealFileSystem, dir.path(), dir.path(), 3, &files_lock(dir.path())).expect("nothing to remove"),
+        purge(&RealFileSystem, dir.path(), dir.path(), Retention::of_snapshots(3), &files_lock(dir.path())).expect("nothing to remove"),
         [""; 0].map(PathBuf::from)
     );
-    let removed = purge(&RealFileSystem, dir.path(), dir.path(), 2, &files_lock(dir.path())).expect("removable");
+    let removed = purge(&RealFileSystem, dir.path(), dir.path(), Retention::of_snapshots(2), &files_lock(dir.path())).expect("removable");
     assert_eq!(removed, [dir.path().join("snapshot.0")]);
 }
 

@@ -16,8 +16,8 @@ use paddock::request::prepare::WriteRules;
 use paddock::session::SessionCell;
 use paddock::storage::epoch_file::Epochs;
 use paddock::storage::{
-    Compression, Directories, FileSystem, ReceiveError, ReceivedSnapshot, RecoveryOptions, SnapshotReceiver, StorageError, TxnLogOptions,
-    purge,
+    Compression, Directories, FileSystem, ReceiveError, ReceivedSnapshot, RecoveryOptions, Retention, SnapshotReceiver, StorageError,
+    TxnLogOptions, purge,
 };
 use paddock::tree::acl::{AclList, Identity};
 use paddock::tree::apply::Applied;
@@ -486,8 +486,14 @@ impl Server {
     /// # Errors
     /// When the disk fails.
     pub fn purge(&self) -> Result<usize, StorageError> {
-        purge(self.fs.as_ref(), self.directories.snap_dir(), self.directories.log_dir(), 3, self.directories.files())
-            .map(|removed| removed.len())
+        purge(
+            self.fs.as_ref(),
+            self.directories.snap_dir(),
+            self.directories.log_dir(),
+            Retention::of_snapshots(3),
+            self.directories.files(),
+        )
+        .map(|removed| removed.len())
     }
 
     /// Truncates the history as a follower does, aborting any snapshot in progress. Returns false if the truncation is refused. The replica

@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::console;
 use crate::storage::directory::{self, VERSION_DIR};
 use crate::storage::kept_history::KeptHistory;
-use crate::storage::{FileSystem, FilesLock, RealFileSystem, purge as purge_files};
+use crate::storage::{FileSystem, FilesLock, RealFileSystem, Retention, purge as purge_files};
 use crate::times::{Times, now_ms};
 
 /// The smallest number of snapshots to keep, as in ZooKeeper.
@@ -123,7 +123,8 @@ fn remove(log_dir: &Path, data_dir: &Path, count: usize) -> Result<String, Strin
         ));
     }
     let dates = dates(&[&log_dir, &snap_dir]);
-    let removed = purge_files(fs.as_ref(), &snap_dir, &log_dir, count, &files).map_err(|error| error.to_string())?;
+    let removed =
+        purge_files(fs.as_ref(), &snap_dir, &log_dir, Retention::of_snapshots(count), &files).map_err(|error| error.to_string())?;
     let date = |path: &PathBuf| dates.iter().find(|(dated, _)| dated == path).map_or_else(String::new, |(_, date)| date.clone());
     Ok(removed.iter().map(|path| format!("Removing file: {}\t{}\n", date(path), path.display())).collect())
 }

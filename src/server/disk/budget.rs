@@ -15,7 +15,7 @@ use crate::findings::Code;
 use crate::replica::Replica;
 use crate::server::node::Node;
 use crate::storage::space::{Measurement, RecentSpace, SpacePlan};
-use crate::storage::{Directories, FileSystem, Retention, StorageError, purge_keeping};
+use crate::storage::{Directories, FileSystem, Retention, StorageError, purge};
 
 /// Snappy cannot compress better than this, whereas the store's compression can.
 const COMPRESSION_RATIO_MAX: i64 = 20;
@@ -124,7 +124,7 @@ pub(super) fn plan_after_failure(fs: &dyn FileSystem, storage: &StorageSettings,
 
 /// Returns whether any file was removed.
 pub(super) fn purge_files(fs: &dyn FileSystem, directories: &Directories, retention: Retention) -> bool {
-    let purged = purge_keeping(fs, directories.snap_dir(), directories.log_dir(), retention, directories.files());
+    let purged = purge(fs, directories.snap_dir(), directories.log_dir(), retention, directories.files());
     let paths = purged.inspect_err(|error| tracing::error!(%error, "purge failed")).unwrap_or_default();
     paths.iter().for_each(|path| tracing::info!(path = %path.display(), "purged"));
     !paths.is_empty()

@@ -49,7 +49,7 @@ pub(in crate::storage) fn lower_base(fs: &dyn FileSystem, log_dir: &Path, base: 
 mod tests {
     use super::*;
     use crate::storage::tests::{write_log, write_snapshot};
-    use crate::storage::{Compression, Directories, RealFileSystem, Retention, list_logs, purge, purge_keeping};
+    use crate::storage::{Compression, Directories, RealFileSystem, Retention, list_logs, purge};
 
     #[test]
     fn only_a_short_volume_purges_the_log_that_a_learner_needs() {
@@ -63,14 +63,14 @@ mod tests {
         }
         let oldest = || list_logs(fs.as_ref(), dir).expect("readable")[0].0.0;
         let needed = NeededLog::mark(&fs, dir, Zxid(13)).expect("writable");
-        purge(fs.as_ref(), dir, dir, 3, directories.files()).expect("removable");
+        purge(fs.as_ref(), dir, dir, Retention::of_snapshots(3), directories.files()).expect("removable");
         assert_eq!(oldest(), 11);
         let _later = NeededLog::mark(&fs, dir, Zxid(21)).expect("writable");
         drop(needed);
-        purge(fs.as_ref(), dir, dir, 3, directories.files()).expect("removable");
+        purge(fs.as_ref(), dir, dir, Retention::of_snapshots(3), directories.files()).expect("removable");
         assert_eq!(oldest(), 21);
         let short = Retention { keeps_learner_log: false, ..Retention::of_snapshots(3) };
-        purge_keeping(fs.as_ref(), dir, dir, short, directories.files()).expect("removable");
+        purge(fs.as_ref(), dir, dir, short, directories.files()).expect("removable");
         assert_eq!(oldest(), 41);
     }
 }
