@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::{Duration, Instant};
 
+use paddock_http::prometheus::{CONTENT_TYPE, Kind, Page};
 use paddock_http::{HttpThread, Options, Reply, Request, Response};
 use paddock_tls::watcher;
 use parking_lot::Mutex;
@@ -47,7 +48,7 @@ impl ArchiveMetrics {
         let metrics = Arc::clone(self);
         let handler = move |request: Request| -> Reply {
             Box::pin(std::future::ready(match request.path.as_str() {
-                "/metrics" => Response::new(200, "text/plain; version=0.0.4; charset=utf-8", metrics.page()),
+                "/metrics" => Response::new(200, CONTENT_TYPE, metrics.page()),
                 "/health/ready" if metrics.is_ready() => Response::text(200, "the archive is up to date"),
                 "/health/ready" => Response::text(503, "the archiver is not writing or is lagging: see its log"),
                 _ => Response::text(404, "there are only /metrics and /health/ready"),
@@ -68,26 +69,24 @@ impl ArchiveMetrics {
     }
 
     fn page(&self) -> String {
-        let head =
-            |name: &str, kind: &str, help: &str| format!("# HELP paddock_archive_{name} {help}\n# TYPE paddock_archive_{name} {kind}\n");
-        let single = |name: &str, kind: &str, help: &str, value: f64| format!("{}paddock_archive_{name} {value}\n", head(name, kind, help));
+        let mut page = Page::new("paddock_archive_");
         let seconds = |ms: i64| ms.max(0) as f64 / 1000.0;
         // Load the lag before `gap_ms`, so that a page that shows progress after a gap also shows the gap.
         let lag = seconds(self.lag_ms());
-        let mut page = single("lag_seconds", "gauge", "Age of the last moment to which the archive can be restored.", lag);
-        page += &single("last_gap_timestamp_seconds", "gauge", "End of the last gap; 0 for none.", seconds(self.gap_ms.load(Relaxed)));
-        page += &single("ready", "gauge", "1 if the archiver stores and is not behind.", u8::from(self.is_ready()).into());
-        page += &single("written_bytes_total", "counter", "Bytes written to the target.", self.written_bytes.load(Relaxed) as f64);
-        page += &single("certificate_problems", "gauge", "Expiring certificates and unusable renewals.", watcher::problems().len() as f64);
-        page += &head("certificate_expiry_seconds", "gauge", "Time until the earliest certificate expiry.");
+        page.single("lag_seconds", Kind::Gauge, "Age of the last moment to which the archive can be restored.", lag);
+        page.single("last_gap_timestamp_seconds", Kind::Gauge, "End of the last gap; 0 for none.", seconds(self.gap_ms.load(Relaxed)));
+        page.single("ready", Kind::Gauge, "1 if the archiver stores and is not behind.", u8::from(self.is_ready()).into());
+        page.single("written_bytes_total", Kind::Counter, "Bytes written to the target.", self.written_bytes.load(Relaxed) as f64);
+        page.single("certificate_problems", Kind::Gauge, "Expiring certificates and unusable renewals.", watcher::problems().len() as f64);
+        page.family("certificate_expiry_seconds", Kind::Gauge, "Time until the earliest certificate expiry.");
         for (store, left) in watcher::seconds_left() {
-            page += &format!("paddock_archive_certificate_expiry_seconds{{store=\"{store}\"}} {left}\n");
+            page.sample(&[("store", store)], left as f64);
         }
-        page += &head("failures_total", "counter", "Failed attempts.");
-        for (task, count) in TASK_NAMES.iter().zip(&self.failures) {
-            page += &format!("paddock_archive_failures_total{{task=\"{task}\"}} {}\n", count.load(Relaxed));
+        page.family("failures_total", Kind::Counter, "Failed attempts.");
+        for (task, count) in TASK_NAMES.into_iter().zip(&self.failures) {
+            page.sample(&[("task", task)], count.load(Relaxed) as f64);
         }
-        page
+        page.finish()
     }
 }
 
