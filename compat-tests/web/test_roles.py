@@ -146,9 +146,11 @@ def test_records_of_earlier_agents_are_read_with_the_permissions_of_the_visitor(
             ("roles/db/candidates/old2", CANDIDATE, zk.EPHEMERAL),
             ("roles/db/candidates/constructor", {**CANDIDATE, "state": "failed", "reason": markup}, zk.EPHEMERAL),
             ("roles/broken/term", {**TERM, "host": markup}, zk.PERSISTENT),
-            ("hosts/old1", {"site": None, "addresses": [], "serves": {"web": True}, "problems": [markup]}, zk.EPHEMERAL),
-            ("hosts/web2", {"addresses": [], "serves": {"shop": False}, "problems": [],
-                            "services": {"shop": {"permitted": False, "healthy": False, "follows": []}}}, zk.EPHEMERAL),
+            ("hosts/old1", {"site": None, "addresses": [], "serves": {"web": True}, "problems": [markup], "rebuild_faults": {},
+                            "services": {"web": {"permitted": True, "healthy": True, "reload_failing": False, "follows": []}}}, zk.EPHEMERAL),
+            ("hosts/web2", {"addresses": [], "serves": {"shop": False}, "problems": [], "rebuild_faults": {},
+                            "services": {"shop": {"permitted": False, "healthy": False, "reload_failing": False, "follows": []}}},
+             zk.EPHEMERAL),
             ("hosts/junk", [], zk.EPHEMERAL),
         ):
             client.create(f"/ops/{path}", json.dumps(record).encode(), flags=flags)

@@ -50,7 +50,7 @@ pub(super) struct LogPage {
 
 /// A member's description of its copy of the data.
 pub(super) struct MemberCopy {
-    /// `None` if the member runs an older release that reports no copy id.
+    /// `None` if the response has no valid copy id.
     pub(super) id: Option<String>,
     /// The member's log contains the txns after this zxid.
     pub(super) log_after: Zxid,

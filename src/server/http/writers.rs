@@ -49,7 +49,7 @@ pub(super) async fn of_ensemble(services: Arc<Services>, sessions: Vec<String>) 
         let answer = answer.map(|answer| Writers::deserialize(&answer).unwrap_or_default());
         let why = match &answer {
             Ok(answer) => answer.error.as_deref(),
-            Err(NoAnswer::Unsupported) => Some("it runs ZooKeeper or Paddock before 0.3.0, which do not record client identities"),
+            Err(NoAnswer::Unsupported) => Some("it runs ZooKeeper, which does not record client identities"),
             Err(NoAnswer::Unreachable | NoAnswer::Late) => Some("it does not answer; run the command again, or on its host"),
         };
         all.notes.extend(why.map(|why| format!("member {id} cannot identify its clients: {why}")));

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::json;
 
+use crate::admin::documents::ScrubReport;
 use crate::database::{Promised, TreeWalk};
 use crate::server::disk::command::Command;
 use crate::server::disk::listing_cache::listing_interval;
@@ -102,8 +103,14 @@ pub(in crate::server) fn at_once(node: &Node, snapshots: &Snapshots) -> Result<V
 fn answer_requests(node: &Node, snapshots: &Snapshots) {
     let fs = snapshots.fs.as_ref();
     let dir = snapshots.directories.snap_dir();
-    let work =
-        || at_once(node, snapshots).map_or_else(|reason| json!({ "error": reason }), |found| json!({ "findings": found })).to_string();
+    let work = || {
+        at_once(node, snapshots)
+            .map_or_else(
+                |reason| json!(ScrubReport { findings: None, error: Some(reason) }),
+                |found| json!(ScrubReport { findings: Some(found), error: None }),
+            )
+            .to_string()
+    };
     let mut done = SCRUBS.forget_answers(fs, dir);
     loop {
         if let Err(error) = &done {
