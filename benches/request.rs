@@ -23,11 +23,11 @@ fn read(c: &mut Criterion) {
     let identities = [Identity::new("ip", "127.0.0.1")];
     let mut group = c.benchmark_group("read");
     let bodies: Vec<Vec<u8>> = (0..1_024).map(|step| world::get_request(&world::path(world::scattered(step, ZNODES)))).collect();
-    let folder = vec![world::get_request("/f7")];
+    let parent = vec![world::get_request("/f7")];
     for (name, op, bodies) in [
         ("getData", OpCode::GET_DATA, &bodies),
         ("exists", OpCode::EXISTS, &bodies),
-        ("getChildren of 1000", OpCode::GET_CHILDREN, &folder),
+        ("getChildren of 1000", OpCode::GET_CHILDREN, &parent),
     ] {
         let mut out = Vec::with_capacity(64 << 10);
         let mut step = 0;

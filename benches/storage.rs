@@ -32,8 +32,8 @@ fn log_at(dir: &Path) -> TxnLog {
 }
 
 fn log(c: &mut Criterion) {
-    let folder = TempDir::new().expect("a temporary directory");
-    let mut log = log_at(folder.path());
+    let dir = TempDir::new().expect("a temporary directory");
+    let mut log = log_at(dir.path());
     let payload = world::set_txn("/f77/k77777", 1);
     let mut zxid = Zxid::ZERO;
     let mut group = c.benchmark_group("log");
@@ -79,18 +79,18 @@ fn start_from(dir: &Path, tree_before: &DataTree) {
 }
 
 fn snapshot(c: &mut Criterion) {
-    let folder = TempDir::new().expect("a temporary directory");
+    let dir = TempDir::new().expect("a temporary directory");
     let mut tree = world::tree(ZNODES);
     let mut group = c.benchmark_group("snapshot");
     group.sample_size(10).measurement_time(Duration::from_secs(10)).throughput(Throughput::Elements(ZNODES));
-    group.bench_function("write 100000", |b| b.iter(|| write_snapshot(&mut tree, folder.path())));
-    group.bench_function("load 100000", |b| b.iter(|| start_from(folder.path(), &tree)));
+    group.bench_function("write 100000", |b| b.iter(|| write_snapshot(&mut tree, dir.path())));
+    group.bench_function("load 100000", |b| b.iter(|| start_from(dir.path(), &tree)));
     group.finish();
 }
 
 fn recovery(c: &mut Criterion) {
-    let folder = TempDir::new().expect("a temporary directory");
-    let mut log = log_at(folder.path());
+    let dir = TempDir::new().expect("a temporary directory");
+    let mut log = log_at(dir.path());
     for (payload, zxid) in world::txns(ZNODES).zip(1..) {
         log.append(Zxid(zxid), &payload).expect("the log takes it");
         if zxid % 1_000 == 0 {
@@ -101,7 +101,7 @@ fn recovery(c: &mut Criterion) {
     let tree = world::tree(ZNODES);
     let mut group = c.benchmark_group("recovery");
     group.sample_size(10).measurement_time(Duration::from_secs(10)).throughput(Throughput::Elements(ZNODES));
-    group.bench_function("replay a log of 100000", |b| b.iter(|| start_from(folder.path(), &tree)));
+    group.bench_function("replay a log of 100000", |b| b.iter(|| start_from(dir.path(), &tree)));
     group.finish();
 }
 

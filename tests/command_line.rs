@@ -21,11 +21,11 @@ const FEED: &str = "admin.changes.enabled=true\nDigestAuthenticationProvider.sup
 const WRONG: &str = "host:port";
 const WRONG_VARIABLES: [(&str, &str); 2] = [("PADDOCK_SERVER", WRONG), ("PADDOCK_ADMIN_SERVER", WRONG)];
 
-/// Runs a command in a folder, checks its exit code, and returns standard output and then standard error.
+/// Runs a command in a directory, checks its exit code, and returns standard output and then standard error.
 #[track_caller]
-fn paddock(folder: &Path, line: &str, variables: &[(&str, &str)], code: i32) -> String {
+fn paddock(dir: &Path, line: &str, variables: &[(&str, &str)], code: i32) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_paddock"));
-    command.args(line.split(' ')).current_dir(folder).stdin(Stdio::null());
+    command.args(line.split(' ')).current_dir(dir).stdin(Stdio::null());
     command.env_remove("PADDOCK_SERVER").env_remove("PADDOCK_ADMIN_SERVER").envs(variables.iter().copied());
     command.env("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret");
     let output = command.output().expect("the binary runs");
@@ -34,13 +34,13 @@ fn paddock(folder: &Path, line: &str, variables: &[(&str, &str)], code: i32) -> 
     text
 }
 
-/// A standalone server with its folder, and the address of its AdminServer.
+/// A standalone server with its directory, and the address of its AdminServer.
 fn standalone() -> (Server, TempDir, String) {
-    let folder = TempDir::new().expect("a temporary folder");
+    let dir = TempDir::new().expect("a temporary folder");
     let port = free_port();
-    let server = Server::start(folder.path(), &format!("admin.serverPort={port}\n{FEED}"));
+    let server = Server::start(dir.path(), &format!("admin.serverPort={port}\n{FEED}"));
     assert_eq!(http(port, "GET /health/live").0, 200);
-    (server, folder, format!("127.0.0.1:{port}"))
+    (server, dir, format!("127.0.0.1:{port}"))
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn the_help_lists_every_command_once_under_its_task() {
 
 #[test]
 fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
-    let (_server, folder, _) = standalone();
+    let (_server, dir, _) = standalone();
     for (line, said) in [
         ("cli --config zoo.cfg -timeout 20000 create /a blue", "Created /a"),
         // Use the shell's built-in `echo` to print the argument, so that the test does not depend on PATH.
@@ -84,17 +84,17 @@ fn a_zoo_cfg_names_the_server_and_takes_precedence_over_the_variables() {
         ("restore --config zoo.cfg --path /a --to-zxid 2", "nothing to do"),
         ("backup --config zoo.cfg backups", "backups"),
     ] {
-        let text = paddock(folder.path(), line, &WRONG_VARIABLES, 0);
+        let text = paddock(dir.path(), line, &WRONG_VARIABLES, 0);
         assert!(text.contains(said), "{line}: {text}");
     }
 }
 
 #[test]
 fn history_shows_the_writer_on_a_server_without_an_http_port() {
-    let folder = TempDir::new().expect("a temporary folder");
-    let _server = Server::start(folder.path(), "admin.enableServer=false\n");
-    paddock(folder.path(), "cli --config zoo.cfg create /a", &[], 0);
-    let text = paddock(folder.path(), "history /a --config zoo.cfg", &[], 0);
+    let dir = TempDir::new().expect("a temporary folder");
+    let _server = Server::start(dir.path(), "admin.enableServer=false\n");
+    paddock(dir.path(), "cli --config zoo.cfg create /a", &[], 0);
+    let text = paddock(dir.path(), "history /a --config zoo.cfg", &[], 0);
     assert!(text.contains("127.0.0.1:") && !text.contains("does not answer"), "{text}");
 }
 
@@ -102,9 +102,9 @@ fn history_shows_the_writer_on_a_server_without_an_http_port() {
 fn the_operator_needs_neither_an_admin_server_nor_credentials() {
     let top = TempDir::new().expect("a temporary folder");
     // The path of a socket file could not be this long.
-    let folder = top.path().join("long".repeat(40));
-    fs::create_dir(&folder).expect("the folder can be written");
-    let _server = Server::start(&folder, "admin.enableServer=false\n");
+    let dir = top.path().join("long".repeat(40));
+    fs::create_dir(&dir).expect("the folder can be written");
+    let _server = Server::start(&dir, "admin.enableServer=false\n");
     for (line, code, said) in [
         ("cli --config zoo.cfg create /a", 0, "Created"),
         ("cli --config zoo.cfg setAcl / ip:192.0.2.1:cdrwa", 0, ""),
@@ -115,23 +115,23 @@ fn the_operator_needs_neither_an_admin_server_nor_credentials() {
         ("changes /a --config zoo.cfg --after 0 --no-follow", 0, "create"),
         ("cli --config zoo.cfg create /b", 1, "Insufficient permission"),
     ] {
-        let text = paddock(&folder, line, &[], code);
+        let text = paddock(&dir, line, &[], code);
         assert!(text.contains(said), "{line}: {text}");
     }
 }
 
 #[test]
 fn a_password_of_the_client_port_works_on_the_admin_server() {
-    let folder = TempDir::new().expect("a temporary folder");
-    let jaas = folder.path().join("jaas.conf");
+    let dir = TempDir::new().expect("a temporary folder");
+    let jaas = dir.path().join("jaas.conf");
     fs::write(&jaas, r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="right"; };"#).expect("writable");
     let port = free_port();
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
     let settings = format!("admin.serverPort={port}\njava.security.auth.login.config={}\n{provider}\n", jaas.display());
-    let _server = Server::start(folder.path(), &settings);
+    let _server = Server::start(dir.path(), &settings);
     assert_eq!(http(port, "GET /health/live").0, 200);
     let bob = |password| vec![("PADDOCK_SASL_USER", "bob"), ("PADDOCK_SASL_PASSWORD", password)];
-    paddock(folder.path(), "cli --config zoo.cfg --auth digest:ops:right setAcl / auth::cdrwa", &bob("right"), 0);
+    paddock(dir.path(), "cli --config zoo.cfg --auth digest:ops:right setAcl / auth::cdrwa", &bob("right"), 0);
     for (line, variables, code, said) in [
         ("sessions", vec![], 1, "Not authorized"),
         ("sessions", vec![("PADDOCK_AUTH", "digest:ops:wrong")], 1, "Not authorized"),
@@ -141,7 +141,7 @@ fn a_password_of_the_client_port_works_on_the_admin_server() {
         ("backup backups", bob("right"), 1, "bypasses ACLs"),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_paddock"));
-        command.args(line.split(' ')).arg(format!("--admin-server=127.0.0.1:{port}")).current_dir(folder.path());
+        command.args(line.split(' ')).arg(format!("--admin-server=127.0.0.1:{port}")).current_dir(dir.path());
         let output = command.env_remove("PADDOCK_ADMIN_AUTHORIZATION").envs(variables).output().expect("the binary runs");
         let text = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(code) && text.contains(said), "{line}: {text}");
@@ -150,29 +150,29 @@ fn a_password_of_the_client_port_works_on_the_admin_server() {
 
 #[test]
 fn jvm_flags_for_another_port_do_not_stop_a_command() {
-    let (server, folder, _) = standalone();
+    let (server, dir, _) = standalone();
     let section = r#"Client { org.apache.zookeeper.server.auth.DigestLoginModule required username="bob" password="x"; };"#;
-    fs::write(folder.path().join("client.conf"), section).expect("writable");
+    fs::write(dir.path().join("client.conf"), section).expect("writable");
     for flags in
         ["-Dzookeeper.client.secure=true", "-Djava.security.auth.login.config=client.conf", "-Djava.security.auth.login.config=typo"]
     {
         let line = format!("lock --server {} /lock -- /bin/sh -c :", server.address());
-        assert!(paddock(folder.path(), &line, &[("CLIENT_JVMFLAGS", flags)], 0).contains("warning: ignoring"), "{flags}");
+        assert!(paddock(dir.path(), &line, &[("CLIENT_JVMFLAGS", flags)], 0).contains("warning: ignoring"), "{flags}");
     }
 }
 
 #[test]
 fn a_zoo_cfg_takes_precedence_over_an_admin_server() {
-    let (_server, folder, _) = standalone();
+    let (_server, dir, _) = standalone();
     for line in ["top", "scrub", "changes --after 0 --no-follow", "history /", "backup backups"] {
-        paddock(folder.path(), &format!("{line} --config zoo.cfg --admin-server {WRONG}"), &[], 0);
+        paddock(dir.path(), &format!("{line} --config zoo.cfg --admin-server {WRONG}"), &[], 0);
     }
 }
 
 #[test]
 fn a_subtree_is_restored_from_the_admin_server_of_an_option_or_a_variable() {
-    let (server, folder, admin) = standalone();
-    let run = |line: &str, variables: &[(&str, &str)], code| paddock(folder.path(), line, variables, code);
+    let (server, dir, admin) = standalone();
+    let run = |line: &str, variables: &[(&str, &str)], code| paddock(dir.path(), line, variables, code);
     run("cli --config zoo.cfg create /a blue", &[], 0);
     run("cli --config zoo.cfg delete /a", &[], 0);
     let list = format!("127.0.0.1:{},{admin}", free_port());
@@ -190,8 +190,8 @@ fn a_subtree_is_restored_from_the_admin_server_of_an_option_or_a_variable() {
 
 #[test]
 fn the_admin_server_is_named_by_an_option_or_a_variable() {
-    let (_server, folder, admin) = standalone();
-    paddock(folder.path(), "cli --config zoo.cfg create /a", &[], 0);
+    let (_server, dir, admin) = standalone();
+    paddock(dir.path(), "cli --config zoo.cfg create /a", &[], 0);
     let list = format!("127.0.0.1:{},{admin}", free_port());
     for (line, urls, said) in [
         ("top --json", &list, "tables"),
@@ -200,18 +200,18 @@ fn the_admin_server_is_named_by_an_option_or_a_variable() {
         ("backup backups", &list, "backups"),
         ("scrub", &admin, "intact"),
     ] {
-        let by_option = paddock(folder.path(), &format!("{line} --admin-server {urls}"), &WRONG_VARIABLES, 0);
-        let by_variable = paddock(folder.path(), line, &[("PADDOCK_ADMIN_SERVER", urls)], 0);
+        let by_option = paddock(dir.path(), &format!("{line} --admin-server {urls}"), &WRONG_VARIABLES, 0);
+        let by_variable = paddock(dir.path(), line, &[("PADDOCK_ADMIN_SERVER", urls)], 0);
         assert!(by_option.contains(said) && by_variable.contains(said), "{line}: {by_option}{by_variable}");
     }
-    assert!(!paddock(folder.path(), &format!("scrub --admin-server {list}"), &[], 1).contains("intact"), "stops at the first failure");
-    assert!(paddock(folder.path(), "archive target", &WRONG_VARIABLES, 2).contains(WRONG));
+    assert!(!paddock(dir.path(), &format!("scrub --admin-server {list}"), &[], 1).contains("intact"), "stops at the first failure");
+    assert!(paddock(dir.path(), "archive target", &WRONG_VARIABLES, 2).contains(WRONG));
 }
 
 #[test]
 fn a_server_that_is_not_named_or_named_twice_is_an_error() {
-    let folder = TempDir::new().expect("a temporary folder");
-    fs::write(folder.path().join("zoo.cfg"), "dataDir=data\nadmin.enableServer=false\n").expect("the folder can be written");
+    let dir = TempDir::new().expect("a temporary folder");
+    fs::write(dir.path().join("zoo.cfg"), "dataDir=data\nadmin.enableServer=false\n").expect("the folder can be written");
     for (line, code, said) in [
         ("scrub", 2, "give --config or --admin-server"),
         ("archive target", 2, "give --config or --admin-server"),
@@ -224,21 +224,21 @@ fn a_server_that_is_not_named_or_named_twice_is_an_error() {
         ("changes --config zoo.cfg", 1, "admin.enableServer=false"),
         ("archive --config zoo.cfg target", 1, "admin.enableServer=false"),
     ] {
-        let text = paddock(folder.path(), line, &[], code);
+        let text = paddock(dir.path(), line, &[], code);
         assert!(text.contains(said), "{line}: {text}");
     }
 }
 
 #[test]
 fn status_reports_the_version_of_each_server() {
-    let (server, folder, _) = standalone();
+    let (server, dir, _) = standalone();
     let address = server.address();
     let found = format!("Client port found: {}. Client address: 127.0.0.1. Client SSL: false.\n", server.port);
-    let by_variable = paddock(folder.path(), "status", &[("PADDOCK_SERVER", &address)], 0);
+    let by_variable = paddock(dir.path(), "status", &[("PADDOCK_SERVER", &address)], 0);
     let history = by_variable.lines().find(|line| line.starts_with("History: since 2")).expect("the reach of the history");
     assert_eq!(by_variable, format!("{found}Version: Paddock {VERSION}\n{history}\nMode: standalone\n"));
-    assert_eq!(paddock(folder.path(), "status --no-version zoo.cfg", &[], 0), format!("{found}Mode: standalone\n"));
-    let text = paddock(folder.path(), &format!("status --json --server {address},127.0.0.1:{}", free_port()), &[], 1);
+    assert_eq!(paddock(dir.path(), "status --no-version zoo.cfg", &[], 0), format!("{found}Mode: standalone\n"));
+    let text = paddock(dir.path(), &format!("status --json --server {address},127.0.0.1:{}", free_port()), &[], 1);
     let mut report: Value = serde_json::Deserializer::from_str(&text).into_iter().next().expect("a value").expect("JSON");
     assert!(report["members"][0].as_object_mut().expect("an object").remove("history_since").is_some_and(|since| since.is_string()));
     let serving = json!({
@@ -254,17 +254,16 @@ fn a_local_server_is_found_over_ipv6() {
     if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
         return;
     }
-    let folder = TempDir::new().expect("a temporary folder");
+    let dir = TempDir::new().expect("a temporary folder");
     let port = free_port();
     let ports = format!("dataDir=data\nclientPort={port}\nadmin.serverPort={}\n", free_port());
-    fs::write(folder.path().join("any.cfg"), &ports).expect("the folder can be written");
-    fs::write(folder.path().join("zoo.cfg"), ports + "clientPortAddress=::1\nadmin.serverAddress=::1\n")
-        .expect("the folder can be written");
-    let mut server = Daemon::start(folder.path(), &["server", "zoo.cfg"], &[]);
-    let log = || fs::read_to_string(folder.path().join("daemon.log")).unwrap_or_default().into();
+    fs::write(dir.path().join("any.cfg"), &ports).expect("the folder can be written");
+    fs::write(dir.path().join("zoo.cfg"), ports + "clientPortAddress=::1\nadmin.serverAddress=::1\n").expect("the folder can be written");
+    let mut server = Daemon::start(dir.path(), &["server", "zoo.cfg"], &[]);
+    let log = || fs::read_to_string(dir.path().join("daemon.log")).unwrap_or_default().into();
     server.await_value(log, |log| log.as_str().is_some_and(|log| log.contains("serving clients") && log.contains("Started AdminServer")));
     for line in ["status any.cfg", "top any.cfg", "cli --config any.cfg ls /", "bench get --config any.cfg -c 1 -k 1 -n 1 -w 0"] {
-        paddock(folder.path(), line, &[], 0);
+        paddock(dir.path(), line, &[], 0);
     }
-    paddock(folder.path(), &format!("bench get --server localhost:{port} -c 2 -k 1 -n 2 -w 0"), &[], 0);
+    paddock(dir.path(), &format!("bench get --server localhost:{port} -c 2 -k 1 -n 2 -w 0"), &[], 0);
 }

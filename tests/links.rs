@@ -5,14 +5,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Folders without pages of the repository: output of builds and runs, and downloads.
-const SKIPPED_FOLDERS: [&str; 4] = ["target", ".deps", ".work", ".git"];
+/// Directories without pages of the repository: output of builds and runs, and downloads.
+const SKIPPED_DIRS: [&str; 4] = ["target", ".deps", ".work", ".git"];
 
-fn collect_pages(folder: &Path, pages: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).expect("the folder is there") {
+fn collect_pages(dir: &Path, pages: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(dir).expect("the folder is there") {
         let entry = entry.expect("readable");
         let path = entry.path();
-        if entry.file_type().expect("readable").is_dir() && !SKIPPED_FOLDERS.iter().any(|name| entry.file_name() == *name) {
+        if entry.file_type().expect("readable").is_dir() && !SKIPPED_DIRS.iter().any(|name| entry.file_name() == *name) {
             collect_pages(&path, pages);
         } else if path.extension().is_some_and(|extension| extension == "md") {
             pages.push(path);

@@ -16,22 +16,22 @@ use zookeeper_client::{Acls, AddWatchMode, Client, CreateMode, Error, EventType,
 const PATIENCE: Duration = Duration::from_secs(120);
 
 struct Ensemble {
-    /// The running servers. Declared before `folders`, so that they are killed before their directories are removed.
+    /// The running servers. Declared before `dirs`, so that they are killed before their directories are removed.
     servers: Vec<Server>,
-    folders: [TempDir; 3],
+    dirs: [TempDir; 3],
     lines: String,
 }
 
 impl Ensemble {
     fn start() -> Self {
-        let folders = [1, 2, 3].map(|id| {
-            let folder = TempDir::new().expect("a temporary folder");
-            fs::create_dir(folder.path().join("data")).expect("the folder can be written");
-            fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
-            folder
+        let dirs = [1, 2, 3].map(|id| {
+            let dir = TempDir::new().expect("a temporary folder");
+            fs::create_dir(dir.path().join("data")).expect("the folder can be written");
+            fs::write(dir.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
+            dir
         });
         let members: String = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect();
-        let mut ensemble = Self { servers: Vec::new(), folders, lines: format!("initLimit=30\nsyncLimit=15\n{members}") };
+        let mut ensemble = Self { servers: Vec::new(), dirs, lines: format!("initLimit=30\nsyncLimit=15\n{members}") };
         ensemble.restart();
         ensemble
     }
@@ -39,7 +39,7 @@ impl Ensemble {
     /// Kills the servers that run, and starts all three on what their disks have.
     fn restart(&mut self) {
         self.servers.clear();
-        self.servers.extend(self.folders.iter().map(|folder| Server::launch(folder.path(), &self.lines)));
+        self.servers.extend(self.dirs.iter().map(|dir| Server::launch(dir.path(), &self.lines)));
         await_serving(&mut self.servers);
     }
 
@@ -71,7 +71,7 @@ impl Ensemble {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         self.servers.clear();
-        for data in self.folders.iter().map(|folder| folder.path().join("data")) {
+        for data in self.dirs.iter().map(|dir| dir.path().join("data")) {
             let unlisted = paddock::storage::unlisted_files(&data, &data);
             assert!(unlisted.is_empty() || std::thread::panicking(), "add {unlisted:?} to src/storage/inventory/table.rs");
         }

@@ -61,9 +61,9 @@ const BANNED_IN_PURE_MODULES: [(&str, &str); 11] = [
 
 const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
-const FOLDER_FILES_MAX: usize = 20;
+const DIR_FILES_MAX: usize = 20;
 
-/// The parts that are divided into folders by their design.
+/// The parts that are divided into directories by their design.
 const DIVIDED: [&str; 8] =
     ["src/commands/backup", "src/database", "src/net/clients", "src/net/peers", "src/replica", "src/server", "src/storage", "src/zab"];
 
@@ -240,12 +240,12 @@ fn the_checks_of_imports_can_fail() {
 #[test]
 fn crates_know_nothing_of_the_server() {
     for entry in fs::read_dir("crates").expect("the folder is there") {
-        let folder = entry.expect("readable").path();
-        let manifest = fs::read_to_string(folder.join("Cargo.toml")).expect("a crate has a manifest");
+        let dir = entry.expect("readable").path();
+        let manifest = fs::read_to_string(dir.join("Cargo.toml")).expect("a crate has a manifest");
         let depends_on = |name: &str| manifest.lines().any(|line| line.split([' ', '.']).next() == Some(name));
-        assert!(!depends_on("paddock"), "{} depends on the server", folder.display());
-        let is_client = CLIENT_CRATES.iter().any(|name| folder.ends_with(name));
-        assert!(!(is_client && depends_on("paddock-config")), "{} depends on the configuration", folder.display());
+        assert!(!depends_on("paddock"), "{} depends on the server", dir.display());
+        let is_client = CLIENT_CRATES.iter().any(|name| dir.ends_with(name));
+        assert!(!(is_client && depends_on("paddock-config")), "{} depends on the configuration", dir.display());
     }
 }
 
@@ -255,7 +255,7 @@ fn a_type_name_has_one_meaning_in_its_crate() {
     let (mut seen, mut complaints) = (BTreeMap::new(), Vec::new());
     let sources = all_sources(&["src", "crates"]);
     for source in sources.iter().filter(|source| !source.is_test() && !source.path.ends_with("main.rs")) {
-        let Some(root) = source.path.ancestors().find(|folder| folder.ends_with("src")) else { continue };
+        let Some(root) = source.path.ancestors().find(|dir| dir.ends_with("src")) else { continue };
         for line in source.text.lines().filter(|line| !line.starts_with([' ', '/'])) {
             let mut words = line.split([' ', '<', '(', ':', ';']).skip_while(|word| !["struct", "enum", "trait"].contains(word));
             let Some(name) = words.nth(1).filter(|name| !QUALIFIED_BY_MODULE.contains(name)) else { continue };
@@ -277,13 +277,13 @@ fn files_are_short() {
 }
 
 #[test]
-fn folders_are_small() {
+fn directories_are_small() {
     let mut counts = BTreeMap::new();
     for source in all_sources(&DIVIDED) {
         *counts.entry(source.path.with_file_name("")).or_insert(0) += 1;
     }
-    let large = counts.iter().filter(|(_, count)| **count > FOLDER_FILES_MAX);
-    assert_none(&large.map(|(folder, count)| format!("{} has {count} files", folder.display())).collect::<Vec<_>>());
+    let large = counts.iter().filter(|(_, count)| **count > DIR_FILES_MAX);
+    assert_none(&large.map(|(dir, count)| format!("{} has {count} files", dir.display())).collect::<Vec<_>>());
 }
 
 /// The lines of async functions and blocks that call the file system directly. Calls through `storage` have a debug assertion instead.
@@ -376,7 +376,7 @@ fn no_tuple_is_assigned_to_a_tuple() {
     }
     let sources = all_sources(&["src", "crates"]);
     let mut complaints = Vec::new();
-    for source in sources.iter().filter(|source| !source.is_test() && !source.path.iter().any(|folder| folder == "tests")) {
+    for source in sources.iter().filter(|source| !source.is_test() && !source.path.iter().any(|dir| dir == "tests")) {
         for left in tuple_assignments(&reading::product(&source.text)) {
             complaints.push(format!("{}: assign each of {left} in its own statement", source.path.display()));
         }
@@ -425,10 +425,10 @@ fn every_deliberate_mistake_applies() {
     assert_none(&complaints);
 }
 
-/// Folders without sources: output of builds and runs, downloads, and inputs of the fuzzer.
+/// Directories without sources: output of builds and runs, downloads, and inputs of the fuzzer.
 const NO_SOURCES: [&str; 9] = ["target", "data", "data-ensemble", "artifacts", "corpus", ".deps", ".work", ".git", "__pycache__"];
 
-/// The text files of a folder and of those below it.
+/// The text files of a directory and of those below it.
 fn text_files(dir: &Path, found: &mut Vec<(PathBuf, String)>) {
     for entry in fs::read_dir(dir).expect("the folder is there") {
         let entry = entry.expect("readable");
@@ -492,7 +492,7 @@ fn has_section(page: &str, number: &str) -> bool {
     headings.map(|heading| heading.trim_end_matches('.')).any(|heading| heading == number)
 }
 
-/// The file of a cited page, relative to the root of the repository, the folder of the citing file, or `docs`.
+/// The file of a cited page, relative to the root of the repository, the directory of the citing file, or `docs`.
 fn cited_page(name: &str, citing: &Path) -> Option<PathBuf> {
     let places = [PathBuf::from(name), citing.with_file_name(name), Path::new("docs").join(name)];
     places.into_iter().find(|place| place.is_file())

@@ -16,15 +16,15 @@ use paddock::tree::stat::OwnerRules;
 
 /// Bytes of data of each znode.
 pub const DATA: [u8; 100] = [b'x'; 100];
-/// Znodes in one folder.
-const FOLDER: u64 = 1_000;
+/// Znodes in one parent znode.
+const KEYS_PER_PARENT: u64 = 1_000;
 /// Seed of the hash tables.
 pub const SEED: u64 = 7;
 const TIME_MS: i64 = 1_700_000_000_000;
 
 /// The path of znode `number`.
 pub fn path(number: u64) -> String {
-    format!("/f{}/k{number}", number / FOLDER)
+    format!("/f{}/k{number}", number / KEYS_PER_PARENT)
 }
 
 /// Maps `step` to a pseudorandom index in `0..count`.
@@ -58,11 +58,11 @@ pub fn set_txn(path: &str, zxid: i64) -> Vec<u8> {
     txn::encode(&header(OpCode::SET_DATA, zxid), &Body::SetData(body), None)
 }
 
-/// The payloads that make `count` znodes in their folders, with zxids from 1 on.
+/// The payloads that make `count` znodes in their parent znodes, with zxids from 1 on.
 pub fn txns(count: u64) -> impl Iterator<Item = Vec<u8>> {
     let paths = (0..count).flat_map(|number| {
-        let folder = number.is_multiple_of(FOLDER).then(|| format!("/f{}", number / FOLDER));
-        folder.into_iter().chain([path(number)])
+        let parent = number.is_multiple_of(KEYS_PER_PARENT).then(|| format!("/f{}", number / KEYS_PER_PARENT));
+        parent.into_iter().chain([path(number)])
     });
     paths.zip(1..).map(|(path, zxid)| create_txn(&path, zxid))
 }

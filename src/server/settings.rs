@@ -235,8 +235,8 @@ mod tests {
     /// Given the same file and JVM flags, ZooKeeper takes `jute.maxbuffer` only from the flag.
     #[test]
     fn jute_maxbuffer_in_zoo_cfg_does_not_apply_in_a_mixed_ensemble() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("zoo.cfg");
         let limits = |line: &str, flags: &str| {
             std::fs::write(&file, format!("dataDir=/d\nclientPort=1\n{line}\n")).expect("writable");
             let loaded = crate::config::load(&file, &[("JVMFLAGS".to_owned(), flags.to_owned())]).expect("accepted");

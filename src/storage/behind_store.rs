@@ -99,8 +99,8 @@ pub(crate) fn remove_unfinished(fs: &dyn FileSystem, snap_dir: &Path, store_dir:
     let Some(link) = StoreLink::in_use(fs, snap_dir)?.filter(|link| link.store_dir(snap_dir) == store_dir) else { return Ok(()) };
     if has_store(fs, snap_dir, &link)? {
         let is_newer = |name: &String| name.strip_prefix("generation.").and_then(|number| number.parse().ok()) > Some(link.generation);
-        for folder in fs.list(store_dir).context("list", store_dir)?.into_iter().filter(is_newer).map(|name| store_dir.join(name)) {
-            guarded::remove_dir_all(&folder).context("remove", &folder)?;
+        for dir in fs.list(store_dir).context("list", store_dir)?.into_iter().filter(is_newer).map(|name| store_dir.join(name)) {
+            guarded::remove_dir_all(&dir).context("remove", &dir)?;
         }
     }
     Ok(())

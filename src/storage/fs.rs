@@ -382,7 +382,7 @@ impl FileSystem for RealFileSystem {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         assert_may_block();
         match guarded::open(dir)?.sync_all() {
-            // Some directories do not support fsync, such as automount points and folders shared with a virtual machine.
+            // Some directories do not support fsync, such as automount points and directories shared with a virtual machine.
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
             synced => synced,
         }

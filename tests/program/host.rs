@@ -12,11 +12,11 @@ use crate::session::open_to_all;
 
 /// Launches a server on the host that `benches/large_host.c` simulates with `variables`.
 fn launch_on(variables: &str, lines: &str) -> Server {
-    let folder = configured(lines);
-    let library = folder.path().join("large_host.so");
+    let dir = configured(lines);
+    let library = dir.path().join("large_host.so");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/large_host.c");
     assert!(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).status().expect("a C compiler").success());
-    Server::launch(folder, &format!("export LD_PRELOAD='{}' {variables}", library.display()))
+    Server::launch(dir, &format!("export LD_PRELOAD='{}' {variables}", library.display()))
 }
 
 #[test]

@@ -7,9 +7,9 @@ use crate::launcher::{LOG, Server, configured};
 
 /// The log of a server whose `JOURNAL_STREAM` names its standard error, or else another file.
 fn log_of(lines: &str, is_journal: bool) -> String {
-    let folder = configured(lines);
-    let file = File::create(folder.path().join(if is_journal { LOG } else { "other" })).and_then(|file| file.metadata()).expect("writable");
-    let mut server = Server::launch(folder, &format!("export RUST_LOG=wrong JOURNAL_STREAM={}:{}", file.dev(), file.ino()));
+    let dir = configured(lines);
+    let file = File::create(dir.path().join(if is_journal { LOG } else { "other" })).and_then(|file| file.metadata()).expect("writable");
+    let mut server = Server::launch(dir, &format!("export RUST_LOG=wrong JOURNAL_STREAM={}:{}", file.dev(), file.ino()));
     server.wait_until(|server| server.has_exited() || server.log().contains("serving clients"));
     server.log()
 }

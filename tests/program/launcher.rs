@@ -26,24 +26,24 @@ pub(crate) fn paddock(arguments: &[&str]) -> Output {
 
 /// Creates a directory with a `zoo.cfg` for a server on loopback. The kernel chooses the client port unless `lines` sets one.
 pub(crate) fn configured(lines: &str) -> TempDir {
-    let folder = TempDir::new().expect("a temporary directory");
-    let data = folder.path().join("data");
+    let dir = TempDir::new().expect("a temporary directory");
+    let data = dir.path().join("data");
     let port = if lines.contains("clientPort=") { "" } else { "clientPort=0\n" };
     let text = format!("dataDir={}\n{port}clientPortAddress=127.0.0.1\nadmin.enableServer=false\n{lines}", data.display());
-    fs::write(folder.path().join("zoo.cfg"), text).expect("the directory is writable");
-    folder
+    fs::write(dir.path().join("zoo.cfg"), text).expect("the directory is writable");
+    dir
 }
 
-fn spawn(folder: &Path, shell_command: &str) -> Child {
-    let log = File::create(folder.join(LOG)).expect("the directory is writable");
+fn spawn(dir: &Path, shell_command: &str) -> Child {
+    let log = File::create(dir.join(LOG)).expect("the directory is writable");
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &format!("{shell_command}\nexec \"$0\" server zoo.cfg"), PADDOCK]);
-    shell.current_dir(folder).stdin(Stdio::null()).stderr(log).spawn().expect("the server starts")
+    shell.current_dir(dir).stdin(Stdio::null()).stderr(log).spawn().expect("the server starts")
 }
 
 /// A server process, which is killed when dropped. A `Server<TempDir>` also removes its directory.
 pub(crate) struct Server<D = TempDir> {
-    pub(crate) folder: D,
+    pub(crate) dir: D,
     pub(crate) process: Child,
 }
 
@@ -57,13 +57,13 @@ impl Server {
 }
 
 impl<D: AsRef<Path>> Server<D> {
-    /// Starts a server with the `zoo.cfg` in `folder`, from a shell that first runs `shell_command`. Does not wait for the server.
-    pub(crate) fn launch(folder: D, shell_command: &str) -> Self {
-        Self { process: spawn(folder.as_ref(), shell_command), folder }
+    /// Starts a server with the `zoo.cfg` in `dir`, from a shell that first runs `shell_command`. Does not wait for the server.
+    pub(crate) fn launch(dir: D, shell_command: &str) -> Self {
+        Self { process: spawn(dir.as_ref(), shell_command), dir }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.as_ref().join(name)
+        self.dir.as_ref().join(name)
     }
 
     pub(crate) fn log(&self) -> String {
@@ -133,7 +133,7 @@ impl<D: AsRef<Path>> Server<D> {
 
     /// Starts a killed server again. Does not wait for it, so that a test can observe a client reconnecting.
     pub(crate) fn relaunch(&mut self) {
-        self.process = spawn(self.folder.as_ref(), "");
+        self.process = spawn(self.dir.as_ref(), "");
     }
 }
 

@@ -56,16 +56,16 @@ pub(crate) fn ensemble(more: &str) -> Vec<Member> {
 
 impl Member {
     fn start(id: usize, lines: &str) -> Self {
-        let folder = TempDir::new().expect("a temporary directory");
+        let dir = TempDir::new().expect("a temporary directory");
         let [client_port, admin_port] = [free_port(), free_port()];
         let config = format!(
             "dataDir={}\nclientPortAddress=127.0.0.1\nclientPort={client_port}\nadmin.serverPort={admin_port}\ntickTime=2000\n\
              minSessionTimeout=600000\nmaxSessionTimeout=600000\n{lines}",
-            folder.path().display()
+            dir.path().display()
         );
-        fs::write(folder.path().join("zoo.cfg"), config).expect("writable");
-        fs::write(folder.path().join("myid"), id.to_string()).expect("writable");
-        Self { server: Server::launch(folder, ""), client_port, admin_port }
+        fs::write(dir.path().join("zoo.cfg"), config).expect("writable");
+        fs::write(dir.path().join("myid"), id.to_string()).expect("writable");
+        Self { server: Server::launch(dir, ""), client_port, admin_port }
     }
 
     /// Runs a command with this member's `zoo.cfg`. Returns the output, as an error if the exit status or the text is unexpected.

@@ -27,11 +27,11 @@ fn start(lines: &str, prepare: impl FnOnce(&Path)) -> Server {
 
 /// Like [`start`], from a shell that first runs `command`.
 fn start_after(command: &str, lines: &str, prepare: impl FnOnce(&Path)) -> Server {
-    let folder = configured(lines);
-    let data = folder.path().join("data");
+    let dir = configured(lines);
+    let data = dir.path().join("data");
     fs::create_dir_all(data.join("version-2")).expect("the folder can be written");
     prepare(&data);
-    Server::launch(folder, command)
+    Server::launch(dir, command)
 }
 
 #[test]
@@ -145,8 +145,8 @@ fn start_with_hanging_disk(hung: &Path) -> Server {
 
 #[test]
 fn writes_do_not_wait_for_the_fsync_of_the_synced_mark() {
-    let folder = TempDir::new().expect("a temporary folder");
-    let hung = folder.path().join("hung");
+    let dir = TempDir::new().expect("a temporary folder");
+    let hung = dir.path().join("hung");
     let mut server = start_with_hanging_disk(&hung);
     server.await_port();
     let mut session = Session::open(&[server.host()], Options::default()).expect("it serves");
@@ -163,8 +163,8 @@ fn writes_do_not_wait_for_the_fsync_of_the_synced_mark() {
 /// The thread that reads an unbatched write also syncs it, so another thread must take over its connections.
 #[test]
 fn a_hung_disk_blocks_neither_reads_nor_shutdown() {
-    let folder = TempDir::new().expect("a temporary folder");
-    let hung = folder.path().join("hung");
+    let dir = TempDir::new().expect("a temporary folder");
+    let hung = dir.path().join("hung");
     let mut server = start_with_hanging_disk(&hung);
     let hosts = [Host { name: "127.0.0.1".to_owned(), port: server.await_port() }];
     let [mut writer, mut reader] = [(); 2].map(|()| Session::open(&hosts, Options::default()).expect("it serves"));
@@ -190,9 +190,9 @@ fn begins_session(mut client: &TcpStream) -> bool {
 /// The log collector has stalled, so the pipe fills up and any write to it blocks.
 #[test]
 fn blocked_log_output_does_not_stall_the_server() {
-    let folder = configured("maxClientCnxns=0\n");
+    let dir = configured("maxClientCnxns=0\n");
     let mut command = Command::new(PADDOCK);
-    command.arg("server").arg(folder.path().join("zoo.cfg")).stderr(Stdio::piped());
+    command.arg("server").arg(dir.path().join("zoo.cfg")).stderr(Stdio::piped());
     let mut process = command.spawn().expect("the server starts");
     let mut log = BufReader::new(process.stderr.take().expect("a pipe")).lines().map(|line| line.expect("text"));
     let serving =
@@ -203,7 +203,7 @@ fn blocked_log_output_does_not_stall_the_server() {
         let _ = client.write_all(&[0xff; 8]).and_then(|()| client.read(&mut [0]));
     }
     assert!(begins_session(&connect()));
-    let server = Server { folder, process };
+    let server = Server { dir, process };
     assert_eq!(server.stop(Signal::TERM), Some(0));
     assert!(log.count() > 100, "it said much, and was not heard");
 }
@@ -233,9 +233,9 @@ fn idle_connections_do_not_lock_out_new_clients() {
 
 #[test]
 fn the_server_refuses_to_start_empty_if_data_is_nearby() {
-    let put = |data: &Path, folder: &str| {
-        fs::create_dir_all(data.join(folder)).expect("the folder can be written");
-        fs::write(data.join(folder).join("snapshot.0"), "").expect("the folder can be written");
+    let put = |data: &Path, dir: &str| {
+        fs::create_dir_all(data.join(dir)).expect("the folder can be written");
+        fs::write(data.join(dir).join("snapshot.0"), "").expect("the folder can be written");
     };
     let mut server = start("", |data| put(data, "data/version-2"));
     server.wait_until(|server| server.has_exited() || server.log().contains("serving clients"));
@@ -243,5 +243,5 @@ fn the_server_refuses_to_start_empty_if_data_is_nearby() {
     assert!(server.log().contains("data/data/version-2"), "{}", server.log());
     let check = Command::new(PADDOCK).arg("config").arg(server.path("zoo.cfg")).output().expect("it runs");
     assert_eq!(check.status.code(), Some(2));
-    start("", |data| ["version-2.before", "backup/version-2"].into_iter().for_each(|folder| put(data, folder))).await_port();
+    start("", |data| ["version-2.before", "backup/version-2"].into_iter().for_each(|dir| put(data, dir))).await_port();
 }

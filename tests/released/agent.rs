@@ -89,8 +89,8 @@ fn has_current_host_reports(agents: &Path) -> bool {
 fn status_shows_the_recorded_znodes() {
     for agents in recorded("agent") {
         for name in ["running", "stopped"] {
-            let folder = unpack(&agents.join(name));
-            let server = Server::start(folder.path(), "");
+            let dir = unpack(&agents.join(name));
+            let server = Server::start(dir.path(), "");
             let mut expected = read_json(agents.join(name).join("status.json"));
             expected["roles"].as_object_mut().expect("roles").values_mut().for_each(expire_holder);
             if name == "running" && !has_current_host_reports(&agents) {
@@ -109,8 +109,8 @@ fn a_service_is_remembered_with_its_sites() {
         if read_json(agents.join("stopped/status.json"))["services"].is_null() {
             continue;
         }
-        let folder = unpack(&agents.join("stopped"));
-        let server = Server::start(folder.path(), "");
+        let dir = unpack(&agents.join("stopped"));
+        let server = Server::start(dir.path(), "");
         let host = Host::unpack(&agents, "one", &server);
         assert_eq!(host.status()["services"]["shop"]["serving"], json!([]));
         let names_site_b = |status: &Value| status["services"]["shop"]["problems"].to_string().contains("site b has no healthy host");
@@ -123,8 +123,8 @@ fn a_service_is_remembered_with_its_sites() {
 #[test]
 fn terms_and_the_local_copy_continue_after_an_upgrade() {
     for agents in recorded("agent") {
-        let (folder, (before, holder)) = (unpack(&agents.join("stopped")), recorded_role(&agents));
-        let server = Server::start(folder.path(), "");
+        let (dir, (before, holder)) = (unpack(&agents.join("stopped")), recorded_role(&agents));
+        let server = Server::start(dir.path(), "");
         let host = Host::unpack(&agents, &holder, &server);
         let copy = host.copy();
         open(&server).set("/shop/limits", Some(b"rate=3"), ANY_VERSION).expect("the znode was recorded");
@@ -154,8 +154,8 @@ fn each_host_remembers_its_term_and_its_copy() {
     for agents in recorded("agent") {
         let (before, holder) = recorded_role(&agents);
         for (name, peer) in [("one", "127.0.0.1:2"), ("two", "127.0.0.1:1")] {
-            let folder = TempDir::new().expect("a temporary folder");
-            let server = Server::start(folder.path(), "");
+            let dir = TempDir::new().expect("a temporary folder");
+            let server = Server::start(dir.path(), "");
             let host = Host::unpack(&agents, name, &server);
             // An unreachable peer prevents a new term from starting.
             host.configure(|text| text.replace("[role.db]\n", &format!("[role.db]\npeers = [\"{peer}\"]\n")));
@@ -181,8 +181,8 @@ fn each_host_remembers_its_term_and_its_copy() {
 fn saved_tls_settings_are_used_for_the_peer() {
     let client = fs::canonicalize("tests/released/mock-mariadb").expect("the mock client exists");
     for agent in recorded("agent-tls") {
-        let folder = TempDir::new().expect("a temporary folder");
-        let server = Server::start(folder.path(), "");
+        let dir = TempDir::new().expect("a temporary folder");
+        let server = Server::start(dir.path(), "");
         let host = Host::unpack(&agent, ".", &server);
         host.configure(|text| format!("{text}client = \"{}\"\n", client.display()));
         let output = run_in(host.0.path(), &["agent", "check", "--config", "data/agent.toml"]);

@@ -16,26 +16,26 @@ use super::program::{Daemon, Server, free_port, json_in, run_in};
 use super::records::{read_json, recorded, unpack};
 
 /// Restores the archive in `data` to the point that the `moment` options select, and starts a server on the result.
-fn restored(folder: &Path, name: &str, moment: &[&str]) -> Server {
-    json_in(folder, &[&["restore", "data", "--data-dir", &format!("{name}/data")], moment].concat());
-    Server::start(&folder.join(name), "")
+fn restored(dir: &Path, name: &str, moment: &[&str]) -> Server {
+    json_in(dir, &[&["restore", "data", "--data-dir", &format!("{name}/data")], moment].concat());
+    Server::start(&dir.join(name), "")
 }
 
 #[test]
 fn archives_are_verified_and_restored() {
     for archive in recorded("archive") {
-        let (folder, listing) = (unpack(&archive), read_json(archive.with_file_name("standalone/listing.json")));
+        let (dir, listing) = (unpack(&archive), read_json(archive.with_file_name("standalone/listing.json")));
         for command in ["list", "verify"] {
-            let report = json_in(folder.path(), &["archive", command, "data"]);
+            let report = json_in(dir.path(), &["archive", command, "data"]);
             assert_includes(&report["lines"], &vec![read_json(archive.join("list.json"))].into(), command);
         }
-        let server = restored(folder.path(), "end", &["--keep-sessions"]);
+        let server = restored(dir.path(), "end", &["--keep-sessions"]);
         assert_znodes(&mut open(&server), &listing);
         assert_sessions(&server, &listing);
 
         // This zxid is between the archive's two base snapshots.
         let zxid = listing["znodes"]["/kinds/empty"]["stat"][0].as_i64().expect("a zxid");
-        let server = restored(folder.path(), "early", &["--to-zxid", &format!("{zxid:#x}")]);
+        let server = restored(dir.path(), "early", &["--to-zxid", &format!("{zxid:#x}")]);
         assert_eq!(open(&server).children("/kinds", false).expect("children"), ["empty"]);
     }
 }
@@ -54,31 +54,31 @@ pub fn update_source_inode(archive: &Path, source: &Path) {
 }
 
 /// Starts a server that an archiver can follow, and returns the port of its AdminServer too.
-pub fn serve_changes(folder: &Path) -> (Server, u16) {
+pub fn serve_changes(dir: &Path) -> (Server, u16) {
     let port = free_port();
     let hash = STANDARD.encode(Sha1::digest("super:secret"));
     let lines = format!("admin.serverPort={port}\nadmin.changes.enabled=true\nDigestAuthenticationProvider.superDigest=super:{hash}\n");
-    (Server::start(folder, &lines), port)
+    (Server::start(dir, &lines), port)
 }
 
-/// Starts an archiver for the archive in `folder/data`.
-pub fn start_archiver(folder: &Path, admin_port: u16, options: &[&str]) -> Daemon {
+/// Starts an archiver for the archive in `dir/data`.
+pub fn start_archiver(dir: &Path, admin_port: u16, options: &[&str]) -> Daemon {
     let arguments = ["archive", "data", "--admin-server", &format!("127.0.0.1:{admin_port}"), "--interval", "100ms"];
-    Daemon::start(folder, &[&arguments, options].concat(), &[("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret")])
+    Daemon::start(dir, &[&arguments, options].concat(), &[("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret")])
 }
 
 /// The archiver must extend the recorded timeline without a gap, instead of starting a new one.
 #[test]
 fn archives_are_continued() {
     for archive in recorded("archive") {
-        let (folder, data) = (unpack(&archive), unpack(&archive.with_file_name("standalone")));
-        update_source_inode(folder.path(), data.path());
+        let (dir, data) = (unpack(&archive), unpack(&archive.with_file_name("standalone")));
+        update_source_inode(dir.path(), data.path());
         let (server, port) = serve_changes(data.path());
         let zxid = open(&server).set("/last", Some(b"of today"), ANY_VERSION).expect("the znode was recorded").mzxid;
 
-        let mut archiver = start_archiver(folder.path(), port, &["--keep", "forever"]);
+        let mut archiver = start_archiver(dir.path(), port, &["--keep", "forever"]);
         archiver.await_value(
-            || json_in(folder.path(), &["archive", "list", "data"]),
+            || json_in(dir.path(), &["archive", "list", "data"]),
             |report| {
                 let last = report["lines"].as_array().and_then(|lines| lines.last()?["last_zxid"].as_str()?.strip_prefix("0x"));
                 last.is_some_and(|last| i64::from_str_radix(last, 16).expect("hexadecimal digits") >= zxid)
@@ -86,10 +86,10 @@ fn archives_are_continued() {
         );
         drop(archiver);
 
-        let (report, before) = (json_in(folder.path(), &["archive", "verify", "data"]), read_json(archive.join("list.json")));
+        let (report, before) = (json_in(dir.path(), &["archive", "verify", "data"]), read_json(archive.join("list.json")));
         assert_eq!(report["lines"].as_array().map(Vec::len), Some(1), "{report}");
         assert_eq!(report["lines"][0]["first_zxid"], before["first_zxid"]);
-        let (value, stat) = open(&restored(folder.path(), "end", &[])).get("/last", false).expect("data");
+        let (value, stat) = open(&restored(dir.path(), "end", &[])).get("/last", false).expect("data");
         assert_eq!((value.as_deref(), stat.mzxid), (Some(&b"of today"[..]), zxid));
     }
 }
@@ -106,7 +106,7 @@ fn a_timeline_that_was_taken_over_is_kept() {
 #[test]
 fn the_recorded_retention_is_read() {
     for file in recorded("archive/data/retention.json") {
-        let folder = unpack(file.ancestors().nth(2).expect("the archive's folder"));
-        assert_eq!(json_in(folder.path(), &["archive", "list", "data"])["keep"], "20000d");
+        let dir = unpack(file.ancestors().nth(2).expect("the archive's folder"));
+        assert_eq!(json_in(dir.path(), &["archive", "list", "data"])["keep"], "20000d");
     }
 }

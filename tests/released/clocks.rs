@@ -11,9 +11,9 @@ use super::records::{read_json, recorded, unpack};
 #[test]
 fn the_backup_with_the_highest_sequence_number_is_restored() {
     for backups in recorded("clocks/backups") {
-        let folder = unpack(&backups);
-        json_in(folder.path(), &["restore", "data", "--data-dir", "restored/data"]);
-        let server = Server::start(&folder.path().join("restored"), "");
+        let dir = unpack(&backups);
+        json_in(dir.path(), &["restore", "data", "--data-dir", "restored/data"]);
+        let server = Server::start(&dir.path().join("restored"), "");
         open(&server).get("/second", false).expect("the second backup was restored");
     }
 }
@@ -33,19 +33,19 @@ fn a_time_within_a_recorded_clock_step_is_refused() {
 #[test]
 fn retention_continues_from_the_recorded_steady_clock() {
     for archive in recorded("clocks/archive") {
-        let folder = unpack(&archive);
+        let dir = unpack(&archive);
         let data = unpack(&archive.with_file_name("server"));
-        update_source_inode(folder.path(), data.path());
-        let list = || json_in(folder.path(), &["archive", "list", "data"]);
+        update_source_inode(dir.path(), data.path());
+        let list = || json_in(dir.path(), &["archive", "list", "data"]);
         let before = list();
         let (_server, port) = serve_changes(data.path());
-        let mut archiver = start_archiver(folder.path(), port, &["--keep", "7d", "--base-interval", "1s"]);
+        let mut archiver = start_archiver(dir.path(), port, &["--keep", "7d", "--base-interval", "1s"]);
         archiver.await_value(list, |report| report["keep"] == "7d");
         // Each pass records the retention before it prunes, so the second record shows that the first pass has ended.
-        fs::remove_file(folder.path().join("data/retention.json")).expect("the folder can be written");
+        fs::remove_file(dir.path().join("data/retention.json")).expect("the folder can be written");
         archiver.await_value(list, |report| report["keep"] == "7d");
         drop(archiver);
-        let log = fs::read_to_string(folder.path().join("daemon.log")).expect("the archiver's log");
+        let log = fs::read_to_string(dir.path().join("daemon.log")).expect("the archiver's log");
         assert_eq!(list()["lines"][0]["first_zxid"], before["lines"][0]["first_zxid"], "{log}");
     }
 }

@@ -94,8 +94,8 @@ fn data_directories_open() {
     for release in releases() {
         for name in ["standalone", "gzip", "snappy"] {
             let recorded = release.join(name);
-            let (folder, listing) = (unpack(&recorded), read_json(recorded.join("listing.json")));
-            let server = Server::start(folder.path(), "");
+            let (dir, listing) = (unpack(&recorded), read_json(recorded.join("listing.json")));
+            let server = Server::start(dir.path(), "");
             assert_znodes(&mut open(&server), &listing);
             assert_sessions(&server, &listing);
             assert!(server.ask("mntr").contains("zk_digest_mismatches_count\t0\n"));
@@ -122,11 +122,11 @@ fn backups_are_restored() {
 #[test]
 fn retention_spares_a_marked_backup() {
     for backups in recorded("kept-backup") {
-        let folder = unpack(&backups);
-        let entries = fs::read_dir(folder.path().join("data")).expect("the backups were recorded");
+        let dir = unpack(&backups);
+        let entries = fs::read_dir(dir.path().join("data")).expect("the backups were recorded");
         let marked = entries.map(|entry| entry.expect("readable").path()).find(|path| path.is_dir()).expect("one backup");
-        json_in(folder.path(), &["restore", "data", "--data-dir", "restored", "--keep-sessions"]);
-        json_in(folder.path(), &["backup", "--data-dir", "restored", "--data-log-dir", "restored", "--keep", "1", "data"]);
+        json_in(dir.path(), &["restore", "data", "--data-dir", "restored", "--keep-sessions"]);
+        json_in(dir.path(), &["backup", "--data-dir", "restored", "--data-log-dir", "restored", "--keep", "1", "data"]);
         assert!(marked.join("backup.json").exists(), "retention has removed {}", marked.display());
     }
 }
@@ -137,8 +137,8 @@ fn history_names_the_recorded_writer() {
     for recorded in releases().into_iter().map(|release| release.join("standalone")) {
         let listing = read_json(recorded.join("listing.json"));
         let Some(writer) = listing.get("writer") else { continue };
-        let folder = unpack(&recorded);
-        let report = json_in(folder.path(), &["history", writer["path"].as_str().expect("a path"), "--from", "data"]);
+        let dir = unpack(&recorded);
+        let report = json_in(dir.path(), &["history", writer["path"].as_str().expect("a path"), "--from", "data"]);
         let change = &report["changes"][0];
         assert_eq!((&change["session"], &change["who"]["address"]), (&writer["session"], &writer["address"]), "{report}");
         let login = Value::from(format!("digest:{}", writer["user"].as_str().expect("a user")));
@@ -154,15 +154,15 @@ fn log_replay_reproduces_the_recorded_digest() {
     for release in releases() {
         for name in ["standalone", "gzip", "snappy"] {
             let recorded = release.join(name);
-            let (folder, listing) = (unpack(&recorded), read_json(recorded.join("listing.json")));
-            for entry in fs::read_dir(folder.path().join("data/version-2")).expect("the data directory") {
+            let (dir, listing) = (unpack(&recorded), read_json(recorded.join("listing.json")));
+            for entry in fs::read_dir(dir.path().join("data/version-2")).expect("the data directory") {
                 let path = entry.expect("readable").path();
                 let file = path.file_name().and_then(|file| file.to_str()).expect("a name");
                 if file.starts_with("snapshot.") && file.split('.').nth(1) != Some("0") {
                     fs::remove_file(&path).expect("the folder can be written");
                 }
             }
-            let server = Server::start(folder.path(), "");
+            let server = Server::start(dir.path(), "");
             let digests = server.ask("hash");
             assert!(!digests.is_empty());
             assert_eq!(Value::from(digests), listing["digests"], "{}", recorded.display());
@@ -177,8 +177,8 @@ fn log_replay_reproduces_the_recorded_digest() {
 fn a_gap_after_a_log_with_an_end_marker_is_refused() {
     let mut count = 0;
     for standalone in recorded("standalone") {
-        let folder = unpack(&standalone);
-        let dir = folder.path().join("data/version-2");
+        let directory = unpack(&standalone);
+        let dir = directory.path().join("data/version-2");
         if !fs::read(dir.join("log.1")).expect("the first log").ends_with(CLOSED_LOG_END) {
             continue;
         }
@@ -188,7 +188,7 @@ fn a_gap_after_a_log_with_an_end_marker_is_refused() {
         for name in names.iter().filter(|name| name.starts_with("snapshot.") && *name != "snapshot.0").chain([second_log]) {
             fs::remove_file(dir.join(name)).expect("the folder can be written");
         }
-        let mut server = Server::launch(folder.path(), "");
+        let mut server = Server::launch(directory.path(), "");
         assert!(server.await_refusal().contains("transactions are missing"));
         count += 1;
     }
@@ -201,19 +201,19 @@ fn members_continue_in_a_later_epoch() {
     for release in releases() {
         let recorded = release.join("member");
         let listing = read_json(recorded.join("listing.json"));
-        let folders = [unpack(&recorded), unpack(&recorded)];
+        let dirs = [unpack(&recorded), unpack(&recorded)];
         let epoch = |file: &str| -> i64 {
-            let text = fs::read_to_string(folders[0].path().join("data/version-2").join(file)).expect("an epoch file");
+            let text = fs::read_to_string(dirs[0].path().join("data/version-2").join(file)).expect("an epoch file");
             text.trim().parse().expect("a number")
         };
         let before = epoch("acceptedEpoch");
         let lines = (1..=3).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
         let lines = format!("initLimit=10\nsyncLimit=5\n{lines}");
         let mut servers: Vec<Server> = (1..)
-            .zip(&folders)
-            .map(|(id, folder)| {
-                fs::write(folder.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
-                Server::launch(folder.path(), &lines)
+            .zip(&dirs)
+            .map(|(id, dir)| {
+                fs::write(dir.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
+                Server::launch(dir.path(), &lines)
             })
             .collect();
         await_serving(&mut servers);

@@ -14,10 +14,10 @@ const CONTEXT: &str = "clientPort=2181\nsecureClientPort=2281\ninitLimit=5\nsync
                        ssl.quorum.keyStore.location=a.pem\nssl.quorum.trustStore.location=a.pem\n";
 
 fn accepted(lines: &str) -> Examined {
-    let folder = TempDir::new().expect("a temporary directory");
-    let file = folder.path().join("zoo.cfg");
+    let dir = TempDir::new().expect("a temporary directory");
+    let file = dir.path().join("zoo.cfg");
     let ensemble = if lines.contains("server.1=") { "standaloneEnabled=false\n" } else { "" };
-    fs::write(&file, format!("{CONTEXT}{ensemble}{lines}\ndataDir={}\n", folder.path().display())).expect("the directory is writable");
+    fs::write(&file, format!("{CONTEXT}{ensemble}{lines}\ndataDir={}\n", dir.path().display())).expect("the directory is writable");
     let examined = config::examine(&file, &[]).expect("the file is readable");
     assert!(
         examined.problems.iter().all(|problem| matches!(problem.reason, Reason::MyIdUnreadable { .. })),

@@ -36,8 +36,8 @@ fn listing_of(recorded: &Path) -> Value {
 #[test]
 fn restored_members_end_the_old_sessions() {
     for member in recorded("loss/restored") {
-        let folders = [(); 3].map(|()| unpack(&member));
-        assert_only_the_old_session_ends(&start(&folders)[0], &listing_of(&member));
+        let dirs = [(); 3].map(|()| unpack(&member));
+        assert_only_the_old_session_ends(&start(&dirs)[0], &listing_of(&member));
     }
 }
 
@@ -45,8 +45,8 @@ fn restored_members_end_the_old_sessions() {
 #[test]
 fn a_forced_new_ensemble_ends_the_old_sessions() {
     for member in recorded("loss/new-ensemble") {
-        let folder = unpack(&member);
-        assert_only_the_old_session_ends(&Server::start(folder.path(), &sole_voter()), &listing_of(&member));
+        let dir = unpack(&member);
+        assert_only_the_old_session_ends(&Server::start(dir.path(), &sole_voter()), &listing_of(&member));
     }
 }
 
@@ -55,8 +55,8 @@ fn a_forced_new_ensemble_ends_the_old_sessions() {
 fn marker_sessions_end_only_the_old_sessions() {
     for (name, lines) in [("loss/revoked", sole_voter()), ("loss/standalone", String::new())] {
         for directory in recorded(name) {
-            let folder = unpack(&directory);
-            assert_only_the_old_session_ends(&Server::start(folder.path(), &lines), &listing_of(&directory));
+            let dir = unpack(&directory);
+            assert_only_the_old_session_ends(&Server::start(dir.path(), &lines), &listing_of(&directory));
         }
     }
 }
@@ -65,13 +65,13 @@ fn marker_sessions_end_only_the_old_sessions() {
 #[test]
 fn a_removed_member_is_reported_when_it_connects() {
     for member in recorded("loss/revoked") {
-        let folders = [unpack(&member), empty_member()];
+        let dirs = [unpack(&member), empty_member()];
         let lines = sole_voter();
-        let survivor = Server::start(folders[0].path(), &lines);
-        fs::write(folders[1].path().join("data/myid"), "2\n").expect("the directory is writable");
-        let _removed = Server::launch(folders[1].path(), &format!("{lines}server.2=127.0.0.1:{}:{}\n", free_port(), free_port()));
+        let survivor = Server::start(dirs[0].path(), &lines);
+        fs::write(dirs[1].path().join("data/myid"), "2\n").expect("the directory is writable");
+        let _removed = Server::launch(dirs[1].path(), &format!("{lines}server.2=127.0.0.1:{}:{}\n", free_port(), free_port()));
         survivor.await_condition("a finding about server 2", || {
-            let findings = fs::read_to_string(folders[0].path().join("data/paddock.findings")).unwrap_or_default();
+            let findings = fs::read_to_string(dirs[0].path().join("data/paddock.findings")).unwrap_or_default();
             findings.lines().any(|line| line.contains("server 2") && line.contains("--force-new-ensemble"))
         });
     }
@@ -81,8 +81,8 @@ fn a_removed_member_is_reported_when_it_connects() {
 #[test]
 fn a_standalone_server_grows_into_an_ensemble_and_keeps_its_sessions() {
     for standalone in recorded("loss/standalone") {
-        let folders = [unpack(&standalone), empty_member(), empty_member()];
-        let mut members = launch_lazily(&folders);
+        let dirs = [unpack(&standalone), empty_member(), empty_member()];
+        let mut members = launch_lazily(&dirs);
         let mut servers = vec![members.next().expect("the former standalone server")];
         // If this server were still loading its data, the two empty servers would form a new ensemble.
         servers[0].await_condition("the client port", || !servers[0].ask("srvr").is_empty());

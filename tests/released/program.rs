@@ -20,14 +20,14 @@ pub fn run(arguments: &[&str]) -> Output {
     run_in(Path::new("."), arguments)
 }
 
-/// Runs a command to completion in `folder`.
-pub fn run_in(folder: &Path, arguments: &[&str]) -> Output {
-    Command::new(PADDOCK).args(arguments).current_dir(folder).stdin(Stdio::null()).output().expect("the binary runs")
+/// Runs a command to completion in `dir`.
+pub fn run_in(dir: &Path, arguments: &[&str]) -> Output {
+    Command::new(PADDOCK).args(arguments).current_dir(dir).stdin(Stdio::null()).output().expect("the binary runs")
 }
 
 /// Runs a command with `--json`, asserts that it succeeds, and parses its output.
-pub fn json_in(folder: &Path, arguments: &[&str]) -> Value {
-    let output = run_in(folder, &[arguments, &["--json"]].concat());
+pub fn json_in(dir: &Path, arguments: &[&str]) -> Value {
+    let output = run_in(dir, &[arguments, &["--json"]].concat());
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {output:?}"))
 }
@@ -39,12 +39,12 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Starts the command in `folder`, with additional environment variables.
-    pub fn start(folder: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
-        let log = folder.join("daemon.log");
+    /// Starts the command in `dir`, with additional environment variables.
+    pub fn start(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
+        let log = dir.join("daemon.log");
         let output = File::create(&log).expect("the folder can be written");
         let mut command = Command::new(PADDOCK);
-        command.args(arguments).envs(variables.iter().copied()).current_dir(folder);
+        command.args(arguments).envs(variables.iter().copied()).current_dir(dir);
         Self { process: command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(output).spawn().expect("the binary runs"), log }
     }
 
@@ -105,26 +105,26 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server with the data directory `folder/data`, and with `lines` appended to its configuration.
-    pub fn launch(folder: &Path, lines: &str) -> Self {
+    /// Starts a server with the data directory `dir/data`, and with `lines` appended to its configuration.
+    pub fn launch(dir: &Path, lines: &str) -> Self {
         let port = free_port();
-        let log = folder.join("log");
+        let log = dir.join("log");
         let text = format!(
             "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n4lw.commands.whitelist=*\nextendedTypesEnabled=true\n\
              znode.container.checkIntervalMs=3600000\nmaxSessionTimeout=3600000\n\
              admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n{lines}",
-            folder.join("data").display(),
+            dir.join("data").display(),
             free_port()
         );
-        fs::write(folder.join("zoo.cfg"), text).expect("the folder can be written");
+        fs::write(dir.join("zoo.cfg"), text).expect("the folder can be written");
         let output = File::create(&log).expect("the folder can be written");
-        let process = Command::new(PADDOCK).arg("server").arg(folder.join("zoo.cfg")).stdin(Stdio::null()).stderr(output).spawn();
+        let process = Command::new(PADDOCK).arg("server").arg(dir.join("zoo.cfg")).stdin(Stdio::null()).stderr(output).spawn();
         Self { process: process.expect("the binary runs"), port, log }
     }
 
     /// Like `launch`, but waits until the server serves clients.
-    pub fn start(folder: &Path, lines: &str) -> Self {
-        let mut server = Self::launch(folder, lines);
+    pub fn start(dir: &Path, lines: &str) -> Self {
+        let mut server = Self::launch(dir, lines);
         await_serving(std::slice::from_mut(&mut server));
         server
     }

@@ -13,11 +13,11 @@ use serde_json::Value;
 use tar::{Archive, Entry};
 use tempfile::TempDir;
 
-const FOLDER: &str = "tests/released";
+const DIR: &str = "tests/released";
 
 /// Each version's decompressed archive, once a test has needed it. The logs' preallocated zeros are stored as holes.
 static ARCHIVES: LazyLock<BTreeMap<String, OnceLock<Vec<u8>>>> = LazyLock::new(|| {
-    let names = fs::read_dir(FOLDER).expect("the folder exists").map(|entry| entry.expect("readable").file_name());
+    let names = fs::read_dir(DIR).expect("the folder exists").map(|entry| entry.expect("readable").file_name());
     names.filter_map(|name| Some((name.to_str()?.strip_suffix(".tar.gz")?.to_owned(), OnceLock::new()))).collect()
 });
 
@@ -25,7 +25,7 @@ static ARCHIVES: LazyLock<BTreeMap<String, OnceLock<Vec<u8>>>> = LazyLock::new(|
 fn visit_below(path: &Path, mut visit: impl FnMut(&Path, &mut Entry<'_, Cursor<&Vec<u8>>>)) {
     let version = path.iter().next().and_then(|version| version.to_str()).expect("a version");
     let bytes = ARCHIVES[version].get_or_init(|| {
-        let file = File::open(format!("{FOLDER}/{version}.tar.gz")).expect("readable");
+        let file = File::open(format!("{DIR}/{version}.tar.gz")).expect("readable");
         let mut bytes = Vec::new();
         GzDecoder::new(file).read_to_end(&mut bytes).expect("a gzip file");
         bytes
@@ -38,7 +38,7 @@ fn visit_below(path: &Path, mut visit: impl FnMut(&Path, &mut Entry<'_, Cursor<&
     }
 }
 
-/// The top folder of each release.
+/// The top directory of each release.
 pub fn releases() -> Vec<PathBuf> {
     assert!(!ARCHIVES.is_empty(), "at least one release is recorded");
     ARCHIVES.keys().map(PathBuf::from).collect()
@@ -52,7 +52,7 @@ pub fn interfaces(name: &str) -> Vec<Value> {
     files
 }
 
-/// The file or folder with this name, of each release that has it.
+/// The file or directory with this name, of each release that has it.
 pub fn recorded(name: &str) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = releases().into_iter().map(|release| release.join(name)).collect();
     paths.retain(|path| {
@@ -70,22 +70,22 @@ pub fn read_json(file: PathBuf) -> Value {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
-/// Unpacks the content of a recorded folder into a new folder. The files get the present time.
+/// Unpacks the content of a recorded directory into a new directory. The files get the present time.
 pub fn extract(recorded: &Path) -> TempDir {
     extract_as(recorded, "")
 }
 
-/// Unpacks a recorded data directory into the folder `data` of a new folder.
+/// Unpacks a recorded data directory into the directory `data` of a new directory.
 pub fn unpack(recorded: &Path) -> TempDir {
     extract_as(&recorded.join("data"), "data")
 }
 
 fn extract_as(recorded: &Path, name: &str) -> TempDir {
-    let folder = TempDir::new().expect("a temporary folder");
+    let dir = TempDir::new().expect("a temporary folder");
     visit_below(recorded, |relative, entry| {
         entry.set_preserve_mtime(false);
-        entry.unpack(folder.path().join(name).join(relative)).expect("the folder can be written");
+        entry.unpack(dir.path().join(name).join(relative)).expect("the folder can be written");
     });
-    assert!(folder.path().read_dir().expect("readable").next().is_some(), "{} was not recorded", recorded.display());
-    folder
+    assert!(dir.path().read_dir().expect("readable").next().is_some(), "{} was not recorded", recorded.display());
+    dir
 }

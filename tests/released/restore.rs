@@ -20,10 +20,10 @@ fn sorted_children(server: &Server) -> Vec<String> {
 #[test]
 fn a_pending_member_does_not_outvote_intact_members() {
     for restore in recorded("restore") {
-        let folders = ["pending", "intact", "intact"].map(|name| unpack(&restore.join(name)));
-        let mut members = launch_lazily(&folders);
+        let dirs = ["pending", "intact", "intact"].map(|name| unpack(&restore.join(name)));
+        let mut members = launch_lazily(&dirs);
         let mut servers: Vec<Server> = members.by_ref().take(2).collect();
-        let waiting = folders[0].path().join("data/paddock.waiting");
+        let waiting = dirs[0].path().join("data/paddock.waiting");
         servers[0].await_condition("the wait for a majority", || {
             fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("a majority runs with the same restore"))
         });
@@ -37,8 +37,8 @@ fn a_pending_member_does_not_outvote_intact_members() {
 #[test]
 fn a_started_member_forms_a_quorum_with_a_pending_member() {
     for restore in recorded("restore") {
-        let folders = ["started", "pending"].map(|name| unpack(&restore.join(name)));
-        assert_eq!(sorted_children(&start(&folders)[1]), ["saved", "zookeeper"]);
+        let dirs = ["started", "pending"].map(|name| unpack(&restore.join(name)));
+        assert_eq!(sorted_children(&start(&dirs)[1]), ["saved", "zookeeper"]);
     }
 }
 
@@ -46,13 +46,13 @@ fn a_started_member_forms_a_quorum_with_a_pending_member() {
 #[test]
 fn the_first_start_refuses_a_log_from_before_the_restore() {
     for restore in recorded("restore") {
-        let folder = unpack(&restore.join("pending"));
+        let dir = unpack(&restore.join("pending"));
         let old = unpack(&restore.join("intact"));
         let log = File::open(old.path().join("data/version-2/log.100000001")).expect("the log was recorded");
         // Unpacking has made the log newer than the restore.
         log.set_modified(UNIX_EPOCH).expect("the log is writable");
-        let server = Server::launch(folder.path(), &format!("dataLogDir={}\n", old.path().join("data").display()));
-        let output = folder.path().join("log");
+        let server = Server::launch(dir.path(), &format!("dataLogDir={}\n", old.path().join("data").display()));
+        let output = dir.path().join("log");
         server.await_condition("the refusal", || {
             fs::read_to_string(&output).is_ok_and(|text| text.contains("is left over from before the restore"))
         });
@@ -63,12 +63,12 @@ fn the_first_start_refuses_a_log_from_before_the_restore() {
 fn stored_notices_are_reported_as_findings() {
     for restore in recorded("restore") {
         for (name, code) in [("overruled", "restore-replaced"), ("rolled-back", "data-loss")] {
-            let folders = [(); 2].map(|()| unpack(&restore.join(name)));
-            let data = folders[0].path().join("data");
+            let dirs = [(); 2].map(|()| unpack(&restore.join(name)));
+            let data = dirs[0].path().join("data");
             let notice = fs::read_to_string(data.join(format!("version-2/paddock.{code}"))).expect("the notice was recorded");
             let findings = data.join("paddock.findings");
             fs::remove_file(&findings).expect("the findings were recorded");
-            start(&folders)[0].await_condition(code, || fs::read_to_string(&findings).is_ok_and(|text| text.contains(notice.trim())));
+            start(&dirs)[0].await_condition(code, || fs::read_to_string(&findings).is_ok_and(|text| text.contains(notice.trim())));
         }
     }
 }
@@ -77,8 +77,8 @@ fn stored_notices_are_reported_as_findings() {
 #[test]
 fn a_confirmed_rollback_discards_the_newer_writes() {
     for confirmed in recorded("restore/confirmed") {
-        let folders = ["intact", "confirmed", "confirmed"].map(|name| unpack(&confirmed.with_file_name(name)));
-        let mut members = launch_lazily(&folders);
+        let dirs = ["intact", "confirmed", "confirmed"].map(|name| unpack(&confirmed.with_file_name(name)));
+        let mut members = launch_lazily(&dirs);
         let mut servers = vec![members.next().expect("the intact member")];
         // The restored members would not wait for a member whose election port is still closed.
         servers[0].await_condition("the client port", || !servers[0].ask("srvr").is_empty());
@@ -92,10 +92,10 @@ fn a_confirmed_rollback_discards_the_newer_writes() {
 #[test]
 fn restored_members_still_wait_for_the_recorded_newer_voter() {
     for member in recorded("restore/waiting") {
-        let folders = [unpack(&member), unpack(&member)];
-        let waiting = folders[0].path().join("data/paddock.waiting");
+        let dirs = [unpack(&member), unpack(&member)];
+        let waiting = dirs[0].path().join("data/paddock.waiting");
         fs::remove_file(&waiting).expect("the released server was waiting");
-        launch(&folders)[0].await_condition("the wait for server 3", || {
+        launch(&dirs)[0].await_condition("the wait for server 3", || {
             fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("member 3 has newer writes"))
         });
     }
@@ -121,7 +121,7 @@ fn restored_members_still_wait_for_the_second_newer_voter() {
 #[test]
 fn give_up_shows_the_recorded_loss() {
     for member in recorded("restore/waiting") {
-        let folder = unpack(&member);
+        let dir = unpack(&member);
         let record = read_json(member.join("data/paddock.waiting-loss"));
         let mut reworded = record.clone();
         reworded["line"] = "reworded".into();
@@ -129,9 +129,9 @@ fn give_up_shows_the_recorded_loss() {
                       server.1=127.0.0.1:2:3\nserver.2=127.0.0.1:4:5\nserver.3=127.0.0.1:6:7\n";
         let files = [("zoo.cfg", config), ("data/paddock.waiting", "reworded\n"), ("data/paddock.waiting-loss", &reworded.to_string())];
         for (name, text) in files {
-            fs::write(folder.path().join(name), text).expect("the folder can be written");
+            fs::write(dir.path().join(name), text).expect("the folder can be written");
         }
-        let output = run_in(folder.path(), &["repair", "--config", "zoo.cfg", "--give-up", "--json"]);
+        let output = run_in(dir.path(), &["repair", "--config", "zoo.cfg", "--give-up", "--json"]);
         for part in ["problem", "loss"] {
             assert!(String::from_utf8_lossy(&output.stdout).contains(&record[part].to_string()), "{part}: {output:?}");
         }

@@ -18,13 +18,13 @@ const NEEDED_LOG_PREFIX: &str = "paddock-log-needed.";
 #[test]
 fn status_prints_the_recorded_findings() {
     for member in recorded("diverged") {
-        let folder = unpack(&member);
-        let lock = File::open(folder.path().join("data/version-2/paddock.lock")).expect("the lock file was recorded");
+        let dir = unpack(&member);
+        let lock = File::open(dir.path().join("data/version-2/paddock.lock")).expect("the lock file was recorded");
         lock.lock().expect("no server holds the lock");
         let config = format!("dataDir=data\nclientPortAddress=127.0.0.1\nclientPort={}\nadmin.enableServer=false\n", free_port());
-        fs::write(folder.path().join("zoo.cfg"), config).expect("the directory is writable");
-        let findings = fs::read_to_string(folder.path().join("data/paddock.findings")).expect("the findings were recorded");
-        let output = run_in(folder.path(), &["status", "./zoo.cfg"]);
+        fs::write(dir.path().join("zoo.cfg"), config).expect("the directory is writable");
+        let findings = fs::read_to_string(dir.path().join("data/paddock.findings")).expect("the findings were recorded");
+        let output = run_in(dir.path(), &["status", "./zoo.cfg"]);
         assert!(!findings.trim().is_empty());
         for finding in findings.trim().lines() {
             assert!(String::from_utf8_lossy(&output.stdout).contains(finding), "{finding}: {output:?}");
@@ -36,10 +36,10 @@ fn status_prints_the_recorded_findings() {
 #[test]
 fn a_diverged_server_still_has_no_vote() {
     for member in recorded("diverged") {
-        let folders = [unpack(&member)];
-        let waiting = folders[0].path().join("data/paddock.waiting");
+        let dirs = [unpack(&member)];
+        let waiting = dirs[0].path().join("data/paddock.waiting");
         fs::remove_file(&waiting).expect("the released server was waiting");
-        let servers = launch(&folders);
+        let servers = launch(&dirs);
         servers[0].await_condition("the divergence", || fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("has diverged")));
     }
 }
@@ -47,8 +47,8 @@ fn a_diverged_server_still_has_no_vote() {
 #[test]
 fn a_diverged_server_gives_its_data_to_empty_voters() {
     for member in recorded("diverged") {
-        let folders = [unpack(&member), empty_member(), empty_member()];
-        let servers = start(&folders);
+        let dirs = [unpack(&member), empty_member(), empty_member()];
+        let servers = start(&dirs);
         let (data, _) = open(&servers[2]).get("/original", false).expect("the znode exists");
         assert_eq!(data.as_deref(), Some(b"only on the diverged server".as_slice()));
     }
@@ -57,10 +57,10 @@ fn a_diverged_server_gives_its_data_to_empty_voters() {
 #[test]
 fn a_server_starts_and_keeps_its_replaced_copy() {
     for member in recorded("replaced") {
-        let folders = [unpack(&member), unpack(&member)];
-        let replaced_log = || fs::read(folders[0].path().join("data/version-2.replaced/log.100000001")).expect("the log was kept");
+        let dirs = [unpack(&member), unpack(&member)];
+        let replaced_log = || fs::read(dirs[0].path().join("data/version-2.replaced/log.100000001")).expect("the log was kept");
         let before = replaced_log();
-        let servers = start(&folders);
+        let servers = start(&dirs);
         let listing = read_json(member.join("listing.json"));
         assert_znodes(&mut open(&servers[0]), &listing);
         assert_sessions(&servers[0], &listing);
@@ -72,18 +72,18 @@ fn a_server_starts_and_keeps_its_replaced_copy() {
 #[test]
 fn either_checkpoint_is_enough_after_a_power_failure() {
     for member in recorded("checkpoints") {
-        let folders = CHECKPOINT_OFFSETS.map(|torn_checkpoint| {
-            let folder = unpack(&member);
-            let path = folder.path().join("data/version-2/paddock.synced");
+        let dirs = CHECKPOINT_OFFSETS.map(|torn_checkpoint| {
+            let dir = unpack(&member);
+            let path = dir.path().join("data/version-2/paddock.synced");
             let mut mark = fs::read(&path).expect("the mark was recorded");
             for offset in [torn_checkpoint, LIVE_SLOT_OFFSET] {
                 let end = mark.len().min(offset + SECTOR_BYTES);
                 mark[offset..end].fill(0xff);
             }
             fs::write(&path, mark).expect("the directory is writable");
-            folder
+            dir
         });
-        for server in &start(&folders) {
+        for server in &start(&dirs) {
             assert_znodes(&mut open(server), &read_json(member.join("listing.json")));
         }
     }

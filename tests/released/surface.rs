@@ -100,8 +100,8 @@ fn assert_json(arguments: &[&str], recorded: &Value) {
 #[test]
 fn a_standalone_server_and_the_commands_answer_as_before() {
     for surface in surfaces() {
-        let folder = TempDir::new().expect("a temporary folder");
-        let server = Server::start(folder.path(), "maxClientCnxns=0\n");
+        let dir = TempDir::new().expect("a temporary folder");
+        let server = Server::start(dir.path(), "maxClientCnxns=0\n");
         let address = server.address();
         for (workload, keys) in surface["bench"].as_object().expect("workloads") {
             let line =
@@ -121,12 +121,12 @@ fn entries(part: &Value) -> impl Iterator<Item = (&String, &Value)> {
 #[test]
 fn tools_print_their_released_json_keys() {
     for release in releases() {
-        let (surface, folder) = (read_json(release.join("surface.json")), unpack(&release.join("standalone")));
+        let (surface, dir) = (read_json(release.join("surface.json")), unpack(&release.join("standalone")));
         let mut tools: Vec<_> = entries(&surface["tools"]).collect();
         // Run the backup first, because the restore command needs it.
         tools.sort_by_key(|(line, _)| !line.starts_with("backup"));
         for (line, keys) in tools {
-            let output = run_in(folder.path(), &line.split(' ').chain(["--json"]).collect::<Vec<_>>());
+            let output = run_in(dir.path(), &line.split(' ').chain(["--json"]).collect::<Vec<_>>());
             assert!(output.status.success(), "{line}: {output:?}");
             let values = serde_json::Deserializer::from_slice(&output.stdout).into_iter().map(|value| value.expect("JSON"));
             let mut found = BTreeSet::new();
@@ -140,8 +140,8 @@ fn tools_print_their_released_json_keys() {
 #[test]
 fn routes_answer_as_before() {
     for surface in surfaces() {
-        let (folder, port) = (TempDir::new().expect("a temporary folder"), free_port());
-        let _server = Server::start(folder.path(), &format!("admin.serverPort={port}\nadmin.data.enabled=true\n"));
+        let (dir, port) = (TempDir::new().expect("a temporary folder"), free_port());
+        let _server = Server::start(dir.path(), &format!("admin.serverPort={port}\nadmin.data.enabled=true\n"));
         // Each recorded request starts with a sequence number, which preserves the order of the requests.
         for (line, recorded) in entries(&surface["routes"]) {
             let (status, body) = http(port, line.split_once(' ').expect("a number").1);
@@ -157,17 +157,17 @@ fn routes_answer_as_before() {
 
 #[test]
 fn members_of_each_role_answer_as_before() {
-    let folders: Vec<TempDir> = (0..4).map(|_| TempDir::new().expect("a temporary folder")).collect();
+    let dirs: Vec<TempDir> = (0..4).map(|_| TempDir::new().expect("a temporary folder")).collect();
     let mut lines = "initLimit=10\nsyncLimit=5\n".to_owned();
-    for id in 1..=folders.len() {
-        let role = if id == folders.len() { ":observer" } else { "" };
+    for id in 1..=dirs.len() {
+        let role = if id == dirs.len() { ":observer" } else { "" };
         lines += &format!("server.{id}=127.0.0.1:{}:{}{role}\n", free_port(), free_port());
     }
     let launch = |id: usize| {
-        let folder = folders[id - 1].path();
-        fs::create_dir(folder.join("data")).expect("the folder can be written");
-        fs::write(folder.join("data/myid"), format!("{id}\n")).expect("the folder can be written");
-        Server::launch(folder, &lines)
+        let dir = dirs[id - 1].path();
+        fs::create_dir(dir.join("data")).expect("the folder can be written");
+        fs::write(dir.join("data/myid"), format!("{id}\n")).expect("the folder can be written");
+        Server::launch(dir, &lines)
     };
     // Recorded metric names contain the learners' ids, so server 3 must lead. Starting only servers 3 and 2 first ensures that.
     let mut members = vec![launch(3), launch(2)];
@@ -184,8 +184,8 @@ fn members_of_each_role_answer_as_before() {
 
 #[test]
 fn configuration_keys_are_known_and_have_their_effect() {
-    let folder = TempDir::new().expect("a temporary folder");
-    let file = folder.path().join("zoo.cfg");
+    let dir = TempDir::new().expect("a temporary folder");
+    let file = dir.path().join("zoo.cfg");
     let remark = |key: &str, value: &str| {
         fs::write(&file, format!("{key}={value}\n")).expect("the folder can be written");
         let examined = config::examine(&file, &[]).expect("the file is read");
@@ -206,19 +206,19 @@ fn configuration_keys_are_known_and_have_their_effect() {
 
 #[test]
 fn exit_codes_keep_their_meaning() {
-    let folder = TempDir::new().expect("a temporary folder");
+    let dir = TempDir::new().expect("a temporary folder");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let election_port = taken.local_addr().expect("an address").port();
-    fs::write(folder.path().join("file"), "").expect("the folder can be written");
-    fs::create_dir(folder.path().join("data")).expect("the folder can be written");
-    fs::write(folder.path().join("data/myid"), "1\n").expect("the folder can be written");
+    fs::write(dir.path().join("file"), "").expect("the folder can be written");
+    fs::create_dir(dir.path().join("data")).expect("the folder can be written");
+    fs::write(dir.path().join("data/myid"), "1\n").expect("the folder can be written");
     let server = |name: &str, text: String| {
-        let file = folder.path().join(name);
+        let file = dir.path().join(name);
         fs::write(&file, format!("clientPort={}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n{text}", free_port()))
             .expect("the folder can be written");
         run(&["server", file.to_str().expect("a path of text")]).status.code()
     };
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let path = |name: &str| dir.path().join(name).display().to_string();
     assert_eq!(server("no-data-dir.cfg", String::new()), Some(2));
     assert_eq!(server("file-as-data-dir.cfg", format!("dataDir={}\n", path("file"))), Some(3));
     let members = format!(

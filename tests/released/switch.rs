@@ -11,17 +11,17 @@ use tempfile::TempDir;
 use super::program::{PADDOCK, run_in};
 use super::records::{recorded, unpack};
 
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    fs::read_dir(folder).expect("the folder exists").map(|entry| entry.expect("readable").path()).collect()
+fn entries(dir: &Path) -> Vec<PathBuf> {
+    fs::read_dir(dir).expect("the folder exists").map(|entry| entry.expect("readable").path()).collect()
 }
 
 /// The text of each file of the installation, by its path relative to `root`.
 fn files(root: &Path) -> BTreeMap<PathBuf, String> {
-    let paths = entries(&root.join("data")).into_iter().flat_map(|folder| entries(&folder));
+    let paths = entries(&root.join("data")).into_iter().flat_map(|dir| entries(&dir));
     paths.map(|path| (path.strip_prefix(root).expect("below the root").to_owned(), fs::read_to_string(&path).expect("text"))).collect()
 }
 
-/// Unpacks the switched installation, and points its absolute paths at the new folder.
+/// Unpacks the switched installation, and points its absolute paths at the new directory.
 fn unpack_switched(switch: &Path) -> TempDir {
     let root = unpack(&switch.join("after"));
     for (path, text) in files(root.path()) {

@@ -133,8 +133,8 @@ mod tests {
 
     #[test]
     fn lines_stay_intact_across_crashes_rotations_and_renames() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (path, read) = (folder.path().join("a.log"), |name: &str| fs::read_to_string(folder.path().join(name)).unwrap_or_default());
+        let dir = tempfile::tempdir().expect("a folder");
+        let (path, read) = (dir.path().join("a.log"), |name: &str| fs::read_to_string(dir.path().join(name)).unwrap_or_default());
         fs::write(&path, "to").expect("writable");
         let mut file = LogFile::open(Destination { path: Some(path.clone()), bytes_max: Some(8), backups: 2 }).expect("writable");
         let mut write = |lines: &str| file.write(&mut lines.as_bytes()).expect("writable");
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(read("a.log"), "to\none\n");
         write("two\nsix\nlonger than a file\nten\n");
         assert_eq!(["a.log.3", "a.log.2", "a.log.1", "a.log"].map(read), ["", "two\nsix\n", "longer than a file\n", "ten\n"]);
-        fs::rename(&path, folder.path().join("moved")).expect("movable");
+        fs::rename(&path, dir.path().join("moved")).expect("movable");
         write("new\n");
         assert_eq!(["moved", "a.log"].map(read), ["ten\n", "new\n"]);
     }

@@ -17,7 +17,7 @@ use paddock_proto::{create_mode, open_acl};
 
 const BLOCK_KEYS: u64 = 1_000;
 /// The parent of the per-block parent znodes.
-const FOLDERS: &str = "/parts";
+const PARTS: &str = "/parts";
 const WIDE: &str = "/wide-1-percent";
 const WIDEST: &str = "/wide-12-percent";
 /// Each per-block parent's name ends with a prefix of this text, to vary the path lengths.
@@ -42,7 +42,7 @@ fn parent_path(root: &str, key: u64, path: &mut String) {
         return path.push_str(parent);
     }
     let block = key / BLOCK_KEYS;
-    path.push_str(FOLDERS);
+    path.push_str(PARTS);
     path.push('/');
     push_hex(path, block, 7);
     path.push('_');
@@ -72,7 +72,7 @@ fn push_hex(text: &mut String, number: u64, digits: u32) {
 /// # Errors
 /// When a server refuses or the connection breaks.
 pub fn create_parents(session: &mut Session, root: &str) -> Result<(), SessionError> {
-    for name in ["", FOLDERS, WIDE, WIDEST] {
+    for name in ["", PARTS, WIDE, WIDEST] {
         let path = format!("{root}{name}");
         let mut code = ErrorCode::OK;
         session.pipeline(1, |_, out, xid| Request::Create(&path, b"").encode(xid, out), |_, reply| code = reply.err)?;
@@ -138,7 +138,7 @@ mod tests {
         let paths: Vec<String> = (0..100_000).step_by(1_000).map(path).collect();
         let lengths = paths.iter().map(String::len);
         assert_eq!((lengths.clone().min(), lengths.max()), (Some(45), Some(115)));
-        assert_eq!([FOLDERS, WIDEST, WIDE].map(|parent| paths.iter().filter(|path| path.contains(parent)).count()), [87, 12, 1]);
+        assert_eq!([PARTS, WIDEST, WIDE].map(|parent| paths.iter().filter(|path| path.contains(parent)).count()), [87, 12, 1]);
         assert_eq!(path(1), "/tree/parts/0000000_/0000000001_9e3779b97f4a7", "kept trees depend on it");
     }
 

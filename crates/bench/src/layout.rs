@@ -4,8 +4,8 @@ use super::args::RunPlan;
 use super::kept_tree;
 use super::workload::Workload;
 
-/// The number of keys per parent znode, which this crate calls a folder.
-const FOLDER_KEYS: u64 = 1_000;
+/// The number of keys per parent znode.
+const KEYS_PER_PARENT: u64 = 1_000;
 
 /// Paths of the znodes of one run.
 #[derive(Clone, Debug)]
@@ -14,8 +14,8 @@ pub struct Layout {
     pub root: String,
     /// Number of keys.
     pub keys: u64,
-    /// Keys in one folder.
-    pub folder_keys: u64,
+    /// Keys in one parent znode.
+    pub keys_per_parent: u64,
     /// With `--tree`, the number of keys that exist before the run.
     pub kept_keys: Option<u64>,
 }
@@ -25,33 +25,33 @@ impl Layout {
     #[must_use]
     pub fn new(chroot: &str, plan: &RunPlan) -> Self {
         let root = format!("{chroot}/paddock-bench-{:08x}", fastrand::u32(..));
-        let (keys, folder_keys) = match plan.workload {
+        let (keys, keys_per_parent) = match plan.workload {
             Workload::Children(count) => (plan.keys * u64::from(count), u64::from(count)),
             Workload::Watch => (1, 1),
-            workload if workload.uses_keys() => (plan.keys, FOLDER_KEYS),
-            _ => (0, FOLDER_KEYS),
+            workload if workload.uses_keys() => (plan.keys, KEYS_PER_PARENT),
+            _ => (0, KEYS_PER_PARENT),
         };
-        Self { root, keys, folder_keys, kept_keys: None }
+        Self { root, keys, keys_per_parent, kept_keys: None }
     }
 
     /// The layout of the persistent `--tree` at `root`, in which `present` of the plan's keys already exist.
     #[must_use]
     pub fn kept(root: String, plan: &RunPlan, present: u64) -> Self {
-        Self { root, keys: plan.keys, folder_keys: FOLDER_KEYS, kept_keys: Some(present) }
+        Self { root, keys: plan.keys, keys_per_parent: KEYS_PER_PARENT, kept_keys: Some(present) }
     }
 
-    /// Number of folders of keys.
+    /// Number of parent znodes of keys.
     #[must_use]
-    pub fn folders(&self) -> u64 {
-        self.keys.div_ceil(self.folder_keys)
+    pub fn parents(&self) -> u64 {
+        self.keys.div_ceil(self.keys_per_parent)
     }
 
-    /// Writes the path of a folder of keys.
-    pub fn folder(&self, folder: u64, path: &mut String) {
+    /// Writes the path of a parent znode of keys.
+    pub fn parent(&self, parent: u64, path: &mut String) {
         path.clear();
         path.push_str(&self.root);
         path.push_str("/f");
-        push_number(path, folder);
+        push_number(path, parent);
     }
 
     /// Writes the path of a key.
@@ -59,24 +59,24 @@ impl Layout {
         if self.kept_keys.is_some() {
             return kept_tree::key_path(&self.root, key, path);
         }
-        self.folder(key / self.folder_keys, path);
+        self.parent(key / self.keys_per_parent, path);
         path.push_str("/k");
         push_number(path, key);
     }
 
     /// Writes the path of a parent for the znodes that `connection` creates.
-    pub fn made_folder(&self, connection: usize, folder: u32, path: &mut String) {
+    pub fn created_parent(&self, connection: usize, parent: u32, path: &mut String) {
         path.clear();
         path.push_str(&self.root);
         path.push_str("/c");
         push_number(path, connection as u64);
         path.push('.');
-        push_number(path, u64::from(folder));
+        push_number(path, u64::from(parent));
     }
 
     /// Writes the path of a znode that connection `connection` creates.
-    pub fn made(&self, connection: usize, folder: u32, number: u32, path: &mut String) {
-        self.made_folder(connection, folder, path);
+    pub fn made(&self, connection: usize, parent: u32, number: u32, path: &mut String) {
+        self.created_parent(connection, parent, path);
         path.push_str("/n");
         push_number(path, u64::from(number));
     }
@@ -103,12 +103,12 @@ mod tests {
 
     #[test]
     fn paths_are_below_the_root() {
-        let layout = Layout { root: "/a/r".to_owned(), keys: 2_001, folder_keys: 1_000, kept_keys: None };
+        let layout = Layout { root: "/a/r".to_owned(), keys: 2_001, keys_per_parent: 1_000, kept_keys: None };
         let mut path = "old".to_owned();
         layout.key(1_999, &mut path);
         assert_eq!(path, "/a/r/f1/k1999");
         layout.made(3, 0, 70, &mut path);
-        assert_eq!((path.as_str(), layout.folders()), ("/a/r/c3.0/n70", 3));
+        assert_eq!((path.as_str(), layout.parents()), ("/a/r/c3.0/n70", 3));
     }
 
     #[test]

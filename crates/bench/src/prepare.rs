@@ -69,7 +69,7 @@ pub fn create_root(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result
     Ok(session)
 }
 
-/// Creates the folders and the keys.
+/// Creates the parent znodes and the keys.
 ///
 /// # Errors
 /// When a server refuses, the connection breaks or the user interrupts.
@@ -78,10 +78,10 @@ pub fn create_all(mut session: Session, plan: &RunPlan, layout: &Layout) -> Resu
         console::message(format_args!("creating {} znodes below {}", layout.keys, layout.root));
     }
     let data = vec![b'x'; plan.size];
-    create(&mut session, layout.folders(), b"", |folder, path| layout.folder(folder, path))?;
+    create(&mut session, layout.parents(), b"", |parent, path| layout.parent(parent, path))?;
     create(&mut session, layout.keys, &data, |key, path| layout.key(key, path))?;
     if plan.workload == Workload::Delete {
-        create(&mut session, plan.connections as u64, b"", |connection, path| layout.made_folder(connection as usize, 0, path))?;
+        create(&mut session, plan.connections as u64, b"", |connection, path| layout.created_parent(connection as usize, 0, path))?;
     }
     // Ignore a failure to close the session, because the session then expires.
     let _ = session.close();
@@ -142,13 +142,13 @@ pub fn remove(servers: &Servers, plan: &RunPlan, root: &str) -> Result<(), Sessi
 }
 
 fn remove_all(session: &mut Session, root: &str) -> Result<(), SessionError> {
-    let folders = children(session, root)?;
-    for folder in &folders {
-        let folder = format!("{root}/{folder}");
-        let names = children(session, &folder)?;
-        delete(session, &folder, &names)?;
+    let parents = children(session, root)?;
+    for parent_path in &parents {
+        let parent_path = format!("{root}/{parent_path}");
+        let names = children(session, &parent_path)?;
+        delete(session, &parent_path, &names)?;
     }
-    delete(session, root, &folders)?;
+    delete(session, root, &parents)?;
     let (parent, name) = root.rsplit_once('/').expect("the root's path begins with a slash");
     delete(session, parent, &[name.to_owned()])
 }

@@ -23,8 +23,8 @@ use super::usage::Usage;
 use super::window::Window;
 use super::workload::{OperationKind, Workload};
 
-/// Maximum number of znodes that a connection creates in one folder.
-const MADE_FOLDER_MAX: u32 = 10_000;
+/// Maximum number of znodes that a connection creates in one parent znode.
+const CREATED_PER_PARENT_MAX: u32 = 10_000;
 /// Time to wait for the last replies, in ns.
 const DRAIN_TIMEOUT: u64 = 30_000_000_000;
 /// Time without any open session after which the run fails, in ns.
@@ -37,7 +37,7 @@ const OPENING_AT_ONCE: usize = 128;
 /// The latest znode created by a connection.
 #[derive(Clone, Copy, Default)]
 struct RequestBuilder {
-    folder: u32,
+    parent: u32,
     next: u32,
     /// Whether the newest znode is to be deleted next.
     is_made: bool,
@@ -211,7 +211,7 @@ impl<'a> SteadyLoad<'a> {
                 self.on_key(connection, kind, since);
             }
             Workload::Children(_) => {
-                self.layout.folder(self.keys.draw(&mut self.random), &mut self.path);
+                self.layout.parent(self.keys.draw(&mut self.random), &mut self.path);
                 connection.send(&Request::Children(&self.path), OperationKind::Children, since);
             }
             Workload::Multi(parts) => self.multi(connection, parts as usize, since),
@@ -242,14 +242,14 @@ impl<'a> SteadyLoad<'a> {
 
     fn create(&mut self, connection: &mut LoadConnection, since: u64) {
         let builder = &mut self.makers[connection.index];
-        if builder.next == MADE_FOLDER_MAX {
-            *builder = RequestBuilder { folder: builder.folder + 1, ..RequestBuilder::default() };
+        if builder.next == CREATED_PER_PARENT_MAX {
+            *builder = RequestBuilder { parent: builder.parent + 1, ..RequestBuilder::default() };
         }
         if builder.next == 0 {
-            self.layout.made_folder(connection.index, builder.folder, &mut self.path);
+            self.layout.created_parent(connection.index, builder.parent, &mut self.path);
             connection.send(&Request::Create(&self.path, b""), OperationKind::Aside, since);
         }
-        self.layout.made(connection.index, builder.folder, builder.next, &mut self.path);
+        self.layout.made(connection.index, builder.parent, builder.next, &mut self.path);
         builder.next += 1;
         connection.send(&Request::Create(&self.path, &self.data), OperationKind::Create, since);
     }
@@ -274,7 +274,7 @@ impl Load for SteadyLoad<'_> {
         // Requests on a lost connection may or may not have been executed, so continue with znode names that are unused in either case.
         let builder = &mut self.makers[connection.index];
         *builder = match self.plan.workload {
-            Workload::Create => RequestBuilder { folder: builder.folder + u32::from(builder.next > 0), ..RequestBuilder::default() },
+            Workload::Create => RequestBuilder { parent: builder.parent + u32::from(builder.next > 0), ..RequestBuilder::default() },
             _ => RequestBuilder { next: builder.next.wrapping_add(1), is_made: false, ..*builder },
         };
     }

@@ -21,7 +21,7 @@ pub enum Workload {
     Get,
     /// exists on the keys.
     Exists,
-    /// getChildren on folders with this many children each.
+    /// getChildren on parent znodes with this many children each.
     Children(u32),
     /// setData on the keys.
     Set,

@@ -127,8 +127,8 @@ pub(super) fn archive_reader(value: &str) -> Result<Option<Secret>, Reason> {
 mod tests {
     #[test]
     fn secrets_and_comments_are_not_kept() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("zoo.cfg");
         let text = "# was hidden\nclientPort=1\nssl.keyStore.password=hidden\napi.token=hidden\nadmin.commandURL=zk/\n";
         std::fs::write(&file, text).expect("writable");
         let http = crate::examine(&file, &[]).expect("readable").config.http;

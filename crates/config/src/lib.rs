@@ -3,9 +3,9 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod config;
+mod directories;
 mod ensemble;
 mod error;
-mod folders;
 mod http;
 mod jvm_flags;
 mod keys;

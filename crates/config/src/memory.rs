@@ -41,11 +41,11 @@ fn limit_below(root: &Path) -> Option<u64> {
             _ => continue,
         };
         // Include the mount point itself, which is the process's cgroup inside a container.
-        for folder in Path::new(group.trim_start_matches('/')).ancestors() {
-            let folder = Path::new(mount).join(folder);
-            found.extend(files.iter().filter_map(|file| read(&folder.join(file)).trim().parse::<u64>().ok()));
+        for dir in Path::new(group.trim_start_matches('/')).ancestors() {
+            let dir = Path::new(mount).join(dir);
+            found.extend(files.iter().filter_map(|file| read(&dir.join(file)).trim().parse::<u64>().ok()));
             // A container cannot see its parent cgroups, but cgroup v1 reports their lowest limit here.
-            let statistics = read(&folder.join("memory.stat"));
+            let statistics = read(&dir.join("memory.stat"));
             found.extend(statistics.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit ")?.parse::<u64>().ok()));
         }
     }

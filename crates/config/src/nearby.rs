@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use super::folders::{absolute, has_data};
+use super::directories::{absolute, has_data};
 use super::settings::StorageSettings;
 
 /// The marker file in `dataDir` that tells the server to ignore nearby data.
@@ -24,20 +24,20 @@ const BELOW: [&str; 7] = ["data", "zookeeper", "zookeeper/data", "log", "datalog
     "{} holds no data, but ZooKeeper's files were found nearby, in {}: this server would begin with an empty tree. Set \
      dataDir and dataLogDir to the directories that contain version-2, or move the files. If they are not this server's, \
      create the empty file {}",
-    empty_place(.data_dir, .folders),
-    .folders.iter().map(|folder| folder.display().to_string()).collect::<Vec<_>>().join(" and "),
+    empty_place(.data_dir, .dirs),
+    .dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(" and "),
     .data_dir.join(IGNORE_NEARBY_NAME).display()
 )]
 pub struct DataNearby {
     /// The empty directory.
     pub data_dir: PathBuf,
-    /// The folders with the files.
-    pub folders: Vec<PathBuf>,
+    /// The directories with the files.
+    pub dirs: Vec<PathBuf>,
 }
 
 /// Describes the empty directory for the error message. If the files are directly in `dataDir`, only its `version-2` is empty.
-fn empty_place(data_dir: &Path, folders: &[PathBuf]) -> String {
-    if !folders.iter().any(|folder| folder == data_dir) {
+fn empty_place(data_dir: &Path, dirs: &[PathBuf]) -> String {
+    if !dirs.iter().any(|dir| dir == data_dir) {
         return data_dir.display().to_string();
     }
     let expected = data_dir.join(VERSION_DIR);
@@ -81,7 +81,7 @@ pub fn check_nearby(storage: &StorageSettings) -> Result<(), DataNearby> {
 pub fn settle_nearby(storage: &StorageSettings) -> Result<(), DataNearby> {
     check_nearby(storage)?;
     let data_dir = absolute(&storage.data_dir);
-    if !folders_with_files(&data_dir, &absolute(&storage.data_log_dir)).is_empty() {
+    if !dirs_with_files(&data_dir, &absolute(&storage.data_log_dir)).is_empty() {
         // Ignore errors: without the marker, a later start fails with an explanation, which is safe.
         let _ = fs::write(data_dir.join(IGNORE_NEARBY_NAME), "");
     }
@@ -100,13 +100,13 @@ pub fn look_nearby(data_dir: &Path, log_dir: &Path) -> Result<(), DataNearby> {
     if is_settled || holds_data(&data_dir) || holds_data(&log_dir) {
         return Ok(());
     }
-    let mut folders = folders_with_files(&data_dir, &log_dir);
-    folders.retain(|folder| !belongs_to_another(folder, &data_dir));
-    if folders.is_empty() { Ok(()) } else { Err(DataNearby { data_dir, folders }) }
+    let mut dirs = dirs_with_files(&data_dir, &log_dir);
+    dirs.retain(|dir| !belongs_to_another(dir, &data_dir));
+    if dirs.is_empty() { Ok(()) } else { Err(DataNearby { data_dir, dirs }) }
 }
 
 /// Lists the well-known nearby directories that contain snapshots or logs, excluding the server's own.
-fn folders_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
+fn dirs_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for dir in [data_dir, log_dir] {
         let above = dir.parent().filter(|_| dir.ends_with("data") || dir.ends_with(VERSION_DIR));
@@ -123,11 +123,12 @@ fn folders_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Whether a running Paddock server has locked `folder`, or its `myid` differs from the one in `data_dir`.
-fn belongs_to_another(folder: &Path, data_dir: &Path) -> bool {
+/// Whether a running Paddock server has locked `directory`, or its `myid` differs from the one in `data_dir`.
+fn belongs_to_another(directory: &Path, data_dir: &Path) -> bool {
     let id = |dir: &Path| fs::read_to_string(dir.join("myid")).ok()?.trim().parse::<i64>().ok();
-    let has_other_id = folder != data_dir && folder.parent().and_then(id).zip(id(data_dir)).is_some_and(|(theirs, own)| theirs != own);
-    let lock = fs::File::open(folder.join("paddock.lock"));
+    let has_other_id =
+        directory != data_dir && directory.parent().and_then(id).zip(id(data_dir)).is_some_and(|(theirs, own)| theirs != own);
+    let lock = fs::File::open(directory.join("paddock.lock"));
     has_other_id || lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
 }
 
@@ -149,8 +150,8 @@ mod tests {
 
     fn named(files: &[&str], data_dir: &str, log_dir: &str) -> Vec<String> {
         let root = with(files);
-        let found = look_nearby(&root.path().join(data_dir), &root.path().join(log_dir)).err().map(|found| found.folders);
-        found.into_iter().flatten().map(|folder| folder.strip_prefix(root.path()).expect("below").display().to_string()).collect()
+        let found = look_nearby(&root.path().join(data_dir), &root.path().join(log_dir)).err().map(|found| found.dirs);
+        found.into_iter().flatten().map(|dir| dir.strip_prefix(root.path()).expect("below").display().to_string()).collect()
     }
 
     #[test]
@@ -162,12 +163,12 @@ mod tests {
         assert_eq!(named(&["d/version-2/snapshot.5.gz"], "d/data", "d/log"), ["d/version-2"]);
         assert_eq!(named(&["d/version-2/log.1"], "d/version-2", "d/version-2"), ["d/version-2"]);
         assert_eq!(named(&["d/snapshot.0", "d/log.1"], "d", "d"), ["d"]);
-        for (data_dir, folder, start) in [
+        for (data_dir, dir, start) in [
             ("/d/version-2", "/d/version-2", "dataDir should be /d, without version-2 at the end: /d/version-2/version-2 holds no data"),
             ("/d", "/d", "/d/version-2 holds no data"),
             ("/d", "/d/data/version-2", "/d holds no data"),
         ] {
-            let message = DataNearby { data_dir: data_dir.into(), folders: vec![folder.into()] }.to_string();
+            let message = DataNearby { data_dir: data_dir.into(), dirs: vec![dir.into()] }.to_string();
             assert!(message.starts_with(start), "{message}");
         }
     }

@@ -42,7 +42,7 @@ impl ZnodeStoreSettings {
 }
 
 impl StorageSettings {
-    /// The folder of a disk store: as configured, else `paddock-store` in `dataDir`.
+    /// The directory of a disk store: as configured, else `paddock-store` in `dataDir`.
     #[must_use]
     pub fn store_dir(&self) -> PathBuf {
         self.store.configured_dir.clone().unwrap_or_else(|| self.data_dir.join("paddock-store"))

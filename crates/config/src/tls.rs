@@ -285,8 +285,8 @@ mod tests {
     const SECURE: &str = "secureClientPort=2281\nssl.keyStore.location=/k.pem\n";
 
     fn examined(lines: &str, flags: &str) -> Examined {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, format!("dataDir=/d\n{lines}")).expect("writable");
         examine(&file, &[("SERVER_JVMFLAGS".to_owned(), flags.to_owned())]).expect("readable")
     }

@@ -15,7 +15,7 @@ use super::properties::Entry;
 use super::reload::Values;
 use super::text::{Visible, as_typed, decode, is_invisible, trim};
 use super::values::{Fault, property_bool, strict_bool};
-use super::{ensemble, folders, jvm_flags, keys, memory, memory_plan, properties, sasl, spelling, store, tenants};
+use super::{directories, ensemble, jvm_flags, keys, memory, memory_plan, properties, sasl, spelling, store, tenants};
 
 /// The maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -97,7 +97,7 @@ impl Seen {
 /// # Errors
 /// When the file cannot be read, or has invalid or unsupported settings. Each bad line yields one problem.
 pub fn load(file: &Path, environment: &[(String, String)]) -> Result<Loaded, ConfigError> {
-    take_text(&read(file)?, file, environment)?.finish_with_folders()
+    take_text(&read(file)?, file, environment)?.finish_with_dirs()
 }
 
 /// Reads a `zoo.cfg` as [`load`] does, but returns invalid settings as part of the result.
@@ -167,7 +167,7 @@ pub fn from_arguments(arguments: &[String], environment: &[(String, String)]) ->
     }
     let values = KEYS.iter().zip(arguments).map(|(key, text)| ((*key).to_owned(), Value::new(Origin::Arguments, text.clone())));
     builder.take_all(values.collect(), environment);
-    builder.finish_with_folders()
+    builder.finish_with_dirs()
 }
 
 /// Builds the configuration for a start without a file or arguments, from [`Config::embedded_default`] and the JVM flags in
@@ -181,7 +181,7 @@ pub fn embedded(data_dir: &Path, environment: &[(String, String)]) -> Result<Loa
     let values = [("dataDir", data_dir.to_string_lossy().into_owned()), ("clientPort", port)];
     let mut builder = Builder::new(config, Origin::Arguments);
     builder.take_all(values.map(|(key, text)| (key.to_owned(), Value::new(Origin::Arguments, text))).into(), environment);
-    builder.finish_with_folders()
+    builder.finish_with_dirs()
 }
 
 struct Builder {
@@ -438,10 +438,10 @@ impl Builder {
     }
 
     /// Completes the checks and calls [`Self::finish`], adding notices about the contents of the data directories.
-    fn finish_with_folders(mut self) -> Result<Loaded, ConfigError> {
+    fn finish_with_dirs(mut self) -> Result<Loaded, ConfigError> {
         self.complete();
         if self.problems.is_empty() {
-            for (level, key, text) in folders::contents(&self.config.storage) {
+            for (level, key, text) in directories::contents(&self.config.storage) {
                 let origin = self.seen.get(key).map_or_else(|| self.whole.clone(), |value| value.origin.clone());
                 self.note(level, &origin, key, text);
             }
@@ -484,8 +484,8 @@ impl Builder {
     fn check_paths(&mut self) {
         for key in ["dataDir", "dataLogDir", "dynamicConfigFile", "paddock.storeDir"] {
             let Some(value) = self.seen.get(key).filter(|value| matches!(value.origin, Origin::Line { .. })).cloned() else { continue };
-            if let Some(reason) = folders::oddity(&value.text, &value.typed).filter(|_| !self.is_bad(&[key])) {
-                let path = folders::absolute(Path::new(&value.text));
+            if let Some(reason) = directories::oddity(&value.text, &value.typed).filter(|_| !self.is_bad(&[key])) {
+                let path = directories::absolute(Path::new(&value.text));
                 self.note(Level::Warn, &value.origin, "", format!("{key} is {}: {reason}", path.display()));
             }
         }

@@ -25,8 +25,8 @@ fn refusal(text: &str) -> String {
 
 #[test]
 fn an_invalid_file_can_still_be_examined() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("zoo.cfg");
+    let dir = tempfile::tempdir().expect("a folder");
+    let file = dir.path().join("zoo.cfg");
     let text = "dataDir=/nowhere\nclientPort=2181\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\nsslQuorum=true\nnio.numWorkerThreads=3\n";
     fs::write(&file, text).expect("writable");
     assert!(load(&file, &[]).is_err());
@@ -36,7 +36,7 @@ fn an_invalid_file_can_still_be_examined() {
     let reasons: Vec<_> = examined.problems.iter().map(|problem| &problem.reason).collect();
     assert!(matches!(reasons[..], [Reason::Without { .. }, Reason::MyIdUnreadable { .. }]), "{reasons:?}");
     assert!(examined.notices.iter().any(|notice| notice.key == "nio.numWorkerThreads"));
-    assert!(examine(&folder.path().join("none"), &[]).is_err());
+    assert!(examine(&dir.path().join("none"), &[]).is_err());
 }
 
 #[test]
@@ -230,7 +230,7 @@ fn a_data_directory_keeps_the_bytes_that_java_keeps() {
 }
 
 /// Creates a data directory with this `myid`. Also returns a member's configuration, without the `server.N` lines.
-fn member_folder(id: &str) -> (tempfile::TempDir, String) {
+fn member_dir(id: &str) -> (tempfile::TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("myid"), id).expect("writable");
     let lines = format!("dataDir={}\ninitLimit=5\nsyncLimit=2\n", dir.path().display());
@@ -271,7 +271,7 @@ fn a_file_with_a_byte_order_mark_or_in_utf_16_is_read() {
         let loaded = parse(bytes, Path::new("zoo.cfg"), &[]).expect("accepted");
         assert_eq!((loaded.config.session.tick_time_ms, told(&loaded)), (2500, vec![]));
     }
-    let (dir, lines) = member_folder("\u{feff}1\r\n");
+    let (dir, lines) = member_dir("\u{feff}1\r\n");
     let dynamic = dir.path().join("dynamic");
     fs::write(&dynamic, "\u{feff}server.1=a:1:2;3\nserver.2=b:1:2\nserver.3=c:1:2\n").expect("writable");
     let loaded = parsed(&format!("{lines}dynamicConfigFile={}\n", dynamic.display())).expect("accepted");
@@ -323,7 +323,7 @@ fn the_last_value_of_a_duplicate_key_wins() {
 
 #[test]
 fn the_server_line_says_whether_a_member_votes() {
-    let (_dir, lines) = member_folder("3");
+    let (_dir, lines) = member_dir("3");
     let servers = "clientPort=1\nserver.1=a:1:2;\nserver.2=b:1:2\nserver.3=c:1:2";
     let remarks = |more: &str| {
         let loaded = parsed(&format!("{lines}{servers}{more}\n")).expect("accepted");
@@ -350,7 +350,7 @@ fn a_disabled_feature_gets_no_notice() {
 
 #[test]
 fn a_member_needs_no_client_port() {
-    let (_dir, lines) = member_folder("1");
+    let (_dir, lines) = member_dir("1");
     let servers = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
     let loaded = parsed(&format!("{lines}{servers}")).expect("accepted");
     assert!(!loaded.config.network.has_client_port && told(&loaded)[0].contains("serves no client"));
@@ -360,7 +360,7 @@ fn a_member_needs_no_client_port() {
 
 #[test]
 fn a_members_server_line_may_set_the_secure_port() {
-    let (_dir, lines) = member_folder("1");
+    let (_dir, lines) = member_dir("1");
     let with_end = |end: &str, more: &str| {
         let text = format!("{lines}server.1=a:1:2{end}\nserver.2=b:1:2;;9\nserver.3=c:1:2\n{more}");
         parsed(&text).map(|loaded| loaded.config).map_err(|error| error.to_string())
@@ -396,7 +396,7 @@ fn the_purge_interval_may_have_a_unit() {
 
 #[test]
 fn ids_that_look_like_ttls_are_refused() {
-    let (_dir, lines) = member_folder("1");
+    let (_dir, lines) = member_dir("1");
     let with_id = |id: u32, more: &str| {
         let text = format!("{lines}clientPort=1\nserver.1=a:1:2\nserver.2=b:1:2\nserver.{id}=c:1:2\n{more}");
         parsed(&text).map(|_| ()).map_err(|error| error.to_string())

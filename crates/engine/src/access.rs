@@ -20,7 +20,7 @@ pub enum EngineError {
     /// The program has no RocksDB, or the system cannot load it.
     #[error("{}", crate::absence::reason())]
     Unavailable,
-    /// The folder is missing or holds no store.
+    /// The directory is missing or holds no store.
     #[error("the directory holds no store")]
     Missing,
     /// The store is open for writing already.

@@ -66,7 +66,7 @@ pub trait Engine: Send + Sync {
     /// Stops the server if a background flush or compaction has failed. Writes also detect this, but an idle server must call it.
     fn check(&self) {}
 
-    /// Removes the engine's folder once the engine and its views are dropped.
+    /// Removes the engine's directory once the engine and its views are dropped.
     fn discard(&self) {}
 
     /// Returns the engine's metrics.

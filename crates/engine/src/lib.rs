@@ -26,7 +26,7 @@ pub use model::Model;
 /// Whether this program has RocksDB.
 pub const IS_AVAILABLE: bool = cfg!(feature = "disk-store");
 
-/// Opens RocksDB in a folder, which must keep its name until the engine and its views are dropped. Dropping does not flush.
+/// Opens RocksDB in a directory, which must keep its name until the engine and its views are dropped. Dropping does not flush.
 ///
 /// # Errors
 /// See [`EngineError`].

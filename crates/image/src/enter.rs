@@ -140,7 +140,7 @@ fn drop_root_privileges(container: &Container, plan: &Plan, program: &Path) -> R
 /// The directory for `myid`. The official image uses `ZOO_DATA_DIR` even if a `zoo.cfg` is mounted.
 fn id_dir(container: &Container, plan: &Plan) -> PathBuf {
     let is_named = plan.style == Style::Official && !plan.takes_found_dirs(container);
-    if is_named { official::folder(container, "ZOO_DATA_DIR") } else { plan.dirs.data.clone() }
+    if is_named { official::directory(container, "ZOO_DATA_DIR") } else { plan.dirs.data.clone() }
 }
 
 /// Prints the plan's notes, and checks that the data directory is writable.
@@ -175,7 +175,7 @@ fn prepare(container: &Container, plan: &Plan, server: Option<&OsString>, comman
     let mut id = plan.translation.id.clone();
     if let Some(file) = file.filter(|_| plan.style != Style::Official) {
         let file = std::path::absolute(&file).unwrap_or(file);
-        command.env("ZOOCFG", &file).envs(file.parent().map(|folder| ("ZOOCFGDIR", folder)));
+        command.env("ZOOCFG", &file).envs(file.parent().map(|dir| ("ZOOCFGDIR", dir)));
     } else if let Some(first) = server {
         name_unread_files(container);
         if !myid.exists() {
@@ -206,7 +206,7 @@ fn prepare(container: &Container, plan: &Plan, server: Option<&OsString>, comman
 /// change only one of them.
 fn name_unread_files(container: &Container) {
     let Some(read) = container.get("ZOOCFGDIR").map(Path::new) else { return };
-    let named = official::folder(container, "ZOO_CONF_DIR");
+    let named = official::directory(container, "ZOO_CONF_DIR");
     let differs = |name: &str| guarded::read(read.join(name)).ok() != guarded::read(named.join(name)).ok();
     let remedy = format!("set ZOOCFGDIR={} too", named.display());
     if read.join("zoo.cfg").is_file() && differs("zoo.cfg") {
@@ -227,7 +227,7 @@ fn computed_id(first: &OsStr) -> Result<Option<String>, Stop> {
     let given = Some(PathBuf::from(first)).filter(|path| path.ends_with(SCRIPT) && path.components().count() > 1);
     let Some(script) = given.or_else(|| on_path(SCRIPT.as_ref())).and_then(|script| script.canonicalize().ok()) else { return Ok(None) };
     let mut reader = Command::new("bash");
-    reader.args(["-c", ID_READER]).envs(script.parent().map(|folder| ("ZOOBINDIR", folder))).stderr(Stdio::inherit());
+    reader.args(["-c", ID_READER]).envs(script.parent().map(|dir| ("ZOOBINDIR", dir))).stderr(Stdio::inherit());
     // A server that runs as root sources the files as root.
     let output = reader.env("PADDOCK_TRUST_CONFIG", "true").output().map_err(|error| Stop::system(format!("cannot run bash: {error}")))?;
     if !output.status.success() {

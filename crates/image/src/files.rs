@@ -33,11 +33,11 @@ pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
 /// The configuration that a server reads: the existing one, or the file that [`configure`] writes.
 pub fn server_file(container: &Container, plan: &Plan) -> PathBuf {
     let usual = Some(plan.style.file(container)).filter(|file| file.parent().is_some_and(is_writable));
-    plan.existing.clone().or(usual).unwrap_or_else(|| volume_folder(container).join("zoo.cfg"))
+    plan.existing.clone().or(usual).unwrap_or_else(|| volume_dir(container).join("zoo.cfg"))
 }
 
-fn volume_folder(container: &Container) -> PathBuf {
-    official::folder(container, "ZOO_DATA_DIR").join("conf")
+fn volume_dir(container: &Container) -> PathBuf {
+    official::directory(container, "ZOO_DATA_DIR").join("conf")
 }
 
 /// Writes the configuration unless it exists, and returns its path. Returns `None` if the directory is read-only and the command is not a
@@ -92,10 +92,10 @@ fn write_logins(file: &Path, translation: &Translation) -> Result<(), Stop> {
 /// Writes the configuration to the data volume, for a read-only root file system. `zkEnv.sh` also looks there. The file outlives the
 /// container and reconfigurations rewrite it, so it is replaced only when the variables have changed.
 fn configure_in_volume(container: &Container, translation: &Translation) -> Result<PathBuf, Stop> {
-    let folder = volume_folder(container);
-    guarded::create_dir_all(&folder).map_err(|error| Stop::data(format!("cannot create {}: {error}", folder.display())))?;
-    let file = folder.join("zoo.cfg");
-    let generated = folder.join("zoo.cfg.generated");
+    let dir = volume_dir(container);
+    guarded::create_dir_all(&dir).map_err(|error| Stop::data(format!("cannot create {}: {error}", dir.display())))?;
+    let file = dir.join("zoo.cfg");
+    let generated = dir.join("zoo.cfg.generated");
     let text = translation.text();
     write_logins(&file, translation)?;
     if !file.is_file() || !guarded::read_to_string(&generated).is_ok_and(|earlier| earlier == text) {

@@ -52,27 +52,28 @@ pub fn is_default(name: &str, value: &str) -> bool {
     default_of(name) == Some(value)
 }
 
-/// The folder that one of the variables names.
-pub fn folder(container: &Container, name: &str) -> PathBuf {
+/// The directory that one of the variables names.
+pub fn directory(container: &Container, name: &str) -> PathBuf {
     container.resolve(value(container, name))
 }
 
 /// The `zoo.cfg` that `zkServer.sh` reads, if there is one.
 pub fn existing_file(container: &Container) -> Option<PathBuf> {
     let of_scripts = container.get("ZOOCFGDIR").map(|dir| Path::new(dir).join(container.get("ZOOCFG").unwrap_or("zoo.cfg")));
-    of_scripts.into_iter().chain([folder(container, "ZOO_CONF_DIR").join("zoo.cfg")]).find(|file| file.exists())
+    of_scripts.into_iter().chain([directory(container, "ZOO_CONF_DIR").join("zoo.cfg")]).find(|file| file.exists())
 }
 
 fn named_dirs(container: &Container) -> DataDirs {
-    DataDirs::new(folder(container, "ZOO_DATA_DIR"), Some(folder(container, "ZOO_DATA_LOG_DIR")))
+    DataDirs::new(directory(container, "ZOO_DATA_DIR"), Some(directory(container, "ZOO_DATA_LOG_DIR")))
 }
 
 /// Finds the data directories if the volume uses another common layout, such as `/data/data`.
 pub fn found_dirs(container: &Container) -> Option<DataDirs> {
     let named = named_dirs(container);
     let log = if holds_data(&named.log) { &named.data } else { &named.log };
-    let folders = look_nearby(&named.data, log).err()?.folders;
-    let dirs = folders.iter().map(|folder| folder.parent().filter(|_| folder.ends_with("version-2"))).collect::<Option<Vec<_>>>()?;
+    let directories = look_nearby(&named.data, log).err()?.dirs;
+    let dirs =
+        directories.iter().map(|directory| directory.parent().filter(|_| directory.ends_with("version-2"))).collect::<Option<Vec<_>>>()?;
     let having = |holds: fn(&Path) -> bool| dirs.iter().copied().filter(|dir| holds(dir)).collect::<Vec<_>>();
     match (&having(holds_snapshots)[..], &having(holds_logs)[..], holds_logs(&named.log)) {
         ([data], [], true) => Some(DataDirs::new(data, Some(named.log.clone()))),

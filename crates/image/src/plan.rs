@@ -103,9 +103,8 @@ impl Plan {
 
     /// Whether a JVM flag specifies a JAAS file. The environment files are scripts, so they are only searched for the property name.
     fn names_jaas_file(&self, container: &Container) -> bool {
-        let folder = self.existing.as_deref().and_then(Path::parent);
-        let mut scripts =
-            folder.into_iter().flat_map(|folder| ENV_FILES.map(|name| guarded::read_to_string(folder.join(name)).unwrap_or_default()));
+        let dir = self.existing.as_deref().and_then(Path::parent);
+        let mut scripts = dir.into_iter().flat_map(|dir| ENV_FILES.map(|name| guarded::read_to_string(dir.join(name)).unwrap_or_default()));
         self.translation.jaas.is_some()
             || container
                 .variables

@@ -29,29 +29,29 @@ fn print_and_check(container: &Container, options: &[&str]) -> Result<ExitCode, 
     let failed = |error| Stop::system(format!("cannot validate the configuration: {error}"));
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
     command.arg("config").args(options).envs(plan.translation.exports.iter().cloned());
-    let folder;
+    let dir;
     match &plan.existing {
         Some(file) if plan.dirs.data.join("myid").exists() || plan.dirs.hold_data() => command.arg(file),
         // Validate a temporary copy, because validation needs `myid`, which is written only at startup.
         _ => {
-            folder = tempfile::tempdir().map_err(failed)?;
-            write_trial(&mut plan, folder.path())?;
+            dir = tempfile::tempdir().map_err(failed)?;
+            write_trial(&mut plan, dir.path())?;
             command.envs(plan.existing.as_deref().and_then(Path::parent).map(|beside| ("ZOOCFGDIR", beside)));
-            command.arg(folder.path().join("zoo.cfg"))
+            command.arg(dir.path().join("zoo.cfg"))
         }
     };
     let code = command.status().map_err(failed)?.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Writes the configuration into `folder` as startup would, with `folder` as the data directory.
-fn write_trial(plan: &mut Plan, folder: &Path) -> Result<(), Stop> {
+/// Writes the configuration into `dir` as startup would, with `dir` as the data directory.
+fn write_trial(plan: &mut Plan, dir: &Path) -> Result<(), Stop> {
     let id = id(plan);
     plan.translation.lines = lines(plan);
     plan.translation.lines.retain(|line| !line.trim_start().starts_with("dataDir") && !line.trim_start().starts_with("dataLogDir"));
-    plan.translation.set("dataDir", folder.display());
-    files::write(&folder.join("myid"), &id, 0o600)?;
-    files::write_with_logins(&folder.join("zoo.cfg"), &plan.translation)
+    plan.translation.set("dataDir", dir.display());
+    files::write(&dir.join("myid"), &id, 0o600)?;
+    files::write_with_logins(&dir.join("zoo.cfg"), &plan.translation)
 }
 
 fn lines(plan: &Plan) -> Vec<String> {

@@ -41,7 +41,7 @@ impl Style {
     /// The path of this style's configuration file.
     pub fn file(self, container: &Container) -> PathBuf {
         match self {
-            Self::Official => official::folder(container, "ZOO_CONF_DIR").join("zoo.cfg"),
+            Self::Official => official::directory(container, "ZOO_CONF_DIR").join("zoo.cfg"),
             Self::Bitnami => container.path(bitnami::FILE),
             Self::Confluent => container.path(confluent::FILE),
         }

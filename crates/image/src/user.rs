@@ -42,7 +42,7 @@ pub fn admit(container: &Container, plan: &Plan, user: u32) {
     };
     if plan.style == Style::Official && !plan.takes_found_dirs(container) {
         for name in ["ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR", "ZOO_LOG_DIR"].into_iter().filter(|name| container.raw(name) != Some("")) {
-            let dir = official::folder(container, name);
+            let dir = official::directory(container, name);
             report(&dir, guarded::create_dir_all(&dir).and_then(|()| chown_recursively(&guarded::canonicalize(&dir)?, user)));
         }
         return;

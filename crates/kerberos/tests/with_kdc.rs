@@ -25,17 +25,17 @@ with Kdc(pathlib.Path(sys.argv[1]), 'A') as kdc:
 
 struct Realm {
     driver: Child,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Realm {
     /// The realm `A`, with the keytabs `server` and `alice`.
     fn start() -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut python = Command::new("python3");
-        python.args(["-c", DRIVER]).arg(folder.path()).env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat-tests/lib"));
+        python.args(["-c", DRIVER]).arg(dir.path()).env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/../../compat-tests/lib"));
         let driver = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("python3 starts");
-        let mut realm = Self { driver, folder };
+        let mut realm = Self { driver, dir };
         realm.run("kdc.keytab('server', 'zookeeper/localhost'); kdc.keytab('alice', 'alice')");
         realm
     }
@@ -52,8 +52,8 @@ impl Realm {
 
     /// `file` is a keytab, unless its name ends with `.cache`.
     fn options(&self, file: &str, principal: Option<&str>) -> Options {
-        let (path, use_ticket_cache) = (Some(self.folder.path().join(file)), file.ends_with(".cache"));
-        let (principal, krb5_conf) = (principal.map(Into::into), Some(self.folder.path().join("krb5.conf")));
+        let (path, use_ticket_cache) = (Some(self.dir.path().join(file)), file.ends_with(".cache"));
+        let (principal, krb5_conf) = (principal.map(Into::into), Some(self.dir.path().join("krb5.conf")));
         Options {
             principal,
             keytab: path.clone(),
@@ -137,7 +137,7 @@ fn keys_change_without_a_restart() {
     realm.admin("ktadd -k alice alice");
     assert_fails(authenticate(&early, SERVICE, &server), "key version 1…needs a new ticket");
     authenticate(&early, SERVICE, &server).unwrap();
-    fs::write(realm.folder.path().join("server"), [5, 2]).unwrap();
+    fs::write(realm.dir.path().join("server"), [5, 2]).unwrap();
     authenticate(&early, SERVICE, &server).unwrap();
 }
 

@@ -247,12 +247,12 @@ mod tests {
 
     #[test]
     fn a_rollback_considers_the_flags_of_the_running_server() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, "dataDir=/nowhere\nsecureClientPort=2\nssl.keyStore.location=/k.pem").expect("writable");
-        std::fs::write(folder.path().join("server"), "echo; read line").expect("writable");
+        std::fs::write(dir.path().join("server"), "echo; read line").expect("writable");
         let mut command = Command::new("sh");
-        command.args(["server", "zoo.cfg"]).current_dir(&folder).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args(["server", "zoo.cfg"]).current_dir(&dir).stdin(Stdio::piped()).stdout(Stdio::piped());
         command.env("SERVER_JVMFLAGS", "-Dzookeeper.ssl.crl=true -Dzookeeper.ssl.crl.location=/c");
         let mut server = command.spawn().expect("a shell");
         server.stdout.take().expect("a pipe").read_exact(&mut [0]).expect("the shell has started");

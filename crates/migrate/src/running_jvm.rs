@@ -145,7 +145,7 @@ pub struct RunningJvm {
     /// The process's environment, which is empty if another user owns the process.
     pub variables: Vec<(String, String)>,
     /// The working directory.
-    folder: PathBuf,
+    dir: PathBuf,
     /// The system properties from the arguments, from `@` files, and from the variables that a JVM reads itself.
     pub properties: BTreeMap<String, String>,
 }
@@ -157,10 +157,10 @@ impl RunningJvm {
         all_processes().ok()?.flatten().find_map(|process| {
             let mut arguments = words(&process, "cmdline")?;
             let main = arguments.iter().position(|word| MAIN_CLASSES.contains(&word.as_str()))?;
-            let folder = working_directory(&process);
-            let named = folder.join(arguments.get(main + 1)?).canonicalize().ok()?;
+            let dir = working_directory(&process);
+            let named = dir.join(arguments.get(main + 1)?).canonicalize().ok()?;
             arguments.truncate(main);
-            (named == file).then(|| Self::new(arguments, &words(&process, "environ").unwrap_or_default(), &folder))
+            (named == file).then(|| Self::new(arguments, &words(&process, "environ").unwrap_or_default(), &dir))
         })
     }
 
@@ -169,25 +169,25 @@ impl RunningJvm {
         let file = file.canonicalize().ok()?;
         all_processes().ok()?.flatten().find_map(|process| {
             let arguments = words(&process, "cmdline")?;
-            let folder = working_directory(&process);
-            let is_file = |word: &String| folder.join(word).canonicalize().is_ok_and(|named| named == file);
+            let dir = working_directory(&process);
+            let is_file = |word: &String| dir.join(word).canonicalize().is_ok_and(|named| named == file);
             if arguments.get(1)? != "server" || !arguments[2..].iter().any(is_file) {
                 return None;
             }
-            let found = Self::new(Vec::new(), &words(&process, "environ")?, &folder);
+            let found = Self::new(Vec::new(), &words(&process, "environ")?, &dir);
             Some(Self { properties: config::jvm_properties(&found.variables), ..found })
         })
     }
 
     /// Whether this process's `value` and its successor's are the same text, the same boolean, or names of the same file.
     fn means_the_same(&self, value: &str, next: &str) -> bool {
-        let file = |name: &str| self.folder.join(name).canonicalize().ok();
+        let file = |name: &str| self.dir.join(name).canonicalize().ok();
         value == next
             || ["true", "false"].iter().any(|word| value.eq_ignore_ascii_case(word) && next.eq_ignore_ascii_case(word))
             || file(value).is_some_and(|own| Some(own) == file(next))
     }
 
-    fn new(arguments: Vec<String>, environ: &[String], folder: &Path) -> Self {
+    fn new(arguments: Vec<String>, environ: &[String], dir: &Path) -> Self {
         let pair = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         let variables: Vec<_> = environ.iter().filter_map(|entry| entry.split_once('=')).map(pair).collect();
         let of_variable = |name: &str| config::jvm_properties(&Vec::from_iter(variables.iter().filter(|found| found.0 == name).cloned()));
@@ -197,11 +197,11 @@ impl RunningJvm {
             if let Some(flag) = argument.strip_prefix("-D") {
                 properties.extend([pair(flag.split_once('=').unwrap_or((flag, "")))]);
             } else if let Some(file) = argument.strip_prefix('@') {
-                properties.extend(config::jvm_properties(&[pair(("JDK_JAVA_OPTIONS", &format!("\"@{}\"", folder.join(file).display())))]));
+                properties.extend(config::jvm_properties(&[pair(("JDK_JAVA_OPTIONS", &format!("\"@{}\"", dir.join(file).display())))]));
             }
         }
         properties.extend(of_variable("_JAVA_OPTIONS"));
-        Self { arguments, variables, folder: folder.to_owned(), properties }
+        Self { arguments, variables, dir: dir.to_owned(), properties }
     }
 
     /// The value of an environment variable, unless it is empty.
@@ -235,11 +235,11 @@ mod tests {
 
     #[test]
     fn properties_come_from_arguments_files_and_the_jvms_own_variables() {
-        let folder = tempfile::tempdir().expect("a folder");
-        fs::write(folder.path().join("flags"), "-Dfile=1").expect("writable");
+        let dir = tempfile::tempdir().expect("a folder");
+        fs::write(dir.path().join("flags"), "-Dfile=1").expect("writable");
         let arguments = ["-Dargument=a b", "-Dtool=argument", "-Dlast=argument", "@flags"].map(str::to_owned);
         let environ = ["JAVA_TOOL_OPTIONS=-Dtool=1 -Dvariable=1", "_JAVA_OPTIONS=-Dlast=1", "JVMFLAGS=-Dunread=1"].map(str::to_owned);
-        let jvm = RunningJvm::new(arguments.into(), &environ, folder.path());
+        let jvm = RunningJvm::new(arguments.into(), &environ, dir.path());
         let found: Vec<String> = jvm.properties.iter().map(|(name, value)| format!("{name}={value}")).collect();
         assert_eq!(found, ["argument=a b", "file=1", "last=1", "tool=argument", "variable=1"]);
     }
@@ -264,8 +264,8 @@ mod tests {
 
     #[test]
     fn the_values_of_flags_are_compared_and_never_printed() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("zoo.cfg");
         fs::write(&file, "ssl.crl=true").expect("writable");
         let absolute = format!("ssl.trustStore.location={}", file.display());
         for (own, next, expected) in [
@@ -281,7 +281,7 @@ mod tests {
             ("skipACL=yes", "skipACL=yes", None),
         ] {
             for target in [Target::Paddock, Target::Java] {
-                let process = RunningJvm::new(vec![format!("-Dzookeeper.{own}")], &[], folder.path());
+                let process = RunningJvm::new(vec![format!("-Dzookeeper.{own}")], &[], dir.path());
                 let plan = Plan { accepted_keys: vec!["ssl.protocol".to_owned()], ..fixtures::plan(target) };
                 let mut report = Report::default();
                 compare(&process, &file, &[("SERVER_JVMFLAGS".to_owned(), format!("-Dzookeeper.{next}"))], &plan, &mut report);

@@ -159,8 +159,8 @@ mod tests {
     const FILE: &str = "dataDir=/nowhere\nclientPort=2181\ninitLimit=5\nsyncLimit=2\nserver.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n";
 
     fn judged(more: &str, membership: Option<&str>) -> Report {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("zoo.cfg");
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("zoo.cfg");
         std::fs::write(&file, format!("{FILE}{more}")).expect("writable");
         let mut report = Report::default();
         judge(&file, &[], membership.and_then(Membership::parse).as_ref(), Target::Paddock, &mut report);

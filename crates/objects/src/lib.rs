@@ -109,17 +109,18 @@ impl Objects {
         })
     }
 
-    /// The distinct parts before the first slash of the names that start with `prefix`. Some stores include folders that have become empty.
+    /// The distinct parts before the first slash of the names that start with `prefix`. Some stores include directories that have become
+    /// empty.
     ///
     /// # Errors
     /// As for `list`.
-    pub fn folders(&self, prefix: &str) -> Result<Vec<String>, Error> {
+    pub fn dirs(&self, prefix: &str) -> Result<Vec<String>, Error> {
         let mut found = BTreeSet::new();
         self.pages(prefix, PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() }, &mut |page| {
             found.extend(page.common_prefixes.iter().filter_map(|path| path.as_ref().strip_prefix(&self.prefix)).map(str::to_owned));
             // A store that ignores the delimiter lists the objects instead. Its archive must not look empty.
             let names = page.objects.iter().filter_map(|object| object.location.as_ref().strip_prefix(&self.prefix));
-            found.extend(names.filter_map(|name| name.split_once('/')).map(|(folder, _)| folder.to_owned()));
+            found.extend(names.filter_map(|name| name.split_once('/')).map(|(dir, _)| dir.to_owned()));
             true
         })?;
         Ok(found.into_iter().collect())

@@ -129,11 +129,11 @@ fn a_partial_listing_filters_for_a_store_that_ignores_the_offset_and_stops_early
 }
 
 #[test]
-fn folders_are_found_in_a_store_that_ignores_the_delimiter() {
+fn directories_are_found_in_a_store_that_ignores_the_delimiter() {
     let entry = |key| format!("<Contents><Key>a b+/{key}</Key><Size>7</Size><LastModified>2026-12-21T09:30:00Z</LastModified></Contents>");
     let entries = ["x1/a", "x1/b/c", "x2/a", "x3"].map(entry).concat();
     let server = Mock::new(vec![answer(200, &format!("<ListBucketResult>{entries}</ListBucketResult>"))]);
-    assert_eq!(server.s3(&[]).folders("x").expect("listed"), ["x1", "x2"]);
+    assert_eq!(server.s3(&[]).dirs("x").expect("listed"), ["x1", "x2"]);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn without_conditional_writes_existence_is_checked_first() {
 #[test]
 fn a_refused_listing_names_the_prefix_of_its_request() {
     let server = Mock::new(vec![error(403, "AccessDenied")]);
-    let text = server.s3(&[]).folders("line-").expect_err("refused").to_string();
+    let text = server.s3(&[]).dirs("line-").expect_err("refused").to_string();
     assert!(text.contains("cannot list s3://bucket/a b+/line-"), "{text}");
 }
 

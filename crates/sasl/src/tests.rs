@@ -14,9 +14,9 @@ const KEYTAB: &[u8] = b"\x05\x02\0\0\0\x26\0\x01\0\x01A\0\x02zk\0\0\0\0\0\0\0\0\
 
 /// Loads a member that has `module` in all JAAS sections.
 fn load(module: &str, kdc: &str, settings: Settings) -> Result<Logins, Error> {
-    let folder = tempfile::tempdir()?;
-    let write = |name: &str, bytes: &[u8]| Some(folder.path().join(name)).inspect(|path| fs::write(path, bytes).unwrap());
-    let module = module.replace("FOLDER", folder.path().to_str().unwrap());
+    let dir = tempfile::tempdir()?;
+    let write = |name: &str, bytes: &[u8]| Some(dir.path().join(name)).inspect(|path| fs::write(path, bytes).unwrap());
+    let module = module.replace("FOLDER", dir.path().to_str().unwrap());
     let jaas = ["Server", "QuorumServer", "QuorumLearner"].map(|name| format!("{name} {{ {module}; }};")).concat();
     let conf = format!("[libdefaults]\ndefault_realm = A\ndns_lookup_kdc = false\n[realms]\nA = {{\nkdc = {kdc}\n}}");
     write("keytab", KEYTAB);

@@ -3,7 +3,7 @@
 //! The language has modules, classes and fields, with includes and three kinds of comments:
 //!
 //! ```text
-//! include "data.jute"              // path from the folder of this file
+//! include "data.jute"              // path from the directory of this file
 //! /// What the module is for.      // a doc comment: every module, class and field needs one
 //! module paddock.example {
 //!     /// What the class is.

@@ -137,9 +137,9 @@ impl LineEnd {
     }
 }
 
-/// The numbers of the timelines' folders, the oldest first. Folders with other names are ignored.
+/// The numbers of the timelines' directories, the oldest first. Directories with other names are ignored.
 fn line_ids(store: &ObjectStore) -> Result<Vec<LineId>> {
-    let mut ids: Vec<_> = store.line_folders()?.iter().filter_map(|name| LineId::parse(name)).collect();
+    let mut ids: Vec<_> = store.line_dirs()?.iter().filter_map(|name| LineId::parse(name)).collect();
     ids.sort_unstable();
     ids.dedup();
     Ok(ids)

@@ -59,7 +59,7 @@ impl Archive {
     fn open_store(store: ObjectStore) -> Result<Option<Self>> {
         match (catalog::is_archive(&store)?, &store) {
             (true, _) => {}
-            (false, ObjectStore::Folder(..)) => return Ok(None),
+            (false, ObjectStore::Directory(..)) => return Ok(None),
             (false, ObjectStore::Bucket(..)) => return Err(Self::not_an_archive(&store)),
         }
         let (lines, unreadable) = catalog::timelines(&store, |_, _| false)?;
@@ -69,7 +69,7 @@ impl Archive {
     /// The permission bits that a copy of the archived data must not have.
     pub(crate) fn umask_for_copy(&self) -> u32 {
         match &self.store {
-            ObjectStore::Folder(root, _) => umask_for_copy(&root.join(catalog::MARKER)),
+            ObjectStore::Directory(root, _) => umask_for_copy(&root.join(catalog::MARKER)),
             ObjectStore::Bucket(..) => 0o077,
         }
     }

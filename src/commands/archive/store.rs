@@ -27,7 +27,7 @@ const TEMPORARY: &str = ".partial";
 /// The age at which a temporary file is assumed to be left over from a killed process.
 const ABANDONED_AGE: Duration = Duration::from_secs(3600);
 /// How many times a write may create its directory, which another archiver may remove while it is empty.
-const FOLDER_ATTEMPTS: u32 = 100;
+const DIR_ATTEMPTS: u32 = 100;
 /// How long a reader retries a request. This is long, because a failed restore must start over.
 const READER_RETRY_TIME: Duration = Duration::from_secs(180);
 /// How long the archiver retries a request. This is short, because its main loop also retries, and must read the feed and count failures.
@@ -38,11 +38,11 @@ type Listings = Mutex<BTreeMap<String, Vec<String>>>;
 
 pub(super) enum ObjectStore {
     /// A directory, and its listings if they are reused.
-    Folder(PathBuf, Option<Listings>),
+    Directory(PathBuf, Option<Listings>),
     Bucket(String, Box<Objects>),
 }
 
-/// The names that start with `prefix`, and sort between `after` and `before`. The prefix includes a timeline's folder.
+/// The names that start with `prefix`, and sort between `after` and `before`. The prefix includes a timeline's directory.
 pub(super) struct NameRange<'a> {
     pub(super) prefix: &'a str,
     pub(super) after: &'a str,
@@ -61,7 +61,7 @@ impl From<paddock_objects::Error> for BackupError {
 impl fmt::Display for ObjectStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Folder(path, _) => path.display().fmt(f),
+            Self::Directory(path, _) => path.display().fmt(f),
             Self::Bucket(location, _) => f.write_str(location),
         }
     }
@@ -92,21 +92,21 @@ impl ObjectStore {
         if ["s3:", "gs:", "az:"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme)) {
             return Err(BackupError::Arguments(format!("the location must be a directory, {FORMS}")));
         }
-        Ok(Self::Folder(location.to_path_buf(), None))
+        Ok(Self::Directory(location.to_path_buf(), None))
     }
 
     /// Makes a directory store list each timeline only once. Unlike a bucket, a directory must be read entirely for any range of names.
     pub(super) fn reusing_listings(self) -> Self {
         match self {
-            Self::Folder(root, _) => Self::Folder(root, Some(Listings::default())),
+            Self::Directory(root, _) => Self::Directory(root, Some(Listings::default())),
             bucket @ Self::Bucket(..) => bucket,
         }
     }
 
-    /// Makes the next listing of a timeline's folder include the objects that were written since the last one.
-    pub(super) fn forget_listing(&self, folder: &str) {
-        if let Self::Folder(_, Some(listings)) = self {
-            listings.lock().remove(folder);
+    /// Makes the next listing of a timeline's directory include the objects that were written since the last one.
+    pub(super) fn forget_listing(&self, dir: &str) {
+        if let Self::Directory(_, Some(listings)) = self {
+            listings.lock().remove(dir);
         }
     }
 
@@ -114,7 +114,7 @@ impl ObjectStore {
     pub(super) fn lacks_conditions(&self) -> bool {
         match self {
             Self::Bucket(_, objects) => objects.lacks_conditions(),
-            Self::Folder(root, _) => temporary_file(root).is_ok_and(|file| {
+            Self::Directory(root, _) => temporary_file(root).is_ok_and(|file| {
                 let path = file.path().with_added_extension("probe");
                 new_file::rename_exclusively(file.path(), &path).map(|()| guarded::remove_file(&path)).is_err()
             }),
@@ -124,55 +124,55 @@ impl ObjectStore {
     /// Passes the name and size of each object in `range` to `visit`, in any order.
     pub(super) fn list(&self, range: &NameRange<'_>, visit: &mut dyn FnMut(&str, u64)) -> Result<()> {
         let (root, listings) = match self {
-            Self::Folder(root, listings) => (root, listings),
+            Self::Directory(root, listings) => (root, listings),
             Self::Bucket(_, objects) => {
                 let mut visit = |name: &str, bytes| (name < range.before).then(|| visit(name, bytes)).is_some();
                 return Ok(objects.visit(range.prefix, range.after, &mut visit)?);
             }
         };
-        let (folder, prefix) = range.prefix.split_once('/').expect("a range lies within a timeline");
+        let (directory, prefix) = range.prefix.split_once('/').expect("a range lies within a timeline");
         let is_wanted = |file: &str| {
             let is_in_range = |name: String| range.after < name.as_str() && name.as_str() < range.before;
-            file.starts_with(prefix) && is_in_range(format!("{folder}/{file}"))
+            file.starts_with(prefix) && is_in_range(format!("{directory}/{file}"))
         };
-        let dir = root.join(folder);
-        let mut visit = |file: String, data: fs::Metadata| visit(&format!("{folder}/{file}"), data.len());
+        let dir = root.join(directory);
+        let mut visit = |file: String, data: fs::Metadata| visit(&format!("{directory}/{file}"), data.len());
         let Some(listings) = listings else { return visit_entries(&dir, &is_wanted, &mut visit) };
         let mut listings = listings.lock();
-        if !listings.contains_key(folder) {
+        if !listings.contains_key(directory) {
             let mut files = Vec::new();
             visit_names(&dir, &mut |file| {
                 files.extend(file.into_string().ok());
                 Ok(())
             })?;
             files.sort_unstable();
-            listings.insert(folder.to_owned(), files);
+            listings.insert(directory.to_owned(), files);
         }
-        let files = &listings[folder];
-        let up_to = |limit: &str| files.partition_point(|file| format!("{folder}/{file}").as_str() <= limit);
+        let files = &listings[directory];
+        let up_to = |limit: &str| files.partition_point(|file| format!("{directory}/{file}").as_str() <= limit);
         let candidates = files[..up_to(range.before)].iter().skip(up_to(range.after));
         candidates.filter(|file| is_wanted(file)).try_for_each(|file| visit_entry(&dir, OsStr::new(file), &mut visit))
     }
 
-    /// The names of the timelines' folders, which may be empty.
-    pub(super) fn line_folders(&self) -> Result<Vec<String>> {
+    /// The names of the timelines' directories, which may be empty.
+    pub(super) fn line_dirs(&self) -> Result<Vec<String>> {
         let prefix = super::catalog::LINE_PREFIX;
         match self {
-            Self::Folder(root, _) => Ok(entries(root)?
+            Self::Directory(root, _) => Ok(entries(root)?
                 .into_iter()
                 .filter(|(name, data)| name.starts_with(prefix) && data.is_dir())
                 .map(|(name, _)| name)
                 .collect()),
-            Self::Bucket(_, objects) => Ok(objects.folders(prefix)?),
+            Self::Bucket(_, objects) => Ok(objects.dirs(prefix)?),
         }
     }
 
-    /// The name of some entry in `folder`, which ends with a slash, or is empty for the whole store.
-    pub(super) fn any_name(&self, folder: &str) -> Result<Option<String>> {
+    /// The name of some entry in `dir`, which ends with a slash, or is empty for the whole store.
+    pub(super) fn any_name(&self, dir: &str) -> Result<Option<String>> {
         let mut found = None;
         match self {
-            Self::Folder(root, _) => visit_entries(&root.join(folder), &|name| !is_ignored(name), &mut |name, _| found = Some(name))?,
-            Self::Bucket(_, objects) => objects.visit(folder, "", &mut |name, _| {
+            Self::Directory(root, _) => visit_entries(&root.join(dir), &|name| !is_ignored(name), &mut |name, _| found = Some(name))?,
+            Self::Bucket(_, objects) => objects.visit(dir, "", &mut |name, _| {
                 found = Some(name.to_owned());
                 false
             })?,
@@ -183,7 +183,7 @@ impl ObjectStore {
     /// `None` if there is no such object.
     pub(super) fn get(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let path = match self {
-            Self::Folder(root, _) => root.join(name),
+            Self::Directory(root, _) => root.join(name),
             Self::Bucket(_, objects) => return Ok(objects.get(name)?),
         };
         let mut content = Vec::new();
@@ -207,21 +207,21 @@ impl ObjectStore {
     /// Writes an object unless it exists, and returns whether it was written. Concurrent archivers rely on this to detect each other.
     pub(super) fn create(&self, name: &str, content: &[u8]) -> Result<bool> {
         match self {
-            Self::Folder(root, _) => write(root, name, content, false),
+            Self::Directory(root, _) => write(root, name, content, false),
             Self::Bucket(_, objects) => Ok(objects.create(name, content)?),
         }
     }
 
     pub(super) fn replace(&self, name: &str, content: &[u8]) -> Result<()> {
         match self {
-            Self::Folder(root, _) => write(root, name, content, true).map(drop),
+            Self::Directory(root, _) => write(root, name, content, true).map(drop),
             Self::Bucket(_, objects) => Ok(objects.replace(name, content)?),
         }
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<()> {
         let path = match self {
-            Self::Folder(root, _) => root.join(name),
+            Self::Directory(root, _) => root.join(name),
             Self::Bucket(_, objects) => return Ok(objects.remove(name)?),
         };
         match guarded::remove_file(&path) {
@@ -232,7 +232,7 @@ impl ObjectStore {
 
     /// Removes temporary files left by killed processes, and the directories of empty timelines.
     pub(super) fn tidy(&self) -> Result<()> {
-        let Self::Folder(root, _) = self else { return Ok(()) };
+        let Self::Directory(root, _) = self else { return Ok(()) };
         let found = entries(root)?;
         let is_timeline = |name: &&String| name.starts_with(super::catalog::LINE_PREFIX);
         // Another archiver may have just created the newest directory, and be about to write its first object.
@@ -328,7 +328,7 @@ fn write(root: &Path, name: &str, content: &[u8], replaces: bool) -> Result<bool
             let Err(error) = (if replaces { file.replace(&path) } else { file.add(&path) }) else { break true };
             match error.kind() {
                 io::ErrorKind::AlreadyExists => break false,
-                io::ErrorKind::NotFound if made_count < FOLDER_ATTEMPTS => made_count += 1,
+                io::ErrorKind::NotFound if made_count < DIR_ATTEMPTS => made_count += 1,
                 _ => return Err(error),
             }
             match guarded::create_dir(dir, 0o777) {
@@ -360,14 +360,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let timelines = ["line-000001", "line-000002"].map(|name| dir.path().join(name));
         timelines.iter().try_for_each(fs::create_dir).expect("writable");
-        ObjectStore::Folder(dir.path().to_owned(), None).tidy().expect("it can be listed");
+        ObjectStore::Directory(dir.path().to_owned(), None).tidy().expect("it can be listed");
         assert_eq!(timelines.map(|path| path.exists()), [false, true]);
     }
 
     #[test]
     fn a_new_timeline_is_written_while_another_archiver_cleans_up() {
         let dir = tempfile::tempdir().expect("a directory");
-        let store = ObjectStore::Folder(dir.path().join("archive"), None);
+        let store = ObjectStore::Directory(dir.path().join("archive"), None);
         let name = |line: u32| format!("{}{line:06}/start.json", super::super::catalog::LINE_PREFIX);
         thread::scope(|scope| {
             let writer = scope.spawn(|| (0..50).map(|line| store.create(&name(line), b"{}").map_err(|error| error.to_string())).collect());

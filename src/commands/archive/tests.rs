@@ -406,8 +406,8 @@ fn history_lists_a_timeline_once() {
     let written = (1..=8).fold(Written::new(), |written, zxid| written.segment(zxid, zxid).base(Zxid(zxid)));
     let watcher = inotify::init(CreateFlags::NONBLOCK).expect("inotify");
     // The kernel merges equal successive events, so the closes must separate the opens.
-    let folder = written.dir.path().join(LineId(1).to_string());
-    inotify::add_watch(&watcher, folder, WatchFlags::OPEN | WatchFlags::CLOSE_NOWRITE).expect("a watch");
+    let dir = written.dir.path().join(LineId(1).to_string());
+    inotify::add_watch(&watcher, dir, WatchFlags::OPEN | WatchFlags::CLOSE_NOWRITE).expect("a watch");
     let mut archive = Archive::open_for_history(written.dir.path()).expect("readable").expect("an archive");
     let mut replayed = Vec::new();
     archive.replay(None, &mut |payload| replayed.push(payload.to_vec())).expect("intact");
@@ -461,9 +461,9 @@ fn only_an_exact_snapshot_becomes_a_base() {
     assert_refused(fetch(snapshot(4, false)), "parts of later transactions");
     assert_refused(fetch(snapshot(3, true)), "digest does not match");
     let file = tempfile::NamedTempFile::new().expect("a file");
-    let unwritable = ObjectStore::Folder(file.path().to_owned(), None);
+    let unwritable = ObjectStore::Directory(file.path().to_owned(), None);
     assert_refused(fetch(snapshot(3, false)).expect("exact").upload(&unwritable, LineId(1)), "cannot write");
-    assert_refused(unwritable.line_folders(), "cannot list");
+    assert_refused(unwritable.line_dirs(), "cannot list");
 }
 
 #[test]

@@ -56,7 +56,8 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 #[command(mut_arg("server", |arg| arg.value_name("HOST:PORT,…").help(SERVER_HELP)))]
 pub struct Arguments {
     /// The directory that holds the backups. It is created if it does not exist.
-    pub folder: PathBuf,
+    #[arg(id = "folder", value_name = "FOLDER")]
+    pub dir: PathBuf,
     /// Source: the data directories in this zoo.cfg. It takes precedence over --admin-server.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -287,9 +288,9 @@ impl Arguments {
 /// The error for a command without a source. It names the zoo.cfg of the container image or the package, but does not use that file,
 /// because a backup of another server than the intended one would look like a success.
 pub(crate) fn missing_source(message: &str) -> BackupError {
-    let folder = |name| std::env::var_os(name).map(PathBuf::from);
-    let folders = [folder("ZOOCFGDIR"), folder("ZOO_DATA_DIR").map(|data| data.join("conf")), Some("/etc/paddock".into())];
-    let file = folders.into_iter().flatten().map(|folder| folder.join("zoo.cfg")).find(|file| file.is_file());
+    let dir = |name| std::env::var_os(name).map(PathBuf::from);
+    let dirs = [dir("ZOOCFGDIR"), dir("ZOO_DATA_DIR").map(|data| data.join("conf")), Some("/etc/paddock".into())];
+    let file = dirs.into_iter().flatten().map(|dir| dir.join("zoo.cfg")).find(|file| file.is_file());
     let hint = file.map(|file| format!(". For the server on this host, add --config {}", quoted(&file.to_string_lossy())));
     BackupError::Arguments(format!("{message}{}", hint.unwrap_or_default()))
 }

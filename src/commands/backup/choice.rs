@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::folder::{containing, list, time_in_name};
+use super::directory::{containing, list, time_in_name};
 use super::lost_writes::{StoredBackup, skips_epochs};
 use super::manifest;
 use super::sources::log_copy::around;
@@ -44,8 +44,8 @@ pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
     }
     let source_end = backups[index].manifest.last.max(backups[backups.len() - 1].manifest.last);
     let backup = backups.swap_remove(index);
-    let folder = if backup.path == path { containing(path) } else { Some(path) };
-    let newest = folder.and_then(|folder| list(folder).ok()?.pop()).filter(|newest| *newest != backup.path);
+    let dir = if backup.path == path { containing(path) } else { Some(path) };
+    let newest = dir.and_then(|dir| list(dir).ok()?.pop()).filter(|newest| *newest != backup.path);
     notes.extend(newest.map(|newest| format!("the newest backup, {}, is not used", newest.display())));
     Ok(BackupChoice { backup, zxid, source_end, notes })
 }

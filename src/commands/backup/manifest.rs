@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use super::folder::Partial;
+use super::directory::Partial;
 use super::state::StateSummary;
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
@@ -89,7 +89,7 @@ pub(crate) struct Manifest {
     pub(crate) source: String,
     pub(crate) started: String,
     finished: String,
-    /// Orders the backups of a directory (`Folder::next_sequence`). Versions up to 0.7.0 write none.
+    /// Orders the backups of a directory (`BackupDirectory::next_sequence`). Versions up to 0.7.0 write none.
     #[serde(default)]
     pub(crate) sequence: Option<i64>,
     files: Vec<Entry>,

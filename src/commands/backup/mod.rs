@@ -7,7 +7,7 @@
 
 pub(super) mod args;
 pub(super) mod choice;
-pub(super) mod folder;
+pub(super) mod directory;
 pub(super) mod large_snapshot;
 pub(super) mod lost_writes;
 pub(super) mod manifest;
@@ -21,7 +21,7 @@ use std::process::ExitCode;
 
 pub use args::Arguments;
 use args::BackupSource;
-use folder::{Folder, Partial};
+use directory::{BackupDirectory, Partial};
 use manifest::{Manifest, SavedEpochs};
 use rustix::fs::Mode;
 use state::{LoadedState, StateSummary};
@@ -57,9 +57,9 @@ fn has_pending_loss(snap_dir: &std::path::Path, last: crate::ids::Zxid) -> bool 
 fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     let source = arguments.source()?;
     let started_ms = now_ms();
-    let folder = Folder::open(&arguments.folder)?;
-    let sequence = console::identity::as_caller(|| folder.next_sequence(started_ms))?;
-    let partial = folder.begin()?;
+    let dir = BackupDirectory::open(&arguments.dir)?;
+    let sequence = console::identity::as_caller(|| dir.next_sequence(started_ms))?;
+    let partial = dir.begin()?;
     console::status(format_args!("reading {source}"));
     let mut origin = match &source {
         BackupSource::Directory(directory) => sources::data_dir::read(directory, &directory.access(&arguments.connect, Usage::Sync))?,
@@ -77,7 +77,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     partial.check_room(origin.state.snapshot_bytes())?;
     let is_on_disk = origin.state.is_on_disk();
     // Keep this snapshot separate for now, so that verifying the history has to replay the log.
-    folder.write(|| origin.state.write(&partial.exact(), &source.form()))?;
+    dir.write(|| origin.state.write(&partial.exact(), &source.form()))?;
     let mut first = summary.last;
     if let BackupSource::Directory(directory) = &source {
         console::status("copying the log");
@@ -87,7 +87,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     } else if arguments.history.is_requested() {
         origin.notes.push("the backup has no history (transaction log): --history needs --config or --data-dir as the source".to_owned());
     }
-    let (path, manifest) = folder.write(|| {
+    let (path, manifest) = dir.write(|| {
         partial.add_exact()?;
         origin.epochs.store(&options.snap_dir, summary.last)?;
         console::status("verifying the backup");
@@ -95,7 +95,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
         let manifest = Manifest::new(&partial, source.to_string(), (started_ms, now_ms()), sequence, first, &summary)?;
         Result::Ok((partial.finish(&manifest, started_ms)?, manifest))
     })?;
-    let (removed, kept) = console::identity::as_caller(|| folder.keep(arguments.keep, &path))?;
+    let (removed, kept) = console::identity::as_caller(|| dir.keep(arguments.keep, &path))?;
     origin.notes.extend(kept);
     let mut text = format!("{}: {}\n", path.display(), manifest.describe());
     text.extend(removed.iter().map(|path| format!("{}: removed, an older backup\n", path.display())));

@@ -69,7 +69,7 @@ impl Place {
 
     fn back_up(&self, keep: Option<u32>) -> Result<BackupReport> {
         back_up(&Arguments {
-            folder: self.path("backups"),
+            dir: self.path("backups"),
             config: None,
             data_dir: Some(self.path("data")),
             data_log_dir: None,
@@ -137,7 +137,7 @@ impl Place {
     }
 
     fn newest(&self) -> PathBuf {
-        super::folder::list(&self.path("backups")).expect("a folder").pop().expect("a backup")
+        super::directory::list(&self.path("backups")).expect("a folder").pop().expect("a backup")
     }
 }
 
@@ -298,7 +298,7 @@ fn only_the_newest_backups_are_kept() {
         place.append(last, last);
         place.back_up(Some(2)).expect("a sound source");
     }
-    let kept = super::folder::list(&place.path("backups")).expect("a folder");
+    let kept = super::directory::list(&place.path("backups")).expect("a folder");
     assert_eq!(kept.len(), 2);
     place.restore(&kept[0], "older", None, None).expect("restored");
     place.restore(&kept[1], "newer", None, None).expect("restored");
@@ -315,13 +315,13 @@ fn a_backup_is_not_pruned_in_favor_of_one_with_a_lower_zxid() {
     for _ in 0..2 {
         let notes = place.back_up(Some(1)).expect("a sound source").notes;
         assert!(notes[0].contains("is not removed"), "{notes:?}");
-        assert_eq!(super::folder::list(&backups).expect("a folder"), [better.clone(), place.newest()]);
+        assert_eq!(super::directory::list(&backups).expect("a folder"), [better.clone(), place.newest()]);
     }
     let notes = place.restore(&backups, "target", None, None).expect("restored").notes;
     assert!(notes.iter().any(|note| note.contains("has later transactions")), "{notes:?}");
     place.append(4, 5);
     place.back_up(Some(1)).expect("a sound source");
-    assert_eq!(super::folder::list(&backups).expect("a folder").len(), 1);
+    assert_eq!(super::directory::list(&backups).expect("a folder").len(), 1);
 }
 
 #[test]
@@ -516,7 +516,7 @@ fn a_state_that_differs_from_the_manifest_is_not_restored() {
 #[test]
 fn a_backup_that_reads_back_differently_fails_verification() {
     let place = Place::new(3);
-    let partial = super::Folder::open(&place.path("backups")).and_then(|folder| folder.begin()).expect("writable");
+    let partial = super::BackupDirectory::open(&place.path("backups")).and_then(|dir| dir.begin()).expect("writable");
     fs::write(partial.options().snap_dir.join("snapshot.3"), snapshot(3, false)).expect("writable");
     let summary = place.summary("data");
     assert_eq!(super::verify(&partial, &summary).ok(), Some(summary));
@@ -702,7 +702,7 @@ fn the_writes_that_a_recovery_has_lost_are_kept_and_can_be_restored() {
     for epoch in [51, 101, 102] {
         place.append((epoch << 32) + 1, (epoch << 32) + 1);
         place.back_up(Some(1)).expect("an intact source");
-        assert_eq!(super::folder::list(&backups).expect("a folder"), [kept.clone(), place.newest()]);
+        assert_eq!(super::directory::list(&backups).expect("a folder"), [kept.clone(), place.newest()]);
     }
     let report = place.restore(&backups, "end", None, None).expect("restored");
     assert!(report.notes.concat().contains(&format!("{} is not used", kept.display())), "{:?}", report.notes);
@@ -740,7 +740,7 @@ fn the_last_backup_before_a_wipe_is_kept_after_the_zxids_have_caught_up() {
         place.append_data(zxid, zxid, b"other");
         take();
     }
-    assert_eq!(super::folder::list(&place.path("backups")).expect("a folder"), [kept, place.newest()]);
+    assert_eq!(super::directory::list(&place.path("backups")).expect("a folder"), [kept, place.newest()]);
 }
 
 #[test]
@@ -752,7 +752,7 @@ fn a_backup_is_kept_if_another_history_has_overtaken_it_before_the_next_backup()
     fs::remove_file(place.path("data/version-2/log.4")).expect("there");
     place.append((1 << 32) + 1, (1 << 32) + 1);
     place.back_up(Some(1)).expect("an intact source");
-    assert_eq!(super::folder::list(&place.path("backups")).expect("a folder"), [kept, place.newest()]);
+    assert_eq!(super::directory::list(&place.path("backups")).expect("a folder"), [kept, place.newest()]);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::client::connect_args::SessionArguments;
 use crate::commands::archive::Archive;
 use crate::commands::backup::args::DataPaths;
 use crate::commands::backup::choice::{BackupChoice, choose};
-use crate::commands::backup::folder::list;
+use crate::commands::backup::directory::list;
 use crate::commands::backup::manifest;
 use crate::commands::locate::feed_members::{FeedFailure, FeedFault};
 use crate::commands::locate::{AdminFailure, explain, first_reachable, named_address};

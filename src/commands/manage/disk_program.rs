@@ -18,7 +18,7 @@ impl DiskProgram {
     #[must_use]
     pub fn find() -> Option<Self> {
         let own = std::env::current_exe().ok().filter(|_| !paddock_engine::IS_AVAILABLE)?;
-        let prefix = own.parent().filter(|folder| folder.ends_with("bin"))?.parent()?;
+        let prefix = own.parent().filter(|dir| dir.ends_with("bin"))?.parent()?;
         prefix.join("lib/paddock/paddock").canonicalize().ok().filter(|path| *path != own).map(Self)
     }
 

@@ -24,21 +24,21 @@ const SCRIPT: &str = concat!(
     "} >&2\n[ \"$PWD\" = \"$paddock_start\" ] || cd \"$paddock_start\" || exit\nPADDOCK_ENV_READ=true exec \"$0\" \"$@\"\n"
 );
 
-/// Returns the names of the files that `zkEnv.sh` reads in `folder`. Debian's `environment` is recognized by its `ZOOMAIN` line, which
+/// Returns the names of the files that `zkEnv.sh` reads in `dir`. Debian's `environment` is recognized by its `ZOOMAIN` line, which
 /// unrelated files such as `/etc/environment` lack.
-pub(super) fn names_in(folder: &Path) -> Vec<&'static str> {
+pub(super) fn names_in(dir: &Path) -> Vec<&'static str> {
     let sets_main =
         |text: Vec<u8>| String::from_utf8_lossy(&text).lines().any(|line| line.trim_start_matches("export ").starts_with("ZOOMAIN="));
     let counts = |name: &str, text: Vec<u8>| if name == DEBIANS { sets_main(text) } else { !super::switch::is_only_hook(&text) };
-    let is_read = |name: &&str| folder.join(name).is_file() && std::fs::read(folder.join(name)).map_or(true, |text| counts(name, text));
+    let is_read = |name: &&str| dir.join(name).is_file() && std::fs::read(dir.join(name)).map_or(true, |text| counts(name, text));
     NAMES.into_iter().filter(is_read).collect()
 }
 
 /// A server's environment files that this process has not applied yet.
 pub struct EnvFiles {
     config: PathBuf,
-    folder: PathBuf,
-    /// Whether `ZOOCFGDIR` names the folder.
+    dir: PathBuf,
+    /// Whether `ZOOCFGDIR` names the directory.
     is_named: bool,
 }
 
@@ -47,26 +47,26 @@ impl EnvFiles {
     #[must_use]
     pub fn find(config: &Path) -> Option<Self> {
         let config = absolute(config).ok().filter(|_| std::env::var_os(IS_READ).is_none())?;
-        let has_files = |folder: &PathBuf| !names_in(folder).is_empty();
-        let named = std::env::var_os("ZOOCFGDIR").and_then(|folder| absolute(folder).ok()).filter(has_files);
+        let has_files = |dir: &PathBuf| !names_in(dir).is_empty();
+        let named = std::env::var_os("ZOOCFGDIR").and_then(|dir| absolute(dir).ok()).filter(has_files);
         let is_named = named.is_some();
-        let folder = named.or_else(|| config.parent().map(Path::to_owned).filter(has_files))?;
-        Some(Self { config, folder, is_named })
+        let dir = named.or_else(|| config.parent().map(Path::to_owned).filter(has_files))?;
+        Some(Self { config, dir, is_named })
     }
 
     /// Sources the files in a shell, which then re-executes this command. Returns only if that fails.
     pub fn exec(&self) -> ExitCode {
         let error = self.check_owners().err().unwrap_or_else(|| self.exec_shell());
-        let names = names_in(&self.folder).join(" and ");
-        console::fail(format_args!("cannot read {names} in {}: {error}", self.folder.display()), super::INVALID_INVOCATION)
+        let names = names_in(&self.dir).join(" and ");
+        console::fail(format_args!("cannot read {names} in {}: {error}", self.dir.display()), super::INVALID_INVOCATION)
     }
 
     /// Rejects files with an untrusted owner. Anyone could put a file next to `/tmp/zoo.cfg`, and it would run with this user's privileges.
     fn check_owners(&self) -> io::Result<()> {
         let owner = |path: &Path| path.symlink_metadata().ok().map(|metadata| metadata.uid());
-        let trusted = [Some(0), Some(rustix::process::geteuid().as_raw()), owner(&self.config), owner(&self.folder)];
-        for name in names_in(&self.folder).into_iter().filter(|_| !self.is_named) {
-            if let Some(user) = owner(&self.folder.join(name)).filter(|user| !trusted.contains(&Some(*user))) {
+        let trusted = [Some(0), Some(rustix::process::geteuid().as_raw()), owner(&self.config), owner(&self.dir)];
+        for name in names_in(&self.dir).into_iter().filter(|_| !self.is_named) {
+            if let Some(user) = owner(&self.dir.join(name)).filter(|user| !trusted.contains(&Some(*user))) {
                 let text =
                     format!("{name} belongs to user {user}, who does not own zoo.cfg; if you trust it, set ZOOCFGDIR to its directory");
                 return Err(io::Error::other(text));
@@ -85,7 +85,7 @@ impl EnvFiles {
             command.args(options).arg(SCRIPT).arg(&program).args(std::env::args_os().skip(1));
             command.env("PADDOCK", &program).env("ZOOBINDIR", program.parent().unwrap_or(&program));
             command.envs((!console::identity::is_protected()).then_some((console::trust::VARIABLE, "true")));
-            let error = command.env("ZOOCFGDIR", &self.folder).env("ZOOCFG", &self.config).exec();
+            let error = command.env("ZOOCFGDIR", &self.dir).env("ZOOCFG", &self.config).exec();
             if error.kind() != ErrorKind::NotFound {
                 return error;
             }

@@ -64,23 +64,23 @@ fn assignments(file: &Path) -> io::Result<String> {
     if !identity::is_protected() {
         return Ok(String::new());
     }
-    let folder = std::path::absolute(env::var_os("ZOOCFGDIR").unwrap_or_default())?;
-    let files = [file.to_owned()].into_iter().chain(names_in(&folder).into_iter().map(|name| folder.join(name)));
+    let dir = std::path::absolute(env::var_os("ZOOCFGDIR").unwrap_or_default())?;
+    let files = [file.to_owned()].into_iter().chain(names_in(&dir).into_iter().map(|name| dir.join(name)));
     let users = files.map(|file| guarded::controlling_user(&file)).collect::<io::Result<Vec<_>>>()?;
     let Some(user) = users.into_iter().flatten().next() else { return Ok(String::new()) };
     let remedy = format!("Run the command as that user, or set {}=true if you trust that user", trust::VARIABLE);
     let failed = |why: String| io::Error::other(format!("it must run as user {}, who controls it, {why}. {remedy}", user.uid));
     let roots: EnvVariables = crate::config::environment().into_iter().collect();
     let inputs = foreign_settings::inputs(&roots);
-    let scripts = names_in(&folder).into_iter().filter_map(|name| guarded::read_to_string(folder.join(name)).ok());
+    let scripts = names_in(&dir).into_iter().filter_map(|name| guarded::read_to_string(dir.join(name)).ok());
     if let Some(name) = foreign_settings::withheld_in_condition(&scripts.collect::<Vec<_>>().join("\n"), &inputs) {
         console::message(format_args!(
             "paddock: warning: the environment files in {} run as user {}, and cannot compare root's variable {name}. {remedy}",
-            folder.display(),
+            dir.display(),
             user.uid
         ));
     }
-    let (results, messages) = source_as(user, &folder, &inputs).map_err(|error| failed(format!("which failed: {error}")))?;
+    let (results, messages) = source_as(user, &dir, &inputs).map_err(|error| failed(format!("which failed: {error}")))?;
     let mut variables = accepted(&results, &roots);
     if let Some(why) = shortfall(&variables, &messages) {
         return Err(failed(why));
@@ -96,7 +96,7 @@ fn assignments(file: &Path) -> io::Result<String> {
         if let Some(name) = withheld_in(config) {
             return Err(failed(format!("and so cannot see root's variable {name}")));
         }
-        text += &match in_folder(Path::new(config), &folder) {
+        text += &match in_dir(Path::new(config), &dir) {
             Some(own) => format!("export ZOOCFG={}\n", quoted(&own.to_string_lossy())),
             // Only the script knows whether it needs this variable.
             None => format!("paddock_wanted={}\n", quoted(&console::characters::replaced(config, false))),
@@ -136,20 +136,20 @@ fn shortfall(variables: &EnvVariables, messages: &str) -> Option<String> {
     }
 }
 
-/// Respells `config` if it is a configuration file in `folder`. Root must not act on another server because the files name that server.
-fn in_folder(config: &Path, folder: &Path) -> Option<PathBuf> {
+/// Respells `config` if it is a configuration file in `directory`. Root must not act on another server because the files name that server.
+fn in_dir(config: &Path, directory: &Path) -> Option<PathBuf> {
     let inode = |dir: &Path| dir.metadata().ok().map(|found| (found.dev(), found.ino()));
     let is_config = config.extension().is_some_and(|extension| extension == "cfg" || extension == "properties");
-    (is_config && inode(config.parent()?)? == inode(folder)?).then(|| Some(folder.join(config.file_name()?)))?
+    (is_config && inode(config.parent()?)? == inode(directory)?).then(|| Some(directory.join(config.file_name()?)))?
 }
 
-/// Returns the exported variables and the output of a shell that has sourced the files in `folder`.
-fn source_as(user: User, folder: &Path, inputs: &EnvVariables) -> io::Result<(EnvVariables, String)> {
+/// Returns the exported variables and the output of a shell that has sourced the files in `directory`.
+fn source_as(user: User, directory: &Path, inputs: &EnvVariables) -> io::Result<(EnvVariables, String)> {
     identity::detach()?;
     let reaches = |dir: &Path| identity::as_user(Some(user), || dir.join(".").metadata()).is_ok();
-    let mut visible = folder.to_owned();
-    if !reaches(folder) {
-        rustix::process::fchdir(guarded::open(folder)?)?;
+    let mut visible = directory.to_owned();
+    if !reaches(directory) {
+        rustix::process::fchdir(guarded::open(directory)?)?;
         visible = PathBuf::from(WORKING_DIR);
     } else if !env::current_dir().is_ok_and(|dir| reaches(&dir)) {
         env::set_current_dir("/")?;
@@ -162,7 +162,7 @@ fn source_as(user: User, folder: &Path, inputs: &EnvVariables) -> io::Result<(En
     let [variables, messages] = outputs.map(|mut file| {
         let mut bytes = Vec::new();
         file.rewind().and_then(|()| file.take(OUTPUT_BYTES_MAX).read_to_end(&mut bytes))?;
-        io::Result::Ok(String::from_utf8_lossy(&bytes).replace(WORKING_DIR, &folder.to_string_lossy()))
+        io::Result::Ok(String::from_utf8_lossy(&bytes).replace(WORKING_DIR, &directory.to_string_lossy()))
     });
     let messages = messages?;
     console::characters::replaced(&messages, true).lines().for_each(console::message);
@@ -175,11 +175,11 @@ fn source_as(user: User, folder: &Path, inputs: &EnvVariables) -> io::Result<(En
     Ok((pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(), messages))
 }
 
-fn run_shell(folder: &Path, inputs: &EnvVariables, [variables, messages]: &[File; 2]) -> io::Result<()> {
+fn run_shell(dir: &Path, inputs: &EnvVariables, [variables, messages]: &[File; 2]) -> io::Result<()> {
     for (shell, options) in SHELLS {
         let mut command = Command::new(shell);
         command.args(options).args([SCRIPT, "/dev/null"]).env_clear().envs(inputs);
-        command.env("ZOOCFGDIR", folder).env(trust::VARIABLE, "true");
+        command.env("ZOOCFGDIR", dir).env(trust::VARIABLE, "true");
         match command.stdin(Stdio::null()).stdout(variables.try_clone()?).stderr(messages.try_clone()?).status() {
             // A root-only directory in PATH turns "not found" into "permission denied".
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {}

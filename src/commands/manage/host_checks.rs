@@ -216,9 +216,9 @@ mod tests {
 
     #[test]
     fn a_symbolic_link_is_an_obstacle_only_while_its_target_is_missing() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let link = folder.path().join("link");
-        let target = folder.path().join("target");
+        let base_dir = tempfile::tempdir().expect("a directory");
+        let link = base_dir.path().join("link");
+        let target = base_dir.path().join("target");
         std::os::unix::fs::symlink(&target, &link).expect("a link");
         let dirs = [link.join(VERSION_DIR), link.join("data").join(VERSION_DIR)];
         for dir in &dirs {

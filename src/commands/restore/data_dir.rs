@@ -21,7 +21,7 @@ use super::running_server::{self, old_data};
 use crate::commands::archive::Archive;
 use crate::commands::backup::args::DataPaths;
 use crate::commands::backup::choice::{BackupChoice, choose};
-use crate::commands::backup::folder::{check_room, remove, sync};
+use crate::commands::backup::directory::{check_room, remove, sync};
 use crate::commands::backup::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use crate::commands::backup::manifest::{self, Manifest, SavedEpochs};
 use crate::commands::backup::replay::Workspace;

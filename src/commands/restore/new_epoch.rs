@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::running_server::old_data;
 use crate::commands::backup::args::DataPaths;
-use crate::commands::backup::folder;
+use crate::commands::backup::directory;
 use crate::console::{guarded, identity};
 use crate::ids::Epoch;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH};
@@ -30,7 +30,7 @@ pub(super) struct NewEpoch {
 impl NewEpoch {
     /// `of_backup` is the highest epoch that the backup knows of.
     pub(super) fn choose(backup: &Path, of_backup: Epoch, target: &DataPaths, now_ms: i64) -> Self {
-        let path = guarded::canonicalize(backup).ok().and_then(|backup| folder::containing(&backup).map(|folder| folder.join(LIST_NAME)));
+        let path = guarded::canonicalize(backup).ok().and_then(|backup| directory::containing(&backup).map(|dir| dir.join(LIST_NAME)));
         let bytes = path.as_ref().and_then(|path| whole_file::read(&RealFileSystem, path, LIST_BYTES_MAX).ok()).unwrap_or_default();
         let text = String::from_utf8_lossy(&bytes);
         let mut lines = text.lines();

@@ -26,16 +26,16 @@ const LINK_BYTES_MAX: usize = 64 << 10;
 const KEYS_END: &[u8] = &[0xff];
 
 impl DiskStore {
-    pub(crate) fn folder(&self) -> PathBuf {
+    pub(crate) fn dir(&self) -> PathBuf {
         let number = self.generation.lock().number;
-        let folder = self.dir.settings.dir.join(format!("generation.{number}"));
-        debug_assert_eq!(generation_number(&folder), Some(number));
-        folder
+        let dir = self.dir.settings.dir.join(format!("generation.{number}"));
+        debug_assert_eq!(generation_number(&dir), Some(number));
+        dir
     }
 
     /// Returns the engine's directory if it was removed or emptied.
     pub(crate) fn lost(&self) -> Option<PathBuf> {
-        Some(self.folder()).filter(|folder| matches!(self.dir.fs.exists(&folder.join("CURRENT")), Ok(false)))
+        Some(self.dir()).filter(|dir| matches!(self.dir.fs.exists(&dir.join("CURRENT")), Ok(false)))
     }
 
     /// Flushes the engine without updating the link file, and returns the engine's last zxid.
@@ -101,19 +101,19 @@ impl DiskStore {
     /// Whether the tables have changed since they took `table_bytes`, and the next compaction may need the space of those that the check
     /// still holds open.
     fn needs_space_of_old_tables(&self, table_bytes: u64) -> bool {
-        self.engine().figures().disk_bytes != table_bytes && DiskSpace::of(&self.folder()).free_bytes < AMPLE_BYTES.min(3 * table_bytes)
+        self.engine().figures().disk_bytes != table_bytes && DiskSpace::of(&self.dir()).free_bytes < AMPLE_BYTES.min(3 * table_bytes)
     }
 
     /// Evicts the files that the check would otherwise read from the page cache instead of the device. Clients depend on the cached
     /// tables, so those are evicted only if they cannot be read with direct I/O.
     fn evict_unless_read_directly(&self) {
         let fs = self.dir.fs.as_ref();
-        let folder = self.folder();
-        let names = fs.list(&folder).unwrap_or_default();
-        let is_direct = has_descriptors_for(names.len() as u64) && paddock_engine::has_direct_reads(&folder);
+        let dir = self.dir();
+        let names = fs.list(&dir).unwrap_or_default();
+        let is_direct = has_descriptors_for(names.len() as u64) && paddock_engine::has_direct_reads(&dir);
         let is_evicted = |path: &PathBuf| !is_direct || path.extension().is_none_or(|extension| extension != "sst");
         // Closing the file `LOCK` would release the engine's lock.
-        let paths = names.iter().filter(|name| *name != "LOCK").map(|name| folder.join(name)).filter(is_evicted);
+        let paths = names.iter().filter(|name| *name != "LOCK").map(|name| dir.join(name)).filter(is_evicted);
         for file in paths.filter_map(|path| fs.open(&path).ok()) {
             file.drop_cached(file.len().unwrap_or(0));
         }
@@ -122,14 +122,14 @@ impl DiskStore {
     /// Opens a second engine instance, which reads the files as a restart would, bypassing cached blocks. Returns `None` if there are too
     /// few file descriptors to keep all tables open, because a compaction could then delete one during the check.
     fn second_engine(&self) -> Option<Arc<dyn Engine>> {
-        let folder = self.folder();
+        let dir = self.dir();
         let engine = self.engine();
-        if !has_descriptors_for(self.dir.fs.list(&folder).ok()?.len() as u64) {
+        if !has_descriptors_for(self.dir.fs.list(&dir).ok()?.len() as u64) {
             return None;
         }
         let failing = Arc::clone(&engine);
-        match paddock_engine::open_to_scrub(&folder, Arc::new(move |error| failing.fail_with(error))) {
-            Err(error) if folder == self.folder() && (error.is_device_error() || matches!(error, EngineError::Damaged(_))) => {
+        match paddock_engine::open_to_scrub(&dir, Arc::new(move |error| failing.fail_with(error))) {
+            Err(error) if dir == self.dir() && (error.is_device_error() || matches!(error, EngineError::Damaged(_))) => {
                 engine.fail_with(&error)
             }
             opened => opened.ok(),

@@ -25,7 +25,7 @@ const GENERATION_PREFIX: &str = inventory::GENERATION;
 pub(super) const DAMAGE_NOTE_NAME: &str = inventory::STORE_DAMAGE;
 pub(super) const DAMAGE_NOTE_BYTES_MAX: usize = 64 << 10;
 /// The directory that preserves the store that the last repair replaced.
-const KEPT_FOLDER: &str = inventory::DAMAGED_STORE;
+const KEPT_DIR: &str = inventory::DAMAGED_STORE;
 /// The engine key that holds the database id and the generation number. It is written last, and marks the generation as complete.
 const SEAL_KEY: &[u8] = b"i";
 
@@ -82,7 +82,7 @@ pub(crate) fn failure_advice(error: &EngineError, fs: &dyn FileSystem, snap_dir:
     }
 }
 
-/// The number in the name of a generation's folder.
+/// The number in the name of a generation's directory.
 pub(crate) fn generation_number(path: &Path) -> Option<u64> {
     path.file_name()?.to_str()?.strip_prefix(GENERATION_PREFIX)?.parse().ok()
 }
@@ -144,8 +144,8 @@ impl StoreDir {
 
     pub(in crate::database) fn generations(&self) -> Result<Vec<u64>, StorageError> {
         let dir = &self.settings.dir;
-        let folders = self.engines.list(dir).map_err(|reason| StorageError::io("list", dir, std::io::Error::other(reason)))?;
-        Ok(folders.iter().filter_map(|folder| generation_number(folder)).collect())
+        let dirs = self.engines.list(dir).map_err(|reason| StorageError::io("list", dir, std::io::Error::other(reason)))?;
+        Ok(dirs.iter().filter_map(|directory| generation_number(directory)).collect())
     }
 
     /// Removes all generations except `kept`, such as those left by an interrupted rebuild or snapshot installation.
@@ -158,7 +158,7 @@ impl StoreDir {
     pub(in crate::database) fn keep_all_but(&self, new: &[u64], keeping: Keeping) -> Result<(), StorageError> {
         let fs = self.fs.as_ref();
         let is_unconfirmed = keeping == Keeping::Unconfirmed;
-        let kept = self.settings.dir.join(if is_unconfirmed { kept_files::REPLACED_STORE_FOLDER } else { KEPT_FOLDER });
+        let kept = self.settings.dir.join(if is_unconfirmed { kept_files::REPLACED_STORE_DIR } else { KEPT_DIR });
         if is_unconfirmed {
             kept_files::discard(&kept)?;
         } else {
@@ -181,7 +181,7 @@ impl StoreDir {
         if !generations.is_empty() {
             self.keep_all_but(&[], Keeping::OnlyCopy)?;
             tracing::warn!(
-                folder = %dir.join(KEPT_FOLDER).display(),
+                folder = %dir.join(KEPT_DIR).display(),
                 "the disk store does not match the snapshots and transaction log, and was quarantined in this directory"
             );
         }

@@ -168,8 +168,8 @@ impl Recovery<'_> {
         let _files = directories.files().lock()?;
         let options = settings.recovery_options(directories);
         let Some((right, newer)) = database::older_right_snapshot(fs.as_ref(), &options, settings, last)? else { return Ok(false) };
-        let folder = kept_files::move_aside(fs.as_ref(), &options.snap_dir, &newer)?;
-        tracing::error!(folder = %folder.display(), "digest mismatch: {right} and the log are used; newer snapshots are quarantined");
+        let dir = kept_files::move_aside(fs.as_ref(), &options.snap_dir, &newer)?;
+        tracing::error!(folder = %dir.display(), "digest mismatch: {right} and the log are used; newer snapshots are quarantined");
         Ok(true)
     }
 

@@ -154,10 +154,10 @@ impl LogThread {
         };
         let last = (1..ATTEMPTS).map(|_| attempt()).find(|mended| !mended.as_ref().is_err_and(is_gone));
         last.unwrap_or_else(attempt)?;
-        if let Some((store, folder)) = snapshots.store.as_ref().and_then(|store| Some((store, store.lost()?))) {
+        if let Some((store, dir)) = snapshots.store.as_ref().and_then(|store| Some((store, store.lost()?))) {
             // The disk store was deleted too. Report it as failed to force a restart, which rebuilds it from the new snapshot.
             self.node.repairs.allow_restart();
-            store.engine().fail(&format!("{} was removed", folder.display()));
+            store.engine().fail(&format!("{} was removed", dir.display()));
         }
         tracing::warn!("the data files are repaired, and nothing was lost");
         self.node.repairs.exit_if_too_often(&fault);

@@ -157,11 +157,11 @@ impl DamagedFiles<'_> {
             }
         }
         let kept_logs: Vec<String> = later.iter().chain(shortened.as_ref().map(|(name, _)| name)).cloned().collect();
-        let folders = [&options.snap_dir, &options.log_dir].map(|dir| unused_name(dir));
-        for ((dir, kept), folder) in [(&options.snap_dir, &names), (&options.log_dir, &kept_logs)].into_iter().zip(folders) {
+        let dirs = [&options.snap_dir, &options.log_dir].map(|dir| unused_name(dir));
+        for ((dir, kept), directory) in [(&options.snap_dir, &names), (&options.log_dir, &kept_logs)].into_iter().zip(dirs) {
             if !kept.is_empty() {
-                link_all(fs, dir, kept, &folder)?;
-                tracing::warn!(folder = %folder.display(), "snapshots and logs that are no longer used were quarantined in this directory");
+                link_all(fs, dir, kept, &directory)?;
+                tracing::warn!(folder = %directory.display(), "snapshots and logs that are no longer used were quarantined in this directory");
             }
         }
         remove_files(fs, &options.log_dir, later.iter().map(|name| options.log_dir.join(name)))?;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use super::salvage::{DamagedFiles, Survey};
 use crate::ids::Zxid;
-use crate::storage::replacement::kept_files::{DAMAGED_FOLDER, mark_superseded, vacate};
+use crate::storage::replacement::kept_files::{DAMAGED_DIR, mark_superseded, vacate};
 use crate::storage::replacement::tests::files;
 use crate::storage::tests::{Seen, fs, options, write_log, write_snapshot};
 use crate::storage::*;
@@ -78,8 +78,8 @@ impl Member {
     /// unchanged.
     fn assert_cut(&self, last: i64, before: &Self) {
         self.files(&RealFileSystem, true).cut(Zxid(last)).expect("writable");
-        let folders = std::fs::read_dir(self.root.path()).expect("there").map(|entry| files(&entry.expect("readable").path()));
-        let all: Vec<_> = folders.flatten().collect();
+        let dirs = std::fs::read_dir(self.root.path()).expect("there").map(|entry| files(&entry.expect("readable").path()));
+        let all: Vec<_> = dirs.flatten().collect();
         for log in files(before.dir()).into_iter().filter(|(name, _)| name.starts_with("log.")) {
             assert!(all.contains(&log), "{} is kept", log.0);
         }
@@ -221,15 +221,15 @@ fn a_crash_during_truncation_leaves_the_same_readable_prefix() {
 #[test]
 fn only_superseded_files_are_removed_for_the_next_repair() {
     let root = tempfile::tempdir().expect("a directory");
-    let folder = root.path().join(DAMAGED_FOLDER);
-    vacate(&folder).expect("there is nothing to do");
+    let dir = root.path().join(DAMAGED_DIR);
+    vacate(&dir).expect("there is nothing to do");
     for (text, is_superseded) in [("first", false), ("second", true), ("third", false)] {
-        std::fs::create_dir(&folder).expect("it was vacated");
-        std::fs::write(folder.join("log.1"), text).expect("writable");
+        std::fs::create_dir(&dir).expect("it was vacated");
+        std::fs::write(dir.join("log.1"), text).expect("writable");
         if is_superseded {
-            mark_superseded(&RealFileSystem, &folder).expect("writable");
+            mark_superseded(&RealFileSystem, &dir).expect("writable");
         }
-        vacate(&folder).expect("writable");
+        vacate(&dir).expect("writable");
     }
     let mut left: Vec<PathBuf> = std::fs::read_dir(root.path()).expect("there").map(|entry| entry.expect("readable").path()).collect();
     left.sort();

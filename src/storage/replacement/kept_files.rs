@@ -22,13 +22,13 @@ use crate::storage::store_link::{Anchor, STORE_LINK_NAME, StoreLink};
 use crate::storage::{replacement, whole_file};
 
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for the files that the last repair replaced.
-pub(crate) const DAMAGED_FOLDER: &str = inventory::DAMAGED;
+pub(crate) const DAMAGED_DIR: &str = inventory::DAMAGED;
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for intact files that a leader's snapshot replaced although the leader had
 /// not confirmed that it has their last txn.
-const REPLACED_FOLDER: &str = inventory::REPLACED;
+const REPLACED_DIR: &str = inventory::REPLACED;
 /// The quarantine directory, inside the disk store's directory, for intact store files that a leader's snapshot replaced.
-pub(crate) const REPLACED_STORE_FOLDER: &str = inventory::REPLACED_STORE;
-/// A marker file in [`DAMAGED_FOLDER`]: the current data includes every committed txn in that directory, so it is safe to delete.
+pub(crate) const REPLACED_STORE_DIR: &str = inventory::REPLACED_STORE;
+/// A marker file in [`DAMAGED_DIR`]: the current data includes every committed txn in that directory, so it is safe to delete.
 const SUPERSEDED_NAME: &str = inventory::SUPERSEDED;
 const MARKER_NAME: &str = inventory::REPAIRING;
 
@@ -74,19 +74,19 @@ pub(in crate::storage) fn unused_name(dir: &Path) -> PathBuf {
 
 /// Moves the named files into a new directory that repairs never delete, and returns its path.
 pub(crate) fn move_aside(fs: &dyn FileSystem, dir: &Path, names: &[String]) -> Result<PathBuf, StorageError> {
-    let folder = unused_name(dir);
-    link_all(fs, dir, names, &folder)?;
-    remove_files(fs, dir, names.iter().map(|name| dir.join(name))).map(|()| folder)
+    let directory = unused_name(dir);
+    link_all(fs, dir, names, &directory)?;
+    remove_files(fs, dir, names.iter().map(|name| dir.join(name))).map(|()| directory)
 }
 
 /// Frees the path of the quarantine directory for a new repair. Files that an earlier repair left there are deleted if they are flagged as
 /// safe to delete. Otherwise their directory is renamed.
-pub(crate) fn vacate(folder: &Path) -> Result<(), StorageError> {
-    if folder.join(SUPERSEDED_NAME).exists() {
-        guarded::remove_dir_all(folder).context("remove", folder)?;
-    } else if folder.exists() {
-        let name = unused_name(folder);
-        guarded::rename(folder, &name).context("rename", folder)?;
+pub(crate) fn vacate(dir: &Path) -> Result<(), StorageError> {
+    if dir.join(SUPERSEDED_NAME).exists() {
+        guarded::remove_dir_all(dir).context("remove", dir)?;
+    } else if dir.exists() {
+        let name = unused_name(dir);
+        guarded::rename(dir, &name).context("rename", dir)?;
         tracing::warn!(
             folder = %name.display(),
             "the files of an earlier repair may be the only copy of some writes, and remain quarantined in this directory"
@@ -96,34 +96,34 @@ pub(crate) fn vacate(folder: &Path) -> Result<(), StorageError> {
 }
 
 /// Flags a directory of quarantined files as safe for the next repair to delete, because the current data has all their committed txns.
-pub(crate) fn mark_superseded(fs: &dyn FileSystem, folder: &Path) -> Result<(), StorageError> {
-    let path = folder.join(SUPERSEDED_NAME);
+pub(crate) fn mark_superseded(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {
+    let path = dir.join(SUPERSEDED_NAME);
     fs.create(&path).map(drop).context("create", &path)
 }
 
-/// Hard-links the snapshots and logs since `from`, and the `other` files, into `folder`, next to each `version-2`. Returns the folder's
-/// path in `dataDir`.
-fn keep(fs: &dyn FileSystem, options: &RecoveryOptions, folder: &str, from: Zxid, other: &[String]) -> Result<PathBuf, StorageError> {
+/// Hard-links the snapshots and logs since `from`, and the `other` files, into `directory`, next to each `version-2`. Returns the
+/// directory's path in `dataDir`.
+fn keep(fs: &dyn FileSystem, options: &RecoveryOptions, directory: &str, from: Zxid, other: &[String]) -> Result<PathBuf, StorageError> {
     let snapshots = list_snapshots(fs, &options.snap_dir)?.into_iter().filter(|snapshot| snapshot.zxid >= from);
     let snapshots: Vec<String> = snapshots.map(|snapshot| snapshot.name).collect();
     let logs = list_logs(fs, &options.log_dir)?;
     let first = logs.iter().rposition(|(zxid, _)| *zxid <= from).unwrap_or(0);
     let logs = logs.into_iter().skip(first).map(|(_, name)| name).collect();
     for (dir, names) in [(&options.snap_dir, snapshots), (&options.log_dir, logs)] {
-        link_all(fs, dir, &[&names, other].concat(), &dir.with_file_name(folder))?;
+        link_all(fs, dir, &[&names, other].concat(), &dir.with_file_name(directory))?;
     }
-    Ok(options.snap_dir.with_file_name(folder))
+    Ok(options.snap_dir.with_file_name(directory))
 }
 
 /// Preserves the snapshots and logs before a restore, laid out as a usable data directory. Returns its path in `dataDir`.
 pub(crate) fn keep_before_restore(fs: &dyn FileSystem, options: &RecoveryOptions, restored_at: Zxid) -> Result<PathBuf, StorageError> {
-    let folder = format!("{VERSION_DIR}.before-restore.{:x}", restored_at.0);
-    keep(fs, options, &format!("{folder}/{VERSION_DIR}"), Zxid::ZERO, &[]).map(|_| options.snap_dir.with_file_name(folder))
+    let dir = format!("{VERSION_DIR}.before-restore.{:x}", restored_at.0);
+    keep(fs, options, &format!("{dir}/{VERSION_DIR}"), Zxid::ZERO, &[]).map(|_| options.snap_dir.with_file_name(dir))
 }
 
 /// Deletes a directory of quarantined files, if it exists.
-pub(crate) fn discard(folder: &Path) -> Result<(), StorageError> {
-    if folder.exists() { guarded::remove_dir_all(folder).context("remove", folder) } else { Ok(()) }
+pub(crate) fn discard(dir: &Path) -> Result<(), StorageError> {
+    if dir.exists() { guarded::remove_dir_all(dir).context("remove", dir) } else { Ok(()) }
 }
 
 /// Quarantines intact files before a snapshot replaces them, when the leader has not confirmed that it has their last txn. That also
@@ -131,16 +131,16 @@ pub(crate) fn discard(folder: &Path) -> Result<(), StorageError> {
 /// because installing a snapshot over intact files is atomic.
 pub(crate) fn keep_unconfirmed(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
     for dir in [&options.snap_dir, &options.log_dir] {
-        discard(&dir.with_file_name(REPLACED_FOLDER))?;
+        discard(&dir.with_file_name(REPLACED_DIR))?;
     }
     // No purge removes quarantined files, so only those that the last state needs are kept.
     let mut from = list_snapshots(fs, &options.snap_dir)?.first().map_or(Zxid::ZERO, |newest| newest.zxid);
     if let Some(Anchor::Log(zxid, _) | Anchor::Snapshot(zxid)) = StoreLink::in_use(fs, &options.snap_dir)?.and_then(|link| link.anchor) {
         from = from.min(zxid);
     }
-    let folder = keep(fs, options, REPLACED_FOLDER, from, &Treatment::CopiedIfUnconfirmed.names())?;
+    let directory = keep(fs, options, REPLACED_DIR, from, &Treatment::CopiedIfUnconfirmed.names())?;
     tracing::warn!(
-        folder = %folder.display(),
+        folder = %directory.display(),
         "The leader's snapshot replaces this server's data, and the leader has not confirmed that it has this server's last transaction. \
          That is normal after a long downtime. The old files are kept until it happens again; delete them if no data is missing"
     );
@@ -166,11 +166,11 @@ pub(crate) fn begin_repair(
     let unfinished = replacement::marker(fs, snap_dir)?;
     fs.create_dir_all(log_dir).context("create", log_dir)?;
     if check_repair(fs, snap_dir).is_ok() {
-        let folders = [snap_dir, log_dir].map(|dir| dir.with_file_name(DAMAGED_FOLDER));
-        folders.iter().try_for_each(|folder| vacate(folder))?;
+        let dirs = [snap_dir, log_dir].map(|dir| dir.with_file_name(DAMAGED_DIR));
+        dirs.iter().try_for_each(|directory| vacate(directory))?;
         let small = Treatment::CopiedIfCorrupt.names();
-        let folder = keep(fs, options, DAMAGED_FOLDER, Zxid::ZERO, &[small.as_slice(), unfinished.as_slice()].concat())?;
-        folders.iter().filter(|_| is_superseded).try_for_each(|folder| mark_superseded(fs, folder))?;
+        let directory = keep(fs, options, DAMAGED_DIR, Zxid::ZERO, &[small.as_slice(), unfinished.as_slice()].concat())?;
+        dirs.iter().filter(|_| is_superseded).try_for_each(|directory| mark_superseded(fs, directory))?;
         keep_more()?;
         whole_file::write(fs, &snap_dir.join(MARKER_NAME), &[])?;
         let fate = if is_superseded {
@@ -178,7 +178,7 @@ pub(crate) fn begin_repair(
         } else {
             "may be the only copy of some writes, and no repair removes them"
         };
-        tracing::warn!(folder = %folder.display(), "the leader's snapshot replaces the files of this server; the quarantined files {fate}");
+        tracing::warn!(folder = %directory.display(), "the leader's snapshot replaces the files of this server; the quarantined files {fate}");
     }
     if !fs.exists(&log_dir.join(LOCK_NAME)).context("look for", log_dir)? {
         open_one(fs, log_dir, true)?;
@@ -211,7 +211,7 @@ mod tests {
             write_snapshot(&options.snap_dir, first / 2 + 4, Compression::None);
         }
         keep_unconfirmed(&RealFileSystem, &options).expect("writable");
-        let mut names = RealFileSystem.list(&root.path().join(REPLACED_FOLDER)).expect("there");
+        let mut names = RealFileSystem.list(&root.path().join(REPLACED_DIR)).expect("there");
         names.retain(|name| !name.starts_with("paddock"));
         names.sort();
         assert_eq!(names, ["log.15", "log.b", "snapshot.e"]);
@@ -230,7 +230,7 @@ mod tests {
         keep_unconfirmed(&RealFileSystem, &options).expect("writable");
         begin_repair(&RealFileSystem, &options, false, &|| Ok(())).expect("writable");
         for (dir, mode) in originals {
-            for name in ["version-2.kept.1", "version-2.before-restore.1/version-2", REPLACED_FOLDER, DAMAGED_FOLDER] {
+            for name in ["version-2.kept.1", "version-2.before-restore.1/version-2", REPLACED_DIR, DAMAGED_DIR] {
                 assert_eq!(dir.with_file_name(name).metadata().expect(name).permissions().mode() & 0o777, mode, "{name}");
             }
         }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::kept_files::{DAMAGED_FOLDER, link_all, mark_superseded, vacate};
+use super::kept_files::{DAMAGED_DIR, link_all, mark_superseded, vacate};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
@@ -37,9 +37,9 @@ pub(crate) fn keep_history(fs: &dyn FileSystem, options: &RecoveryOptions) -> Re
     if history.iter().all(|(_, names)| names.is_empty()) {
         return Ok(());
     }
-    history.iter().try_for_each(|(dir, _)| vacate(&dir.with_file_name(DAMAGED_FOLDER)))?;
-    history.iter().try_for_each(|(dir, names)| link_all(fs, dir, names, &dir.with_file_name(DAMAGED_FOLDER)))?;
-    history.iter().try_for_each(|(dir, _)| mark_superseded(fs, &dir.with_file_name(DAMAGED_FOLDER)))
+    history.iter().try_for_each(|(dir, _)| vacate(&dir.with_file_name(DAMAGED_DIR)))?;
+    history.iter().try_for_each(|(dir, names)| link_all(fs, dir, names, &dir.with_file_name(DAMAGED_DIR)))?;
+    history.iter().try_for_each(|(dir, _)| mark_superseded(fs, &dir.with_file_name(DAMAGED_DIR)))
 }
 
 /// Atomically writes a durable log file and returns its path, or `None` if `txns` is empty.

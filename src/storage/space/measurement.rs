@@ -217,8 +217,8 @@ mod tests {
         storage.store.on_disk = true;
         std::fs::create_dir(dir.path().join(VERSION_DIR)).expect("writable");
         for (name, bytes) in [("generation.1", 100), ("generation.2", 20), ("damaged-store", 3)] {
-            let folder = storage.store_dir().join(name);
-            std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join("1.sst"), vec![0; bytes])).expect("writable");
+            let directory = storage.store_dir().join(name);
+            std::fs::create_dir_all(&directory).and_then(|()| std::fs::write(directory.join("1.sst"), vec![0; bytes])).expect("writable");
         }
         let mut measured = Measurement::of_volumes(&storage);
         measured.list_files(&RealFileSystem).expect("readable");

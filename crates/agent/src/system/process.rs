@@ -124,7 +124,7 @@ impl Program {
         let search_path = std::env::var_os("PATH").filter(|_| !name.contains('/')).unwrap_or_default();
         // Any execute bit counts, because the agent may run as another user than the caller. The crate `which` tests the caller's access.
         let is_executable = |file: PathBuf| file.metadata().is_ok_and(|found| found.is_file() && found.mode() & 0o111 != 0);
-        (!std::env::split_paths(&search_path).any(|folder| is_executable(folder.join(name)))).then_some(name)
+        (!std::env::split_paths(&search_path).any(|dir| is_executable(dir.join(name)))).then_some(name)
     }
 
     /// Builds the command, with standard input connected to `/dev/null`.
@@ -242,12 +242,12 @@ mod tests {
 
     #[test]
     fn a_hung_check_leaves_no_process_in_another_group() {
-        let folder = tempfile::tempdir().unwrap();
-        let ready = folder.path().join("ready");
+        let dir = tempfile::tempdir().unwrap();
+        let ready = dir.path().join("ready");
         let (output, input) = io::pipe().unwrap();
         // `timeout` starts a process group. The pipe stays open for as long as any of the processes runs.
         let mut command = Program::shell("timeout 60 sh -c 'touch ready; sleep 60'; true").command();
-        let result = run_check(command.current_dir(folder.path()).stdin(input), Duration::from_secs(60), &|| ready.exists());
+        let result = run_check(command.current_dir(dir.path()).stdin(input), Duration::from_secs(60), &|| ready.exists());
         drop(command);
         assert!(result.is_err() && wait_readable(&[&output], Duration::from_secs(20)));
     }

@@ -16,7 +16,7 @@ Keys that begin with `paddock.` accept sizes (`64MiB`, in powers of 1024), durat
 `1`). A bare number has the unit in the key's name.
 ";
 
-/// The text of the page, with links relative to its folder.
+/// The text of the page, with links relative to its directory.
 pub(super) fn text() -> String {
     let sections: String = TABLE.iter().map(section_text).collect();
     format!("{HEAD}{sections}{}", inert_text()).replace("](docs/reference/", "](").replace("](docs/", "](../")

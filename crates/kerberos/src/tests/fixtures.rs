@@ -17,7 +17,7 @@ pub fn key() -> Key {
 }
 
 /// Writes a keytab and krb5.conf. Each key is a principal, a version and an encryption type. `lines` continue `[libdefaults]`.
-pub fn options(folder: &Path, principal: &str, keys: &[(&str, u8, u16)], lines: &str) -> Options {
+pub fn options(dir: &Path, principal: &str, keys: &[(&str, u8, u16)], lines: &str) -> Options {
     let counted = |bytes: &[u8]| [&(bytes.len() as u16).to_be_bytes(), bytes].concat();
     // The keytab starts with a deleted entry, whose length is negative.
     let mut keytab = vec![5, 2, 0xff, 0xff, 0xff, 0xfe, 0, 0];
@@ -28,7 +28,7 @@ pub fn options(folder: &Path, principal: &str, keys: &[(&str, u8, u16)], lines: 
         entry.extend([&[0; 8][..], &[*version], &enctype.to_be_bytes(), &counted(&KEY)].concat());
         keytab.extend((entry.len() as u32).to_be_bytes().into_iter().chain(entry));
     }
-    let write = |name, bytes: &[u8]| Some(folder.join(name)).inspect(|path| fs::write(path, bytes).unwrap());
+    let write = |name, bytes: &[u8]| Some(dir.join(name)).inspect(|path| fs::write(path, bytes).unwrap());
     let krb5_conf = write("krb5.conf", format!("[libdefaults]\ndns_lookup_kdc = false\n{lines}").as_bytes());
     Options { principal: Some(principal.into()), use_keytab: true, keytab: write("keytab", &keytab), krb5_conf, ..Options::default() }
 }

@@ -54,22 +54,22 @@ fn ticket_cache() -> Vec<u8> {
 }
 
 /// A client with a valid ticket cache and an empty keytab. `answer` is its KDC.
-fn client(folder: &Path, answer: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> Options {
+fn client(dir: &Path, answer: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> Options {
     let kdc = serve(4, move |request| Some(answer(request)), |_| None);
-    let files = options(folder, "alice@A", &[], &format!("[realms]\nA = {{\nkdc = {kdc}\n}}"));
-    fs::write(folder.join("cache"), ticket_cache()).unwrap();
-    Options { ticket_cache: Some(folder.join("cache")), use_ticket_cache: true, ..files }
+    let files = options(dir, "alice@A", &[], &format!("[realms]\nA = {{\nkdc = {kdc}\n}}"));
+    fs::write(dir.join("cache"), ticket_cache()).unwrap();
+    Options { ticket_cache: Some(dir.join("cache")), use_ticket_cache: true, ..files }
 }
 
 #[test]
 fn a_client_needs_a_keytab_or_its_own_ticket_cache() {
-    let folder = tempfile::tempdir().unwrap();
-    let valid = client(folder.path(), |_| refusal(6));
+    let dir = tempfile::tempdir().unwrap();
+    let valid = client(dir.path(), |_| refusal(6));
     let log_in = |options: Options| Initiator::new(&options)?.log_in();
     log_in(valid.clone()).unwrap();
     for (options, cause) in [
         (Options { use_ticket_cache: false, use_keytab: false, ..valid.clone() }, "needs useTicketCache=true"),
-        (Options { ticket_cache: Some(folder.path().join("absent")), ..valid.clone() }, "is not a keytab"),
+        (Options { ticket_cache: Some(dir.path().join("absent")), ..valid.clone() }, "is not a keytab"),
         (Options { principal: Some("bob@A".into()), ..valid.clone() }, "belongs to alice@A; run kinit bob@A"),
         (Options { principal: None, ticket_cache: Some("KCM:1".into()), ..valid }, "KCM:1 is not a file"),
     ] {
@@ -79,11 +79,11 @@ fn a_client_needs_a_keytab_or_its_own_ticket_cache() {
 
 #[test]
 fn a_half_written_ticket_cache_leaves_the_last_ticket_in_use() {
-    let folder = tempfile::tempdir().unwrap();
-    let options = Options { use_keytab: false, ..client(folder.path(), |_| refusal(6)) };
+    let dir = tempfile::tempdir().unwrap();
+    let options = Options { use_keytab: false, ..client(dir.path(), |_| refusal(6)) };
     let running = Initiator::new(&options).unwrap();
     for length in [0, 40] {
-        fs::write(folder.path().join("cache"), &ticket_cache()[..length]).unwrap();
+        fs::write(dir.path().join("cache"), &ticket_cache()[..length]).unwrap();
         running.log_in().unwrap();
         assert_fails(Initiator::new(&options).and_then(|new| new.log_in()), "run kinit");
     }
@@ -91,8 +91,8 @@ fn a_half_written_ticket_cache_leaves_the_last_ticket_in_use() {
 
 #[test]
 fn the_server_must_sign_one_offer_without_a_security_layer() {
-    let folder = tempfile::tempdir().unwrap();
-    let initiator = Initiator::new(&client(folder.path(), |request| grant(request, SERVICE, 0))).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let initiator = Initiator::new(&client(dir.path(), |request| grant(request, SERVICE, 0))).unwrap();
     let (mut exchange, token) = initiator.start(SERVICE, None).unwrap();
     let request = gss::context_message(gss::AP_REQUEST, &token).and_then(ApRequest::decode).unwrap();
     let authenticator = request.authenticator.decrypt(&key(), Usage::Authenticator).unwrap();
@@ -108,11 +108,11 @@ fn the_server_must_sign_one_offer_without_a_security_layer() {
 
 #[test]
 fn a_valid_ticket_stays_in_use_after_a_failed_refresh() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let requests = Arc::new(AtomicUsize::new(0));
     let counter = requests.clone();
     let answer = move |request: &[u8]| if counter.fetch_add(1, Ordering::Relaxed) == 0 { grant(request, SERVICE, 0) } else { refusal(12) };
-    let initiator = Initiator::new(&client(folder.path(), answer)).unwrap();
+    let initiator = Initiator::new(&client(dir.path(), answer)).unwrap();
     // Each aborted exchange makes a refresh due.
     for _ in 0..4 {
         initiator.start(SERVICE, None).unwrap();
@@ -128,8 +128,8 @@ fn replies_to_other_requests_and_referral_loops_are_rejected() {
         (SERVICE, "zookeeper/b@A", 0, "does not belong to the request"),
         ("zookeeper/a@B", "krbtgt/A@A", 0, "no path of trust leads from the realm A to B"),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        let login = Login::new(&client(folder.path(), move |request| grant(request, granted, nonce_error))).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let login = Login::new(&client(dir.path(), move |request| grant(request, granted, nonce_error))).unwrap();
         let wanted = Principal::parse(wanted).unwrap();
         assert_fails(login.service_ticket(&wanted), cause);
         assert_fails(kdc::service_ticket(&login.config, credential(SERVICE, 0), &wanted), "no path of trust");

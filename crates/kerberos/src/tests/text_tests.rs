@@ -31,13 +31,13 @@ includedir FOLDER/conf.d
 ";
 
 fn load(text: &str) -> crate::Result<Config> {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    fs::create_dir(folder.join("conf.d")).unwrap();
-    fs::write(folder.join("conf.d/crypto-policies"), "[libdefaults]\npermitted_enctypes = rc4 aes128-sha2, AES -aes128-cts").unwrap();
-    fs::write(folder.join("conf.d/old.rpmsave"), "[libdefaults]\ndefault_realm = OLD").unwrap();
-    fs::write(folder.join("krb5.conf"), text.replace("FOLDER", folder.to_str().unwrap())).unwrap();
-    Config::load(Some(&folder.join("krb5.conf")))
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fs::create_dir(dir.join("conf.d")).unwrap();
+    fs::write(dir.join("conf.d/crypto-policies"), "[libdefaults]\npermitted_enctypes = rc4 aes128-sha2, AES -aes128-cts").unwrap();
+    fs::write(dir.join("conf.d/old.rpmsave"), "[libdefaults]\ndefault_realm = OLD").unwrap();
+    fs::write(dir.join("krb5.conf"), text.replace("FOLDER", dir.to_str().unwrap())).unwrap();
+    Config::load(Some(&dir.join("krb5.conf")))
 }
 
 #[test]

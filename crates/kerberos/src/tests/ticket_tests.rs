@@ -106,13 +106,13 @@ fn mutual_authentication_needs_an_empty_token_and_then_a_signed_choice() {
 
 #[test]
 fn a_server_needs_a_key_of_a_permitted_type() {
-    let folder = tempfile::tempdir().unwrap();
-    let valid = options(folder.path(), SERVICE, &[(SERVICE, 1, AES)], "permitted_enctypes = aes256-cts");
+    let dir = tempfile::tempdir().unwrap();
+    let valid = options(dir.path(), SERVICE, &[(SERVICE, 1, AES)], "permitted_enctypes = aes256-cts");
     assert_fails(Acceptor::new(&Options { use_keytab: false, ..valid.clone() }), "set useKeyTab=true");
-    assert_fails(Acceptor::new(&Options { keytab: Some(folder.path().into()), ..valid.clone() }), "not a regular file");
+    assert_fails(Acceptor::new(&Options { keytab: Some(dir.path().into()), ..valid.clone() }), "not a regular file");
     let acceptor = Arc::new(Acceptor::new(&valid).unwrap());
     assert_fails(show(&acceptor, SERVICE, 0), "uses aes128-cts-hmac-sha1-96, which is not among the permitted_enctypes");
     assert_fails(acceptor.try_own_ticket(), "names no KDC for the realm A");
-    options(folder.path(), SERVICE, &[("HTTP/a@A", 1, AES)], "");
+    options(dir.path(), SERVICE, &[("HTTP/a@A", 1, AES)], "");
     assert_fails(acceptor.try_own_ticket(), "no longer has a key of this server");
 }

@@ -75,8 +75,8 @@ fn each_kdc_gets_its_attempts_and_the_error_names_all() {
 
 #[test]
 fn the_flags_override_krb5_conf_and_serve_realms_that_it_lacks() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("krb5.conf");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("krb5.conf");
     let realm_flags = Some(RealmFlags { realm: "A".into(), kdcs: format!("{}:{}", kdc(Some(error(29))), kdc(Some(ticket()))) });
     let options = Options { krb5_conf: Some(path.clone()), realm_flags, ..Options::default() };
     assert_eq!(transport::send(&Config::of(&options).unwrap(), "A", b"without a file").unwrap(), ticket());

@@ -62,8 +62,8 @@ fn path() -> Option<PathBuf> {
 }
 
 fn read(path: &Path) -> io::Result<(File, Vec<String>)> {
-    let folder = path.parent().unwrap_or(Path::new("."));
-    let missing: Vec<_> = folder.ancestors().take_while(|dir| !dir.exists()).collect();
+    let directory = path.parent().unwrap_or(Path::new("."));
+    let missing: Vec<_> = directory.ancestors().take_while(|dir| !dir.exists()).collect();
     for dir in missing.into_iter().rev() {
         // Another shell may create it first. Any other failure shows when the file is opened.
         let _ = guarded::create_dir(dir, 0o700);

@@ -25,14 +25,14 @@ use crate::*;
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 
 /// A copy of the fixtures. Among them are the CA `ca`, and its certificate `good` for localhost.
-struct Folder(tempfile::TempDir);
+struct FixtureDirectory(tempfile::TempDir);
 
-impl Folder {
+impl FixtureDirectory {
     fn new() -> Self {
-        let folder = Self(tempfile::tempdir().expect("a folder"));
-        folder.add(".");
-        folder.add("openssl");
-        folder
+        let dir = Self(tempfile::tempdir().expect("a folder"));
+        dir.add(".");
+        dir.add("openssl");
+        dir
     }
 
     /// Copies one fixture directory. Each `NAME.pem` contains a key and a chain, from which `NAME.key` and `NAME.crt` are extracted.

@@ -41,8 +41,8 @@ fn each_algorithm_is_verified_or_reported_as_unsupported() {
 #[test]
 fn a_handshake_signature_must_use_a_scheme_that_fits_the_version_and_the_key() {
     use SignatureScheme::{RSA_PKCS1_SHA1, RSA_PKCS1_SHA256, RSA_PSS_SHA256, Unknown};
-    let folder = Folder::new();
-    let options = folder.options("rsa.jks", "ca.crt");
+    let dir = FixtureDirectory::new();
+    let options = dir.options("rsa.jks", "ca.crt");
     let files = files::Files::read(&options).expect("is read");
     let builder = configs::Builder::new(&options, &files, &stores::User::Server, &trust::Trust::default()).expect("loads");
     let verifier = builder.verifier(Role::Client, Waiting::Never);

@@ -8,16 +8,16 @@ use super::*;
 
 #[test]
 fn the_store_format_is_detected_and_the_password_is_required() {
-    let folder = Folder::new();
+    let dir = FixtureDirectory::new();
     let mut stores = files_of("openssl/stores");
     assert!(stores.len() > 10, "the test sees the stores");
-    stores.extend([folder.path("legacy.p12"), folder.path("rsa.jks")]);
+    stores.extend([dir.path("legacy.p12"), dir.path("rsa.jks")]);
     for file in stores {
         let name = file.to_str().expect("a path of text");
-        folder.write("store", fs::read(&file).expect(name));
-        let own = store::Contents::decode(&folder.read("store"), "changeit", store::ROUNDS_MAX).expect(name);
-        folder.write("trusted", own.certificates.concat());
-        let mut options = folder.options("store", "trusted");
+        dir.write("store", fs::read(&file).expect(name));
+        let own = store::Contents::decode(&dir.read("store"), "changeit", store::ROUNDS_MAX).expect(name);
+        dir.write("trusted", own.certificates.concat());
+        let mut options = dir.options("store", "trusted");
         assert_outcome(name, handshake(&load(&options), &options), "accepted");
         for (password, expected) in [(Some("wrong"), "store: wrong password"), (None, "needs a password; set ssl.keyStore.password")] {
             options.key_store.as_mut().expect("is set").password = password.map(str::to_owned);
@@ -28,30 +28,30 @@ fn the_store_format_is_detected_and_the_password_is_required() {
 
 #[test]
 fn passwords_and_keys_come_from_files() {
-    let folder = Folder::new();
-    load(&Options { key_file: Some(folder.path("good.key")), ..folder.options("good.crt", "ca.p12") });
+    let dir = FixtureDirectory::new();
+    load(&Options { key_file: Some(dir.path("good.key")), ..dir.options("good.crt", "ca.p12") });
     for (store, password) in [("empty-password.p12", ""), ("odd-password.p12", " pä ß ")] {
-        folder.write("password", format!("{password}\r\n"));
-        let mut options = folder.options(store, "ca.crt");
-        options.key_store.as_mut().expect("is set").password_file = Some(folder.path("password"));
+        dir.write("password", format!("{password}\r\n"));
+        let mut options = dir.options(store, "ca.crt");
+        options.key_store.as_mut().expect("is set").password_file = Some(dir.path("password"));
         load(&options);
     }
 }
 
 #[test]
 fn a_message_has_key_file_cause_and_remedy() {
-    let folder = Folder::new();
-    folder.write("empty", "");
-    folder.write("text", "0 text\n");
-    folder.write("cut.pem", &folder.read("good.pem")[..400]);
-    folder.write("cut.p12", &folder.read("ec.p12")[..400]);
-    folder.write("cut.jks", &folder.read("rsa.jks")[..38]);
-    folder.join("mismatch", &["ca.key", "good.crt"]);
-    folder.join("scrypt", &["good.crt", "scrypt.key"]);
-    folder.join("md5", &["good.crt", "md5.key"]);
-    folder.write("jceks", [0xce; 4]);
-    fs::File::create(folder.path("huge")).and_then(|file| file.set_len(files::FILE_BYTES_MAX + 1)).expect("is made");
-    mknodat(CWD, folder.path("fifo"), FileType::Fifo, Mode::RUSR, 0).expect("is made");
+    let dir = FixtureDirectory::new();
+    dir.write("empty", "");
+    dir.write("text", "0 text\n");
+    dir.write("cut.pem", &dir.read("good.pem")[..400]);
+    dir.write("cut.p12", &dir.read("ec.p12")[..400]);
+    dir.write("cut.jks", &dir.read("rsa.jks")[..38]);
+    dir.join("mismatch", &["ca.key", "good.crt"]);
+    dir.join("scrypt", &["good.crt", "scrypt.key"]);
+    dir.join("md5", &["good.crt", "md5.key"]);
+    dir.write("jceks", [0xce; 4]);
+    fs::File::create(dir.path("huge")).and_then(|file| file.set_len(files::FILE_BYTES_MAX + 1)).expect("is made");
+    mknodat(CWD, dir.path("fifo"), FileType::Fifo, Mode::RUSR, 0).expect("is made");
     for (name, expected) in [
         ("absent", "cannot read the file: No such file"),
         ("empty", "the file is empty"),
@@ -70,14 +70,14 @@ fn a_message_has_key_file_cause_and_remedy() {
         ("huge", "cannot read the file: it has over 16 MiB"),
         ("fifo", "cannot read the file: it is not a regular file"),
     ] {
-        let expected = format!("ssl.keyStore.location: {}: {expected}", folder.path(name).display());
-        assert_outcome(name, Tls::load(folder.options(name, "ca.crt")), &expected);
+        let expected = format!("ssl.keyStore.location: {}: {expected}", dir.path(name).display());
+        assert_outcome(name, Tls::load(dir.options(name, "ca.crt")), &expected);
     }
-    let good = folder.options("good.pem", "ca.crt");
-    assert_outcome("trust", Tls::load(folder.options("good.pem", "good.key")), "has no trusted certificate");
+    let good = dir.options("good.pem", "ca.crt");
+    assert_outcome("trust", Tls::load(dir.options("good.pem", "good.key")), "has no trusted certificate");
     assert_outcome("no trust", Tls::load(Options { trust_store: None, ..good.clone() }), "or set ssl.clientAuth=none");
     assert!(load(&Options { require_crl: true, ..good }).warnings()[0].contains("name it in ssl.crl.location"));
-    assert_outcome("a command", client_config(&folder.options("old.pem", "ca.crt")), "old.pem: the certificate \"CN=old\" expired at 2");
+    assert_outcome("a command", client_config(&dir.options("old.pem", "ca.crt")), "old.pem: the certificate \"CN=old\" expired at 2");
 }
 
 #[test]
@@ -95,22 +95,22 @@ fn constructed_ber_strings_are_accepted() {
 
 #[test]
 fn changed_files_are_used_and_broken_ones_are_not() {
-    let folder = Folder::new();
-    symlink("good.pem", folder.path("live")).expect("is linked");
-    let (server, client) = (load(&folder.options("live", "ca.crt")), folder.options("good.pem", "ca.crt"));
+    let dir = FixtureDirectory::new();
+    symlink("good.pem", dir.path("live")).expect("is linked");
+    let (server, client) = (load(&dir.options("live", "ca.crt")), dir.options("good.pem", "ca.crt"));
     let served = || handshake(&server, &client).expect("serves").peer_certificates().expect("a chain")[0].to_vec();
     assert_eq!(server.refresh(None), Refresh::Unchanged);
     let assert_kept = || {
         assert_eq!(server.refresh(None), Refresh::Failed(server.failure().expect("is kept")));
-        assert_eq!((server.refresh(None), served()), (Refresh::Unchanged, folder.certificate("good.crt")));
+        assert_eq!((server.refresh(None), served()), (Refresh::Unchanged, dir.certificate("good.crt")));
     };
-    fs::remove_file(folder.path("live")).expect("is removed");
+    fs::remove_file(dir.path("live")).expect("is removed");
     assert_kept();
-    folder.join("live", &["v1.key", "good.crt"]);
+    dir.join("live", &["v1.key", "good.crt"]);
     assert_kept();
-    fs::remove_file(folder.path("live")).expect("is removed");
-    symlink("v1.pem", folder.path("live")).expect("is linked");
-    assert_eq!((server.refresh(None), server.failure(), served()), (Refresh::Renewed, None, folder.certificate("v1.crt")));
+    fs::remove_file(dir.path("live")).expect("is removed");
+    symlink("v1.pem", dir.path("live")).expect("is linked");
+    assert_eq!((server.refresh(None), server.failure(), served()), (Refresh::Renewed, None, dir.certificate("v1.crt")));
     let expiries = server.expiries();
     let names: Vec<_> = expiries.iter().map(|expiry| (expiry.store, &*expiry.subject)).collect();
     assert_eq!(names, [("key", "CN=localhost"), ("key", "CN=ca"), ("trust", "CN=ca")]);
@@ -119,19 +119,19 @@ fn changed_files_are_used_and_broken_ones_are_not() {
 
 #[test]
 fn the_errors_of_a_command_name_its_flags() {
-    let folder = Folder::new();
-    let good = Options { prefix: Options::FLAGS.to_owned(), ..folder.options("good.pem", "ca.p12") };
+    let dir = FixtureDirectory::new();
+    let good = Options { prefix: Options::FLAGS.to_owned(), ..dir.options("good.pem", "ca.p12") };
     let store = good.trust_store.clone().expect("is set");
     let trusting = |store| Options { trust_store: Some(store), ..good.clone() };
     for (options, expected) in [
         (trusting(Store { kind: Some("jks".to_owned()), ..store.clone() }), "accepted"),
         (trusting(Store { kind: Some("BCFKS".to_owned()), ..store.clone() }), "zookeeper.ssl.trustStore.type: ca.p12: the type BCFKS is"),
         (trusting(Store { password: None, ..store.clone() }), "--tls-ca: ca.p12: the file needs a password; set --tls-ca-password"),
-        (trusting(Store { password_file: Some(folder.path("absent")), ..store }), "--tls-ca-password-file: absent: cannot read"),
-        (Options { crl_file: Some(folder.path("ca.crt")), ..good.clone() }, "--tls-crl: ca.crt: the file has no revocation list"),
-        (Options { key_store: None, key_file: Some(folder.path("good.key")), ..good.clone() }, "--tls-cert: not set"),
+        (trusting(Store { password_file: Some(dir.path("absent")), ..store }), "--tls-ca-password-file: absent: cannot read"),
+        (Options { crl_file: Some(dir.path("ca.crt")), ..good.clone() }, "--tls-crl: ca.crt: the file has no revocation list"),
+        (Options { key_store: None, key_file: Some(dir.path("good.key")), ..good.clone() }, "--tls-cert: not set"),
     ] {
-        let outcome = client_config(&options).map_err(|error| error.to_string().replace(&*folder.path("").to_string_lossy(), ""));
+        let outcome = client_config(&options).map_err(|error| error.to_string().replace(&*dir.path("").to_string_lossy(), ""));
         assert_outcome("a command", outcome, expected);
     }
 }
@@ -151,7 +151,7 @@ fn a_path_in_utf_8_is_shown_with_the_escapes_that_it_needs() {
 
 #[test]
 fn debug_output_omits_passwords() {
-    let text = format!("{:?}", load(&Folder::new().options("good.pem", "ca.crt")));
+    let text = format!("{:?}", load(&FixtureDirectory::new().options("good.pem", "ca.crt")));
     assert!(text.contains("good.pem") && !text.contains("changeit"), "{text}");
 }
 

@@ -24,9 +24,9 @@ fn expired(tls: &Tls) -> Vec<String> {
 
 #[test]
 fn local_certificates_are_validated_as_a_peer_would_validate_them() {
-    let folder = Folder::new();
-    folder.join("both.pem", &["client.pem", "server.pem"]);
-    folder.join("weak-too.crt", &["ca.crt", "weak.crt"]);
+    let dir = FixtureDirectory::new();
+    dir.join("both.pem", &["client.pem", "server.pem"]);
+    dir.join("weak-too.crt", &["ca.crt", "weak.crt"]);
     for (key_store, trust_store, as_member, as_server, words) in [
         ("good.pem", "ca.crt", "none", "none", ""),
         ("both.pem", "ca.crt", "none", "none", ""),
@@ -40,81 +40,81 @@ fn local_certificates_are_validated_as_a_peer_would_validate_them() {
         ("old-localhost.pem", "old-localhost.crt", "doubt", "doubt", "expired"),
         ("localhost.pem", "localhost-twin.crt", "doubt", "none", "the other members need it"),
     ] {
-        let options = folder.options(key_store, trust_store);
+        let options = dir.options(key_store, trust_store);
         for (found, kind) in [(worst(&member(options.clone())), as_member), (worst(&load(&options)), as_server)] {
             assert!(found.starts_with(kind) && (kind == "none" || found.contains(words)), "{key_store}, {trust_store}: {found}");
         }
     }
-    let both = member(folder.options("both.pem", "ca.crt"));
+    let both = member(dir.options("both.pem", "ca.crt"));
     assert_outcome("a key for each role", handshake_of(both.server(), both.client()), "accepted");
 }
 
 #[test]
 fn a_client_presents_the_key_from_a_ca_that_the_server_names() {
-    let folder = Folder::new();
-    folder.join("both.pem", &["foreign.pem", "good.pem"]);
-    assert_outcome("both", handshake(&load(&folder.options("good.pem", "ca.crt")), &folder.options("both.pem", "ca.crt")), "accepted");
+    let dir = FixtureDirectory::new();
+    dir.join("both.pem", &["foreign.pem", "good.pem"]);
+    assert_outcome("both", handshake(&load(&dir.options("good.pem", "ca.crt")), &dir.options("both.pem", "ca.crt")), "accepted");
 }
 
 #[test]
 fn a_renewed_certificate_that_members_would_reject_is_not_loaded() {
-    let folder = Folder::new();
-    folder.join("live", &["good.pem"]);
-    folder.join("trusted", &["ca.crt"]);
-    let tls = member(folder.options("live", "trusted"));
+    let dir = FixtureDirectory::new();
+    dir.join("live", &["good.pem"]);
+    dir.join("trusted", &["ca.crt"]);
+    let tls = member(dir.options("live", "trusted"));
     for name in ["server", "common", "old-localhost", "foreign"] {
-        folder.join("live", &[&format!("{name}.pem")]);
+        dir.join("live", &[&format!("{name}.pem")]);
         assert!(matches!(tls.refresh(None), Refresh::Failed(error) if error.to_string().contains("members would refuse")), "{name}");
         assert_eq!(tls.refresh(None), Refresh::Unchanged);
         assert_outcome(name, handshake_of(tls.server(), tls.client()), "accepted");
     }
     // After the last step, the member no longer trusts its own certificate. Such a change must be accepted.
     for step in [&["ca.crt", "other.crt"][..], &["ca.crt"]] {
-        folder.join("trusted", step);
+        dir.join("trusted", step);
         assert_eq!(tls.refresh(None), Refresh::Renewed, "{step:?}");
     }
 }
 
 #[test]
 fn a_renewal_is_loaded_although_this_machine_cannot_download_its_revocation_list() {
-    let folder = Folder::new();
-    folder.add_cas(&["next"]);
-    folder.join("live", &["good.pem"]);
-    folder.join("trusted", &["ca.crt", "next"]);
-    let tls = member(Options { require_crl: true, crl_file: Some(folder.path("gone.crl")), ..folder.options("live", "trusted") });
+    let dir = FixtureDirectory::new();
+    dir.add_cas(&["next"]);
+    dir.join("live", &["good.pem"]);
+    dir.join("trusted", &["ca.crt", "next"]);
+    let tls = member(Options { require_crl: true, crl_file: Some(dir.path("gone.crl")), ..dir.options("live", "trusted") });
     assert_eq!(worst(&tls), "none");
     let draft = || leaf("new").with(issuing::ALT_NAMES, false, &issuing::nested(&[asn1::SEQUENCE, 0x82], b"localhost"));
-    folder.write_pem("live", Some("new"), &[draft().by("next")]);
+    dir.write_pem("live", Some("new"), &[draft().by("next")]);
     assert!(matches!(tls.refresh(None), Refresh::Failed(error) if error.to_string().contains("names no distribution point")));
-    let url = format!("file:{}", folder.path("absent").display());
+    let url = format!("file:{}", dir.path("absent").display());
     let points = issuing::nested(&[asn1::SEQUENCE, asn1::SEQUENCE, 0xa0, 0xa0, 0x86], url.as_bytes());
-    folder.write_pem("live", Some("new"), &[draft().with(DISTRIBUTION_POINTS, false, &points).by("next")]);
+    dir.write_pem("live", Some("new"), &[draft().with(DISTRIBUTION_POINTS, false, &points).by("next")]);
     assert_eq!(tls.refresh(None), Refresh::Renewed);
     assert!(worst(&tls).contains("without the revocation list at"), "{}", worst(&tls));
 }
 
 #[test]
 fn an_expired_trust_store_entry_is_trusted_and_reported_once_used() {
-    let folder = Folder::new();
-    folder.join("trusted", &["former-expired.crt", "old.crt", "ca.crt"]);
-    let server = load(&folder.options("good.pem", "trusted"));
+    let dir = FixtureDirectory::new();
+    dir.join("trusted", &["former-expired.crt", "old.crt", "ca.crt"]);
+    let server = load(&dir.options("good.pem", "trusted"));
     assert_eq!(server.warnings().len(), 2);
-    assert!(server.trusts_client(&[folder.certificate("old.crt")]));
+    assert!(server.trusts_client(&[dir.certificate("old.crt")]));
     assert!(expired(&server).is_empty(), "a certificate without its key proves no use");
-    assert_outcome("itself", handshake(&server, &folder.options("old.pem", "trusted")), "accepted");
+    assert_outcome("itself", handshake(&server, &dir.options("old.pem", "trusted")), "accepted");
     assert_eq!(expired(&server), ["trust CN=old"]);
-    assert_outcome("root", handshake(&server, &folder.options("below-former.pem", "trusted")), "accepted");
+    assert_outcome("root", handshake(&server, &dir.options("below-former.pem", "trusted")), "accepted");
     assert_eq!(expired(&server), ["trust CN=former", "trust CN=old"]);
-    assert_eq!(expired(&load(&folder.options("old.pem", "ca.crt"))), ["key CN=old"]);
+    assert_eq!(expired(&load(&dir.options("old.pem", "ca.crt"))), ["key CN=old"]);
 }
 
 /// Loads DER stores. `chain` starts with a certificate for `own`.
 fn server_with(chain: &[Vec<u8>], trusted: &[Vec<u8>]) -> Tls {
-    let folder = Folder(tempfile::tempdir().expect("a folder"));
-    folder.write("key", private_key("own"));
-    folder.write("chain", chain.concat());
-    folder.write("trusted", trusted.concat());
-    load(&Options { key_file: Some(folder.path("key")), ..folder.options("chain", "trusted") })
+    let dir = FixtureDirectory(tempfile::tempdir().expect("a folder"));
+    dir.write("key", private_key("own"));
+    dir.write("chain", chain.concat());
+    dir.write("trusted", trusted.concat());
+    load(&Options { key_file: Some(dir.path("key")), ..dir.options("chain", "trusted") })
 }
 
 #[test]

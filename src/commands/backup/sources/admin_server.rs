@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::client::admin_server::{Address, Exchange};
 use crate::commands::backup::SourceDetails;
-use crate::commands::backup::folder::Partial;
+use crate::commands::backup::directory::Partial;
 use crate::commands::backup::manifest::SavedEpochs;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::LoadedState;

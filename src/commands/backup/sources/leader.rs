@@ -31,7 +31,7 @@ use crate::client::session::{Session, SessionError};
 use crate::client::socket::Socket;
 use crate::client::transport::Transport;
 use crate::commands::backup::SourceDetails;
-use crate::commands::backup::folder::Partial;
+use crate::commands::backup::directory::Partial;
 use crate::commands::backup::manifest::SavedEpochs;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::{self, LOG_OPTIONS};

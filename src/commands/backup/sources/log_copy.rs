@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::commands::backup::args::DataPaths;
-use crate::commands::backup::folder::Partial;
+use crate::commands::backup::directory::Partial;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::{self, LOG_OPTIONS, StateSummary};
 use crate::commands::outcome::{BackupError, Result};

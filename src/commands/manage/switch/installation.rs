@@ -16,15 +16,15 @@ use crate::console::{guarded, trust};
 use crate::migrate::Release;
 
 /// The usual ZooKeeper directories of Bigtop, Ambari's stacks, Debian, and the ZooKeeper and Kafka tarballs.
-const USUAL_FOLDERS: [&str; 6] = [
+const USUAL_DIRS: [&str; 6] = [
     "/usr/lib/zookeeper",
     "/usr/bigtop/current/zookeeper-server",
     "/usr/hdp/current/zookeeper-server",
-    DEBIAN_FOLDER,
+    DEBIAN_DIR,
     "/opt/zookeeper",
     "/opt/kafka",
 ];
-const DEBIAN_FOLDER: &str = "/usr/share/zookeeper";
+const DEBIAN_DIR: &str = "/usr/share/zookeeper";
 pub const DEBIAN_CONF: &str = "/etc/zookeeper/conf";
 const DEBIAN_INIT_SCRIPT: &str = "/etc/init.d/zookeeper";
 /// Only some releases of the `zookeeperd` package include a systemd unit.
@@ -60,15 +60,12 @@ pub struct Installation {
 }
 
 impl Installation {
-    /// Finds the installation in `folder`, or else the only installation in the usual directories.
-    pub fn find(folder: Option<&Path>, conf: Option<&Path>) -> io::Result<Self> {
-        let bin = match folder {
-            Some(folder) => bin_of(folder).ok_or_else(|| {
+    /// Finds the installation in `dir`, or else the only installation in the usual directories.
+    pub fn find(dir: Option<&Path>, conf: Option<&Path>) -> io::Result<Self> {
+        let bin = match dir {
+            Some(dir) => bin_of(dir).ok_or_else(|| {
                 let names = format!("neither bin/{} nor bin/{}", scripts::OF_ZOOKEEPER[0], scripts::OF_KAFKA);
-                io::Error::other(format!(
-                    "{} has {names}: specify the directory in which ZooKeeper or Kafka is installed",
-                    folder.display()
-                ))
+                io::Error::other(format!("{} has {names}: specify the directory in which ZooKeeper or Kafka is installed", dir.display()))
             })??,
             None => only_usual_bin()?,
         };
@@ -76,11 +73,10 @@ impl Installation {
             return Err(io::Error::other(format!("{} has Paddock's own scripts: specify ZooKeeper's directory", bin.display())));
         }
         let mut scripts: Vec<_> = scripts::OF_ZOOKEEPER.iter().map(|name| (bin.join(name), *name)).collect();
-        let (layout, folders) = if !is_script(&scripts[0].0) {
+        let (layout, dirs) = if !is_script(&scripts[0].0) {
             scripts = KAFKA_NAMES.iter().map(|name| (bin.join(name), scripts::OF_KAFKA)).collect();
             (Layout::Kafka, vec!["../config", "../etc/kafka", "../../etc/kafka"])
-        } else if bin.parent() == Some(Path::new(DEBIAN_FOLDER)) && !bin.join("zkEnv.sh").symlink_metadata().is_ok_and(|env| env.is_file())
-        {
+        } else if bin.parent() == Some(Path::new(DEBIAN_DIR)) && !bin.join("zkEnv.sh").symlink_metadata().is_ok_and(|env| env.is_file()) {
             (Layout::Debian, vec![DEBIAN_CONF])
         } else {
             (Layout::Apache, vec!["../conf", "../etc/zookeeper"])
@@ -88,7 +84,7 @@ impl Installation {
         scripts.retain(|(path, _)| is_script(path));
         let given = conf.map(|conf| guarded::canonicalize(conf).map_err(at(conf))).transpose()?;
         let named: BTreeSet<_> = earlier_confs(&bin.join(NAMED_CONFS), given.as_deref())?.into_iter().chain(given).collect();
-        let own = folders.iter().map(|folder| bin.join(folder)).find_map(|path| Some((path.canonicalize().ok()?, path)));
+        let own = dirs.iter().map(|dir| bin.join(dir)).find_map(|path| Some((path.canonicalize().ok()?, path)));
         let own = match own.filter(|(own, _)| !named.contains(own)) {
             // Only this layout writes to the directory.
             Some((_, path)) if layout == Layout::Apache => Some(
@@ -105,7 +101,7 @@ impl Installation {
 
     /// The ZooKeeper releases of the installed jars, which have names such as `zookeeper-3.4.6.2.6.5.0-292.jar`.
     pub fn releases(&self) -> BTreeSet<Release> {
-        let folders: &[&str] = match self.layout {
+        let dirs: &[&str] = match self.layout {
             Layout::Apache => &["..", "../lib", "../share/zookeeper"],
             Layout::Debian => &["/usr/share/java"],
             Layout::Kafka => &["../libs", "../share/java/kafka"],
@@ -115,7 +111,7 @@ impl Installation {
             let version = name.to_str()?.strip_prefix("zookeeper-")?.strip_suffix(".jar")?;
             Vec::from_iter(version.split(['.', '-']).take(3)).join(".").parse().ok()
         };
-        folders.iter().filter_map(|folder| fs::read_dir(self.bin.join(folder)).ok()).flatten().flatten().filter_map(release_of).collect()
+        dirs.iter().filter_map(|dir| fs::read_dir(self.bin.join(dir)).ok()).flatten().flatten().filter_map(release_of).collect()
     }
 
     /// Whether an earlier switch has replaced the start script. The saved copy survives an update of ZooKeeper, but not a rollback.
@@ -227,19 +223,19 @@ fn is_script(path: &Path) -> bool {
     exists(path) || exists(&step::kept(path))
 }
 
-/// `folder` may also be `bin` itself.
-fn bin_of(folder: &Path) -> Option<io::Result<PathBuf>> {
+/// `dir` may also be `bin` itself.
+fn bin_of(dir: &Path) -> Option<io::Result<PathBuf>> {
     let has_script = |bin: &PathBuf| KAFKA_NAMES.iter().chain(&scripts::OF_ZOOKEEPER[..1]).any(|name| is_script(&bin.join(name)));
-    [folder.join("bin"), folder.to_owned()].into_iter().find(has_script).map(|bin| guarded::canonicalize(&bin).map_err(at(&bin)))
+    [dir.join("bin"), dir.to_owned()].into_iter().find(has_script).map(|bin| guarded::canonicalize(&bin).map_err(at(&bin)))
 }
 
 fn only_usual_bin() -> io::Result<PathBuf> {
-    let found: BTreeSet<PathBuf> = USUAL_FOLDERS.iter().filter_map(|folder| bin_of(Path::new(folder))).collect::<io::Result<_>>()?;
+    let found: BTreeSet<PathBuf> = USUAL_DIRS.iter().filter_map(|dir| bin_of(Path::new(dir))).collect::<io::Result<_>>()?;
     let names: Vec<_> = found.iter().map(|bin| bin.display().to_string()).collect();
     match found.first() {
         Some(bin) if found.len() == 1 => Ok(bin.clone()),
         Some(_) => Err(io::Error::other(format!("found ZooKeeper scripts in {}: specify one of these directories", names.join(" and ")))),
-        None => Err(io::Error::other(format!("there is no ZooKeeper in {}: specify its directory", USUAL_FOLDERS.join(", ")))),
+        None => Err(io::Error::other(format!("there is no ZooKeeper in {}: specify its directory", USUAL_DIRS.join(", ")))),
     }
 }
 

@@ -34,8 +34,8 @@ pub(super) use scripts::is_only_hook;
 #[derive(Args, Clone, Debug)]
 pub struct Switch {
     /// The directory with bin/zkServer.sh, or with Kafka's bin/zookeeper-server-start.sh. Without it, the usual places are searched.
-    #[arg(value_name = "FOLDER")]
-    folder: Option<PathBuf>,
+    #[arg(id = "folder", value_name = "FOLDER")]
+    dir: Option<PathBuf>,
     /// The server that the scripts should start.
     #[arg(long, value_enum, default_value = "paddock")]
     to: Target,
@@ -70,7 +70,7 @@ pub fn switch(arguments: &Switch) -> ExitCode {
 
 /// Returns the message to print at the end.
 fn run(arguments: &Switch) -> io::Result<String> {
-    let installation = Installation::find(arguments.folder.as_deref(), arguments.config_dir.as_deref())?;
+    let installation = Installation::find(arguments.dir.as_deref(), arguments.config_dir.as_deref())?;
     let lock = guarded::open(&installation.bin).map_err(at(&installation.bin))?;
     if matches!(lock.try_lock(), Err(std::fs::TryLockError::WouldBlock)) {
         return Err(io::Error::other(format!(

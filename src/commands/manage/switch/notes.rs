@@ -92,11 +92,11 @@ fn server_log(layout: Layout, words: &[String]) -> String {
     if layout == Layout::Kafka {
         return "The server log goes to standard error, or with -daemon to zookeeper.out in LOG_DIR. Log4j settings have no effect.".into();
     }
-    let folder = words.iter().rev().find_map(|word| word.strip_prefix("ZOO_LOG_DIR=")).filter(|folder| folder.starts_with('/'));
+    let dir = words.iter().rev().find_map(|word| word.strip_prefix("ZOO_LOG_DIR=")).filter(|dir| dir.starts_with('/'));
     format!(
         "The server log goes to {}/zookeeper.log if ROLLINGFILE logging is enabled. Otherwise it goes to the .out file in that \
          directory, or with start-foreground to standard error.",
-        folder.unwrap_or("$ZOO_LOG_DIR")
+        dir.unwrap_or("$ZOO_LOG_DIR")
     )
 }
 

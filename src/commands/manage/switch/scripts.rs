@@ -19,7 +19,7 @@ pub const OF_ZOOKEEPER: [&str; 8] = [
 ];
 pub const OF_KAFKA: &str = "zookeeper-server-start.sh";
 /// The location of Paddock's scripts relative to the binary's directory: in the tarball, in a Debian package or RPM, and in a git clone.
-const SCRIPT_FOLDERS: [&str; 3] = [".", "../share/paddock/bin", "../../bin"];
+const SCRIPT_DIRS: [&str; 3] = [".", "../share/paddock/bin", "../../bin"];
 
 /// A line with this prefix marks a file that `paddock switch` wrote. Later releases must recognize it, so it must not change.
 const MARK: &str = "# Written by paddock switch.";
@@ -43,8 +43,8 @@ impl Paddock {
     /// Locates this binary and its scripts. Every user who can run the scripts in `bin` must also be able to run these.
     pub fn find(bin: &Path) -> io::Result<Self> {
         let program = env::current_exe()?;
-        let mut folders = SCRIPT_FOLDERS.iter().filter_map(|folder| program.with_file_name(folder).canonicalize().ok());
-        let Some(scripts) = folders.find(|folder| ["zkEnv.sh", OF_KAFKA].iter().all(|name| folder.join(name).is_file())) else {
+        let mut dirs = SCRIPT_DIRS.iter().filter_map(|dir| program.with_file_name(dir).canonicalize().ok());
+        let Some(scripts) = dirs.find(|dir| ["zkEnv.sh", OF_KAFKA].iter().all(|name| dir.join(name).is_file())) else {
             let remedy = "install Paddock from its tarball, its Debian package or its RPM";
             return Err(io::Error::other(format!("{} is installed without its scripts: {remedy}", program.display())));
         };
@@ -60,8 +60,8 @@ impl Paddock {
             path.canonicalize().is_ok_and(|real| real == target) && (closed_part(path).is_none() || closed_part(bin).is_some())
         };
         let linked = invoked_paths().into_iter().filter(|path| leads_to(path, &program)).find_map(|path| {
-            let mut folders = SCRIPT_FOLDERS.iter().map(|folder| without_dots(&path.with_file_name(folder)));
-            Some((folders.find(|folder| leads_to(folder, &scripts))?, path))
+            let mut dirs = SCRIPT_DIRS.iter().map(|dir| without_dots(&path.with_file_name(dir)));
+            Some((dirs.find(|dir| leads_to(dir, &scripts))?, path))
         });
         let (scripts, program) = linked.unwrap_or((scripts, program));
         Self::new(&program, &scripts)

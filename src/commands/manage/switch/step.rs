@@ -52,10 +52,10 @@ impl FileStep {
             Self::Restore(path) => guarded::rename(kept(path), path).and_then(|()| remove(&kept(path))).map(|()| path),
             Self::Remove(path) => remove(path).map(|()| path),
         }?;
-        let folder = path.parent().unwrap_or(path);
-        guarded::open(folder)?.sync_all()?;
-        if matches!(self, Self::Remove(_)) && folder.ends_with("zookeeper.service.d") && folder.read_dir()?.next().is_none() {
-            guarded::remove_dir(folder)?;
+        let dir = path.parent().unwrap_or(path);
+        guarded::open(dir)?.sync_all()?;
+        if matches!(self, Self::Remove(_)) && dir.ends_with("zookeeper.service.d") && dir.read_dir()?.next().is_none() {
+            guarded::remove_dir(dir)?;
         }
         Ok(())
     }

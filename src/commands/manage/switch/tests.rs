@@ -69,7 +69,7 @@ impl Site {
 
     /// Inode, mode, time and content of each file.
     fn files(&self) -> BTreeMap<PathBuf, (u64, u32, i64, Vec<u8>)> {
-        let entries = ["bin", "conf", "lib"].into_iter().flat_map(|folder| self.path(folder).read_dir().unwrap()).flatten();
+        let entries = ["bin", "conf", "lib"].into_iter().flat_map(|dir| self.path(dir).read_dir().unwrap()).flatten();
         let state = |path: &Path, about: fs::Metadata| (about.ino(), about.mode(), about.mtime_nsec(), fs::read(path).unwrap());
         entries.map(|entry| (entry.path(), state(&entry.path(), entry.metadata().unwrap()))).collect()
     }

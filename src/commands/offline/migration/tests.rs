@@ -25,15 +25,15 @@ struct Member {
     directories: Directories,
     options: RecoveryOptions,
     settings: DatabaseSettings,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Member {
     /// Creates a member whose log starts at the txn `first`, and that has no snapshot.
     fn with_log(first: i64) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a folder");
         let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-        let directories = Directories::open(&fs, folder.path(), folder.path(), true).expect("a data directory");
+        let directories = Directories::open(&fs, dir.path(), dir.path(), true).expect("a data directory");
         let encode = |(zxid, (op, body)): (i64, (OpCode, Body<'_>))| {
             let header = TxnHeader { client_id: 7, cxid: 1, zxid, time: 5, type_: op.0 };
             (Zxid(zxid), Bytes::from(txn::encode(&header, &body, None)))
@@ -41,7 +41,7 @@ impl Member {
         write_log(fs.as_ref(), directories.log_dir(), &(first..).zip(changes()).map(encode).collect::<Vec<_>>()).expect("writable");
         let owner_rules = OwnerRules { extended_types: true, ..OwnerRules::default() };
         let settings = DatabaseSettings { owner_rules, compression: Compression::Gzip, ..DatabaseSettings::for_tools(false) };
-        Self { options: RecoveryOptions::new(folder.path(), folder.path(), false), fs, directories, settings, _folder: folder }
+        Self { options: RecoveryOptions::new(dir.path(), dir.path(), false), fs, directories, settings, _dir: dir }
     }
 
     /// Creates a member with a log, an empty snapshot, and a compressed snapshot at its last txn.

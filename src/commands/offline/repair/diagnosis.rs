@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::bits::{self, FlippedBit};
-use super::{DataFolders, wrong_tree};
+use super::{DataDirectories, wrong_tree};
 use crate::commands::offline::failure::ToolError;
 use crate::commands::offline::verify;
 use crate::database::{RestoredDatabase, end_of_best_copy};
@@ -72,7 +72,7 @@ pub(super) enum FileAction {
 }
 
 /// Reads all files as server startup does, without changing them.
-pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagnosis, ToolError> {
+pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<Diagnosis, ToolError> {
     let options = &place.options;
     let found = match check_log_dir(fs, &place.data_dir, &options.snap_dir, &options.log_dir).and_then(|()| place.inspect(fs)) {
         Ok(found) => found.compared_with_log(fs, options),
@@ -95,12 +95,12 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataFolders) -> Result<Diagn
     })
 }
 
-fn damaged_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: String) -> Diagnosis {
+fn damaged_store(fs: &dyn FileSystem, place: &DataDirectories, last: Zxid, problem: String) -> Diagnosis {
     wrong_tree::without_store(fs, place, last, &problem).map_or(Diagnosis::Hopeless(problem), Diagnosis::Repairable)
 }
 
 /// Finds the first remaining problem in files from which the database could be loaded.
-fn left_to_repair(fs: &dyn FileSystem, place: &DataFolders, found: &RestoredDatabase) -> Result<Option<RepairStep>, ToolError> {
+fn left_to_repair(fs: &dyn FileSystem, place: &DataDirectories, found: &RestoredDatabase) -> Result<Option<RepairStep>, ToolError> {
     let last = found.report.last_zxid;
     if !found.report.damaged_snapshots.is_empty() {
         let names: Vec<_> = found.report.damaged_snapshots.iter().map(|path| path.display().to_string()).collect();
@@ -135,7 +135,7 @@ fn left_to_repair(fs: &dyn FileSystem, place: &DataFolders, found: &RestoredData
 }
 
 /// Names of files that a crash has left.
-fn unfinished_files(fs: &dyn FileSystem, place: &DataFolders) -> Result<Vec<String>, ToolError> {
+fn unfinished_files(fs: &dyn FileSystem, place: &DataDirectories) -> Result<Vec<String>, ToolError> {
     let mut names = Vec::new();
     for dir in place.directories() {
         let listed = fs.list(dir).context("list", dir)?;
@@ -167,7 +167,7 @@ fn epochs(error: StorageError) -> Result<RepairStep, ToolError> {
 }
 
 /// Finds a remedy for an error that prevents the server from starting.
-fn explain(fs: &dyn FileSystem, place: &DataFolders, error: StorageError) -> Result<Diagnosis, ToolError> {
+fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) -> Result<Diagnosis, ToolError> {
     let problem = error.to_string();
     let step = |action, remedy: String, loss: Option<String>| {
         Ok(Diagnosis::Repairable(RepairStep { problem: problem.clone(), remedy, loss, is_optional: false, action }))
@@ -257,7 +257,7 @@ fn whole_record(fs: &dyn FileSystem, path: &Path, offset: u64, last: Zxid, probl
 /// the store, which the server can still replay.
 fn unreadable_after(
     fs: &dyn FileSystem,
-    place: &DataFolders,
+    place: &DataDirectories,
     path: &Path,
     offset: u64,
     last: Zxid,
@@ -270,7 +270,14 @@ fn unreadable_after(
 }
 
 /// Plans to truncate the log at `offset`, past which it cannot be replayed.
-fn cut(fs: &dyn FileSystem, place: &DataFolders, path: &Path, offset: u64, last: Zxid, problem: String) -> Result<RepairStep, ToolError> {
+fn cut(
+    fs: &dyn FileSystem,
+    place: &DataDirectories,
+    path: &Path,
+    offset: u64,
+    last: Zxid,
+    problem: String,
+) -> Result<RepairStep, ToolError> {
     let dir = &place.options.log_dir;
     let logs: Vec<_> = list_logs(fs, dir)?.into_iter().map(|(_, name)| dir.join(name)).skip_while(|log| log != path).collect();
     let mut readable = None;

@@ -9,7 +9,7 @@ use crate::commands::offline::failure::{DAMAGED, OK, ToolError};
 use crate::config::Config;
 use crate::ids::ServerId;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR};
-use crate::storage::kept_files::DAMAGED_FOLDER;
+use crate::storage::kept_files::DAMAGED_DIR;
 use crate::storage::waiting_note::WaitingNote;
 use crate::storage::{FileSystem, divergence, whole_file};
 
@@ -42,7 +42,7 @@ pub(super) fn run(
         (false, None) => ("this member has not reported that it is waiting for other members", UNKNOWN_LOSS),
     };
     let remedy = match leaves_history {
-        true => format!("this member replaces its data with the data of the other members; its old files are kept in {DAMAGED_FOLDER}"),
+        true => format!("this member replaces its data with the data of the other members; its old files are kept in {DAMAGED_DIR}"),
         false => "the most up-to-date running replica becomes leader, with all of its readable data; the other files are kept".to_owned(),
     };
     let step = RepairStep {

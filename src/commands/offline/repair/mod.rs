@@ -34,7 +34,7 @@ use crate::storage::{
 const NO_LOSS: &str = "No acknowledged write is lost.";
 
 /// The directories of a server.
-pub(super) struct DataFolders {
+pub(super) struct DataDirectories {
     data_dir: PathBuf,
     data_log_dir: PathBuf,
     options: RecoveryOptions,
@@ -45,7 +45,7 @@ pub(super) struct DataFolders {
     has_other_voters: bool,
 }
 
-impl DataFolders {
+impl DataDirectories {
     fn new(arguments: &RepairArguments, configured: Option<&Config>) -> Result<Self, ToolError> {
         let (data_dir, data_log_dir) = match (configured, &arguments.data_dir) {
             (Some(Config { storage, .. }), _) => (storage.data_dir.clone(), storage.data_log_dir.clone()),
@@ -177,7 +177,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     if let Some(settings) = configured.as_ref().filter(|_| arguments.give_up) {
         return give_up::run(fs, settings, arguments, &mut report);
     }
-    let place = DataFolders::new(arguments, configured.as_ref())?;
+    let place = DataDirectories::new(arguments, configured.as_ref())?;
     place.refuse_running_server(fs)?;
     let mut change = FileEditor { place: &place, copies: None, locks: None };
     if let Some(settings) = configured.as_ref().filter(|_| arguments.force_new_ensemble) {
@@ -331,8 +331,8 @@ fn refetch(
     Ok(OK)
 }
 
-/// The folder of a disk store whose link or identity cannot be read. Any other store stays until the leader's snapshot replaces it.
-fn unreadable_store(fs: &dyn FileSystem, place: &DataFolders) -> Result<Option<PathBuf>, ToolError> {
+/// The directory of a disk store whose link or identity cannot be read. Any other store stays until the leader's snapshot replaces it.
+fn unreadable_store(fs: &dyn FileSystem, place: &DataDirectories) -> Result<Option<PathBuf>, ToolError> {
     let snap_dir = &place.options.snap_dir;
     match StoreLink::read(fs, snap_dir) {
         Ok(link) => {
@@ -347,7 +347,7 @@ fn unreadable_store(fs: &dyn FileSystem, place: &DataFolders) -> Result<Option<P
 
 /// Applies repairs, and saves a copy of each file before changing it.
 struct FileEditor<'a> {
-    place: &'a DataFolders,
+    place: &'a DataDirectories,
     /// The `repair-N` directory for the original files, created on first use.
     copies: Option<PathBuf>,
     /// Directory locks, taken at the first change so that no server can start during the repair.
@@ -444,7 +444,7 @@ impl FileEditor<'_> {
         if parts.is_empty() {
             return Ok(());
         }
-        let kept = new_folder(dir, false)?;
+        let kept = new_dir(dir, false)?;
         for path in parts {
             guarded::rename(&path, kept.join(path.file_name().unwrap_or_default())).context("move", &path)?;
         }
@@ -456,7 +456,7 @@ impl FileEditor<'_> {
         if let Some(copies) = &self.copies {
             return Ok(copies.clone());
         }
-        let dir = new_folder(&self.place.data_dir, true)?;
+        let dir = new_dir(&self.place.data_dir, true)?;
         self.copies = Some(dir.clone());
         Ok(dir)
     }
@@ -493,7 +493,7 @@ impl FileEditor<'_> {
 
 /// Creates the first free `repair-N` in a directory. Only its owner may enter it, because the originals may be in private directories.
 /// `is_configured` says that the settings name `parent`, as opposed to a file of the server.
-fn new_folder(parent: &Path, is_configured: bool) -> Result<PathBuf, StorageError> {
+fn new_dir(parent: &Path, is_configured: bool) -> Result<PathBuf, StorageError> {
     let mut number = 1;
     loop {
         let dir = parent.join(format!("{}{number}", inventory::REPAIR));

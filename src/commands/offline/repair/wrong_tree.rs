@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::DataFolders;
+use super::DataDirectories;
 use super::diagnosis::{FileAction, RepairStep};
 use crate::database::{self, RestoredDatabase, older_right_snapshot};
 use crate::ids::Zxid;
@@ -11,7 +11,7 @@ use crate::storage::inventory::Treatment;
 use crate::storage::{FileSystem, StorageError, StoreLink};
 
 /// Chooses the repair for a tree with a digest mismatch. `last` is the tree's last zxid.
-pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: String) -> Result<RepairStep, StorageError> {
+pub(super) fn remedy(fs: &dyn FileSystem, place: &DataDirectories, last: Zxid, problem: String) -> Result<RepairStep, StorageError> {
     let step = |remedy, loss, action| RepairStep { problem: problem.clone(), remedy, loss, is_optional: false, action };
     if let Some(step) = without_store(fs, place, last, &problem) {
         return Ok(step);
@@ -27,7 +27,7 @@ pub(super) fn remedy(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, probl
 }
 
 /// Plans a rebuild of the disk store, if the snapshot and log yield a correct tree up to at least `last`.
-pub(super) fn without_store(fs: &dyn FileSystem, place: &DataFolders, last: Zxid, problem: &str) -> Option<RepairStep> {
+pub(super) fn without_store(fs: &dyn FileSystem, place: &DataDirectories, last: Zxid, problem: &str) -> Option<RepairStep> {
     let options = &place.options;
     let link = StoreLink::in_use(fs, &place.options.snap_dir).ok()??;
     let store = link.store_dir(&options.snap_dir);

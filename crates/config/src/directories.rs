@@ -68,13 +68,13 @@ pub(super) fn contents(storage: &StorageSettings) -> Vec<(Level, &'static str, S
 /// Finds a directory with data files one level below where the server expects them.
 fn deeper(dir: &Path, kind: &str) -> Option<PathBuf> {
     let version = dir.join("version-2");
-    let below = folders(&version).into_iter();
+    let below = dirs(&version).into_iter();
     below
-        .chain(folders(dir).into_iter().filter(|folder| *folder != version).map(|folder| folder.join("version-2")))
-        .find(|folder| has_data(folder, kind))
+        .chain(dirs(dir).into_iter().filter(|directory| *directory != version).map(|directory| directory.join("version-2")))
+        .find(|directory| has_data(directory, kind))
 }
 
-fn folders(dir: &Path) -> Vec<PathBuf> {
+fn dirs(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten().take(NAMES_MAX);
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()).collect()
 }

@@ -30,7 +30,7 @@ const LOCK: &str = ".lock";
 const SPARE_BYTES: u64 = 1 << 20;
 
 /// The directory that holds the backups, locked against a concurrent `paddock backup`.
-pub(crate) struct Folder {
+pub(crate) struct BackupDirectory {
     path: PathBuf,
     _lock: Box<dyn Lock>,
     /// Whether root backs up a server into a directory of the server's user, who then owns the new backup.
@@ -39,13 +39,13 @@ pub(crate) struct Folder {
 
 /// A backup that is being written. If it is dropped before `finish`, it is removed.
 pub(crate) struct Partial {
-    folder: PathBuf,
+    dir: PathBuf,
     path: PathBuf,
     is_finished: bool,
     is_of_server: bool,
 }
 
-impl Folder {
+impl BackupDirectory {
     /// Opens or creates the backup directory, and removes the temporary files of an interrupted run.
     pub(crate) fn open(path: &Path) -> Result<Self> {
         let existing = path.ancestors().find(|dir| identity::as_caller(|| dir.exists())).unwrap_or(Path::new("."));
@@ -59,11 +59,11 @@ impl Folder {
         let lock = as_writer(is_of_server && !lock_path.exists(), || RealFileSystem.lock(&lock_path));
         let lock = lock.map_err(|error| BackupError::io("lock", path, &error))?;
         let lock = lock.ok_or_else(|| BackupError::new(format!("another backup is being written into {}", path.display())))?;
-        let folder = Self { path: path.to_path_buf(), _lock: lock, is_of_server };
+        let directory = Self { path: path.to_path_buf(), _lock: lock, is_of_server };
         for name in [PARTIAL, REMOVED] {
             identity::as_caller(|| remove(&path.join(name)))?;
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     /// The sequence number of a new backup: its start time in milliseconds, raised above the numbers of all existing backups. A plain count
@@ -75,7 +75,7 @@ impl Folder {
 
     pub(crate) fn begin(&self) -> Result<Partial> {
         let partial =
-            Partial { folder: self.path.clone(), path: self.path.join(PARTIAL), is_finished: false, is_of_server: self.is_of_server };
+            Partial { dir: self.path.clone(), path: self.path.join(PARTIAL), is_finished: false, is_of_server: self.is_of_server };
         for dir in [partial.options().snap_dir, partial.received().snap_dir, partial.exact()] {
             self.write(|| guarded::create_dir_all(&dir)).map_err(|error| BackupError::io("create", &dir, &error))?;
         }
@@ -165,13 +165,13 @@ impl BackupPosition {
 
 /// The parent directory of `backup`, if `paddock backup` manages it.
 pub(crate) fn containing(backup: &Path) -> Option<&Path> {
-    backup.parent().filter(|folder| folder.join(LOCK).exists())
+    backup.parent().filter(|dir| dir.join(LOCK).exists())
 }
 
-/// The backups in a folder, oldest first. Includes incomplete copies, and backups that this user cannot read.
-pub(crate) fn list(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let entries = entries.map_err(|error| BackupError::io("list", folder, &error))?;
+/// The backups in a directory, oldest first. Includes incomplete copies, and backups that this user cannot read.
+pub(crate) fn list(dir: &Path) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = entries.map_err(|error| BackupError::io("list", dir, &error))?;
     let is_backup = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         (name.starts_with(PREFIX) && path.join(manifest::NAME).exists()) || (time_in_name(path).is_some() && !path.is_file())
@@ -252,7 +252,7 @@ impl Partial {
         let path = self.free_name(started_ms)?;
         guarded::rename(&self.path, &path).map_err(|error| BackupError::io("rename", &self.path, &error))?;
         self.is_finished = true;
-        RealFileSystem.sync_dir(&self.folder).map_err(|error| BackupError::io("sync", &self.folder, &error))?;
+        RealFileSystem.sync_dir(&self.dir).map_err(|error| BackupError::io("sync", &self.dir, &error))?;
         Ok(path)
     }
 
@@ -263,8 +263,8 @@ impl Partial {
             let rest = path.file_name()?.to_str()?.strip_prefix(&name)?.to_owned();
             rest.strip_prefix('-').map_or(Some(1), |number| number.parse::<u32>().ok())
         };
-        let taken = list(&self.folder)?.into_iter().filter_map(number).max();
-        Ok(self.folder.join(taken.map_or_else(|| name.clone(), |taken| format!("{name}-{}", taken + 1))))
+        let taken = list(&self.dir)?.into_iter().filter_map(number).max();
+        Ok(self.dir.join(taken.map_or_else(|| name.clone(), |taken| format!("{name}-{}", taken + 1))))
     }
 }
 
