@@ -225,7 +225,7 @@ power-cuts: ## recovery from a million disk images that a power cut could leave
 
 .PHONY: sweeps
 sweeps: ## recovery from corruption at every byte, and from faults and power cuts at every file change; make test tries one in seven
-	SWEEP_STRIDE=1 $(SIMULATE) --test recovery -- damage faults replace
+	SWEEP_STRIDE=1 $(SIMULATE) --test recovery -- corruption faults replace
 
 .PHONY: coverage
 coverage: released-debug ## line coverage of the Rust tests and the process tests, in target/coverage; as root

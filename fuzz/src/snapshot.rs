@@ -46,7 +46,7 @@ pub fn sealed(body: &[u8], codec: Compression, sections: Sections) -> (Arc<dyn F
 /// Loads a snapshot in the same way as server startup.
 ///
 /// # Errors
-/// When the file is damaged.
+/// When the file is corrupt.
 pub fn load(fs: &Arc<dyn FileSystem>, path: &Path, codec: Compression) -> Result<(DataTree, Vec<(SessionId, i32)>), StorageError> {
     let mut target = restore::target();
     target.reset(true);

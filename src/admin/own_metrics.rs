@@ -105,7 +105,7 @@ fn of_health(health: &HealthView) -> [Family; 8] {
         of_words("leader_moves_total", "Times that this member has stepped down as leader.", "reason", &health.moves),
         of_peers("peer_round_trip_seconds", "Round trip to another member.", |peer| peer.round_trip_ms.map(seconds)),
         of_peers("peer_link_down", "Whether a peer connection is down or stalled.", |peer| Some(u64::from(peer.is_link_down).into())),
-        of_peers("peer_damaged_total", "Peer connections closed because of corrupt packets.", |peer| Some(peer.damaged_count.into())),
+        of_peers("peer_damaged_total", "Peer connections closed because of corrupt packets.", |peer| Some(peer.corrupt_count.into())),
     ]
 }
 

@@ -116,7 +116,7 @@ pub struct PeerView {
     /// Whether the peer's health pulses have stopped, or its quorum connection has stalled.
     pub is_link_down: bool,
     /// The number of connections closed because of corrupt packets from this peer.
-    pub damaged_count: u64,
+    pub corrupt_count: u64,
 }
 
 /// Numbers about the tree.
@@ -497,7 +497,7 @@ pub trait ServerView {
         None
     }
 
-    /// Number of repairs of damaged data in the last hour.
+    /// Number of repairs of corrupt data in the last hour.
     fn repair_count(&self) -> u64 {
         0
     }
@@ -522,7 +522,7 @@ pub trait ServerView {
         0
     }
 
-    /// How often this process has found its files damaged or gone.
+    /// How often this process has found its files corrupt or gone.
     fn scrub_findings(&self) -> u64 {
         0
     }

@@ -25,7 +25,7 @@ pub(crate) enum BackupError {
     Gone(String),
     /// An object of an archive is missing, or not as it was written.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
     /// Everything else.
     #[error("{0}")]
     Other(String),
@@ -86,7 +86,7 @@ pub(crate) fn finish(result: Result<BackupReport>, json: bool) -> ExitCode {
             match failure {
                 BackupError::Arguments(_) => ExitCode::from(INVALID_INVOCATION),
                 BackupError::Gone(_) => ExitCode::from(FEED_IS_GONE),
-                BackupError::Unavailable(_) | BackupError::Damaged(_) | BackupError::Other(_) => ExitCode::FAILURE,
+                BackupError::Unavailable(_) | BackupError::Corrupt(_) | BackupError::Other(_) => ExitCode::FAILURE,
             }
         }
     }

@@ -203,7 +203,7 @@ impl Journal {
     /// state in memory: if it is above `to`, the state at `to` is read back and replaces the one in memory.
     ///
     /// # Errors
-    /// As [`Self::write`], and when the history turns out to be damaged.
+    /// As [`Self::write`], and when the history turns out to be corrupt.
     pub fn truncate(&mut self, to: Zxid, applied: Zxid) -> Result<Truncated, StorageError> {
         self.log.settle()?;
         let files = Arc::clone(&self.files);

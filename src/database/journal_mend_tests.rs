@@ -174,7 +174,7 @@ impl Member {
         let (fs, data, log) = (Arc::new(RealFileSystem) as Arc<dyn FileSystem>, dir.path().join("data"), dir.path().join("log"));
         let options = RecoveryOptions { is_member: true, ..RecoveryOptions::new(&data, &log, false) };
         let report = match Directories::open(&fs, &data, &log, true).and_then(|_locked| recover(&fs, &options, &mut AnyContent)) {
-            Err(error) if error.is_damage() => return None,
+            Err(error) if error.is_corruption() => return None,
             report => report.expect("readable"),
         };
         let epochs = Epochs::read(fs.as_ref(), &options.snap_dir, report.last_zxid).ok()?;

@@ -30,7 +30,7 @@ pub use snapshot_job::SnapshotJob;
 pub(crate) use snapshot_job::{OnWrongTree, TreeWalk, write_tree};
 pub use store::DiskStore;
 pub use store::dir::StoreSettings;
-pub(crate) use store::dir::{Generation, failure_advice, generation_number, note_damage};
+pub(crate) use store::dir::{Generation, failure_advice, generation_number, note_corruption};
 pub use store::engines::Engines;
 pub(crate) use store::engines::RealEngines;
 pub(crate) use store::inspect::{Extent, REPLAY_THREADS, TOOL_CACHE_BYTES, end_of_best_copy, inspect_either};

@@ -64,7 +64,7 @@ impl RestoredDatabase {
 /// installation. `seed` seeds the hash tables.
 ///
 /// # Errors
-/// When something durable is missing or damaged.
+/// When something durable is missing or corrupt.
 pub fn restore(
     fs: &Arc<dyn FileSystem>,
     directories: &Directories,
@@ -108,7 +108,7 @@ fn refuse_without_store(fs: &dyn FileSystem, options: &RecoveryOptions) -> Resul
 /// not. Single files can be read with [`LogReader`](crate::storage::LogReader) and [`read_snapshot`](crate::storage::read_snapshot).
 ///
 /// # Errors
-/// When something durable is missing or damaged: the server would not start either.
+/// When something durable is missing or corrupt: the server would not start either.
 pub fn inspect(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,

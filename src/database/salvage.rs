@@ -13,7 +13,7 @@ use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::{Body, Txn};
 use crate::storage::behind_store::end_of_files;
-use crate::storage::salvage::{DamagedFiles, Survey};
+use crate::storage::salvage::{CorruptFiles, Survey};
 use crate::storage::{
     Anchor, Directories, FileSystem, RecoveryOptions, Restore, Sections, SnapshotVisitor, StorageError, StoreLink, read_txn,
 };
@@ -65,8 +65,8 @@ impl Salvage {
         Self { fs: Arc::clone(&store.fs), options: store.options.clone(), is_synced: true, store: Some(store) }
     }
 
-    fn files(&self) -> DamagedFiles<'_> {
-        DamagedFiles { fs: self.fs.as_ref(), options: &self.options, is_synced: self.is_synced }
+    fn files(&self) -> CorruptFiles<'_> {
+        CorruptFiles { fs: self.fs.as_ref(), options: &self.options, is_synced: self.is_synced }
     }
 
     /// Finds the most recent readable state without modifying any file.
@@ -85,7 +85,7 @@ impl Salvage {
                 }
             }
             Ok(None) => {}
-            Err(error) if !error.is_damage() => return Err(error),
+            Err(error) if !error.is_corruption() => return Err(error),
             // In a copy of a running server's files, the link may refer to txns written during the copy. Those do not count as lost.
             Err(_) if link.durable > survey.last && !self.files().is_live_copy()? => {
                 of_files.survey.hidden = survey.hidden.max(link.durable)
@@ -104,7 +104,7 @@ impl Salvage {
         if is_foreign || !matches!(store.check_identity(Some(link)), Ok(Some(_))) || !store.generations()?.contains(&link.generation) {
             return Ok(None);
         }
-        store.check_noted_damage(link.generation)?;
+        store.check_noted_corruption(link.generation)?;
         Ok(Some(store.head(&store.open(link.database, link.generation, Access::Read)?)?.zxid))
     }
 

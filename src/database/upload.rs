@@ -60,7 +60,7 @@ impl Upload {
         free_bytes: u64,
     ) -> Result<Self, String> {
         let explain = |error| match error {
-            StorageError::SnapshotDamaged { reason, .. } | StorageError::SnapshotNoTree { reason, .. } => {
+            StorageError::SnapshotCorrupt { reason, .. } | StorageError::SnapshotNoTree { reason, .. } => {
                 format!("the body is not a complete snapshot ({reason}); send a snapshot file unchanged, as with curl --data-binary @FILE")
             }
             other => other.to_string(),

@@ -147,7 +147,7 @@ impl Files {
         target.reset(true);
         match read_snapshot(&RealFileSystem, &self.snap_dir.join(&snapshot.name), snapshot.compression, target) {
             Ok(sections) => target.snapshot_loaded(snapshot.zxid, sections),
-            Err(error) if matches!(error, StorageError::SnapshotDamaged { .. }) || crate::storage::scrub::is_gone(&error) => {
+            Err(error) if matches!(error, StorageError::SnapshotCorrupt { .. }) || crate::storage::scrub::is_gone(&error) => {
                 return target.check_size().map(|()| false);
             }
             Err(error) => return Err(text(error)),

@@ -19,7 +19,7 @@ use super::repair::recover::Data;
 use super::repair::{self, Repairs};
 use crate::config::{Config, MemoryPlan};
 use crate::database::{
-    DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_damage,
+    DiskStore, Engines, REPLAY_THREADS, RealEngines, RestoredDatabase, StoreSettings, StoreStart, failure_advice, note_corruption,
     note_read_error,
 };
 use crate::replica::{Input, Replica};
@@ -106,10 +106,10 @@ fn fail(error: &EngineError, snap_dir: &Path, store: &StoreSettings, repairs: &R
     if error.is_device_error() && note_read_error(&RealFileSystem, &store.dir, error).is_ok() {
         repairs.restart_to_check(&failure);
     }
-    if !matches!(error, EngineError::Damaged(_) | EngineError::Missing) {
+    if !matches!(error, EngineError::Corrupt(_) | EngineError::Missing) {
         fatal(&failure);
     }
-    match note_damage(&RealFileSystem, &store.dir, &error.to_string()) {
+    match note_corruption(&RealFileSystem, &store.dir, &error.to_string()) {
         // Restart without counting toward the hourly repair limit, because startup counts the repair when it rebuilds the store.
         Ok(true) => repairs.run_again(&failure),
         Ok(false) | Err(_) => repair::end(&failure),

@@ -32,7 +32,7 @@ pub enum StorageError {
          Restore this file from a backup; or, if this server is one of an ensemble whose other members are healthy, {}",
         FETCH
     )]
-    LogDamaged {
+    LogCorrupt {
         /// The log file.
         path: PathBuf,
         /// Where the first unreadable record begins, in bytes.
@@ -93,7 +93,7 @@ pub enum StorageError {
     },
     /// A snapshot is truncated or fails a checksum.
     #[error("snapshot {path} is damaged at offset {offset} of its uncompressed content: {reason}")]
-    SnapshotDamaged {
+    SnapshotCorrupt {
         /// The snapshot file.
         path: PathBuf,
         /// How many uncompressed bytes had been read.
@@ -101,13 +101,13 @@ pub enum StorageError {
         /// What is wrong at this offset.
         reason: String,
     },
-    /// A received snapshot that was being installed when the server stopped is damaged.
+    /// A received snapshot that was being installed when the server stopped is corrupt.
     #[error(
         "received snapshot {path} is damaged: it was replacing all snapshots and logs when the server stopped. Remove it. If snapshots \
          and logs are complete, the server continues with them; if not, and the other members of the ensemble are healthy, {}",
         FETCH
     )]
-    InstallDamaged {
+    InstallCorrupt {
         /// The snapshot.
         path: PathBuf,
     },
@@ -131,7 +131,7 @@ pub enum StorageError {
         FETCH
     )]
     SnapshotNotReplaceable {
-        /// The newest damaged snapshot.
+        /// The newest corrupt snapshot.
         path: PathBuf,
         /// What is wrong with the snapshot.
         reason: String,
@@ -139,7 +139,7 @@ pub enum StorageError {
         from: Zxid,
         /// The last transaction that the log holds.
         reached: Zxid,
-        /// The zxid of the damaged snapshot.
+        /// The zxid of the corrupt snapshot.
         needed: Zxid,
     },
     /// There are snapshots, but none can be loaded.
@@ -335,9 +335,9 @@ pub enum StorageError {
         /// What the operator should do to fix the problem.
         advice: String,
     },
-    /// A file of a disk store is damaged or missing.
+    /// A file of a disk store is corrupt or missing.
     #[error("disk store {path}: {problem}. {advice}")]
-    StoreDamaged {
+    StoreCorrupt {
         /// The store's directory, or the affected file.
         path: PathBuf,
         /// What was found, and what was expected.
@@ -357,7 +357,7 @@ pub enum StorageError {
         /// The last transaction whose digest was compared.
         zxid: Zxid,
     },
-    /// The server stopped while a leader's snapshot was replacing damaged files.
+    /// The server stopped while a leader's snapshot was replacing corrupt files.
     #[error(
         "{marker} says that the server stopped while a leader's snapshot was replacing its files, so they may be incomplete. Start it as a \
          member with paddock.selfRepair=true, or restore a backup"
@@ -398,8 +398,8 @@ impl StorageError {
         Self::Store { path: path.to_path_buf(), problem: problem.to_owned(), advice: advice.to_owned() }
     }
 
-    pub(crate) fn store_damaged(path: &Path, problem: &str, advice: &str) -> Self {
-        Self::StoreDamaged { path: path.to_path_buf(), problem: problem.to_owned(), advice: advice.to_owned() }
+    pub(crate) fn store_corrupt(path: &Path, problem: &str, advice: &str) -> Self {
+        Self::StoreCorrupt { path: path.to_path_buf(), problem: problem.to_owned(), advice: advice.to_owned() }
     }
 
     pub(crate) fn newer_store(path: &Path, format: u64) -> Self {
@@ -425,28 +425,28 @@ impl StorageError {
     /// Whether data is corrupt or lost, so that an intact copy would fix the error. False for errors such as wrong paths or permissions, a
     /// full disk, or a newer format.
     #[must_use]
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             Self::Io { operation, source, .. } => {
                 *operation == "read" && source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
             }
-            Self::LogDamaged { .. }
+            Self::LogCorrupt { .. }
             | Self::LogHole { .. }
             | Self::LogUnreadable { .. }
             | Self::LogMissing { .. }
             | Self::LogDirectoryEmpty { .. }
             | Self::TxnRejected { .. }
             | Self::HistoryLost { .. }
-            | Self::SnapshotDamaged { .. }
+            | Self::SnapshotCorrupt { .. }
             | Self::SnapshotNotReplaceable { .. }
             | Self::SnapshotNoTree { .. }
             | Self::NoValidSnapshot { .. }
             | Self::SnapshotsMissing { .. }
-            | Self::InstallDamaged { .. }
+            | Self::InstallCorrupt { .. }
             | Self::EpochFile { .. }
             | Self::EpochMissing { .. }
             | Self::EpochsContradict { .. }
-            | Self::StoreDamaged { .. }
+            | Self::StoreCorrupt { .. }
             | Self::DigestDiffers { .. }
             | Self::RepairUnfinished { .. } => true,
             Self::SnapshotGivenUp { .. }

@@ -105,7 +105,7 @@ fn older_than(
     Ok(old_snapshots.chain(logs[..first_needed].iter().map(|(_, name)| log_dir.join(name))).collect())
 }
 
-/// The newest undamaged snapshots, newest first, `count` at most.
+/// The newest intact snapshots, newest first, `count` at most.
 fn newest_intact(fs: &dyn FileSystem, dir: &Path, snapshots: &[SnapshotName], count: usize) -> Result<Vec<SnapshotName>, StorageError> {
     let mut intact = Vec::new();
     for snapshot in snapshots {

@@ -49,7 +49,7 @@ impl StoreIdentity {
         let problem = "found a damaged file, expected the lines format, database, server and generation";
         parsed
             .map(Some)
-            .ok_or_else(|| StorageError::store_damaged(&path, problem, "Correct it: version-2/paddock.store has the same numbers"))
+            .ok_or_else(|| StorageError::store_corrupt(&path, problem, "Correct it: version-2/paddock.store has the same numbers"))
     }
 
     pub(crate) fn write(&self, fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError> {

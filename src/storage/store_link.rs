@@ -125,7 +125,7 @@ impl StoreLink {
                       the server has rebuilt the store, because the log may not reach back to that snapshot";
         Self::parse(&value)
             .map(Some)
-            .ok_or_else(|| StorageError::store_damaged(&path, "found a damaged file, expected the store link", advice))
+            .ok_or_else(|| StorageError::store_corrupt(&path, "found a damaged file, expected the store link", advice))
     }
 
     /// Reads `paddock.store`, but returns `None` if it marks the store as incomplete or outdated.

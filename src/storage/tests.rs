@@ -173,12 +173,12 @@ fn a_flipped_byte_before_the_synced_mark_is_corruption() {
     let whole = std::fs::read(&path).expect("readable");
     let record = 50 + 13;
     for at in 16..16 + 3 * record {
-        let mut damaged = whole.clone();
-        damaged[at] ^= 0x10;
-        std::fs::write(&path, &damaged).expect("writable");
+        let mut corrupt = whole.clone();
+        corrupt[at] ^= 0x10;
+        std::fs::write(&path, &corrupt).expect("writable");
         let expected = 16 + (at - 16) / record * record;
         match recovered(dir.path()) {
-            Err(StorageError::LogDamaged { offset, .. }) => assert_eq!(offset, expected as u64, "byte {at}"),
+            Err(StorageError::LogCorrupt { offset, .. }) => assert_eq!(offset, expected as u64, "byte {at}"),
             other => panic!("byte {at}: {other:?}"),
         }
     }
@@ -433,8 +433,8 @@ fn an_incomplete_copy_starts_only_standalone_and_only_if_copied_from_a_running_s
         assert_eq!(start(corrupted_copy(is_stopped, |_| ()).path(), is_member).expect("it is whole"), 30);
         for (index, corrupt) in SHORTFALLS.into_iter().enumerate() {
             let found = start(corrupted_copy(is_stopped, corrupt).path(), is_member);
-            let is_damage = matches!(found, Err(StorageError::LogDamaged { .. } | StorageError::LogMissing { .. }));
-            assert_eq!(is_damage, is_stopped || is_member, "stopped {is_stopped}, member {is_member}, harm {index}: {found:?}");
+            let is_corruption = matches!(found, Err(StorageError::LogCorrupt { .. } | StorageError::LogMissing { .. }));
+            assert_eq!(is_corruption, is_stopped || is_member, "stopped {is_stopped}, member {is_member}, harm {index}: {found:?}");
         }
     }
 }
@@ -462,7 +462,7 @@ fn a_member_notices_that_log_and_mark_are_gone() {
     }
     write_log(dir.path(), 6, 9);
     std::fs::write(dir.path().join(MARK_NAME), "").expect("writable");
-    assert!(matches!(start(dir.path(), true), Err(StorageError::LogDamaged { .. })), "nothing says where the log ends");
+    assert!(matches!(start(dir.path(), true), Err(StorageError::LogCorrupt { .. })), "nothing says where the log ends");
     for name in [MARK_NAME, "log.6"] {
         std::fs::remove_file(dir.path().join(name)).expect("there");
     }
@@ -519,7 +519,7 @@ fn corruption_is_not_mistaken_for_the_end_of_a_copy() {
         }
         std::fs::write(other.path().join(name), bytes).expect("writable");
     }
-    assert!(matches!(recovered(other.path()), Err(StorageError::LogDamaged { offset: 79, .. })));
+    assert!(matches!(recovered(other.path()), Err(StorageError::LogCorrupt { offset: 79, .. })));
 }
 
 /// Uses records with zeros at the ends of sectors, in zero-padded files, because these most resemble an incomplete copy.
@@ -568,7 +568,7 @@ fn a_synced_mark_in_the_original_format_is_enforced() {
     for (name, bytes) in files {
         std::fs::write(dir.path().join(&name), if name == "paddock.synced" { &slot[..] } else { &bytes }).expect("writable");
     }
-    assert!(matches!(recovered(dir.path()), Err(StorageError::LogDamaged { offset: 205, .. })));
+    assert!(matches!(recovered(dir.path()), Err(StorageError::LogCorrupt { offset: 205, .. })));
 }
 
 /// An operator who gives `preAllocSize` in bytes instead of kilobytes gets a huge sparse log file.
@@ -600,7 +600,7 @@ fn the_synced_mark_detects_a_deleted_or_truncated_log() {
     let path = dir.path().join("log.1");
     let whole = std::fs::read(&path).expect("readable");
     std::fs::write(&path, &whole[..142]).expect("writable");
-    assert!(matches!(recovered(dir.path()), Err(StorageError::LogDamaged { offset: 142, .. })));
+    assert!(matches!(recovered(dir.path()), Err(StorageError::LogCorrupt { offset: 142, .. })));
     std::fs::remove_file(&path).expect("removable");
     assert!(matches!(recovered(dir.path()), Err(StorageError::LogMissing { needed: Zxid(3), reached: Zxid(0), .. })));
     write_snapshot(dir.path(), 3, Compression::None);
@@ -638,11 +638,11 @@ fn corruption_before_a_new_epoch_is_an_error() {
     let record = 50 + 13;
     for is_ours in [true, false] {
         for at in 0..5 {
-            let mut damaged = whole.clone();
-            damaged[16 + at * record + 30] ^= 1;
-            std::fs::write(&path, &damaged).expect("writable");
+            let mut corrupt = whole.clone();
+            corrupt[16 + at * record + 30] ^= 1;
+            std::fs::write(&path, &corrupt).expect("writable");
             match recovered(dir.path()) {
-                Err(StorageError::LogDamaged { offset, .. }) => assert_eq!(offset as usize, 16 + at * record),
+                Err(StorageError::LogCorrupt { offset, .. }) => assert_eq!(offset as usize, 16 + at * record),
                 // Without `paddock.synced`, a corrupt last record cannot be distinguished from a torn write.
                 Ok((found, _)) if !is_ours && at == 4 => assert_eq!(found.last_zxid, Zxid(next_epoch + 1)),
                 other => panic!("record {at}, {is_ours}: {other:?}"),
@@ -713,9 +713,9 @@ fn a_flipped_byte_in_a_snapshot_never_yields_wrong_content() {
         let (_, right) = recovered(dir.path()).expect("sound");
         let whole = std::fs::read(&path).expect("readable");
         for at in 0..whole.len() {
-            let mut damaged = whole.clone();
-            damaged[at] ^= 0x01;
-            std::fs::write(&path, &damaged).expect("writable");
+            let mut corrupt = whole.clone();
+            corrupt[at] ^= 0x01;
+            std::fs::write(&path, &corrupt).expect("writable");
             let (found, seen) = recovered(dir.path()).expect("the older snapshot and the log stand in");
             assert_eq!(found.last_zxid, Zxid(3));
             assert!(found.snapshot == Some(Zxid(0)) || seen == right, "byte {at} of {compression:?}");

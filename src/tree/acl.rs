@@ -319,7 +319,7 @@ impl AclTable {
 
     /// Adds a list under its id in a snapshot.
     pub fn put(&mut self, id: u32, entries: Vec<AclEntry>) {
-        // A damaged snapshot may have an id twice.
+        // A corrupt snapshot may have an id twice.
         self.forget(id);
         self.occupancy.add(Footprint::of_acl(&entries).whole as usize);
         self.by_entries.insert(entries.clone(), id);
@@ -415,7 +415,7 @@ impl AclTable {
         id == AclId::OPEN || self.by_id.contains_key(&id.0)
     }
 
-    /// The list of an id. An unknown id allows nothing: a damaged snapshot must not open a znode to every client.
+    /// The list of an id. An unknown id allows nothing: a corrupt snapshot must not open a znode to every client.
     #[must_use]
     pub fn list(&self, id: AclId) -> Arc<AclList> {
         Arc::clone(self.list_ref(id))

@@ -238,7 +238,7 @@ impl DataTree {
     /// Adds a node of a snapshot. Parents come first; the path "" is the root.
     ///
     /// # Errors
-    /// When the parent is missing or the node is there already: the snapshot is damaged.
+    /// When the parent is missing or the node is there already: the snapshot is corrupt.
     pub fn load_node(&mut self, path: &str, data: Option<&[u8]>, acl: AclId, stat: StatFields) -> Result<(), String> {
         self.acls.add_loaded_use(acl);
         if path.is_empty() || path == "/" {

@@ -68,7 +68,7 @@ pub struct Recovered {
     /// There is no database, and an empty one must not be assumed: this server does not vote until it has synchronized (ZOOKEEPER-261).
     pub is_uninitialized: bool,
     /// The database is unusable because its files are corrupt, and not because they are missing. Set only with `is_uninitialized`.
-    pub is_damaged: bool,
+    pub is_corrupt: bool,
     /// No operator has declared this server new, so an empty data directory may mean that its data was lost.
     pub may_be_wiped: bool,
 }

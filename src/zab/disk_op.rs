@@ -71,7 +71,7 @@ pub enum KeepReason {
     /// The files are corrupt, and the leader has all their readable txns, so the next repair may remove them.
     Superseded,
     /// The files are corrupt, and may be the only copy of acknowledged writes.
-    Damaged,
+    Corrupt,
     /// The tree's digest differs from the leader's.
     Differs,
     /// The files are intact, but belong to another history.

@@ -99,7 +99,7 @@ pub enum Input {
     SnapshotInstalled(Zxid),
     /// The received snapshot cannot be loaded: nothing was changed.
     InstallationRefused(Zxid),
-    /// The txns that were read from disk for a learner. `None` if the log is damaged or lacks the requested txns, or if the request allowed
+    /// The txns that were read from disk for a learner. `None` if the log is corrupt or lacks the requested txns, or if the request allowed
     /// a snapshot instead and the txns are too many to be worth reading.
     HistoryRead(LinkId, Option<HistorySlice>),
     /// The state at this zxid is frozen, to be streamed to the learner.

@@ -15,7 +15,7 @@
 //! * A read is answered only if the clock is not past the last `FailoverOp::Lease`. Otherwise it waits.
 //! * Packets of one link arrive in order, each at most once. When a link breaks, packets in flight are lost. The driver closes a link whose
 //!   queue of unsent bytes exceeds its limit.
-//! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the damaged data files at that zxid and restarts the server.
+//! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the corrupt data files at that zxid and restarts the server.
 //! * The driver reports [`Input::Vitals`] every `Timing::pulse_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are off.
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
 //!   notification must not overtake a signal for which `Message::precedes_vote` is true.

@@ -96,13 +96,13 @@ fn u9_a_skipped_corrupt_snapshot_leaves_no_state_behind() {
     let directories = Directories::open(&fs(), dir.path(), dir.path(), true).expect("free");
     let sections = Sections { digest: None, last_zxid: None };
     write_snapshot(directories.snap_dir(), 4, &body("/a", 9), sections);
-    let damaged = write_snapshot(directories.snap_dir(), 7, &body("/residue", 99), sections);
+    let corrupt = write_snapshot(directories.snap_dir(), 7, &body("/residue", 99), sections);
     write_log(directories.log_dir(), 5, 8);
-    let mut bytes = std::fs::read(&damaged).expect("readable");
+    let mut bytes = std::fs::read(&corrupt).expect("readable");
     // Corrupt the checksum after the last znode, so that all znodes are loaded before the error is detected.
     let seal = bytes.len() - 8;
     bytes[seal] ^= 1;
-    std::fs::write(&damaged, bytes).expect("writable");
+    std::fs::write(&corrupt, bytes).expect("writable");
     let start = start(&directories, true);
     assert_eq!((start.report.snapshot, start.report.last_zxid), (Some(Zxid(4)), Zxid(8)));
     assert_eq!(start.sessions, [(SessionId(9), 4000)]);

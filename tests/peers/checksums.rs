@@ -42,7 +42,7 @@ async fn a_flipped_bit_closes_the_link_and_is_attributed_to_the_sender() {
     leader.inbox.expect(Input::LearnerDisconnected(link)).await;
     let packets: Vec<Input> = leader.inbox.all().into_iter().filter(|input| matches!(input, Input::LearnerPacket(..))).collect();
     assert_eq!(packets, [offer(), proposal(1)].map(|packet| Input::LearnerPacket(link, packet)));
-    assert_eq!(leader.peers.damaged_links(), [(ServerId(1), 1)].into());
+    assert_eq!(leader.peers.corrupt_links(), [(ServerId(1), 1)].into());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

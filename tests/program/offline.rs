@@ -1,4 +1,4 @@
-//! Offline tools on damaged files: every flipped and every missing byte, and the repairs of a data directory.
+//! Offline tools on corrupt files: every flipped and every missing byte, and the repairs of a data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -59,9 +59,9 @@ fn log_corruption_is_reported_at_the_affected_record() {
     let sound = fs::read(path).expect("readable");
     assert!(verify::log(&RealFileSystem, path).expect("readable").faults.is_empty() && offsets.len() > 5);
     for at in (0..end as usize).filter(|at| !(4..16).contains(at)) {
-        let mut damaged = sound.clone();
-        damaged[at] ^= 1 << (at % 8);
-        fs::write(path, &damaged).expect("writable");
+        let mut corrupt = sound.clone();
+        corrupt[at] ^= 1 << (at % 8);
+        fs::write(path, &corrupt).expect("writable");
         let faults = verify::log(&RealFileSystem, path).expect("readable").faults;
         let record = offsets.iter().rfind(|offset| **offset <= at as u64).copied().unwrap_or(0);
         assert_eq!(faults.first().map(|fault| fault.offset), Some(record), "byte {at}: {faults:?}");
@@ -93,18 +93,18 @@ fn snapshot_corruption_is_detected_at_every_byte() {
         let facts = verify::snapshot(&RealFileSystem, path).expect("sound");
         assert_ne!(facts.digest_check, DigestCheck::Wrong);
         for at in 0..sound.len() {
-            let mut damaged = sound.clone();
-            damaged[at] ^= 1 << (at % 8);
-            fs::write(path, &damaged).expect("writable");
+            let mut corrupt = sound.clone();
+            corrupt[at] ^= 1 << (at % 8);
+            fs::write(path, &corrupt).expect("writable");
             match verify::snapshot(&RealFileSystem, path) {
-                Err(StorageError::SnapshotDamaged { .. }) => {}
+                Err(StorageError::SnapshotCorrupt { .. }) => {}
                 // The compression headers contain bytes that do not affect the content.
                 Ok(found) => assert!(kind != "standalone" && found == facts, "{kind}, byte {at}"),
                 Err(error) => panic!("{kind}, byte {at}: {error}"),
             }
             fs::write(path, &sound[..at]).expect("writable");
             match verify::snapshot(&RealFileSystem, path) {
-                Err(StorageError::SnapshotDamaged { offset, .. }) => assert!(kind != "standalone" || offset <= at as u64),
+                Err(StorageError::SnapshotCorrupt { offset, .. }) => assert!(kind != "standalone" || offset <= at as u64),
                 // A file that ends right after a section's checksum is valid, because older ZooKeeper versions write no further sections.
                 found => assert_eq!(found.expect("whole").znode_count, facts.znode_count, "{kind}, {at} bytes"),
             }
@@ -122,11 +122,11 @@ fn repair(dir: &TempDir, flags: &[&str]) -> (Option<i32>, Value) {
     (output.status.code(), report)
 }
 
-/// Applies `damage` to a server's files and repairs them. Checks that nothing changes without `--yes`, and that no data is lost without
+/// Applies `corruption` to a server's files and repairs them. Checks that nothing changes without `--yes`, and that no data is lost without
 /// `--accept-loss`. Returns the report of the repair.
-fn assert_repaired(kind: &str, is_lossy: bool, damage: impl FnOnce(&TempDir)) -> Value {
+fn assert_repaired(kind: &str, is_lossy: bool, corruption: impl FnOnce(&TempDir)) -> Value {
     let dir = server(kind);
-    damage(&dir);
+    corruption(&dir);
     let listing = || files(&dir, "").into_iter().map(|path| (fs::read(&path).expect("readable"), path)).collect::<Vec<_>>();
     let before = listing();
     let (code, report) = repair(&dir, &[]);

@@ -1,11 +1,11 @@
-//! Tests of durability and recovery: power cuts, faults of the disk, damaged files.
+//! Tests of durability and recovery: power cuts, faults of the disk, corrupt files.
 
 #[path = "../sim_fs/mod.rs"]
 mod sim_fs;
 
 mod conformance;
 mod copies;
-mod damage;
+mod corruption;
 mod disk_store;
 mod engines;
 mod faults;

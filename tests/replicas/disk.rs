@@ -43,7 +43,7 @@ pub struct Disk {
     pub has_diverged: bool,
     pub loss: Option<Zxid>,
     /// Corruption prevents the server from loading its files.
-    is_damaged: bool,
+    is_corrupt: bool,
     /// The txn after which the tree has a corrupt value that no checksum on this disk detects.
     pub false_after: Option<Zxid>,
     /// `None` with the memory store.
@@ -73,7 +73,7 @@ impl Disk {
     }
 
     pub fn is_harmed(&self) -> bool {
-        self.is_damaged || (self.current_epoch <= Some(Epoch(0)) && self.end == Zxid::ZERO)
+        self.is_corrupt || (self.current_epoch <= Some(Epoch(0)) && self.end == Zxid::ZERO)
     }
 
     /// A copy of the files of a server with the memory store.
@@ -89,7 +89,7 @@ impl Disk {
     pub fn discard_corrupt_files(&mut self, seed: u64) {
         let epochs = (self.accepted_epoch, self.current_epoch);
         self.wipe(seed);
-        ((self.accepted_epoch, self.current_epoch), self.is_damaged) = (epochs, true);
+        ((self.accepted_epoch, self.current_epoch), self.is_corrupt) = (epochs, true);
     }
 
     /// Corrupts the timestamp of the newest create or setData txn, bypassing its checksum. Checks that replay detects the digest mismatch.
@@ -161,7 +161,7 @@ impl Disk {
             }
             Write::Install(zxid, _) if self.is_bad_snapshot() => (Input::InstallationRefused(zxid), Some(self.state_to(applied))),
             Write::Install(zxid, (history, false_after)) => {
-                (self.history, self.end, self.is_damaged, self.false_after) = (history, zxid, false, false_after);
+                (self.history, self.end, self.is_corrupt, self.false_after) = (history, zxid, false, false_after);
                 if let Some(mut store) = self.store.take() {
                     store.install(&self.state());
                     self.store = Some(store);
@@ -219,8 +219,8 @@ impl Disk {
     pub fn recovered(&self, recent: usize) -> Recovered {
         let (accepted_epoch, current_epoch, last_zxid) = (self.accepted_epoch, self.current_epoch, self.end);
         let recent = self.history[self.history.len().saturating_sub(recent)..].to_vec();
-        let is_damaged = self.is_damaged;
-        Recovered { accepted_epoch, current_epoch, last_zxid, recent, is_uninitialized: is_damaged, is_damaged, may_be_wiped: true }
+        let is_corrupt = self.is_corrupt;
+        Recovered { accepted_epoch, current_epoch, last_zxid, recent, is_uninitialized: is_corrupt, is_corrupt, may_be_wiped: true }
     }
 
     /// The history up to an applied txn, for use as a snapshot. Includes queued appends, because a leader may apply a txn before its own

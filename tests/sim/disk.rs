@@ -82,7 +82,7 @@ pub struct Disk {
     /// The disk has lost data at some time, even if it has been repaired since.
     pub was_lost: bool,
     /// Corruption prevents the server from loading its snapshots and log.
-    pub is_damaged: bool,
+    pub is_corrupt: bool,
     /// The last txn that corruption has made unreadable, or 0.
     pub hidden: Zxid,
     /// Set if the server found, before restarting, that its readable data up to this txn is the most up-to-date replica.
@@ -155,7 +155,7 @@ impl Disk {
     pub fn lose(&mut self) {
         (self.snapshots, self.log, self.installing) = (BTreeMap::new(), Vec::new(), None);
         self.is_lost = self.accepted_epoch.max(self.current_epoch) > Some(Epoch(0));
-        (self.was_lost, self.is_damaged, self.hidden) = (true, false, Zxid::ZERO);
+        (self.was_lost, self.is_corrupt, self.hidden) = (true, false, Zxid::ZERO);
     }
 
     /// Replaces the disk with an empty one.
@@ -167,14 +167,14 @@ impl Disk {
     pub fn lose_end(&mut self, random: &mut Random) {
         self.finish_install();
         self.log.truncate(random.between(0, self.log.len() as i64) as usize);
-        (self.is_damaged, self.was_lost) = (true, true);
+        (self.is_corrupt, self.was_lost) = (true, true);
     }
 
     /// Makes the last `count` txns unreadable, as a corrupt record would.
     pub fn hide(&mut self, count: usize) {
         self.hidden = self.last_zxid();
         self.log.truncate(self.log.len() - count);
-        (self.is_damaged, self.was_lost) = (true, true);
+        (self.is_corrupt, self.was_lost) = (true, true);
     }
 
     /// Corrupts a log record or the epoch files.
@@ -187,7 +187,7 @@ impl Disk {
             self.log.truncate(random.between(0, self.log.len() as i64 - 1) as usize);
             self.hidden = self.hidden.max(if last > self.last_zxid() { last } else { Zxid::ZERO });
         }
-        (self.is_damaged, self.was_lost) = (true, true);
+        (self.is_corrupt, self.was_lost) = (true, true);
     }
 
     /// The state that the readable snapshots and log contain.
@@ -199,7 +199,7 @@ impl Disk {
     pub fn copy(&self, has_data: bool) -> Option<ReadableCopy> {
         let last = self.last_zxid();
         let payload = self.log.last().filter(|(zxid, _)| *zxid == last).map(|(_, payload)| &payload[..]);
-        self.is_damaged.then(|| ReadableCopy::new(last, payload, self.hidden, has_data).with_current_epoch(self.current_epoch))
+        self.is_corrupt.then(|| ReadableCopy::new(last, payload, self.hidden, has_data).with_current_epoch(self.current_epoch))
     }
 
     /// The first txn of the history, if the log has it.
@@ -216,7 +216,7 @@ impl Disk {
         }
         self.current_epoch = self.current_epoch.max(Some(last.epoch()));
         self.accepted_epoch = self.accepted_epoch.max(self.current_epoch);
-        (self.is_damaged, self.is_lost, self.hidden) = (false, false, Zxid::ZERO);
+        (self.is_corrupt, self.is_lost, self.hidden) = (false, false, Zxid::ZERO);
         true
     }
 
@@ -229,7 +229,7 @@ impl Disk {
 
     /// Whether the disk looks new, because it was wiped or its server has never had a leader.
     pub fn is_blank(&self) -> bool {
-        !self.is_lost && !self.is_damaged && self.current_epoch <= Some(Epoch(0)) && self.last_zxid() == Zxid::ZERO
+        !self.is_lost && !self.is_corrupt && self.current_epoch <= Some(Epoch(0)) && self.last_zxid() == Zxid::ZERO
     }
 
     /// The id of the last txn that the server would replay at startup.
@@ -263,8 +263,8 @@ impl Disk {
 
     fn plan(&mut self, write: Write) {
         let is_change = matches!(write, Write::Append(..) | Write::Truncate(_) | Write::Snapshot(..));
-        assert!(!(self.is_damaged && is_change), "damaged files stay as they are: {write:?}");
-        assert!(!self.is_damaged || self.keeps_files || !matches!(write, Write::Install(..)), "damaged files are kept");
+        assert!(!(self.is_corrupt && is_change), "damaged files stay as they are: {write:?}");
+        assert!(!self.is_corrupt || self.keeps_files || !matches!(write, Write::Install(..)), "damaged files are kept");
         match write {
             Write::Append(zxid, payload) => {
                 self.busy.push(Step::Append(zxid, payload));
@@ -347,7 +347,7 @@ impl Disk {
             Step::FinishInstall => {
                 let (zxid, state) = self.installing.take().expect("it was begun");
                 self.snapshots.insert(zxid, state);
-                (self.is_lost, self.is_damaged, self.keeps_files) = (false, false, false);
+                (self.is_lost, self.is_corrupt, self.keeps_files) = (false, false, false);
                 (self.hidden, self.wrong_by) = (Zxid::ZERO, self.incoming_wrong_by);
             }
             Step::Purge => {
@@ -410,8 +410,8 @@ impl Disk {
         self.finish_install();
         let found = Recovered { accepted_epoch: self.accepted_epoch, current_epoch: self.current_epoch, ..Recovered::default() };
         self.keeps_files = false;
-        if self.is_damaged {
-            return (Recovered { is_uninitialized: true, is_damaged: true, ..found }, State::new());
+        if self.is_corrupt {
+            return (Recovered { is_uninitialized: true, is_corrupt: true, ..found }, State::new());
         }
         let logged = self.log.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         if self.newest_snapshot().is_some_and(|newest| newest > logged) {

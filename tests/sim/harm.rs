@@ -53,7 +53,7 @@ impl Node {
     }
 
     pub(super) fn is_harmed(&self) -> bool {
-        self.disk.is_blank() || self.disk.is_lost || self.disk.is_damaged || self.doubt().is_some_and(|doubt| doubt != DoubtCause::Differs)
+        self.disk.is_blank() || self.disk.is_lost || self.disk.is_corrupt || self.doubt().is_some_and(|doubt| doubt != DoubtCause::Differs)
     }
 }
 
@@ -199,7 +199,7 @@ impl World {
         let disk = &self.nodes[node].disk;
         let clock_epoch = Epoch(self.now / 20).max(self.harms.downtime_end);
         let stored = StartFindings { has_diverged: disk.has_diverged, clock_epoch, ..StartFindings::default() };
-        if disk.is_damaged {
+        if disk.is_corrupt {
             return StartFindings { copy: disk.copy(self.checkers.has_data(&disk.readable())), ..stored };
         }
         StartFindings { is_tree_suspect: self.contradicts_log(disk), origin: disk.origin(), sole_in: disk.sole_in, ..stored }

@@ -84,7 +84,7 @@ impl World {
 
 #[test]
 fn a_server_that_lost_data_waits_for_the_last_intact_replica() {
-    for (harm, doubt) in [(Harm::LoseEverything, DoubtCause::Empty), (Harm::LoseEnd, DoubtCause::Damaged), (Harm::Rot, DoubtCause::Damaged)]
+    for (harm, doubt) in [(Harm::LoseEverything, DoubtCause::Empty), (Harm::LoseEnd, DoubtCause::Corrupt), (Harm::Rot, DoubtCause::Corrupt)]
     {
         play(3, |world| {
             world.leave_one_copy(harm);
@@ -228,7 +228,7 @@ fn a_newer_incomplete_replica_wins_over_older_intact_ones() {
         let older = [0, 1].map(|node| world.nodes[node].disk.clone());
         world.stop_all_after(1000);
         [world.nodes[0].disk, world.nodes[1].disk] = older;
-        world.nodes[2].disk.is_damaged = true;
+        world.nodes[2].disk.is_corrupt = true;
         world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
         world.restart(2);
         world.pass(100);
@@ -331,9 +331,9 @@ fn quarantined_files_are_marked_if_they_may_be_the_only_copy() {
         [0, 2].into_iter().for_each(|node| world.nodes[node].disk.crash(&mut world.random));
         world.checkers.start_unnoticed_history(&[0, 2].map(|node| world.nodes[node].disk.readable()));
         world.serve(&[0, 2]);
-        world.nodes[1].disk.is_damaged = true;
+        world.nodes[1].disk.is_corrupt = true;
         world.serve(&[1]);
-        assert_eq!(world.nodes[1].disk.kept[1..], [KeepReason::Damaged], "the leader lacks it");
+        assert_eq!(world.nodes[1].disk.kept[1..], [KeepReason::Corrupt], "the leader lacks it");
     });
 }
 
@@ -665,7 +665,7 @@ fn a_corrupt_server_keeps_txns_that_a_later_epoch_committed() {
             world.nodes[node].disk.accepted_epoch = Some(Epoch(epoch));
             world.nodes[node].disk.current_epoch = Some(Epoch(epoch));
         }
-        world.nodes[2].disk.is_damaged = true;
+        world.nodes[2].disk.is_corrupt = true;
         world.expect_equal_trees();
     });
 }
@@ -700,7 +700,7 @@ fn the_second_winner_of_a_forced_recovery_also_skips_epochs() {
         world.nodes[0].disk.loss = Some(Epoch(101).zxid());
         // Disable latency, which could reorder a server's recovery signal and its vote. A real TCP connection delivers the signal first.
         world.network.latency_max_ms = 0;
-        world.nodes[2].disk.is_damaged = true;
+        world.nodes[2].disk.is_corrupt = true;
         world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
         world.restart(2);
         world.pass(100);

@@ -130,7 +130,7 @@ impl World {
                 self.nodes[node].disk.wipe();
                 wiped.push(node);
             } else if disaster == Disaster::Loss {
-                self.nodes[node].disk.is_damaged = self.random.chance(50);
+                self.nodes[node].disk.is_corrupt = self.random.chance(50);
             }
         }
         let histories: Vec<_> = others.iter().map(|&node| self.nodes[node].disk.readable()).collect();

@@ -28,7 +28,7 @@ pub enum EngineError {
     Locked,
     /// A file is missing, or its content is wrong.
     #[error("{0}")]
-    Damaged(String),
+    Corrupt(String),
     /// The system refused an operation, as on a full disk.
     #[error("{0}")]
     Io(String),

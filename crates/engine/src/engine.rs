@@ -42,7 +42,7 @@ pub trait Engine: Send + Sync {
     /// Takes a snapshot of the current state. The view keeps the engine open.
     fn view(&self) -> Box<dyn EngineView>;
 
-    /// Stops the server, because the engine's files or their content are damaged.
+    /// Stops the server, because the engine's files or their content are corrupt.
     fn fail(&self, reason: &str) -> !;
 
     /// Stops the server because of an error that another reader of the engine's files has met.

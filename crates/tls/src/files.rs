@@ -89,7 +89,7 @@ impl File {
             Fault::UnknownFormat => {
                 "the file is not PEM, PKCS#12 or JKS; check the path, or convert it with `keytool -importkeystore`".to_owned()
             }
-            Fault::Damaged(what) => format!("{what} is damaged or truncated; copy or export the file again"),
+            Fault::Corrupt(what) => format!("{what} is damaged or truncated; copy or export the file again"),
             Fault::Unsupported(what) => format!(
                 "{what} is not supported; write the file again with the defaults of `openssl pkcs8 -topk8`, `openssl pkcs12 -export` or \
                  `keytool -importkeystore`"

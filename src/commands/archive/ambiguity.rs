@@ -86,7 +86,7 @@ impl Archive {
     /// restore may not need that segment.
     fn scan_stamps(&self, line: (&ArchiveLine, LineEnd), from: Zxid, visit: &mut dyn FnMut(TxnStamp) -> bool) -> Result<()> {
         match self.walk(line, from, &mut |txn| Ok(visit(txn.head.stamp()))) {
-            Err(BackupError::Damaged(_) | BackupError::Other(_)) => Ok(()),
+            Err(BackupError::Corrupt(_) | BackupError::Other(_)) => Ok(()),
             walked => walked,
         }
     }

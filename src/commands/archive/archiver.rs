@@ -265,7 +265,7 @@ impl Archiver<'_> {
         let Some(line) = newest else { return Ok(ArchiverPhase::Beginning(LineId(1))) };
         match LineTail::resume(store, &line) {
             Ok(tail) => Ok(ArchiverPhase::Following(Box::new(tail))),
-            Err(BackupError::Damaged(why)) => Ok(ArchiverPhase::Succeeding(Succession::new(store, line.id, why, None)?.into())),
+            Err(BackupError::Corrupt(why)) => Ok(ArchiverPhase::Succeeding(Succession::new(store, line.id, why, None)?.into())),
             Err(error) => Err(error),
         }
     }
@@ -332,7 +332,7 @@ impl Archiver<'_> {
         let gap = feed::gap(&self.members);
         if tail.is_due() || (gap.is_some() && tail.has_unsaved_progress()) {
             let written = self.write(&mut tail);
-            if let Err(BackupError::Damaged(why)) = &written {
+            if let Err(BackupError::Corrupt(why)) = &written {
                 log::warn(why);
                 return Ok(false);
             }

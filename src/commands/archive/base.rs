@@ -126,8 +126,8 @@ struct PartReader<'a> {
 impl PartReader<'_> {
     fn fetch(&self, name: &str) -> Result<Vec<u8>> {
         let store = self.store;
-        let object = store.get(name)?.ok_or_else(|| BackupError::Damaged(format!("{store}/{name} is missing")))?;
-        decompress(&object).map_err(|why| store.damaged(name, why))
+        let object = store.get(name)?.ok_or_else(|| BackupError::Corrupt(format!("{store}/{name} is missing")))?;
+        decompress(&object).map_err(|why| store.corrupt(name, why))
     }
 }
 
@@ -168,20 +168,20 @@ pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut 
     let manifest = line.manifest(base);
     let parts = Some(store.get_object::<BaseManifest>(&manifest)?.parts).filter(|parts| *parts > 0);
     if parts.is_none() && has_expired(store, line, base)? {
-        return Err(BackupError::Damaged(format!("{store}/{manifest} was just removed, probably because its retention period has ended")));
+        return Err(BackupError::Corrupt(format!("{store}/{manifest} was just removed, probably because its retention period has ended")));
     }
-    let parts = parts.ok_or_else(|| store.damaged(&manifest, "the manifest lists no snapshot parts"))?;
+    let parts = parts.ok_or_else(|| store.corrupt(&manifest, "the manifest lists no snapshot parts"))?;
     let names = &mut (0..parts).map(|index| line.part(base.snapshot, index));
     let mut reader = PartReader { store, names, part: io::Cursor::default(), failure: None };
-    let damaged =
-        |why: &dyn std::fmt::Display| store.damaged(&manifest, format_args!("its parts do not form the expected snapshot: {why}"));
+    let corrupt =
+        |why: &dyn std::fmt::Display| store.corrupt(&manifest, format_args!("its parts do not form the expected snapshot: {why}"));
     target.reset(true);
     let read = read_snapshot_from(&mut reader, target);
     // The manifest may list parts beyond the snapshot's end.
     let read = read.and_then(|sections| io::copy(&mut reader, &mut io::sink()).map(|_| sections).map_err(|error| error.to_string()));
-    let sections = reader.failure.map_or_else(|| read.map_err(|why| damaged(&why)), Err)?;
+    let sections = reader.failure.map_or_else(|| read.map_err(|why| corrupt(&why)), Err)?;
     if let Some(other) = sections.last_zxid.filter(|last| *last != base.snapshot.zxid) {
-        return Err(damaged(&format_args!("they belong to a snapshot at transaction {other}")));
+        return Err(corrupt(&format_args!("they belong to a snapshot at transaction {other}")));
     }
     target.snapshot_loaded(base.snapshot.zxid, sections);
     Ok(())

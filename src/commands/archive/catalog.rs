@@ -32,7 +32,7 @@ pub(super) fn is_archive(store: &ObjectStore) -> Result<bool> {
         Some(later) if later > FORMAT => Err(BackupError::new(format!(
             "{store} was written by a later version of Paddock (format {later}, this version reads {FORMAT}): use that version"
         ))),
-        _ => Err(store.damaged(
+        _ => Err(store.corrupt(
             MARKER,
             format_args!("the format version is invalid. To repair the file, write {} into it", marker_text().trim_end()),
         )),
@@ -238,7 +238,7 @@ impl ArchiveLine {
         let progress: TimelineProgress = store.get_object(&self.id.progress())?;
         let last_segment = self.last_segment;
         let head = match last_segment.map(|after| last_txn(store, self.id, after)) {
-            None | Some(Err(BackupError::Damaged(_))) => None,
+            None | Some(Err(BackupError::Corrupt(_))) => None,
             // The segment may be in an archival storage class. It is not needed if the progress was recorded after it.
             Some(Err(BackupError::Other(_))) if progress.last() > last_segment => None,
             Some(read) => read?,
@@ -269,7 +269,7 @@ pub(super) fn heads(store: &ObjectStore, line: LineId, after: Zxid) -> Result<Op
     let name = line.segment(after);
     let Some(object) = store.get(&name)? else { return Ok(None) };
     let heads = |log: Vec<u8>| segment::parse_segment(&log, after).map(|txns| Some(txns.iter().map(|txn| txn.head).collect()));
-    segment::decompress(&object).and_then(heads).map_err(|why| store.damaged(&name, why))
+    segment::decompress(&object).and_then(heads).map_err(|why| store.corrupt(&name, why))
 }
 
 pub(super) fn last_txn(store: &ObjectStore, line: LineId, after: Zxid) -> Result<Option<TxnHead>> {

@@ -114,7 +114,7 @@ impl Archive {
         let mut notes = Vec::new();
         for base in line.bases.iter().rev().filter(|base| !moment.excludes(base.snapshot.zxid, base.from_ms)) {
             match base::load(&self.store, line.id, base, target) {
-                Err(BackupError::Damaged(why)) => notes.push(why),
+                Err(BackupError::Corrupt(why)) => notes.push(why),
                 loaded => {
                     loaded?;
                     let (last, time_ms) = self.advance((line, *end), base, moment, target)?;
@@ -182,17 +182,17 @@ impl Archive {
                 return Ok(false);
             }
             let refused =
-                |why| BackupError::Damaged(format!("transaction {zxid} in {}/{} cannot be applied: {why}", self.store, line.0.id));
+                |why| BackupError::Corrupt(format!("transaction {zxid} in {}/{} cannot be applied: {why}", self.store, line.0.id));
             target.txn(zxid, txn.payload).map_err(refused)?;
             last = zxid;
             last_ms = txn.head.time_ms();
             Ok(moment != Moment::Zxid(zxid))
         });
-        if let Err(BackupError::Damaged(why)) = walked {
+        if let Err(BackupError::Corrupt(why)) = walked {
             let later = line.0.bases.iter().find(|base| base.snapshot.zxid > last);
             let again = later.map(|base| format!(", and again from {}", Times::local().own(base.from_ms))).unwrap_or_default();
             let until = Times::local().own(last_ms);
-            return Err(BackupError::Damaged(format!(
+            return Err(BackupError::Corrupt(format!(
                 "{why}. The archive can be restored up to --to-zxid {last}, written at {until}{again}"
             )));
         }
@@ -269,7 +269,7 @@ impl Archive {
         let Some((earlier, _)) = self.lines.iter().find(|(other, its_end)| other.id < line.id && its_end.overlaps(end)) else {
             return Ok(());
         };
-        Err(BackupError::Damaged(format!(
+        Err(BackupError::Corrupt(format!(
             "{} began while {} was still being written, so two ensembles have written {}, for example in a recovery drill. Stop \
              the archiver of the other ensemble, and move its timeline out of the archive. {}",
             line.id,
@@ -393,9 +393,9 @@ impl SegmentChain<'_> {
     }
 
     fn add(&mut self, after: Zxid, object: &[u8]) -> Result<bool> {
-        let damaged = |why| self.store.damaged(&self.line.id.segment(after), why);
-        let log = segment::decompress(object).map_err(damaged)?;
-        for txn in segment::parse_segment(&log, after).map_err(damaged)? {
+        let corrupt = |why| self.store.corrupt(&self.line.id.segment(after), why);
+        let log = segment::decompress(object).map_err(corrupt)?;
+        for txn in segment::parse_segment(&log, after).map_err(corrupt)? {
             self.last_stored = txn.head.zxid();
             if self.last_stored > self.reached {
                 self.reached = self.last_stored;
@@ -415,7 +415,7 @@ impl SegmentChain<'_> {
                 let store = self.store;
                 let line = self.line.id;
                 let reached = self.reached;
-                return Err(BackupError::Damaged(format!(
+                return Err(BackupError::Corrupt(format!(
                     "{store}/{line} is incomplete: the log after transaction {reached} is missing, up to {zxid}"
                 )));
             };

@@ -80,10 +80,10 @@ pub(super) fn verify_listed(mut archive: Archive) -> Result<BackupReport> {
         for (index, base) in line.bases.iter().enumerate() {
             console::status(format_args!("verifying {} from transaction {}", line.id, base.snapshot.zxid));
             match verify_period(&archive, (line, *end), base, line.bases.get(index + 1)) {
-                Err(BackupError::Damaged(_)) if base::has_expired(&archive.store, line.id, base)? => {
+                Err(BackupError::Corrupt(_)) if base::has_expired(&archive.store, line.id, base)? => {
                     expired.insert(line.id, index + 1);
                 }
-                Err(BackupError::Damaged(finding) | BackupError::Other(finding)) => findings.push(finding),
+                Err(BackupError::Corrupt(finding) | BackupError::Other(finding)) => findings.push(finding),
                 other => other?,
             }
         }
@@ -111,7 +111,7 @@ fn verify_period(archive: &Archive, line: (&ArchiveLine, LineEnd), base: &Base, 
         base::load(store, id, base, target)?;
         archive.advance(line, base, next.map_or(Moment::End, |next| Moment::Zxid(next.snapshot.zxid)), target)
     })?;
-    let wrong = |why: String| BackupError::Damaged(format!("the log of {store}/{id} after transaction {} {why}", base.snapshot.zxid));
+    let wrong = |why: String| BackupError::Corrupt(format!("the log of {store}/{id} after transaction {} {why}", base.snapshot.zxid));
     let found = state.checked().map_err(|zxid| wrong(format!("has a digest mismatch at transaction {zxid}")))?.summary();
     // An unreadable manifest is reported when its own base is verified.
     let expected = next.map(|next| store.get_json(&id.manifest(next))).transpose()?.filter(Value::is_object);

@@ -249,8 +249,8 @@ impl ObjectStore {
         Ok(())
     }
 
-    pub(super) fn damaged(&self, name: &str, why: impl fmt::Display) -> BackupError {
-        BackupError::Damaged(format!("{self}/{name} is corrupt: {why}"))
+    pub(super) fn corrupt(&self, name: &str, why: impl fmt::Display) -> BackupError {
+        BackupError::Corrupt(format!("{self}/{name} is corrupt: {why}"))
     }
 }
 

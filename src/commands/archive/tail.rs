@@ -112,7 +112,7 @@ impl LineTail {
             Some(after) => catalog::last_txn(store, line.id, after)?.map(FeedCursor::from),
             None => start.first().map(|zxid| FeedCursor { zxid, head }),
         };
-        let cursor = cursor.ok_or_else(|| store.damaged(&line.id.to_string(), "its last transaction is not known"))?;
+        let cursor = cursor.ok_or_else(|| store.corrupt(&line.id.to_string(), "its last transaction is not known"))?;
         let mut tail = Self::new(line.id, cursor, start.began_ms.unwrap_or_default());
         tail.copies = KnownCopies::of(&start, &progress);
         // Ignore the recorded progress if it refers to segments that were lost.

@@ -125,8 +125,8 @@ impl Manifest {
         let mut text = String::new();
         let read = guarded::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
         read.map_err(|error| BackupError::io("read", &path, &error))?;
-        let damaged = |why: &str| BackupError::new(format!("{} is corrupt: {why}. Restore another backup", path.display()));
-        let value: Value = serde_json::from_str(&text).map_err(|error| damaged(&error.to_string()))?;
+        let corrupt = |why: &str| BackupError::new(format!("{} is corrupt: {why}. Restore another backup", path.display()));
+        let value: Value = serde_json::from_str(&text).map_err(|error| corrupt(&error.to_string()))?;
         match FormatVersion::of(&value) {
             Some(FORMAT) => {}
             Some(format) if format > FORMAT => {
@@ -135,9 +135,9 @@ impl Manifest {
                     backup.display()
                 )));
             }
-            _ => return Err(damaged("it has no valid format version")),
+            _ => return Err(corrupt("it has no valid format version")),
         }
-        Self::deserialize(&value).map_err(|_| damaged("a field is missing or has the wrong type"))
+        Self::deserialize(&value).map_err(|_| corrupt("a field is missing or has the wrong type"))
     }
 
     pub(crate) fn to_json(&self) -> Value {

@@ -9,7 +9,7 @@ use foldhash::quality::FixedState;
 use serde_json::json;
 
 use super::args::SnapshotCompare;
-use super::failure::{DAMAGED, OK, ToolError};
+use super::failure::{CORRUPT, OK, ToolError};
 use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
 use crate::proto::records::data::StatPersisted;
@@ -111,7 +111,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &SnapshotCompare, printer: &mu
         let result = if count == 0 { "no difference".to_owned() } else { format!("{count} differences") };
         printer.print(&format!("{result}; {one} and {other} znodes\n"))?;
     }
-    Ok(if count == 0 { OK } else { DAMAGED })
+    Ok(if count == 0 { OK } else { CORRUPT })
 }
 
 fn below(outline: &Outline, id: u32) -> String {

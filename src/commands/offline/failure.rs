@@ -8,8 +8,8 @@ use crate::storage::StorageError;
 
 /// Success.
 pub(super) const OK: u8 = 0;
-/// A file is damaged, trees differ, or a server cannot start.
-pub(super) const DAMAGED: u8 = 1;
+/// A file is corrupt, trees differ, or a server cannot start.
+pub(super) const CORRUPT: u8 = 1;
 /// Wrong arguments.
 pub(super) const INVALID_INVOCATION: u8 = 2;
 /// A file cannot be read or written.
@@ -39,7 +39,7 @@ impl ToolError {
         match self {
             Self::Arguments(_) => INVALID_INVOCATION,
             Self::Storage(StorageError::Io { .. } | StorageError::LogUnreadable { .. }) | Self::Output(_) => UNREADABLE,
-            Self::Storage(_) | Self::Unfit(_) => DAMAGED,
+            Self::Storage(_) | Self::Unfit(_) => CORRUPT,
         }
     }
 

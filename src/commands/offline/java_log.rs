@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use clap::error::ErrorKind;
 
-use super::failure::{DAMAGED, INVALID_INVOCATION, OK, ToolError};
+use super::failure::{CORRUPT, INVALID_INVOCATION, OK, ToolError};
 use super::java_txn;
 use super::printer::Printer;
 use crate::console;
@@ -62,16 +62,16 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &[OsString], printer: &mut Pri
             let unknown = if error.kind() == ErrorKind::UnknownArgument { "Unrecognized option" } else { "Wrong arguments" };
             console::message(format_args!("{unknown}: {}\n", error.to_string().lines().next().unwrap_or_default()));
             printer.print(USAGE)?;
-            return Ok(DAMAGED);
+            return Ok(CORRUPT);
         }
     };
     let Some(file) = options.files.first().filter(|_| !options.help) else {
         printer.print(USAGE)?;
-        return Ok(if options.help { OK } else { DAMAGED });
+        return Ok(if options.help { OK } else { CORRUPT });
     };
     if !file.exists() {
         console::message(format_args!("File doesn't exist or not readable: {}", file.display()));
-        return Ok(DAMAGED);
+        return Ok(CORRUPT);
     }
     let mut log = LogReader::open(fs, file)?;
     let Some(header) = log.header()? else {
@@ -114,7 +114,7 @@ impl Dump<'_> {
         if self.options.recover {
             if fixed.exists() {
                 console::message(format_args!("Recovery file {} already exists or not writable", fixed.display()));
-                return Ok(DAMAGED);
+                return Ok(CORRUPT);
             }
             self.fixed = Some(NewLog::create(&fixed, file)?);
         }
@@ -136,7 +136,7 @@ impl Dump<'_> {
                 // Keep the recovery file, which holds the txns before the partial record.
                 self.fixed.map_or(Ok(()), NewLog::finish)?;
                 console::message("Last transaction was partial.");
-                return Ok(DAMAGED);
+                return Ok(CORRUPT);
             }
             count += 1;
         }
@@ -259,16 +259,16 @@ fn chop(log: &mut LogReader, file: &Path, zxid: Zxid, printer: &mut Printer<'_>)
     loop {
         let RawEntry::Record(record) = log.read_raw()? else {
             printer.print(&format!("EOF reached after {count} txns.\n{failed}"))?;
-            return Ok(DAMAGED);
+            return Ok(CORRUPT);
         };
         if record.stored != u64::from(record.checksum) {
             printer.print(&format!("Got exception: CRC doesn't match {} vs {}\n", record.stored, record.checksum))?;
-            return Ok(DAMAGED);
+            return Ok(CORRUPT);
         }
         let found = crate::proto::txn::Txn::decode(record.payload).map(|txn| Zxid(txn.header.zxid));
         let Some(found) = found.ok().filter(|_| record.has_end == Some(true)) else {
             printer.print("Last transaction was partial.\nGot exception: Last transaction was partial.\n")?;
-            return Ok(DAMAGED);
+            return Ok(CORRUPT);
         };
         has_zxid |= found == zxid;
         if let Some(last) = last.replace(found) {
@@ -277,7 +277,7 @@ fn chop(log: &mut LogReader, file: &Path, zxid: Zxid, printer: &mut Printer<'_>)
         if found > zxid {
             if count == 0 || !has_zxid {
                 printer.print(&format!("This log does not contain zxid {:x}\n{failed}", zxid.0))?;
-                return Ok(DAMAGED);
+                return Ok(CORRUPT);
             }
             printer.print(&format!("Chopping at {:x} new log has {count} records\n", zxid.0))?;
             new.finish()?;

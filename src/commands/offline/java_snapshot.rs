@@ -1,7 +1,7 @@
 //! ZooKeeper's `SnapshotFormatter` and `SnapshotRecursiveSummary`: their arguments, their output and their exit codes.
 //!
 //! Differences: znodes and sessions come in the order of the file, in `-json` and in the summary by name, where ZooKeeper has the order of a hash
-//! table; a file may be larger than memory, and a damaged one is an error with its offset.
+//! table; a file may be larger than memory, and a corrupt one is an error with its offset.
 
 use std::collections::HashMap;
 use std::ffi::OsString;

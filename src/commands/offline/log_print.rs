@@ -5,7 +5,7 @@ use std::fmt::Write;
 use serde_json::{Map, Value, json};
 
 use super::args::LogPrint;
-use super::failure::{DAMAGED, OK, ToolError};
+use super::failure::{CORRUPT, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use super::znode_text::{self};
 use crate::console;
@@ -25,7 +25,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
         let name = one_line(&file.to_string_lossy()).into_owned();
         if !log.has_magic()? {
             console::message(format_args!("paddock: {name} is not a transaction log: it does not begin with ZKLG"));
-            code = DAMAGED;
+            code = CORRUPT;
             continue;
         }
         loop {
@@ -35,7 +35,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
                 LogEntry::End(LogEnd::Broken { offset, reason }) => {
                     if !log.has_grown_at(offset)? {
                         console::message(format_args!("paddock: {name} is corrupt at byte {offset}: {reason}"));
-                        code = DAMAGED;
+                        code = CORRUPT;
                     }
                     break;
                 }
@@ -48,7 +48,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &LogPrint, printer: &mut Print
                 Ok(_) => {}
                 Err(error) => {
                     console::message(format_args!("paddock: {name}: the record at byte {offset} is not a valid transaction: {error}"));
-                    code = DAMAGED;
+                    code = CORRUPT;
                 }
             }
         }

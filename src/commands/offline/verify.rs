@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::args::Verify;
 use super::disk_store;
-use super::failure::{DAMAGED, OK, ToolError};
+use super::failure::{CORRUPT, OK, ToolError};
 use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
 use crate::database::logged_digest;
@@ -243,7 +243,7 @@ pub(super) fn run_logs(fs: &dyn FileSystem, arguments: &Verify, printer: &mut Pr
         }
         last = facts.zxids.map(|(_, end)| end).or(last);
         if !facts.faults.is_empty() {
-            code = DAMAGED;
+            code = CORRUPT;
         }
         let name = file.to_string_lossy();
         printer.print(&if arguments.json { json_line(&log_json(&name, &facts)) } else { log_text(&name, &facts) })?;
@@ -256,7 +256,7 @@ fn begins_after_gap(fs: &dyn FileSystem, file: &Path, last: Zxid) -> Result<bool
     let mut is_gap = false;
     walk_log::<StorageError>(fs, [LogReader::open(fs, file)], last, |_, _, step| {
         is_gap = matches!(step, LogStep::Gap(..));
-        Ok(matches!(step, LogStep::Damage(_)))
+        Ok(matches!(step, LogStep::Corruption(_)))
     })?;
     Ok(is_gap)
 }
@@ -297,14 +297,14 @@ pub(super) fn run_snapshots(fs: &dyn FileSystem, arguments: &Verify, printer: &m
         let (is_sound, text, value) = match (!file.join(VERSION_DIR).is_dir()).then(|| snapshot(fs, file)).transpose() {
             Ok(None) => disk_store::verify(fs, file)?,
             Ok(Some(facts)) => (facts.digest_check != DigestCheck::Wrong, snapshot_text(&name, &facts), snapshot_json(&name, &facts)),
-            Err(StorageError::SnapshotDamaged { offset, reason, .. }) => {
+            Err(StorageError::SnapshotCorrupt { offset, reason, .. }) => {
                 let text = format!("{}: DAMAGED at byte {offset} of the uncompressed content: {}\n", one_line(&name), one_line(&reason));
                 (false, text, json!({ "file": name, "isSound": false, "offset": offset, "reason": reason }))
             }
             Err(error) => return Err(error.into()),
         };
         if !is_sound {
-            code = DAMAGED;
+            code = CORRUPT;
         }
         printer.print(&if arguments.json { json_line(&value) } else { text })?;
     }

@@ -129,7 +129,7 @@ impl DiskStore {
         }
         let failing = Arc::clone(&engine);
         match paddock_engine::open_to_scrub(&dir, Arc::new(move |error| failing.fail_with(error))) {
-            Err(error) if dir == self.dir() && (error.is_device_error() || matches!(error, EngineError::Damaged(_))) => {
+            Err(error) if dir == self.dir() && (error.is_device_error() || matches!(error, EngineError::Corrupt(_))) => {
                 engine.fail_with(&error)
             }
             opened => opened.ok(),

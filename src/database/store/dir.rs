@@ -22,10 +22,10 @@ use crate::tree::disk::{DiskOptions, Head, HeadError};
 
 const GENERATION_PREFIX: &str = inventory::GENERATION;
 /// The file in which a running server records corruption. Startup does not read the engine's tables, so it would not notice otherwise.
-pub(super) const DAMAGE_NOTE_NAME: &str = inventory::STORE_DAMAGE;
-pub(super) const DAMAGE_NOTE_BYTES_MAX: usize = 64 << 10;
+pub(super) const CORRUPTION_NOTE_NAME: &str = inventory::STORE_CORRUPTION;
+pub(super) const CORRUPTION_NOTE_BYTES_MAX: usize = 64 << 10;
 /// The directory that preserves the store that the last repair replaced.
-const KEPT_DIR: &str = inventory::DAMAGED_STORE;
+const KEPT_DIR: &str = inventory::CORRUPT_STORE;
 /// The engine key that holds the database id and the generation number. It is written last, and marks the generation as complete.
 const SEAL_KEY: &[u8] = b"i";
 
@@ -47,8 +47,8 @@ pub struct StoreSettings {
 }
 
 /// Records corruption for the next startup. Returns false if corruption was already recorded.
-pub(crate) fn note_damage(fs: &dyn FileSystem, store_dir: &Path, problem: &str) -> Result<bool, StorageError> {
-    let path = store_dir.join(DAMAGE_NOTE_NAME);
+pub(crate) fn note_corruption(fs: &dyn FileSystem, store_dir: &Path, problem: &str) -> Result<bool, StorageError> {
+    let path = store_dir.join(CORRUPTION_NOTE_NAME);
     let is_new = !fs.exists(&path).context("look for", &path)?;
     whole_file::write(fs, &path, problem.as_bytes()).map(|()| is_new)
 }
@@ -68,7 +68,7 @@ pub(super) fn rebuild_advice(fs: &dyn FileSystem, snap_dir: &Path, settings: &St
 /// Tells the operator what to do about an engine error. It must never advise discarding a store that may be intact.
 pub(crate) fn failure_advice(error: &EngineError, fs: &dyn FileSystem, snap_dir: &Path, settings: &StoreSettings) -> String {
     match error {
-        EngineError::Damaged(_) | EngineError::Missing => rebuild_advice(fs, snap_dir, settings),
+        EngineError::Corrupt(_) | EngineError::Missing => rebuild_advice(fs, snap_dir, settings),
         EngineError::Io(_) if error.is_device_error() => {
             "Keep the store, and check the disk and the kernel log. Each start reads the store again, and uses it if it is intact"
                 .to_owned()
@@ -186,7 +186,7 @@ impl StoreDir {
             );
         }
         generations.into_iter().for_each(|number| self.remove(number));
-        for (dir, name) in [(dir, DAMAGE_NOTE_NAME), (dir, SUSPICION_NAME), (dir, IDENTITY_NAME), (snap_dir, STORE_LINK_NAME)] {
+        for (dir, name) in [(dir, CORRUPTION_NOTE_NAME), (dir, SUSPICION_NAME), (dir, IDENTITY_NAME), (snap_dir, STORE_LINK_NAME)] {
             remove_if_there(fs, dir, name)?;
         }
         Ok(())
@@ -224,8 +224,8 @@ impl StoreDir {
             return StorageError::io("open", path, std::io::Error::new(std::io::ErrorKind::StorageFull, error.clone()));
         }
         let advice = failure_advice(error, self.fs.as_ref(), &self.options.snap_dir, &self.settings);
-        let is_damage = error.is_device_error() || matches!(error, EngineError::Damaged(_) | EngineError::Missing);
-        let kind = if is_damage { StorageError::store_damaged } else { StorageError::store };
+        let is_corruption = error.is_device_error() || matches!(error, EngineError::Corrupt(_) | EngineError::Missing);
+        let kind = if is_corruption { StorageError::store_corrupt } else { StorageError::store };
         kind(&self.settings.dir, &format!("{} {what}: {error}", path.display()), &advice)
     }
 
@@ -248,12 +248,12 @@ impl StoreDir {
         match error {
             HeadError::Newer(format) => StorageError::newer_store(&self.settings.dir, format),
             HeadError::Missing => self.unusable("found a partially built store, expected a complete one"),
-            HeadError::Damaged => self.unusable("found a damaged record, expected the state of a tree"),
+            HeadError::Corrupt => self.unusable("found a damaged record, expected the state of a tree"),
         }
     }
 
     /// The error of a store that has to be built again.
     pub(super) fn unusable(&self, problem: &str) -> StorageError {
-        StorageError::store_damaged(&self.settings.dir, problem, &rebuild_advice(self.fs.as_ref(), &self.options.snap_dir, &self.settings))
+        StorageError::store_corrupt(&self.settings.dir, problem, &rebuild_advice(self.fs.as_ref(), &self.options.snap_dir, &self.settings))
     }
 }

@@ -90,7 +90,7 @@ fn for_reading(options: &RecoveryOptions, database: &DatabaseSettings, dir: Path
         StoreSettings { dir: dir.clone(), server, cache_bytes, flush_bytes: u64::MAX, fetch_threads: REPLAY_THREADS, has_schedule: false };
     let advice = rebuild_advice(&RealFileSystem, &options.snap_dir, &settings);
     let on_failure = Arc::new(move |error: &EngineError| {
-        let advice = if matches!(error, EngineError::Damaged(_)) { &advice } else { "Check the disk, and try again" };
+        let advice = if matches!(error, EngineError::Corrupt(_)) { &advice } else { "Check the disk, and try again" };
         console::message(format_args!("paddock: {}", StorageError::store(&dir, &error.to_string(), advice)));
         std::process::exit(1);
     });

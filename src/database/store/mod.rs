@@ -69,7 +69,7 @@ impl DiskStore {
     /// marked as committed, and `report.snapshot` is the zxid at which log replay began. `how` selects how a corrupt store is handled.
     ///
     /// # Errors
-    /// When the store does not belong to these files, or something durable is missing or damaged.
+    /// When the store does not belong to these files, or something durable is missing or corrupt.
     pub fn restore(
         how: StoreStart,
         fs: &Arc<dyn FileSystem>,
@@ -287,6 +287,6 @@ impl StoreDir {
         link.write(self.fs.as_ref(), &self.options.snap_dir)?;
         let identity = StoreIdentity { database: link.database, server: self.settings.server, generation: link.generation };
         identity.write(self.fs.as_ref(), &self.settings.dir)?;
-        self.forget_damage()
+        self.forget_corruption()
     }
 }

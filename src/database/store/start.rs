@@ -164,7 +164,7 @@ impl StoreDir {
         // Only a store outside the data directory can belong to another server, through a wrong paddock.storeDir.
         let is_inside = self.options.snap_dir.parent().is_some_and(|data_dir| dir.starts_with(data_dir));
         let is_own = is_inside || (server.is_some() && server == self.settings.server);
-        let refuse = |problem: String| Err(if is_own { StorageError::store_damaged } else { StorageError::store }(dir, &problem, &advice));
+        let refuse = |problem: String| Err(if is_own { StorageError::store_corrupt } else { StorageError::store }(dir, &problem, &advice));
         match link {
             // This is not corruption: self-repair would replace the restored data with another server's.
             None if first_start::is_marked(self.fs.as_ref(), &self.options.snap_dir)? => {
@@ -217,7 +217,7 @@ impl StoreDir {
         if let Some(path) = missing {
             return stale(format!("found no {}, expected the history from there on", path.display()), link.durable);
         }
-        self.check_noted_damage(link.generation)?;
+        self.check_noted_corruption(link.generation)?;
         let generation = self.open(link.database, link.generation, Access::Read)?;
         let zxid = self.head(&generation)?.zxid;
         // This server flushes the store before it completes a snapshot, so a newer snapshot must have come from another server.
@@ -234,7 +234,7 @@ impl StoreDir {
 
     fn mismatch(&self, problem: &str) -> StorageError {
         let advice = rebuild_advice(self.fs.as_ref(), &self.options.snap_dir, &self.settings);
-        StorageError::store_damaged(
+        StorageError::store_corrupt(
             &self.settings.dir,
             problem,
             &format!("Check paddock.storeDir, dataDir, dataLogDir and their mounts. {advice}"),
@@ -295,7 +295,7 @@ impl StoreDir {
             let problem = format!("{reason}; snapshots and log lead only to transaction {last}, expected {reached} or later");
             let advice = "Put the missing files back. Only if you accept losing the later transactions, remove the store and \
                  version-2/paddock.store";
-            return Err(StorageError::store_damaged(&self.settings.dir, &problem, advice));
+            return Err(StorageError::store_corrupt(&self.settings.dir, &problem, advice));
         }
         match found.differs_at {
             // Zxids cannot reveal that the last txns of an epoch are missing, and the store may hold their only copy.

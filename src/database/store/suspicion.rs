@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use paddock_engine::EngineError;
 
 use super::DiskStore;
-use super::dir::{DAMAGE_NOTE_BYTES_MAX, DAMAGE_NOTE_NAME, StoreDir};
+use super::dir::{CORRUPTION_NOTE_BYTES_MAX, CORRUPTION_NOTE_NAME, StoreDir};
 use crate::storage::inventory;
 use crate::storage::{FileSystem, IoContext, StorageError, remove_if_there, whole_file};
 
@@ -32,13 +32,13 @@ impl StoreDir {
         if !self.fs.exists(&path).context("look for", &path)? {
             return Ok(None);
         }
-        let bytes = whole_file::read(self.fs.as_ref(), &path, DAMAGE_NOTE_BYTES_MAX).unwrap_or_default();
+        let bytes = whole_file::read(self.fs.as_ref(), &path, CORRUPTION_NOTE_BYTES_MAX).unwrap_or_default();
         Ok(Some((path, String::from_utf8_lossy(&bytes).into_owned())))
     }
 
     /// Whether a read error is recorded. Fails if corruption is recorded.
     fn is_suspected(&self) -> Result<bool, StorageError> {
-        match self.note(DAMAGE_NOTE_NAME)? {
+        match self.note(CORRUPTION_NOTE_NAME)? {
             Some((_, note)) if is_old_read_error(&note) => Ok(true),
             Some((path, note)) => {
                 Err(self.unusable(&format!("the last run detected corruption, and recorded it in {}: {note}", path.display())))
@@ -48,7 +48,7 @@ impl StoreDir {
     }
 
     /// Fails if a running server has recorded corruption, or has recorded a read error and the generation still cannot be read.
-    pub(in crate::database) fn check_noted_damage(&self, generation: u64) -> Result<(), StorageError> {
+    pub(in crate::database) fn check_noted_corruption(&self, generation: u64) -> Result<(), StorageError> {
         if !self.is_suspected()? {
             return Ok(());
         }
@@ -60,8 +60,10 @@ impl StoreDir {
     }
 
     /// Removes the records of corruption and of a read error. Called once the store link points to an intact generation.
-    pub(super) fn forget_damage(&self) -> Result<(), StorageError> {
-        [DAMAGE_NOTE_NAME, SUSPICION_NAME].iter().try_for_each(|name| remove_if_there(self.fs.as_ref(), &self.settings.dir, name).map(drop))
+    pub(super) fn forget_corruption(&self) -> Result<(), StorageError> {
+        [CORRUPTION_NOTE_NAME, SUSPICION_NAME]
+            .iter()
+            .try_for_each(|name| remove_if_there(self.fs.as_ref(), &self.settings.dir, name).map(drop))
     }
 }
 
@@ -76,7 +78,7 @@ impl DiskStore {
         let generation = self.link.lock().generation;
         self.dir.engines.read_through(&self.dir.path(generation)).is_ok()
             && self.awaits_readable_store()
-            && self.dir.forget_damage().is_ok()
+            && self.dir.forget_corruption().is_ok()
     }
 }
 

@@ -210,8 +210,8 @@ impl Peers {
 
     /// Returns, for each other member, how often a quorum connection was closed because data from that member was corrupted in transit.
     #[must_use]
-    pub fn damaged_links(&self) -> BTreeMap<ServerId, u64> {
-        self.quorum.damaged()
+    pub fn corrupt_links(&self) -> BTreeMap<ServerId, u64> {
+        self.quorum.corrupt()
     }
 
     /// Checks in the background whether the leader's host still accepts TCP connections (`FailoverOp::Probe`).

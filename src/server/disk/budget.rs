@@ -187,6 +187,6 @@ mod tests {
             test.snapshots.measure(&test.node, true).plan().purge.is_some()
         };
         assert!(may_purge(Recovered::default()));
-        assert!(!may_purge(Recovered { is_uninitialized: true, is_damaged: true, ..Recovered::default() }));
+        assert!(!may_purge(Recovered { is_uninitialized: true, is_corrupt: true, ..Recovered::default() }));
     }
 }

@@ -193,7 +193,7 @@ impl LogThread {
         self.journal.keep_files(match reason {
             KeepReason::Unconfirmed => Keeping::Unconfirmed,
             KeepReason::Superseded => Keeping::Superseded,
-            KeepReason::Damaged | KeepReason::Differs | KeepReason::OtherHistory => Keeping::OnlyCopy,
+            KeepReason::Corrupt | KeepReason::Differs | KeepReason::OtherHistory => Keeping::OnlyCopy,
         });
         let snap_dir = self.snapshots.directories.snap_dir();
         match discarded {
@@ -229,7 +229,7 @@ impl LogThread {
     fn replace_history(&mut self, replace: impl FnOnce(&mut Self) -> Result<(), StorageError>) -> Result<(), StorageError> {
         self.check_and_repair_files()?;
         match replace(self) {
-            Err(error) if error.is_damage() || is_gone(&error) => self.mark_and_restart(&error),
+            Err(error) if error.is_corruption() || is_gone(&error) => self.mark_and_restart(&error),
             replaced => replaced,
         }
     }

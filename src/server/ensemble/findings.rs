@@ -156,14 +156,14 @@ pub(in crate::server) fn view(node: &Node) -> Option<HealthView> {
     let ensemble = node.ensemble.as_ref()?;
     let report = node.view_replica(|replica| replica.ordering().health(node.clock.monotonic().now_ms()));
     let own = *report.members.first()?;
-    let damaged = ensemble.peers.get().map(|peers| peers.damaged_links()).unwrap_or_default();
-    let peer = |(&id, &damaged_count): (&ServerId, &u64)| PeerView {
+    let corrupt = ensemble.peers.get().map(|peers| peers.corrupt_links()).unwrap_or_default();
+    let peer = |(&id, &corrupt_count): (&ServerId, &u64)| PeerView {
         id: id.0,
         round_trip_ms: report.members.iter().find(|member| member.id == id).and_then(|member| member.round_trip_ms),
         is_link_down: [Ailment::Silent, Ailment::StuckLink].iter().any(|&ailment| report.ailments.contains(&(id, ailment))),
-        damaged_count,
+        corrupt_count,
     };
-    let changed = damaged.iter().filter(|(_, count)| **count > 0).map(|(sid, count)| {
+    let changed = corrupt.iter().filter(|(_, count)| **count > 0).map(|(sid, count)| {
         format!("data from server {sid} to server {} was corrupted in transit and dropped (connections closed: {count})", own.id)
     });
     let sentences = |of_links: bool| {
@@ -175,7 +175,7 @@ pub(in crate::server) fn view(node: &Node) -> Option<HealthView> {
         quorum_round_trip_ms: own.quorum_round_trip_ms,
         priority: own.priority,
         own_causes: report.ailments.iter().filter(|(sid, _)| *sid == own.id).filter_map(|(_, ailment)| cause(*ailment)).collect(),
-        peers: damaged.iter().map(peer).collect(),
+        peers: corrupt.iter().map(peer).collect(),
         moves: MoveCause::ALL.iter().zip(&ensemble.moves).map(|(cause, count)| (cause.name(), count.value())).collect(),
         member_findings: sentences(false).collect(),
         link_findings: sentences(true).chain(changed.map(|text| Finding::new(Code::NetworkCorruption, &text).to_string())).collect(),

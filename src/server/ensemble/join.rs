@@ -54,7 +54,7 @@ pub(crate) fn overridden(fs: &dyn FileSystem, directories: &Directories, setting
     // An ensemble's first configuration has the epoch's first zxid as its version, so include that zxid even if no txn was logged. If the
     // data is corrupt, the last zxid is unknown, so include the whole current epoch.
     let epoch = recovered.current_epoch.unwrap_or_default().zxid();
-    let end = if recovered.is_damaged { Zxid(epoch.0 | i64::from(u32::MAX)) } else { recovered.last_zxid.max(epoch) };
+    let end = if recovered.is_corrupt { Zxid(epoch.0 | i64::from(u32::MAX)) } else { recovered.last_zxid.max(epoch) };
     server_lines::overridden(fs, directories.snap_dir(), &replica::configuration(&ensemble.members, ensemble.config_version), end)
 }
 
@@ -96,9 +96,9 @@ pub(crate) enum Emptiness {
 }
 
 /// Zab's initial state if the data is corrupt. Inconsistent epoch files count as missing.
-pub(crate) fn damaged(fs: &dyn FileSystem, directories: &Directories) -> Recovered {
+pub(crate) fn corrupt(fs: &dyn FileSystem, directories: &Directories) -> Recovered {
     let Epochs { accepted, current } = Epochs::read(fs, directories.snap_dir(), Zxid::ZERO).unwrap_or_default();
-    Recovered { accepted_epoch: accepted, current_epoch: current, is_uninitialized: true, is_damaged: true, ..Recovered::default() }
+    Recovered { accepted_epoch: accepted, current_epoch: current, is_uninitialized: true, is_corrupt: true, ..Recovered::default() }
 }
 
 /// Builds Zab's initial state from intact data. A server without a database must synchronize before it votes in two cases: its epoch files
@@ -137,7 +137,7 @@ pub(crate) fn recovered(
         },
         is_uninitialized: is_lost || emptiness == Emptiness::Lost,
         may_be_wiped: emptiness == Emptiness::NewOrLost,
-        is_damaged: false,
+        is_corrupt: false,
     })
 }
 

@@ -59,7 +59,7 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             return Some(("lost", WaitingNote::new(text.to_owned(), None)));
         }
         DoubtCause::Lost => ("lost", "it has no database".to_owned()),
-        DoubtCause::Damaged => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
+        DoubtCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
         DoubtCause::Differs => {
             let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);
             let text = format!(

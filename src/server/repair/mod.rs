@@ -39,7 +39,7 @@ const WINDOW: Duration = Duration::from_secs(3600);
 const TIMES_NAME: &str = inventory::REPAIRS;
 const TIMES_BYTES_MAX: usize = 4096;
 /// ZooKeeper's exit code for data that cannot be used.
-const DAMAGE_EXIT_CODE: i32 = 3;
+const CORRUPTION_EXIT_CODE: i32 = 3;
 
 #[derive(Default)]
 pub(super) struct Repairs {
@@ -66,7 +66,7 @@ pub(super) struct Repairs {
     pub(in crate::server) on_full_store: OnceLock<MakeRoom>,
     /// When the last scrub (the background integrity check) ended, in seconds since 1970; 0 before the first scrub.
     pub(super) scrubbed_seconds: AtomicU64,
-    /// How often files were found damaged or gone.
+    /// How often files were found corrupt or gone.
     pub(super) finding_count: AtomicU64,
 }
 
@@ -154,11 +154,13 @@ impl Repairs {
     /// has run too often. For corrupt files, startup has already made those checks.
     pub(super) fn replace_data(&self, reason: KeepReason) {
         if reason == KeepReason::Differs {
-            let damage = "the digest of the tree differs from that of the other members";
+            let corruption = "the digest of the tree differs from that of the other members";
             if !self.may_restart.load(SeqCst) {
-                end(&format_args!("{damage}, and paddock.selfRepair=false. Run `paddock repair --refetch`, then start the server again"));
+                end(&format_args!(
+                    "{corruption}, and paddock.selfRepair=false. Run `paddock repair --refetch`, then start the server again"
+                ));
             }
-            self.exit_if_too_often(&damage);
+            self.exit_if_too_often(&corruption);
         }
         // Files from before a restore or a recovery are intact, and must not raise the alert for corruption.
         if !matches!(reason, KeepReason::Unconfirmed | KeepReason::OtherHistory) {
@@ -167,23 +169,23 @@ impl Repairs {
     }
 
     /// Exits if there were too many recent repairs. Resets the count, so that the next start attempts a repair again.
-    fn exit_if_too_often(&self, damage: &dyn Display) {
+    fn exit_if_too_often(&self, corruption: &dyn Display) {
         if recent_times(&self.times.lock()).len() >= REPAIRS_MAX {
             let _ = std::fs::remove_file(&*self.times.lock());
             end(&format_args!(
-                "{damage}. Data was damaged and repaired {REPAIRS_MAX} times within an hour: check disk and memory, or replace them"
+                "{corruption}. Data was damaged and repaired {REPAIRS_MAX} times within an hour: check disk and memory, or replace them"
             ));
         }
     }
 
     /// Records a repair and re-executes the binary. Exits with status 3 instead if restarts are disabled or have been too frequent.
-    pub(super) fn restart(&self, damage: &dyn Display) -> ! {
-        self.exit_if_too_often(damage);
+    pub(super) fn restart(&self, corruption: &dyn Display) -> ! {
+        self.exit_if_too_often(corruption);
         // If the repair cannot be recorded, exit: a read-only disk would otherwise cause endless restarts.
         if self.restore_myid().and_then(|()| self.try_count()).is_err() {
-            end(damage);
+            end(corruption);
         }
-        self.run_again(damage)
+        self.run_again(corruption)
     }
 
     fn wrong_tree(&self, fault: &str) -> ! {
@@ -200,13 +202,13 @@ impl Repairs {
         }))
     }
 
-    /// Re-executes the binary so that startup repairs `damage`, without counting toward the limit on repairs per hour.
-    pub(super) fn run_again(&self, damage: &dyn Display) -> ! {
+    /// Re-executes the binary so that startup repairs `corruption`, without counting toward the limit on repairs per hour.
+    pub(super) fn run_again(&self, corruption: &dyn Display) -> ! {
         if !self.may_restart.load(SeqCst) {
-            end(damage);
+            end(corruption);
         }
-        tracing::error!(%damage, "corruption detected: the server restarts to repair it");
-        self.exec(damage)
+        tracing::error!(damage = %corruption, "corruption detected: the server restarts to repair it");
+        self.exec(corruption)
     }
 
     /// Restarts, and tells startup to load the corrupt files up to the zxid `last`. Called when no other voter has newer data.
@@ -216,19 +218,19 @@ impl Repairs {
         self.exec(&"this member has the most up-to-date data, and will use it at its next start")
     }
 
-    fn exec(&self, damage: &dyn Display) -> ! {
+    fn exec(&self, corruption: &dyn Display) -> ! {
         // The new process must read the configuration again, which is impossible if it came from a pipe.
         if !self.config_file.as_deref().is_some_and(Path::is_file) {
-            end(damage);
+            end(corruption);
         }
         self.is_restarting.store(true, SeqCst);
         if self.is_stopping.load(SeqCst) {
-            tracing::error!(%damage, "corruption detected during shutdown: the next start repairs it");
+            tracing::error!(damage = %corruption, "corruption detected during shutdown: the next start repairs it");
             finish_log();
             std::process::exit(0);
         }
         let error = replace_process(|command| command.env_remove(WAIT_VARIABLE));
-        end(&format_args!("{damage}. The server cannot restart itself: {error}"));
+        end(&format_args!("{corruption}. The server cannot restart itself: {error}"));
     }
 
     /// Restarts a member whose disk is full, so that it waits for space. Returns if the server must exit instead.
@@ -272,11 +274,11 @@ fn replace_process(adjust: impl FnOnce(&mut Command) -> &mut Command) -> std::io
 }
 
 /// Logs the corruption, and exits with status 3.
-pub(super) fn end(damage: &dyn Display) -> ! {
-    tracing::error!(%damage, "Severe unrecoverable error, exiting");
-    crate::findings::file::record_exit(damage);
+pub(super) fn end(corruption: &dyn Display) -> ! {
+    tracing::error!(damage = %corruption, "Severe unrecoverable error, exiting");
+    crate::findings::file::record_exit(corruption);
     finish_log();
-    std::process::exit(DAMAGE_EXIT_CODE);
+    std::process::exit(CORRUPTION_EXIT_CODE);
 }
 
 #[cfg(test)]

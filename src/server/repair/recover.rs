@@ -27,7 +27,7 @@ pub(in crate::server) struct Data {
     pub(in crate::server) settings: Arc<DatabaseSettings>,
     pub(in crate::server) repairs: Arc<Repairs>,
     /// Corruption that was detected while opening the directories, such as a missing txn log.
-    damage: Option<StorageError>,
+    corruption: Option<StorageError>,
     /// A server with corrupt files compares their readable part with the other voters' data, and restarts to load that part if no voter has
     /// anything newer. After such a restart, this is the last zxid to load.
     accepted: Option<Zxid>,
@@ -40,17 +40,19 @@ impl Data {
         let data_dir = &settings.storage.data_dir;
         let log_dir = &settings.storage.data_log_dir;
         let open = || Directories::open(&fs, data_dir, log_dir, settings.storage.datadir_autocreate);
-        let (directories, damage) = match open() {
+        let (directories, corruption) = match open() {
             Err(StorageError::LogDirectoryEmpty { path, .. }) if directory::has_accepted_copy(data_dir) => {
                 drop(directory::open_one(fs.as_ref(), &path, true)?);
                 (open()?, None)
             }
-            Err(error) if error.is_damage() && may_wait(settings) => (Directories::open_without_log(&fs, data_dir, log_dir)?, Some(error)),
-            Err(error) if error.is_damage() => return Err(refusal(error, &repairs)),
+            Err(error) if error.is_corruption() && may_wait(settings) => {
+                (Directories::open_without_log(&fs, data_dir, log_dir)?, Some(error))
+            }
+            Err(error) if error.is_corruption() => return Err(refusal(error, &repairs)),
             opened => (opened?, None),
         };
         let accepted = directory::take_accepted_copy(fs.as_ref(), data_dir)?;
-        Ok(Self { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)), repairs, damage, accepted })
+        Ok(Self { fs, directories: Arc::new(directories), settings: Arc::new(settings::database(settings)), repairs, corruption, accepted })
     }
 }
 
@@ -76,18 +78,20 @@ struct Recovery<'a> {
 pub(in crate::server) fn recover(data: &Data, settings: &Config, started: Instant) -> Result<RecoveredData, StorageError> {
     let is_declared_new = directory::take_marker(data.fs.as_ref(), &settings.storage.data_dir)?;
     let recovery = Recovery { data, settings, is_declared_new, started };
-    match data.damage.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
+    match data.corruption.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
         Ok(lost) if lost.member.as_ref().is_some_and(|member| member.is_uninitialized && member.may_be_wiped) => recovery.after_loss(lost),
-        Err(damage) if damage.is_damage() && (settings.storage.self_repair || may_wait(settings)) => recovery.after_damage(damage),
-        Err(damage) if damage.is_damage() => Err(refusal(damage, &data.repairs)),
+        Err(corruption) if corruption.is_corruption() && (settings.storage.self_repair || may_wait(settings)) => {
+            recovery.after_corruption(corruption)
+        }
+        Err(corruption) if corruption.is_corruption() => Err(refusal(corruption, &data.repairs)),
         sound => sound,
     }
 }
 
 /// Logs the repair command for corruption that prevents startup, and returns the error.
-fn refusal(damage: StorageError, repairs: &Repairs) -> StorageError {
+fn refusal(corruption: StorageError, repairs: &Repairs) -> StorageError {
     tracing::error!("acknowledged writes may follow the corrupt data: `{}` shows what can be saved", repairs.command());
-    damage
+    corruption
 }
 
 /// Whether a server with corrupt data may start without voting and wait for the leader's data, instead of exiting.
@@ -113,49 +117,49 @@ impl Recovery<'_> {
         self.as_member(readable)
     }
 
-    fn after_damage(&self, damage: StorageError) -> Result<RecoveredData, StorageError> {
+    fn after_corruption(&self, corruption: StorageError) -> Result<RecoveredData, StorageError> {
         if is_on(self.settings) {
-            self.data.repairs.exit_if_too_often(&damage);
+            self.data.repairs.exit_if_too_often(&corruption);
         }
-        if is_on(self.settings) && matches!(damage, StorageError::StoreDamaged { .. }) && self.data.damage.is_none() {
-            tracing::error!(%damage, "the disk store is corrupt: rebuilding it from snapshot and log");
+        if is_on(self.settings) && matches!(corruption, StorageError::StoreCorrupt { .. }) && self.data.corruption.is_none() {
+            tracing::error!(damage = %corruption, "the disk store is corrupt: rebuilding it from snapshot and log");
             match self.read(StoreStart::Rebuild) {
                 Ok(rebuilt) => {
                     self.data.repairs.count();
                     return Ok(rebuilt);
                 }
-                Err(error) if error.is_damage() => tracing::warn!(%error, "the disk store cannot be built from this server's files"),
+                Err(error) if error.is_corruption() => tracing::warn!(%error, "the disk store cannot be built from this server's files"),
                 Err(error) => return Err(error),
             }
         }
         let mut readable = self.salvage().survey()?;
-        if matches!(self.data.damage, Some(StorageError::LogDirectoryEmpty { .. })) {
+        if matches!(self.data.corruption, Some(StorageError::LogDirectoryEmpty { .. })) {
             // The log's disk may merely be unmounted, so assume that it holds an unknown number of later txns.
             readable.survey.hidden = ReadableCopy::UNKNOWN;
         }
         let Survey { last, hidden, .. } = readable.survey;
         if self.is_declared_new && last.max(hidden) == Zxid::ZERO {
-            tracing::warn!(%damage, "this server was declared new, and has no readable data");
+            tracing::warn!(damage = %corruption, "this server was declared new, and has no readable data");
             return self.accept_readable_part(&readable);
         }
-        if matches!(damage, StorageError::DigestDiffers { .. }) && self.drop_wrong_snapshots(last)? {
+        if matches!(corruption, StorageError::DigestDiffers { .. }) && self.drop_wrong_snapshots(last)? {
             return self.read(StoreStart::Usual);
         }
         if may_wait(self.settings) {
-            tracing::error!(%damage, readable = %last, "the data is corrupt or incomplete: this member has no vote");
+            tracing::error!(damage = %corruption, readable = %last, "the data is corrupt or incomplete: this member has no vote");
             return self.as_member(readable);
         }
         let needs_operator = matches!(
-            damage,
+            corruption,
             StorageError::DigestDiffers { .. }
                 | StorageError::SnapshotNoTree { .. }
                 | StorageError::RepairUnfinished { .. }
-                | StorageError::InstallDamaged { .. }
+                | StorageError::InstallCorrupt { .. }
         );
         if needs_operator || hidden > Zxid::ZERO {
-            return Err(refusal(damage, &self.data.repairs));
+            return Err(refusal(corruption, &self.data.repairs));
         }
-        tracing::warn!(%damage, "the data files are incomplete, and no other server can supply the missing transactions");
+        tracing::warn!(damage = %corruption, "the data files are incomplete, and no other server can supply the missing transactions");
         if readable.survey.expected > last {
             loss_record::store(self.data.fs.as_ref(), self.data.directories.snap_dir(), Some(loss_record::UNKNOWN_END))?;
         }
@@ -180,7 +184,7 @@ impl Recovery<'_> {
         }
         if self.data.accepted == Some(readable.survey.last) {
             match self.accept_readable_part(&readable) {
-                Err(error) if error.is_damage() => tracing::error!(%error, "cannot load a tree from the readable part of the files"),
+                Err(error) if error.is_corruption() => tracing::error!(%error, "cannot load a tree from the readable part of the files"),
                 done => return done,
             }
             return self.stand_in(ReadableCopy::new(Zxid::ZERO, None, ReadableCopy::UNKNOWN, true));
@@ -272,7 +276,7 @@ impl Recovery<'_> {
             loss_record::store(fs.as_ref(), directories.snap_dir(), None)?;
         }
         let records = Records { loss, ..Records::default() };
-        Ok(RecoveredData { database, store, member: Some(join::damaged(fs.as_ref(), directories)), findings, records, seed })
+        Ok(RecoveredData { database, store, member: Some(join::corrupt(fs.as_ref(), directories)), findings, records, seed })
     }
 }
 

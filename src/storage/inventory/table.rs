@@ -36,7 +36,7 @@ const HARMLESS: &str = "";
 /// The file counts as missing.
 const IGNORED: &str = "Ignored";
 /// The server repairs its data, or refuses to start.
-const DAMAGE: &str = "Needs repair";
+const NEEDS_REPAIR: &str = "Needs repair";
 
 table! {
     VERSION = "version-2", [DataDir, LogDir], Lasting, [], HARMLESS, "Data files";
@@ -61,7 +61,7 @@ table! {
     REPLAY = "paddock-replay-" "*", [DataDir], Temporary, [RestoreKeeps], HARMLESS, "A command's scratch store";
     STORE = "paddock-store", [DataDir], Lasting, [], HARMLESS, "Default `storeDir`";
 
-    DAMAGED = "version-2.damaged", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS, "Files that the last repair replaced";
+    CORRUPT = "version-2.damaged", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS, "Files that the last repair replaced";
     REPLACED = "version-2.replaced", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
         "Files [replaced without confirmation](docs/internals/recovery.md#files-replaced-during-synchronization)";
     MOVED_AWAY = "version-2." "*", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
@@ -69,16 +69,16 @@ table! {
     REPAIR = "repair-" "*", [DataDir, Store], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS, "Originals from `paddock repair`";
     SUPERSEDED = "superseded", [Quarantine], Lasting, [], HARMLESS, "The next repair may delete this directory";
 
-    "snapshot.*", [Snapshots], Lasting, [], DAMAGE, "Snapshots";
-    "log.*", [Logs], Lasting, [], DAMAGE, "Transaction log";
+    "snapshot.*", [Snapshots], Lasting, [], NEEDS_REPAIR, "Snapshots";
+    "log.*", [Logs], Lasting, [], NEEDS_REPAIR, "Transaction log";
     LOCK = "paddock.lock", [Snapshots, Logs, Store], Lasting, [], HARMLESS, "Excludes a second server";
     ELECTION_LOCK = "paddock.election.lock", [Snapshots], Lasting, [], HARMLESS, "Locked while there is no leader";
-    SYNCED = "paddock.synced", [Logs], Lasting, [CopiedIfCorrupt], DAMAGE, "How much of the log is durable";
+    SYNCED = "paddock.synced", [Logs], Lasting, [CopiedIfCorrupt], NEEDS_REPAIR, "How much of the log is durable";
     MARKED = "paddock.marked", [Logs], Lasting, [], HARMLESS, "This member had a log";
     EPOCH_ENDS = "paddock.epoch-ends", [Logs], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], IGNORED, "Reveals missing log files";
-    STORE_LINK = "paddock.store", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], DAMAGE, "Link to the disk store";
-    ACCEPTED_EPOCH = "acceptedEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], DAMAGE, "Last promised epoch";
-    CURRENT_EPOCH = "currentEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], DAMAGE, "Last adopted epoch";
+    STORE_LINK = "paddock.store", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], NEEDS_REPAIR, "Link to the disk store";
+    ACCEPTED_EPOCH = "acceptedEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], NEEDS_REPAIR, "Last promised epoch";
+    CURRENT_EPOCH = "currentEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], NEEDS_REPAIR, "Last adopted epoch";
     LINES = "paddock.lines", [Snapshots], Lasting, [], IGNORED, "Detects edited server lines";
     COPY_ID = "paddock-copy-id", [Snapshots], Lasting, [], IGNORED, "Identifies the directory to the archiver";
     LOSS = "paddock.loss", [Snapshots], Lasting, [], IGNORED, "Makes the next leader end all sessions";
@@ -102,16 +102,16 @@ table! {
     "snapshot.*.tmp", [Snapshots], Temporary, [StartupDeletes], HARMLESS, "ZooKeeper's unfinished snapshot";
     "acceptedEpoch.tmp", [Snapshots], Temporary, [StartupDeletes], HARMLESS, "Unfinished epoch file";
     TRUNCATE = "paddock-truncate" ".*", [Snapshots], Temporary, [RepairReports], HARMLESS, "Truncation that startup completes";
-    INSTALL = "paddock-install" ".*", [Snapshots], Temporary, [RepairReports], DAMAGE, "Snapshot that startup installs";
+    INSTALL = "paddock-install" ".*", [Snapshots], Temporary, [RepairReports], NEEDS_REPAIR, "Snapshot that startup installs";
     SCRUB_REQUEST = "paddock-scrub" "-*.tmp", [Snapshots], Temporary, [], HARMLESS, "Request from `paddock scrub`";
     WRITERS_REQUEST = "paddock-writers" "-*.tmp", [Snapshots], Temporary, [], HARMLESS, "Request from `paddock history`";
     ACCESS = "paddock-access." "*.tmp", [Snapshots], Temporary, [], HARMLESS, "Proves a command's access";
     PROBE = "paddock.probe.tmp", [Logs], Temporary, [], HARMLESS, "Disk health probe";
 
-    IDENTITY = "identity", [Store], Lasting, [CopiedWithStore, RepairMoves, InitializeDeletes], DAMAGE, "Identifies the disk store";
-    GENERATION = "generation." "#", [Store], Lasting, [RepairMoves, InitializeDeletes], DAMAGE, "RocksDB database";
-    STORE_DAMAGE = "damaged", [Store], Lasting, [CopiedWithStore, RepairMoves], HARMLESS, "The store is corrupt";
+    IDENTITY = "identity", [Store], Lasting, [CopiedWithStore, RepairMoves, InitializeDeletes], NEEDS_REPAIR, "Identifies the disk store";
+    GENERATION = "generation." "#", [Store], Lasting, [RepairMoves, InitializeDeletes], NEEDS_REPAIR, "RocksDB database";
+    STORE_CORRUPTION = "damaged", [Store], Lasting, [CopiedWithStore, RepairMoves], HARMLESS, "The store is corrupt";
     READ_ERROR = "read-error", [Store], Lasting, [CopiedWithStore], HARMLESS, "The store must be checked";
-    DAMAGED_STORE = "damaged-store" "*", [Store], Lasting, [HoldsOldData], HARMLESS, "Stores that repairs replaced";
+    CORRUPT_STORE = "damaged-store" "*", [Store], Lasting, [HoldsOldData], HARMLESS, "Stores that repairs replaced";
     REPLACED_STORE = "replaced-store", [Store], Lasting, [], HARMLESS, "Store replaced without confirmation";
 }

@@ -87,7 +87,7 @@ fn a_pattern_matches_only_its_own_names() {
 fn quarantined_data_includes_the_files_that_a_start_from_it_needs() {
     assert_eq!(CopiedIfCorrupt.names(), [SYNCED, EPOCH_ENDS, STORE_LINK, ACCEPTED_EPOCH, CURRENT_EPOCH]);
     assert_eq!(CopiedIfUnconfirmed.names(), [EPOCH_ENDS, STORE_LINK, ACCEPTED_EPOCH, CURRENT_EPOCH]);
-    assert_eq!(CopiedWithStore.names(), [IDENTITY, STORE_DAMAGE, READ_ERROR]);
+    assert_eq!(CopiedWithStore.names(), [IDENTITY, STORE_CORRUPTION, READ_ERROR]);
 }
 
 /// The crate `config` and the module `findings` are below `storage`, and cannot import the table.

@@ -20,7 +20,7 @@ pub(crate) enum LogStep<'a> {
     /// The txns between these two zxids are missing. The next step is the txn with the second zxid.
     Gap(Zxid, Zxid),
     /// An invalid file header or record, with a description of the problem.
-    Damage(&'a str),
+    Corruption(&'a str),
     /// The end of a file.
     End,
 }
@@ -39,7 +39,7 @@ pub(crate) fn walk_log<E: From<StorageError>>(
         let path = log.path.clone();
         let dir = path.parent().unwrap_or(&path);
         let is_at_beginning = log.position() == FILE_HEADER_BYTES as u64;
-        if is_at_beginning && !log.has_magic()? && !visit(&path, 0, LogStep::Damage("it has no header"))? {
+        if is_at_beginning && !log.has_magic()? && !visit(&path, 0, LogStep::Corruption("it has no header"))? {
             return Ok(false);
         }
         let end = loop {
@@ -56,7 +56,7 @@ pub(crate) fn walk_log<E: From<StorageError>>(
             }
         };
         let goes_on = match end {
-            LogEnd::Broken { offset, reason } => visit(&path, offset, LogStep::Damage(&reason))?,
+            LogEnd::Broken { offset, reason } => visit(&path, offset, LogStep::Corruption(&reason))?,
             LogEnd::Clean { .. } => true,
         };
         if !goes_on || !visit(&path, log.position(), LogStep::End)? {

@@ -64,7 +64,7 @@ pub enum LogEntry<'a> {
     End(LogEnd),
 }
 
-/// A record that may be corrupt, for tools that examine damaged files.
+/// A record that may be corrupt, for tools that examine corrupt files.
 pub struct RawRecord<'a> {
     /// The record's byte offset in the file.
     pub offset: u64,

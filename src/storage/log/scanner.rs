@@ -180,7 +180,7 @@ impl LogScanner {
                     *scan = Scan { at: scan.at.max(zxid), last: Some(Place { zxid, file: logs[index].0, offset }), is_broken: false };
                 }
                 // The corrupt part may have held the last txns of an epoch, a loss that the next zxid would not reveal.
-                LogStep::Damage(_) => scan.is_broken = true,
+                LogStep::Corruption(_) => scan.is_broken = true,
                 LogStep::End => index += 1,
             }
             Ok(end == ScanEnd::Complete)

@@ -83,8 +83,8 @@ pub struct RecoveryReport {
     pub txn_count: u64,
     /// Number of bytes truncated from the end of the log because of a torn write.
     pub cut_bytes: u64,
-    /// Damaged snapshots that were skipped.
-    pub damaged_snapshots: Vec<PathBuf>,
+    /// Corrupt snapshots that were skipped.
+    pub corrupt_snapshots: Vec<PathBuf>,
 }
 
 impl RecoveryReport {
@@ -101,7 +101,7 @@ impl RecoveryReport {
 /// installation, and removes a torn write from the end of the log.
 ///
 /// # Errors
-/// When something durable is missing or damaged; the message says where, and what to do.
+/// When something durable is missing or corrupt; the message says where, and what to do.
 pub fn recover(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, target: &mut impl Restore) -> Result<RecoveryReport, StorageError> {
     let fs = fs.as_ref();
     prepare(fs, options)?;
@@ -149,7 +149,7 @@ pub fn inspect(fs: &dyn FileSystem, options: &RecoveryOptions, target: &mut impl
             let path = options.snap_dir.join(install_name(zxid, compression));
             target.reset(true);
             let sections = match read_snapshot(fs, &path, compression, target) {
-                Err(StorageError::SnapshotDamaged { path, .. }) => return Err(StorageError::InstallDamaged { path }),
+                Err(StorageError::SnapshotCorrupt { path, .. }) => return Err(StorageError::InstallCorrupt { path }),
                 sections => sections?,
             };
             target.snapshot_loaded(zxid, sections);
@@ -171,7 +171,7 @@ fn load_history(
 ) -> Result<(RecoveryReport, CleanUp), StorageError> {
     let snapshots = list_snapshots(fs, &options.snap_dir)?;
     let mut recovered = RecoveryReport::default();
-    let damaged = load_snapshot(fs, options, &snapshots, target, &mut recovered)?;
+    let corrupt = load_snapshot(fs, options, &snapshots, target, &mut recovered)?;
     // List the logs only now. Loading the snapshot can take a long time, and a running server may start new log files during an inspection.
     let logs = list_logs(fs, &options.log_dir)?;
     if recovered.snapshot.is_none() {
@@ -182,7 +182,7 @@ fn load_history(
     }
     recovered.last_zxid = recovered.snapshot.unwrap_or(Zxid::ZERO);
     let clean_up = replay(fs, options, &logs, target, &mut recovered)?;
-    if let Some((needed, path, reason)) = damaged.filter(|(needed, ..)| recovered.last_zxid < *needed) {
+    if let Some((needed, path, reason)) = corrupt.filter(|(needed, ..)| recovered.last_zxid < *needed) {
         let from = recovered.snapshot.unwrap_or(Zxid::ZERO);
         return Err(StorageError::SnapshotNotReplaceable { path, reason, from, reached: recovered.last_zxid, needed });
     }
@@ -253,7 +253,7 @@ fn remove_left_overs(fs: &dyn FileSystem, dir: &Path) -> Result<(), StorageError
     remove_files(fs, dir, left_over.map(|name| dir.join(name)))
 }
 
-type Damaged = Option<(Zxid, PathBuf, String)>;
+type Corrupt = Option<(Zxid, PathBuf, String)>;
 
 /// Loads the newest intact snapshot. Returns the newest corrupt snapshot that was skipped, if any; the log replay must reach its zxid.
 pub(super) fn load_snapshot(
@@ -262,8 +262,8 @@ pub(super) fn load_snapshot(
     snapshots: &[SnapshotName],
     target: &mut impl Restore,
     recovered: &mut RecoveryReport,
-) -> Result<Damaged, StorageError> {
-    let mut damaged: Damaged = None;
+) -> Result<Corrupt, StorageError> {
+    let mut corrupt: Corrupt = None;
     for snapshot in snapshots.iter().take(CANDIDATES_MAX) {
         let path = options.snap_dir.join(&snapshot.name);
         target.reset(true);
@@ -271,17 +271,17 @@ pub(super) fn load_snapshot(
             Ok(sections) => {
                 target.snapshot_loaded(snapshot.zxid, sections);
                 recovered.snapshot = Some(snapshot.zxid);
-                return Ok(damaged);
+                return Ok(corrupt);
             }
             Err(error @ StorageError::Io { .. }) => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, "skipping a damaged snapshot");
-                recovered.damaged_snapshots.push(path.clone());
-                damaged.get_or_insert((snapshot.zxid, path, error.to_string()));
+                recovered.corrupt_snapshots.push(path.clone());
+                corrupt.get_or_insert((snapshot.zxid, path, error.to_string()));
             }
         }
     }
-    match damaged {
+    match corrupt {
         None => Ok(None),
         Some((_, newest, reason)) => Err(StorageError::NoValidSnapshot {
             dir: options.snap_dir.clone(),

@@ -172,12 +172,12 @@ mod tests {
     fn two_threads_recover_the_same_state_as_one_even_with_a_corrupt_snapshot() {
         let dir = tempfile::tempdir().expect("a directory");
         large(dir.path());
-        let damaged = write_snapshot(dir.path(), 7, Compression::None);
-        let bytes = std::fs::read(&damaged).expect("readable");
-        std::fs::write(&damaged, &bytes[..bytes.len() - 1]).expect("writable");
+        let corrupt = write_snapshot(dir.path(), 7, Compression::None);
+        let bytes = std::fs::read(&corrupt).expect("readable");
+        std::fs::write(&corrupt, &bytes[..bytes.len() - 1]).expect("writable");
         let mut by_one = Seen::default();
         let report = inspect(fs().as_ref(), &options(dir.path()), &mut by_one).expect("the older snapshot is sound");
-        assert_eq!((report.txn_count, report.damaged_snapshots.len()), (TXNS as u64, 1));
+        assert_eq!((report.txn_count, report.corrupt_snapshots.len()), (TXNS as u64, 1));
         assert!(recovered(dir.path()).expect("the same") == (report, by_one));
     }
 

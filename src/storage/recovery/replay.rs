@@ -289,7 +289,7 @@ impl<'a> Replay<'a> {
     /// Returns the error for a gap before `found`. Reports corruption if invalid bytes preceded the gap.
     fn hole(&self, path: PathBuf, offset: u64, found: Zxid) -> StorageError {
         let last = self.recovered.last_zxid;
-        self.invalid_regions.first().map_or(StorageError::LogHole { path, offset, last, found }, |first| damaged(first, last))
+        self.invalid_regions.first().map_or(StorageError::LogHole { path, offset, last, found }, |first| corrupt(first, last))
     }
 
     /// Whether no txn is missing before `next`: counters increase by one, an epoch begins at one, and neither a skipped snapshot nor
@@ -325,7 +325,7 @@ impl<'a> Replay<'a> {
         if offset < durable {
             let mark = self.options.log_dir.join(MARK_NAME);
             let reason = format!("{} (only if this file was put back from a backup, remove {})", found.reason, mark.display());
-            return Err(damaged(&InvalidRegion { reason, ..found }, self.recovered.last_zxid));
+            return Err(corrupt(&InvalidRegion { reason, ..found }, self.recovered.last_zxid));
         }
         self.invalid_regions.push(found);
         Ok(())
@@ -334,8 +334,8 @@ impl<'a> Replay<'a> {
     /// Fails unless all invalid bytes found since the last replayed record are a torn final write, or hold only txns that the snapshot has.
     fn check_invalid_regions(&self) -> Result<(), StorageError> {
         for found in &self.invalid_regions {
-            if self.is_damage(found)? {
-                return Err(damaged(found, self.recovered.last_zxid));
+            if self.is_corruption(found)? {
+                return Err(corrupt(found, self.recovered.last_zxid));
             }
         }
         Ok(())
@@ -349,7 +349,7 @@ impl<'a> Replay<'a> {
         Ok(found.offset > 0 && matches!(log.read_next()?, LogEntry::Record { .. }))
     }
 
-    fn is_damage(&self, found: &InvalidRegion) -> Result<bool, StorageError> {
+    fn is_corruption(&self, found: &InvalidRegion) -> Result<bool, StorageError> {
         let last = self.recovered.last_zxid;
         // A file is named after its first txn.
         let is_held_by_snapshot = found.offset > 0 && found.last_valid.map_or(found.log <= last, |last_valid| last_valid < last);
@@ -389,7 +389,7 @@ impl<'a> Replay<'a> {
         match (exists(&mark)?, logs.is_empty()) {
             (true, false) => {
                 let reason = "this file says where the log ends, and none of its slots can be read".to_owned();
-                Err(StorageError::LogDamaged { path: mark, offset: 0, last: self.recovered.last_zxid, reason })
+                Err(StorageError::LogCorrupt { path: mark, offset: 0, last: self.recovered.last_zxid, reason })
             }
             (false, true) if self.recovered.snapshot.is_some() && exists(&log_dir.join(WITNESS_NAME))? => {
                 Err(StorageError::LogDirectoryEmpty { path: log_dir.clone(), snap_dir: snap_dir.clone(), lock: mark })
@@ -444,8 +444,8 @@ fn no_header() -> LogEnd {
     LogEnd::Broken { offset: 0, reason: "the file does not begin with ZKLG".to_owned() }
 }
 
-fn damaged(found: &InvalidRegion, last: Zxid) -> StorageError {
-    StorageError::LogDamaged { path: found.path.clone(), offset: found.offset, last, reason: found.reason.clone() }
+fn corrupt(found: &InvalidRegion, last: Zxid) -> StorageError {
+    StorageError::LogCorrupt { path: found.path.clone(), offset: found.offset, last, reason: found.reason.clone() }
 }
 
 impl CleanUp {

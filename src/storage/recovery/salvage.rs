@@ -32,14 +32,14 @@ pub(crate) struct Survey {
 }
 
 /// A data directory on which recovery has failed.
-pub(crate) struct DamagedFiles<'a> {
+pub(crate) struct CorruptFiles<'a> {
     pub(crate) fs: &'a dyn FileSystem,
     pub(crate) options: &'a RecoveryOptions,
     /// Whether `forceSync` is enabled.
     pub(crate) is_synced: bool,
 }
 
-impl DamagedFiles<'_> {
+impl CorruptFiles<'_> {
     /// Lists the log files. Returns an empty list if the directory is missing or unreadable.
     fn logs(&self) -> Vec<(Zxid, PathBuf)> {
         let logs = list_logs(self.fs, &self.options.log_dir).unwrap_or_default();
@@ -78,7 +78,7 @@ impl DamagedFiles<'_> {
         let in_log = match failure {
             None if has_base => Zxid::ZERO,
             None => last_in_log,
-            Some(error) if !error.is_damage() => return Err(error),
+            Some(error) if !error.is_corruption() => return Err(error),
             Some(StorageError::LogMissing { .. }) => Zxid::ZERO,
             Some(error) => match self.stops_at_unwritten_space(&error)? {
                 // If the files were copied from a running server, or `forceSync` is off, the records after unwritten space were not durable
@@ -96,8 +96,8 @@ impl DamagedFiles<'_> {
     /// Whether the replay stopped at unwritten space or the end of a file, rather than at corrupted data.
     fn stops_at_unwritten_space(&self, error: &StorageError) -> Result<bool, StorageError> {
         match error {
-            StorageError::LogDamaged { path, .. } if path.ends_with(MARK_NAME) => Ok(true),
-            StorageError::LogDamaged { path, offset, .. } => {
+            StorageError::LogCorrupt { path, .. } if path.ends_with(MARK_NAME) => Ok(true),
+            StorageError::LogCorrupt { path, offset, .. } => {
                 let mut log = LogReader::open(self.fs, path)?;
                 if !log.has_magic()? {
                     return Ok(log.is_stub()? || log.is_unwritten(0)?);
@@ -191,7 +191,7 @@ impl DamagedFiles<'_> {
 }
 
 fn ignore_corruption(error: StorageError) -> Result<(), StorageError> {
-    if error.is_damage() { Ok(()) } else { Err(error) }
+    if error.is_corruption() { Ok(()) } else { Err(error) }
 }
 
 /// Reads until the valid records end or exceed `last`, and returns that position.

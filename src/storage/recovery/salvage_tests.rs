@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use super::salvage::{DamagedFiles, Survey};
+use super::salvage::{CorruptFiles, Survey};
 use crate::ids::Zxid;
-use crate::storage::replacement::kept_files::{DAMAGED_DIR, mark_superseded, vacate};
+use crate::storage::replacement::kept_files::{CORRUPT_DIR, mark_superseded, vacate};
 use crate::storage::replacement::tests::files;
 use crate::storage::tests::{Seen, fs, options, write_log, write_snapshot};
 use crate::storage::*;
@@ -57,8 +57,8 @@ impl Member {
         std::fs::write(path, bytes).expect("writable");
     }
 
-    fn files<'a>(&'a self, fs: &'a dyn FileSystem, is_synced: bool) -> DamagedFiles<'a> {
-        DamagedFiles { fs, options: &self.options, is_synced }
+    fn files<'a>(&'a self, fs: &'a dyn FileSystem, is_synced: bool) -> CorruptFiles<'a> {
+        CorruptFiles { fs, options: &self.options, is_synced }
     }
 
     /// Returns the [`Survey`] fields `last`, `hidden` and `expected`.
@@ -89,7 +89,7 @@ impl Member {
     }
 
     fn assert_salvaged(&self, expected: (i64, i64, i64)) {
-        assert!(self.start().is_err_and(|error| error.is_damage()));
+        assert!(self.start().is_err_and(|error| error.is_corruption()));
         assert_eq!(self.survey(true), expected);
         self.assert_cut(expected.0, &self.copy());
     }
@@ -221,7 +221,7 @@ fn a_crash_during_truncation_leaves_the_same_readable_prefix() {
 #[test]
 fn only_superseded_files_are_removed_for_the_next_repair() {
     let root = tempfile::tempdir().expect("a directory");
-    let dir = root.path().join(DAMAGED_DIR);
+    let dir = root.path().join(CORRUPT_DIR);
     vacate(&dir).expect("there is nothing to do");
     for (text, is_superseded) in [("first", false), ("second", true), ("third", false)] {
         std::fs::create_dir(&dir).expect("it was vacated");

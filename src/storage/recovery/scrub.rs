@@ -22,11 +22,11 @@ pub(crate) fn is_gone(error: &StorageError) -> bool {
 pub(crate) fn as_finding(checked: Result<Option<String>, StorageError>) -> Result<Option<String>, StorageError> {
     checked.or_else(|error| match error {
         // Use shorter messages here: the standard ones contain recovery advice for a stopped server.
-        StorageError::LogDamaged { path, offset, reason, .. } | StorageError::LogUnreadable { path, offset, reason } => {
+        StorageError::LogCorrupt { path, offset, reason, .. } | StorageError::LogUnreadable { path, offset, reason } => {
             Ok(Some(format!("{} is damaged at offset {offset}: {reason}", path.display())))
         }
         StorageError::EpochFile { path, .. } => Ok(Some(format!("{} holds no epoch", path.display()))),
-        _ if error.is_damage() || is_gone(&error) => Ok(Some(error.to_string())),
+        _ if error.is_corruption() || is_gone(&error) => Ok(Some(error.to_string())),
         _ => Err(error),
     })
 }
@@ -102,12 +102,12 @@ fn check_log(fs: &dyn FileSystem, dir: &Path, base: Zxid, last: Zxid) -> Result<
     let first = logs.iter().rposition(|(name, _)| *name <= base.next()).unwrap_or(0);
     let files = logs[first..].iter().take_while(|(name, _)| *name <= last).map(|(_, name)| LogReader::open(fs, &dir.join(name)));
     walk_log(fs, files, base, |path, offset, step| {
-        let damaged = |reason| Err(StorageError::LogDamaged { path: path.to_path_buf(), offset, last: base, reason });
+        let corrupt = |reason| Err(StorageError::LogCorrupt { path: path.to_path_buf(), offset, last: base, reason });
         match step {
-            LogStep::Damage(reason) => damaged(reason.to_owned()),
+            LogStep::Corruption(reason) => corrupt(reason.to_owned()),
             // Recovery accepts an epoch whose first txn has counter 0, although learner synchronization treats that as a gap.
             LogStep::Gap(before, next) if next.epoch() > before.epoch() && next.counter() == 0 => Ok(true),
-            LogStep::Gap(before, next) => damaged(format!("the transactions between {before} and {next} are missing")),
+            LogStep::Gap(before, next) => corrupt(format!("the transactions between {before} and {next} are missing")),
             LogStep::Txn(zxid, _) => {
                 reached = reached.max(zxid);
                 Ok(zxid < last)

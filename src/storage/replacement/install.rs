@@ -87,7 +87,7 @@ pub(in crate::storage) fn check(
     compression: Compression,
 ) -> Result<(), StorageError> {
     let path = options.snap_dir.join(install_name(zxid, compression));
-    if is_sound(fs, &path, compression)? { Ok(()) } else { Err(StorageError::InstallDamaged { path }) }
+    if is_sound(fs, &path, compression)? { Ok(()) } else { Err(StorageError::InstallCorrupt { path }) }
 }
 
 /// Gives a received snapshot its final name, and removes all other snapshots and logs. May be repeated after a crash.

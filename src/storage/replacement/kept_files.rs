@@ -22,13 +22,13 @@ use crate::storage::store_link::{Anchor, STORE_LINK_NAME, StoreLink};
 use crate::storage::{replacement, whole_file};
 
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for the files that the last repair replaced.
-pub(crate) const DAMAGED_DIR: &str = inventory::DAMAGED;
+pub(crate) const CORRUPT_DIR: &str = inventory::CORRUPT;
 /// The quarantine directory, in `dataDir` and in `dataLogDir`, for intact files that a leader's snapshot replaced although the leader had
 /// not confirmed that it has their last txn.
 const REPLACED_DIR: &str = inventory::REPLACED;
 /// The quarantine directory, inside the disk store's directory, for intact store files that a leader's snapshot replaced.
 pub(crate) const REPLACED_STORE_DIR: &str = inventory::REPLACED_STORE;
-/// A marker file in [`DAMAGED_DIR`]: the current data includes every committed txn in that directory, so it is safe to delete.
+/// A marker file in [`CORRUPT_DIR`]: the current data includes every committed txn in that directory, so it is safe to delete.
 const SUPERSEDED_NAME: &str = inventory::SUPERSEDED;
 const MARKER_NAME: &str = inventory::REPAIRING;
 
@@ -166,10 +166,10 @@ pub(crate) fn begin_repair(
     let unfinished = replacement::marker(fs, snap_dir)?;
     fs.create_dir_all(log_dir).context("create", log_dir)?;
     if check_repair(fs, snap_dir).is_ok() {
-        let dirs = [snap_dir, log_dir].map(|dir| dir.with_file_name(DAMAGED_DIR));
+        let dirs = [snap_dir, log_dir].map(|dir| dir.with_file_name(CORRUPT_DIR));
         dirs.iter().try_for_each(|directory| vacate(directory))?;
         let small = Treatment::CopiedIfCorrupt.names();
-        let directory = keep(fs, options, DAMAGED_DIR, Zxid::ZERO, &[small.as_slice(), unfinished.as_slice()].concat())?;
+        let directory = keep(fs, options, CORRUPT_DIR, Zxid::ZERO, &[small.as_slice(), unfinished.as_slice()].concat())?;
         dirs.iter().filter(|_| is_superseded).try_for_each(|directory| mark_superseded(fs, directory))?;
         keep_more()?;
         whole_file::write(fs, &snap_dir.join(MARKER_NAME), &[])?;
@@ -230,7 +230,7 @@ mod tests {
         keep_unconfirmed(&RealFileSystem, &options).expect("writable");
         begin_repair(&RealFileSystem, &options, false, &|| Ok(())).expect("writable");
         for (dir, mode) in originals {
-            for name in ["version-2.kept.1", "version-2.before-restore.1/version-2", REPLACED_DIR, DAMAGED_DIR] {
+            for name in ["version-2.kept.1", "version-2.before-restore.1/version-2", REPLACED_DIR, CORRUPT_DIR] {
                 assert_eq!(dir.with_file_name(name).metadata().expect(name).permissions().mode() & 0o777, mode, "{name}");
             }
         }

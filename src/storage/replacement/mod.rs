@@ -84,7 +84,7 @@ pub fn marker(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<String>, St
 /// Completes a truncation or snapshot installation that a crash interrupted, unless ZooKeeper has written to the directory since.
 ///
 /// # Errors
-/// When a disk operation fails, or the snapshot that is being installed is damaged: nothing is removed then.
+/// When a disk operation fails, or the snapshot that is being installed is corrupt: nothing is removed then.
 pub(super) fn complete(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
     let names = fs.list(&options.snap_dir).context("list", &options.snap_dir)?;
     for name in names {

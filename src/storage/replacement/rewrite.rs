@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::kept_files::{DAMAGED_DIR, link_all, mark_superseded, vacate};
+use super::kept_files::{CORRUPT_DIR, link_all, mark_superseded, vacate};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
@@ -37,9 +37,9 @@ pub(crate) fn keep_history(fs: &dyn FileSystem, options: &RecoveryOptions) -> Re
     if history.iter().all(|(_, names)| names.is_empty()) {
         return Ok(());
     }
-    history.iter().try_for_each(|(dir, _)| vacate(&dir.with_file_name(DAMAGED_DIR)))?;
-    history.iter().try_for_each(|(dir, names)| link_all(fs, dir, names, &dir.with_file_name(DAMAGED_DIR)))?;
-    history.iter().try_for_each(|(dir, _)| mark_superseded(fs, &dir.with_file_name(DAMAGED_DIR)))
+    history.iter().try_for_each(|(dir, _)| vacate(&dir.with_file_name(CORRUPT_DIR)))?;
+    history.iter().try_for_each(|(dir, names)| link_all(fs, dir, names, &dir.with_file_name(CORRUPT_DIR)))?;
+    history.iter().try_for_each(|(dir, _)| mark_superseded(fs, &dir.with_file_name(CORRUPT_DIR)))
 }
 
 /// Atomically writes a durable log file and returns its path, or `None` if `txns` is empty.
@@ -98,7 +98,7 @@ pub(crate) fn translate_log(
             }
             LogEntry::End(LogEnd::Clean { .. }) => break,
             // Silently ending the new file here would hide the corruption from ZooKeeper.
-            LogEntry::End(LogEnd::Broken { offset, reason }) => return Err(StorageError::LogDamaged { path, offset, last, reason }),
+            LogEntry::End(LogEnd::Broken { offset, reason }) => return Err(StorageError::LogCorrupt { path, offset, last, reason }),
         }
         if bytes.len() >= WRITE_BYTES {
             file.write_all_at(&bytes, position).context("write", &temporary)?;

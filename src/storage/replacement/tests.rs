@@ -110,7 +110,7 @@ fn corruption_before_the_truncation_target_is_an_error() {
     let dir = three_files();
     flip(&dir.path().join("log.7"), 16 + 63 + 40);
     for to in [8, 9] {
-        assert!(matches!(truncate(&RealFileSystem, &options(dir.path()), Zxid(to)), Err(StorageError::LogDamaged { offset: 79, .. })));
+        assert!(matches!(truncate(&RealFileSystem, &options(dir.path()), Zxid(to)), Err(StorageError::LogCorrupt { offset: 79, .. })));
     }
     assert_eq!(truncate(&RealFileSystem, &options(dir.path()), Zxid(7)).expect("sound up to there"), Truncation::Done);
     assert_eq!(start(dir.path()), (7, vec![], 7));
@@ -144,7 +144,7 @@ fn truncation_moves_the_synced_mark_to_the_new_end() {
     let last = whole.len() - 20;
     std::fs::write(&path, &whole).expect("writable");
     flip(&path, last);
-    assert!(matches!(recovered(dir.path()), Err(StorageError::LogDamaged { .. })));
+    assert!(matches!(recovered(dir.path()), Err(StorageError::LogCorrupt { .. })));
 }
 
 /// ZooKeeper writes the next log file, under the name that Paddock would have used. Corruption there must not pass as a torn write.
@@ -157,7 +157,7 @@ fn corruption_in_a_later_zookeeper_log_is_an_error() {
     std::fs::write(dir.path().join("paddock.synced"), mark).expect("writable");
     assert_eq!(start(dir.path()), (4, (5..=9).collect(), 9));
     flip(&dir.path().join("log.6"), 16 + 63 + 40);
-    assert!(matches!(recovered(dir.path()), Err(StorageError::LogDamaged { offset: 79, last: Zxid(6), .. })));
+    assert!(matches!(recovered(dir.path()), Err(StorageError::LogCorrupt { offset: 79, last: Zxid(6), .. })));
 }
 
 /// ZooKeeper ignores the marker of an interrupted truncation or snapshot installation. The txns that it acknowledges must survive a switch

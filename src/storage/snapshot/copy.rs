@@ -12,7 +12,7 @@ use crate::storage::layout::FILE_HEADER_BYTES;
 /// sections to those of the copy.
 ///
 /// # Errors
-/// When the original is damaged, or a file cannot be read or written. There is no copy then.
+/// When the original is corrupt, or a file cannot be read or written. There is no copy then.
 pub fn copy_snapshot(
     fs: &dyn FileSystem,
     path: &Path,

@@ -248,7 +248,7 @@ impl Restore for Nothing {
 pub(super) fn is_sound(fs: &dyn FileSystem, path: &Path, compression: Compression) -> Result<bool, StorageError> {
     match read_snapshot(fs, path, compression, &mut Nothing) {
         Ok(_) => Ok(true),
-        Err(StorageError::SnapshotDamaged { .. }) => Ok(false),
+        Err(StorageError::SnapshotCorrupt { .. }) => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -283,10 +283,10 @@ pub(super) fn read_copied(
 ) -> Result<Sections, StorageError> {
     let file = fs.open(path).context("open", path)?;
     let source = decoder(compression, FileReader { file, position: 0 });
-    let damaged = |offset, reason| StorageError::SnapshotDamaged { path: path.to_path_buf(), offset, reason };
-    let source = source.map_err(|error| damaged(0, error.to_string()))?;
+    let corrupt = |offset, reason| StorageError::SnapshotCorrupt { path: path.to_path_buf(), offset, reason };
+    let source = source.map_err(|error| corrupt(0, error.to_string()))?;
     let mut body = ChecksummedStream::new(source, copier);
-    body.read_all(visitor).map_err(|reason| damaged(body.consumed, reason))
+    body.read_all(visitor).map_err(|reason| corrupt(body.consumed, reason))
 }
 
 /// Like [`read_snapshot`], for a snapshot that is not in a file. The error is the reason why the bytes are not a snapshot.

@@ -38,7 +38,7 @@ pub enum HeadError {
     Newer(u64),
     /// The head cannot be decoded.
     #[error("its metadata record is damaged")]
-    Damaged,
+    Corrupt,
 }
 
 impl Head {
@@ -62,9 +62,9 @@ impl Head {
         match take_numbers(&mut value).map(|[version]| version as u64) {
             Some(FORMAT_VERSION) => {}
             Some(version) if version > FORMAT_VERSION => return Err(HeadError::Newer(version)),
-            _ => return Err(HeadError::Damaged),
+            _ => return Err(HeadError::Corrupt),
         }
-        let [zxid, digest, znodes, data_size, is_fuzzy, began] = take_numbers(&mut value).ok_or(HeadError::Damaged)?;
+        let [zxid, digest, znodes, data_size, is_fuzzy, began] = take_numbers(&mut value).ok_or(HeadError::Corrupt)?;
         let [digest, znodes, data_size] = [digest, znodes, data_size].map(i64::cast_unsigned);
         Ok(Self { zxid: Zxid(zxid), digest, znodes, data_size, is_fuzzy: is_fuzzy != 0, epoch_began: (began != -1).then_some(Zxid(began)) })
     }

@@ -132,7 +132,7 @@ impl Loader {
     /// Completes the store as the state at `zxid`, and makes it durable.
     ///
     /// # Errors
-    /// When the znodes are no tree: the snapshot is damaged.
+    /// When the znodes are no tree: the snapshot is corrupt.
     pub fn finish(mut self, zxid: Zxid, is_fuzzy: bool) -> Result<Head, String> {
         self.write_beyond(0);
         match self.count_children(&*self.engine.view())? {

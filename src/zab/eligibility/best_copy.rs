@@ -1,5 +1,5 @@
 //! Picks the voter with the most recent data when some voters have lost data and cannot vote normally (docs/protocol/quorum.md §17.1). This
-//! is needed if the intact voters have no quorum, or have less data than a damaged voter can still read.
+//! is needed if the intact voters have no quorum, or have less data than a voter with corrupt files can still read.
 //!
 //! Once all voters are present, waiting cannot produce better data. The exception is txns after a corrupt record, which a repair may make
 //! readable. They are reported as `hidden`, and only an operator may decide to discard them.
@@ -45,7 +45,7 @@ impl ReadableCopy {
 impl DataReport {
     /// Whether this voter's txn `zxid` may be committed, but is missing from a history with the given [`rank`].
     ///
-    /// A later epoch alone proves nothing, because a damaged log may have lost the txns that its epoch file stands for. A higher zxid alone
+    /// A later epoch alone proves nothing, because a corrupt log may have lost the txns that its epoch file stands for. A higher zxid alone
     /// is not enough either, because the leader of a later epoch has discarded that txn.
     fn exceeds(&self, zxid: Zxid, (epoch, last): (Epoch, Zxid)) -> bool {
         zxid > last && self.current_epoch.max(zxid.epoch()) >= epoch
@@ -92,7 +92,7 @@ fn rank(epoch: Epoch, last: Zxid) -> (Epoch, Zxid) {
     (if last > Zxid::ZERO { epoch } else { Epoch(0) }, last)
 }
 
-/// Whether a damaged voter's data is more recent than that of the candidate of `vote`, and no later txns are unreadable.
+/// Whether a corrupt voter's data is more recent than that of the candidate of `vote`, and no later txns are unreadable.
 pub(in crate::zab) fn outranks(report: &DataReport, vote: &Vote) -> bool {
     let Holding { last, hidden, .. } = report.holding;
     last > Zxid::ZERO && hidden <= last && report.exceeds(last, rank(vote.peer_epoch, vote.zxid))
@@ -119,18 +119,18 @@ pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membe
     let reports = reports(claims);
 
     let best_intact = votes.clone().map(|vote| (rank(vote.peer_epoch, vote.zxid), vote.leader)).max();
-    let best_damaged = reports
+    let best_corrupt = reports
         .clone()
         .filter(|(sid, report)| may_lead(*sid) && report.holding.last >= Zxid::ZERO)
         .filter(|(_, report)| best_intact.is_none_or(|(best, _)| report.exceeds(report.holding.last, best)))
         .max_by_key(|(sid, report)| (report.order(), *sid))
         .map(|(sid, report)| (rank(report.holding.last.epoch(), report.holding.last), sid));
-    let verdict = match best_damaged {
+    let verdict = match best_corrupt {
         Some((_, sid)) => Some(Winner::Copy(sid)),
         None => votes.reduce(|best, vote| if beats(&vote, &best, membership) { vote } else { best }).map(Winner::Back),
     };
 
-    let best = best_damaged.or(best_intact);
+    let best = best_corrupt.or(best_intact);
     let negated_last = |sid| reports.clone().find(|(other, _)| *other == sid).map_or(0, |(_, report)| report.holding.hidden.0.min(0));
     let shown = best.map(|((_, last), sid)| (sid, last.max(Zxid(negated_last(sid).saturating_neg()))));
     let hidden = reports

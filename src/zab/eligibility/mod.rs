@@ -35,7 +35,7 @@ pub(super) const UNINITIALIZED: Zxid = Zxid(-1);
 pub(super) const EMPTY: Zxid = Zxid(-2);
 /// An empty server sends this zxid in ACKEPOCH after an operator has accepted data loss. In a report, it means "no usable data".
 pub(super) const GIVEN_UP: Zxid = Zxid(-3);
-/// A placeholder zxid in the vote of a server with damaged data, which reports its real last zxid in `Message::Holds`. Peers join the
+/// A placeholder zxid in the vote of a server with corrupt data, which reports its real last zxid in `Message::Holds`. Peers join the
 /// election round of such a vote, whereas they ignore a vote with [`UNINITIALIZED`].
 pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
 /// An empty server reports this as `Holding::hidden` if it has abandoned a history without client writes.
@@ -51,7 +51,7 @@ pub enum DoubtCause {
     /// The member was restored from a backup, and the restore has not taken effect.
     Restored,
     /// The server's files are corrupt or truncated.
-    Damaged,
+    Corrupt,
     /// The server's tree digest differs from the leader's. The server may still vote, because its log is intact.
     Differs,
     /// The server's history has diverged from the ensemble's.
@@ -93,13 +93,13 @@ enum Eligibility {
     Eligible,
     /// The server is empty and has seen no sign that the ensemble has data, so it votes.
     New,
-    /// The server may have lost acknowledged txns, and does not vote. The cause is `Empty`, `Lost` or `Damaged`.
+    /// The server may have lost acknowledged txns, and does not vote. The cause is `Empty`, `Lost` or `Corrupt`.
     Recovering(DoubtCause),
     /// The server's history has diverged from the ensemble's, so it does not vote.
     Diverged,
     /// The server was restored from a backup, and votes only with members that have the same restore (`restore.rs`).
     Pending,
-    /// The files are damaged, but their readable part is as recent as any voter's data, so the server restarts to load that part.
+    /// The files are corrupt, but their readable part is as recent as any voter's data, so the server restarts to load that part.
     Restarting,
 }
 
@@ -138,9 +138,9 @@ impl VoteEligibility {
         let has_promised = recovered.accepted_epoch > Some(Epoch(0));
         let is_blank = recovered.may_be_wiped && recovered.current_epoch <= Some(Epoch(0)) && recovered.last_zxid == Zxid::ZERO;
         let unusable = ReadableCopy { last: GIVEN_UP, ..ReadableCopy::default() };
-        let (state, copy) = match (recovered.is_uninitialized, recovered.is_damaged) {
+        let (state, copy) = match (recovered.is_uninitialized, recovered.is_corrupt) {
             (true, true) => {
-                (Eligibility::Recovering(DoubtCause::Damaged), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable }))
+                (Eligibility::Recovering(DoubtCause::Corrupt), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable }))
             }
             (true, false) if recovered.may_be_wiped => (Eligibility::Recovering(DoubtCause::Lost), Some(ReadableCopy::default())),
             (true, false) => (Eligibility::Recovering(DoubtCause::Lost), Some(unusable)),
@@ -158,7 +158,7 @@ impl VoteEligibility {
             (Eligibility::Restarting, _) | (_, Eligibility::New) => false,
             (_, Eligibility::Eligible) => self.copy.is_none(),
             (_, Eligibility::Recovering(DoubtCause::Empty)) => self.state == Eligibility::New || self.has_abandoned,
-            (from, Eligibility::Recovering(doubt)) => from == Eligibility::Diverged && doubt == DoubtCause::Damaged && self.copy.is_some(),
+            (from, Eligibility::Recovering(doubt)) => from == Eligibility::Diverged && doubt == DoubtCause::Corrupt && self.copy.is_some(),
             (_, Eligibility::Diverged) => self.has_own_history(),
             (from, Eligibility::Pending) => from == Eligibility::Eligible && self.restored.is_some(),
             (_, Eligibility::Restarting) => self.copy.is_some_and(|copy| copy.last >= Zxid::ZERO),
@@ -169,7 +169,7 @@ impl VoteEligibility {
 
     pub(super) fn note_findings(&mut self, findings: &StartFindings, now_ms: i64) {
         assert!(
-            findings.copy.is_none() || self.state == Eligibility::Recovering(DoubtCause::Damaged),
+            findings.copy.is_none() || self.state == Eligibility::Recovering(DoubtCause::Corrupt),
             "only damaged files have a readable part"
         );
         self.copy = findings.copy.or(self.copy);
@@ -188,7 +188,7 @@ impl VoteEligibility {
     }
 
     fn has_own_history(&self) -> bool {
-        matches!(self.state, Eligibility::Eligible | Eligibility::Recovering(DoubtCause::Damaged))
+        matches!(self.state, Eligibility::Eligible | Eligibility::Recovering(DoubtCause::Corrupt))
     }
 
     pub(super) fn note_data(&mut self, has_data: bool) {
@@ -266,7 +266,7 @@ impl VoteEligibility {
     /// Clears the divergence, because a leader has confirmed that it has this server's last txn.
     pub(super) fn meets_own_history(&mut self) {
         if self.state == Eligibility::Diverged {
-            self.enter(if self.copy.is_some() { Eligibility::Recovering(DoubtCause::Damaged) } else { Eligibility::Eligible });
+            self.enter(if self.copy.is_some() { Eligibility::Recovering(DoubtCause::Corrupt) } else { Eligibility::Eligible });
         }
     }
 
@@ -314,7 +314,7 @@ impl VoteEligibility {
             Eligibility::Recovering(doubt) => Some(doubt),
             Eligibility::Diverged => Some(DoubtCause::OtherHistory),
             Eligibility::Pending => Some(DoubtCause::Restored),
-            Eligibility::Restarting => Some(DoubtCause::Damaged),
+            Eligibility::Restarting => Some(DoubtCause::Corrupt),
         }
     }
 
@@ -331,7 +331,7 @@ impl VoteEligibility {
         self.copy.filter(|_| !self.has_abandoned)
     }
 
-    /// Returns the last readable zxid of this server's damaged files, if it must restart from them because no voter has newer data.
+    /// Returns the last readable zxid of this server's corrupt files, if it must restart from them because no voter has newer data.
     pub(super) fn accepted_copy(&self) -> Option<Zxid> {
         (self.state == Eligibility::Restarting).then(|| self.copy().map_or(Zxid::ZERO, |copy| copy.last))
     }
@@ -406,8 +406,8 @@ impl VoteEligibility {
     pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<KeepReason> {
         match self.state {
             _ if self.has_abandoned || self.is_pending() => Some(KeepReason::OtherHistory),
-            Eligibility::Recovering(DoubtCause::Damaged) if is_shared && !self.backs_best => Some(KeepReason::Superseded),
-            Eligibility::Recovering(DoubtCause::Damaged) => Some(KeepReason::Damaged),
+            Eligibility::Recovering(DoubtCause::Corrupt) if is_shared && !self.backs_best => Some(KeepReason::Superseded),
+            Eligibility::Recovering(DoubtCause::Corrupt) => Some(KeepReason::Corrupt),
             _ => None,
         }
     }

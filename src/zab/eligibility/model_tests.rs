@@ -26,7 +26,7 @@ enum Disk {
     #[default]
     Intact,
     Wiped,
-    Damaged,
+    Corrupt,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl State {
     /// Starts the production code on a server's files.
     fn eligibility(&self, index: usize) -> VoteEligibility {
         let server = self.servers[index];
-        let is_damaged = server.disk == Disk::Damaged;
+        let is_corrupt = server.disk == Disk::Corrupt;
         let current_epoch = Some(Epoch(server.current.into()));
         let last_zxid = self.last(server.log);
         let mut eligibility = VoteEligibility::new(&Recovered {
@@ -126,12 +126,12 @@ impl State {
             current_epoch,
             last_zxid,
             recent: Vec::new(),
-            is_uninitialized: is_damaged,
-            is_damaged,
+            is_uninitialized: is_corrupt,
+            is_corrupt,
             may_be_wiped: true,
         });
         let findings = StartFindings {
-            copy: is_damaged.then(|| ReadableCopy::new(last_zxid, None, self.last(server.hidden), true).with_current_epoch(current_epoch)),
+            copy: is_corrupt.then(|| ReadableCopy::new(last_zxid, None, self.last(server.hidden), true).with_current_epoch(current_epoch)),
             has_diverged: server.has_diverged,
             clock_epoch: Epoch(self.past.clock_epoch.into()),
             ..StartFindings::default()
@@ -178,7 +178,7 @@ enum Violation {
 /// A deliberately wrong rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mistake {
-    DamagedServerVotes,
+    CorruptServerVotes,
     RanksOnlyAQuorum,
     RanksByEpochFile,
     IgnoresEpochFile,
@@ -260,21 +260,21 @@ impl Model {
     fn disk_faults(&self, state: &State, index: usize, steps: &mut Vec<Step>) {
         let mut next = *state;
         next.past.faults += 1;
-        let disk = if self.makes(Mistake::DamagedServerVotes) { Disk::Intact } else { Disk::Damaged };
-        let damaged = Server { disk, ..state.servers[index].looking() };
+        let disk = if self.makes(Mistake::CorruptServerVotes) { Disk::Intact } else { Disk::Corrupt };
+        let corrupt = Server { disk, ..state.servers[index].looking() };
         let mut add = |text, server| steps.push((text, index, Ok(next.with(index, server))));
         // If every voter were empty, the servers would start a new ensemble.
         if self.select(|other| other != index && state.servers[other].log != 0) != 0 {
             add("is wiped", Server { disk: Disk::Wiped, ..Server::default() });
         }
-        if damaged.log != 0 {
-            add("loses acceptedEpoch", Server { accepted: 0, ..damaged });
-            add("loses both epoch files", Server { accepted: 0, current: 0, has_loss: false, ..damaged });
+        if corrupt.log != 0 {
+            add("loses acceptedEpoch", Server { accepted: 0, ..corrupt });
+            add("loses both epoch files", Server { accepted: 0, current: 0, has_loss: false, ..corrupt });
         }
-        for first_lost in elements(damaged.log).skip(1) {
-            let log = damaged.log & ((1 << first_lost) - 1);
-            add("loses the end of its log", Server { log, hidden: 0, ..damaged });
-            add("has a corrupt record", Server { log, hidden: damaged.hidden | damaged.log & !log, ..damaged });
+        for first_lost in elements(corrupt.log).skip(1) {
+            let log = corrupt.log & ((1 << first_lost) - 1);
+            add("loses the end of its log", Server { log, hidden: 0, ..corrupt });
+            add("has a corrupt record", Server { log, hidden: corrupt.hidden | corrupt.log & !log, ..corrupt });
         }
     }
 
@@ -387,7 +387,7 @@ impl Model {
         let vote = Candidacy::Vote(Vote { leader: sid, zxid: last, peer_epoch: Epoch(current.into()) });
         let Some(mut report) = state.eligibility(index).report(last) else { return vote };
         match self.mistake {
-            Some(Mistake::RanksByEpochFile) if state.servers[index].disk == Disk::Damaged && state.servers[index].hidden == 0 => {
+            Some(Mistake::RanksByEpochFile) if state.servers[index].disk == Disk::Corrupt && state.servers[index].hidden == 0 => {
                 return vote;
             }
             Some(Mistake::IgnoresEpochFile) => report.current_epoch = Epoch(0),
@@ -529,7 +529,7 @@ fn the_rules_hold_in_every_state() {
 fn wrong_rules_are_rejected() {
     let one_fault = Bounds { faults: 1, ..SMALL };
     for (mistake, bounds, expected) in [
-        (Mistake::DamagedServerVotes, one_fault, Violation::MinorityLosesWrite),
+        (Mistake::CorruptServerVotes, one_fault, Violation::MinorityLosesWrite),
         (Mistake::RanksOnlyAQuorum, one_fault, Violation::MinorityEndsSessions),
         (Mistake::RanksByEpochFile, one_fault, Violation::SurvivingWriteIsLost),
         (Mistake::IgnoresEpochFile, SMALL, Violation::SurvivingWriteIsLost),

@@ -234,7 +234,7 @@ pub enum PacketError {
     },
     /// A checksum shows that the packet was corrupted in transit.
     #[error("checksum mismatch: data was corrupted in transit between the two servers")]
-    Damaged,
+    Corrupt,
     /// More authentication ids, or longer ones, than allowed.
     #[error("invalid size of authentication info: {size}")]
     AuthInfo {
@@ -427,7 +427,7 @@ impl Introduction {
         let Some((before, end)) = data.split_last_chunk::<16>() else { return Ok(false) };
         let has_mark = end.starts_with(CHECKSUM_MARK);
         let is_right = end.ends_with(&Self::checksum(zxid, before));
-        if has_mark == is_right { Ok(has_mark) } else { Err(PacketError::Damaged) }
+        if has_mark == is_right { Ok(has_mark) } else { Err(PacketError::Corrupt) }
     }
 
     /// Parses the fields that are present, because ZooKeeper sends fewer (docs/protocol/quorum.md §5.3).

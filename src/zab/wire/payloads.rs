@@ -45,7 +45,7 @@ pub struct Holding {
 pub struct DataReport {
     /// The txns that the voter has.
     pub holding: Holding,
-    /// The `currentEpoch` of damaged files. It is 0 if that file is unreadable. A negative value
+    /// The `currentEpoch` of corrupt files. It is 0 if that file is unreadable. A negative value
     /// identifies a pending restore.
     pub current_epoch: Epoch,
 }

@@ -78,14 +78,14 @@ impl Zab {
     /// is the wall clock at the monotonic time `now_ms`.
     ///
     /// # Panics
-    /// If the findings describe corrupt files, but `Recovered::is_damaged` is not set.
+    /// If the findings describe corrupt files, but `Recovered::is_corrupt` is not set.
     #[must_use]
     pub fn new(settings: Settings, durable: DurableState, wall_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) -> Self {
         let DurableState { recovered, findings, has_data, loss, restore, ran_alone } = durable;
         let Recovered { accepted_epoch, current_epoch, .. } = recovered;
         let mut core = Core::new(settings, recovered, outputs);
         // Corrupt epoch files are not rewritten, because the next startup would then miss the corruption.
-        let is_damaged = core.eligibility.doubt() == Some(DoubtCause::Damaged);
+        let is_corrupt = core.eligibility.doubt() == Some(DoubtCause::Corrupt);
         core.note_findings(&findings, now_ms);
         core.eligibility.ran_alone = ran_alone;
         if let Some(has_data) = has_data {
@@ -103,7 +103,7 @@ impl Zab {
                 core.eligibility.note_restore(record, wall_ms - now_ms);
                 core.eligibility.review_restore(core.history.last(), core.current_epoch);
             }
-            if !is_damaged {
+            if !is_corrupt {
                 core.raise_epoch_files(accepted_epoch, current_epoch, outputs);
             }
             // The delay lets the other voters choose a leader first, so a sole voter needs none.

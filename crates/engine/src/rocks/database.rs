@@ -158,6 +158,6 @@ pub(super) fn classify(text: &str) -> EngineError {
     } else if (text.contains("IO error") && !text.contains("No such file")) || text.starts_with("Failed to create") {
         EngineError::Io(text.to_owned())
     } else {
-        EngineError::Damaged(text.to_owned())
+        EngineError::Corrupt(text.to_owned())
     }
 }

@@ -19,17 +19,17 @@ pub(super) fn read(dir: &Path) -> Result<Vec<u8>, EngineError> {
     let read = |name: &str| {
         fs::read(dir.join(name)).map_err(|error| match error.kind() {
             ErrorKind::NotFound if name == "CURRENT" && !has_tables(dir) => EngineError::Missing,
-            ErrorKind::NotFound => EngineError::Damaged(format!("the file {name} is missing")),
+            ErrorKind::NotFound => EngineError::Corrupt(format!("the file {name} is missing")),
             _ => EngineError::Io(format!("{name}: {error}")),
         })
     };
     let current = read("CURRENT")?;
     let number = str::from_utf8(&current).ok().and_then(|text| text.strip_prefix("MANIFEST-")?.trim_end().parse::<u64>().ok());
-    let number = number.ok_or_else(|| EngineError::Damaged("the file CURRENT names no manifest".to_owned()))?;
+    let number = number.ok_or_else(|| EngineError::Corrupt("the file CURRENT names no manifest".to_owned()))?;
     let name = format!("MANIFEST-{number:06}");
     let bytes = read(&name)?;
-    if bytes.chunks(BLOCK_BYTES).any(is_damaged) {
-        return Err(EngineError::Damaged(format!("a record of {name} does not match its checksum")));
+    if bytes.chunks(BLOCK_BYTES).any(is_corrupt) {
+        return Err(EngineError::Corrupt(format!("a record of {name} does not match its checksum")));
     }
     Ok(bytes)
 }
@@ -105,7 +105,7 @@ fn has_tables(dir: &Path) -> bool {
     fs::read_dir(dir).into_iter().flatten().flatten().any(|file| file.path().extension().is_some_and(|extension| extension == "sst"))
 }
 
-fn is_damaged(mut block: &[u8]) -> bool {
+fn is_corrupt(mut block: &[u8]) -> bool {
     while let Some(header) = block.first_chunk::<HEADER_BYTES>().filter(|_| block.iter().any(|&byte| byte != 0)) {
         let stored = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
         let length = usize::from(u16::from_le_bytes([header[4], header[5]]));

@@ -209,7 +209,7 @@ impl Engine for Rocks {
     }
 
     fn fail(&self, reason: &str) -> ! {
-        self.database.fail(&EngineError::Damaged(reason.to_owned()))
+        self.database.fail(&EngineError::Corrupt(reason.to_owned()))
     }
 
     fn fail_with(&self, error: &EngineError) -> ! {

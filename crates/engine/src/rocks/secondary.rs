@@ -55,7 +55,7 @@ fn open_state(dir: &Path, options: &Options, manifest: &[u8]) -> Result<DB, Engi
         return Ok(db);
     }
     let missing = expected.iter().map(|number| format!("{number:06}.sst")).find(|name| !dir.join(name).exists());
-    Err(EngineError::Damaged(missing.map_or_else(
+    Err(EngineError::Corrupt(missing.map_or_else(
         || "a table file is truncated, or does not match its checksum".to_owned(),
         |name| format!("the file {name} is missing"),
     )))

@@ -79,7 +79,7 @@ fn each_access_mode_allows_only_its_own_operations() {
     assert!(files(dir.path()) == before);
     for part in [".sst", "MANIFEST", "CURRENT"] {
         fs::remove_file(file(dir.path(), part).0).unwrap();
-        assert!(matches!(open(dir.path(), Access::Write), Err(EngineError::Damaged(_))), "{part}");
+        assert!(matches!(open(dir.path(), Access::Write), Err(EngineError::Corrupt(_))), "{part}");
     }
 }
 
@@ -97,7 +97,7 @@ fn a_reader_beside_the_writer_keeps_its_state_through_a_compaction() {
 
 /// RocksDB alone would open the state before the newest table.
 #[test]
-fn a_reader_beside_the_writer_notices_every_damaged_table() {
+fn a_reader_beside_the_writer_notices_every_corrupt_table() {
     let (dir, engine) = store(3);
     drop(engine);
     assert_eq!(crate::read_through(dir.path()), Ok(()));
@@ -106,10 +106,10 @@ fn a_reader_beside_the_writer_notices_every_damaged_table() {
         let mut flipped = bytes.clone();
         flipped[offset] ^= 1;
         fs::write(&path, flipped).unwrap();
-        assert!(matches!(crate::read_through(dir.path()), Err(EngineError::Damaged(_))), "{offset}");
+        assert!(matches!(crate::read_through(dir.path()), Err(EngineError::Corrupt(_))), "{offset}");
     }
     fs::remove_file(path).unwrap();
-    assert!(matches!(open_beside(dir.path()), Err(EngineError::Damaged(reason)) if reason.contains(".sst is missing")));
+    assert!(matches!(open_beside(dir.path()), Err(EngineError::Corrupt(reason)) if reason.contains(".sst is missing")));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn a_flipped_bit_is_refused_or_harmless() {
             flipped[bit / 8] ^= 1 << (bit % 8);
             std::io::Write::write_all(&mut fs::File::options().write(true).open(&path).unwrap(), &flipped).unwrap();
             match open(dir.path(), Access::Read).and_then(|engine| caught(|| all(&*engine.view()))) {
-                Err(EngineError::Damaged(_)) => refused += 1,
+                Err(EngineError::Corrupt(_)) => refused += 1,
                 found => assert_eq!(found.as_ref(), Ok(&expected), "bit {bit} of {}", path.display()),
             }
         }
@@ -182,7 +182,7 @@ fn corruption_found_by_a_compaction_stops_an_idle_engine() {
         std::thread::sleep(Duration::from_millis(10));
         caught(|| engine.check()).err()
     });
-    assert!(matches!(&failure, Some(EngineError::Damaged(reason)) if reason.contains("checksum mismatch")), "{failure:?}");
+    assert!(matches!(&failure, Some(EngineError::Corrupt(reason)) if reason.contains("checksum mismatch")), "{failure:?}");
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub enum Fault {
     /// The file is not in any supported format.
     UnknownFormat,
     /// The named part is malformed.
-    Damaged(String),
+    Corrupt(String),
     /// The file uses the named feature, which is not supported.
     Unsupported(String),
     /// The password is wrong or the file is corrupt. The two cases cannot be distinguished.
@@ -37,7 +37,7 @@ trait Intact<T> {
 
 impl<T> Intact<T> for Option<T> {
     fn intact(self) -> Result<T, Fault> {
-        self.ok_or_else(|| Fault::Damaged("the content".to_owned()))
+        self.ok_or_else(|| Fault::Corrupt("the content".to_owned()))
     }
 }
 
@@ -102,8 +102,8 @@ impl Contents {
     }
 
     fn add_certificate(&mut self, der: &[u8], place: Place) -> Result<(), Fault> {
-        let damaged = || Fault::Damaged(format!("certificate {}", self.certificates.len() + 1));
-        let der = Certificate::parse(der).ok_or_else(damaged)?.encoded;
+        let corrupt = || Fault::Corrupt(format!("certificate {}", self.certificates.len() + 1));
+        let der = Certificate::parse(der).ok_or_else(corrupt)?.encoded;
         self.certificates.push(der.to_vec());
         match place {
             Place::Alone => self.trusted.push(der.to_vec()),

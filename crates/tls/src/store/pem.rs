@@ -14,14 +14,14 @@ pub fn decode(bytes: &[u8], password: &mut Password<'_>, contents: &mut Contents
     let mut blocks = text.split("-----BEGIN ").skip(1).zip(1..).peekable();
     blocks.peek().ok_or(Fault::UnknownFormat)?;
     for (block, number) in blocks {
-        let damaged = || Fault::Damaged(format!("PEM block {number}"));
-        let (label, rest) = block.split_once("-----").ok_or_else(damaged)?;
-        let (body, _) = rest.split_once("-----END ").filter(|(_, after)| !after.contains("-----END ")).ok_or_else(damaged)?;
+        let corrupt = || Fault::Corrupt(format!("PEM block {number}"));
+        let (label, rest) = block.split_once("-----").ok_or_else(corrupt)?;
+        let (body, _) = rest.split_once("-----END ").filter(|(_, after)| !after.contains("-----END ")).ok_or_else(corrupt)?;
         let (headers, data): (Vec<_>, Vec<_>) = body.split(['\r', '\n']).partition(|line| line.contains(':'));
-        let der = STANDARD.decode(data.concat().split_whitespace().collect::<String>()).map_err(|_| damaged())?;
+        let der = STANDARD.decode(data.concat().split_whitespace().collect::<String>()).map_err(|_| corrupt())?;
         match label {
             "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" => contents.add_certificate(&der, Place::Alone)?,
-            "X509 CRL" => contents.crls.push(Crl::parse(&der).ok_or_else(damaged)?),
+            "X509 CRL" => contents.crls.push(Crl::parse(&der).ok_or_else(corrupt)?),
             "ENCRYPTED PRIVATE KEY" => contents.keys.push(password.decrypt_key(Reader(&der))),
             _ if label.ends_with("PRIVATE KEY") => {
                 contents.keys.push(match headers.iter().find_map(|line| line.trim().strip_prefix("DEK-Info:")) {

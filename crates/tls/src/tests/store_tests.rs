@@ -84,7 +84,7 @@ fn a_message_has_key_file_cause_and_remedy() {
 fn the_work_to_decode_a_store_is_bounded() {
     let fault = |bytes: &[u8]| store::Contents::decode(bytes, "changeit", 100).err();
     assert!(matches!(fault(include_bytes!("../../fixtures/ec.p12")), Some(store::Fault::Unsupported(what)) if what.contains("rounds")));
-    assert!(matches!(fault(&[0x30, 0x80].repeat(1 << 20)), Some(store::Fault::Damaged(_))));
+    assert!(matches!(fault(&[0x30, 0x80].repeat(1 << 20)), Some(store::Fault::Corrupt(_))));
 }
 
 #[test]

@@ -77,7 +77,7 @@ impl Workspace {
             return Err(BackupError::Unavailable(why));
         }
         if let Some(why) = replay.snapshot_fault.take() {
-            return Err(BackupError::Damaged(why));
+            return Err(BackupError::Corrupt(why));
         }
         let found = found?;
         replay.apply_waiting();

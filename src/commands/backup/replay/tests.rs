@@ -82,5 +82,5 @@ fn a_snapshot_with_an_orphan_is_corrupt_in_a_store_too() {
         Ok(())
     };
     let replayed = Workspace { memory_bytes: 0, near: None }.replay(read);
-    assert!(matches!(replayed, Err(BackupError::Damaged(why)) if why.contains("no parent for /a/b")));
+    assert!(matches!(replayed, Err(BackupError::Corrupt(why)) if why.contains("no parent for /a/b")));
 }

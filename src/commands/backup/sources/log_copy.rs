@@ -113,7 +113,7 @@ fn copy_log(logs: Vec<(LogReader, u64)>, base: Zxid, last: Zxid, dir: &Path) -> 
             }
             LogStep::End => target.roll().map(drop).map_err(fatal)?,
             // The caller loads the copy, and so finds out whether anything is missing.
-            LogStep::Gap(..) | LogStep::Damage(_) => {}
+            LogStep::Gap(..) | LogStep::Corruption(_) => {}
         }
         if waiting >= BATCH_BYTES {
             target.commit().map_err(fatal)?;

@@ -102,7 +102,7 @@ impl PartialReplay<'_> {
             Ok(match step {
                 LogStep::Txn(zxid, payload) => zxid <= base || Txn::decode(payload).is_ok_and(|txn| visit(&txn)),
                 LogStep::End => true,
-                LogStep::Gap(..) | LogStep::Damage(_) => false,
+                LogStep::Gap(..) | LogStep::Corruption(_) => false,
             })
         });
         walked.map(drop)

@@ -218,7 +218,7 @@ fn translate_snapshot(
     let mut visitor = EachStat(|stat: StatPersisted| differs |= owner(stat.ephemeral_owner) != stat.ephemeral_owner);
     match read_snapshot(fs.as_ref(), &original, snapshot.compression, &mut visitor) {
         // Servers skip a corrupt snapshot, so it needs no translation.
-        Err(StorageError::SnapshotDamaged { .. }) => return Ok(None),
+        Err(StorageError::SnapshotCorrupt { .. }) => return Ok(None),
         read => read?,
     };
     if !differs {

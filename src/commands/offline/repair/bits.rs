@@ -57,16 +57,16 @@ mod tests {
         let stored = u64::from(adler(&sound));
         for index in 0..sound.len() {
             for bit in 0..8 {
-                let mut damaged = sound.clone();
-                damaged[index] ^= 1 << bit;
-                assert_eq!(find(&damaged, stored, adler(&damaged)), Some(FlippedBit::Payload { index, value: sound[index] }));
+                let mut corrupt = sound.clone();
+                corrupt[index] ^= 1 << bit;
+                assert_eq!(find(&corrupt, stored, adler(&corrupt)), Some(FlippedBit::Payload { index, value: sound[index] }));
             }
         }
         for bit in 0..64 {
             assert_eq!(find(&sound, stored ^ (1 << bit), adler(&sound)), Some(FlippedBit::Checksum));
         }
-        let mut damaged = sound.clone();
-        damaged[10..14].fill(0xee);
-        assert_eq!(find(&damaged, stored, adler(&damaged)), None);
+        let mut corrupt = sound.clone();
+        corrupt[10..14].fill(0xee);
+        assert_eq!(find(&corrupt, stored, adler(&corrupt)), None);
     }
 }

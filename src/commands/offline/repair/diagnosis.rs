@@ -81,7 +81,7 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
     let last = found.report.last_zxid;
     if let Some(Err(reason)) = found.tree.freeze().map(|store| store.verify()) {
         let remedy = if place.has_other_voters { "If the other members are healthy, use --refetch" } else { "Restore a backup" };
-        return Ok(damaged_store(fs, place, last, format!("the disk store is corrupt: {reason}. {remedy}")));
+        return Ok(corrupt_store(fs, place, last, format!("the disk store is corrupt: {reason}. {remedy}")));
     }
     let wrong =
         found.differs_at.map(|zxid| format!("digest mismatch: the tree's digest differs from the one stored with transaction {zxid}"));
@@ -95,21 +95,21 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
     })
 }
 
-fn damaged_store(fs: &dyn FileSystem, place: &DataDirectories, last: Zxid, problem: String) -> Diagnosis {
+fn corrupt_store(fs: &dyn FileSystem, place: &DataDirectories, last: Zxid, problem: String) -> Diagnosis {
     wrong_tree::without_store(fs, place, last, &problem).map_or(Diagnosis::Hopeless(problem), Diagnosis::Repairable)
 }
 
 /// Finds the first remaining problem in files from which the database could be loaded.
 fn left_to_repair(fs: &dyn FileSystem, place: &DataDirectories, found: &RestoredDatabase) -> Result<Option<RepairStep>, ToolError> {
     let last = found.report.last_zxid;
-    if !found.report.damaged_snapshots.is_empty() {
-        let names: Vec<_> = found.report.damaged_snapshots.iter().map(|path| path.display().to_string()).collect();
+    if !found.report.corrupt_snapshots.is_empty() {
+        let names: Vec<_> = found.report.corrupt_snapshots.iter().map(|path| path.display().to_string()).collect();
         return Ok(Some(RepairStep {
             problem: format!("corrupt snapshot: {}", names.join(", ")),
             remedy: format!("the snapshot is moved away; an older snapshot and the log lead to {last}"),
             loss: None,
             is_optional: true,
-            action: FileAction::SetAside(found.report.damaged_snapshots.clone()),
+            action: FileAction::SetAside(found.report.corrupt_snapshots.clone()),
         }));
     }
     let unfinished = unfinished_files(fs, place)?;
@@ -177,14 +177,14 @@ fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) ->
         step(FileAction::SetAside(place.mark_files()), format!("{MARK_NAME} is moved away; the server continues from {last}"), Some(loss))
     };
     match error {
-        StorageError::LogDamaged { path, last, .. } if path.ends_with(MARK_NAME) => {
+        StorageError::LogCorrupt { path, last, .. } if path.ends_with(MARK_NAME) => {
             without_mark(last, format!("transactions after {last}, if there were any"))
         }
         StorageError::LogDirectoryEmpty { lock, .. } => {
             let loss = "all transactions after the newest snapshot or the disk store. Check first that the log disk is mounted";
             step(FileAction::Create(lock), "a new, empty transaction log is started".to_owned(), Some(loss.to_owned()))
         }
-        StorageError::LogDamaged { path, offset, last, .. } => match whole_record(fs, &path, offset, last, &problem)? {
+        StorageError::LogCorrupt { path, offset, last, .. } => match whole_record(fs, &path, offset, last, &problem)? {
             Some(step) => Ok(Diagnosis::Repairable(step)),
             None => unreadable_after(fs, place, &path, offset, last, problem),
         },
@@ -198,13 +198,13 @@ fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) ->
             let loss = format!("transactions after {reached} up to {needed}, and all later transactions that depend on them");
             aside(path, format!("the file is moved away; the server continues from {reached}"), Some(loss))
         }
-        StorageError::StoreDamaged { .. } => Ok(match damaged_store(fs, place, Zxid::ZERO, problem.clone()) {
+        StorageError::StoreCorrupt { .. } => Ok(match corrupt_store(fs, place, Zxid::ZERO, problem.clone()) {
             hopeless @ Diagnosis::Hopeless(_) => {
                 end_of_best_copy(&place.options, &place.settings).map_or(hopeless, |last| Diagnosis::Salvageable(problem.clone(), last))
             }
             diagnosis => diagnosis,
         }),
-        StorageError::InstallDamaged { path } => {
+        StorageError::InstallCorrupt { path } => {
             aside(path, "the file is moved away; the server continues with the previous snapshots and logs".to_owned(), None)
         }
         error @ (StorageError::Io { .. } | StorageError::LogUnreadable { .. }) => Err(error.into()),

@@ -5,11 +5,11 @@ use std::path::Path;
 use super::diagnosis::{FileAction, RepairStep};
 use super::{RepairReport, refusal};
 use crate::commands::offline::args::RepairArguments;
-use crate::commands::offline::failure::{DAMAGED, OK, ToolError};
+use crate::commands::offline::failure::{CORRUPT, OK, ToolError};
 use crate::config::Config;
 use crate::ids::ServerId;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR};
-use crate::storage::kept_files::DAMAGED_DIR;
+use crate::storage::kept_files::CORRUPT_DIR;
 use crate::storage::waiting_note::WaitingNote;
 use crate::storage::{FileSystem, divergence, whole_file};
 
@@ -42,7 +42,7 @@ pub(super) fn run(
         (false, None) => ("this member has not reported that it is waiting for other members", UNKNOWN_LOSS),
     };
     let remedy = match leaves_history {
-        true => format!("this member replaces its data with the data of the other members; its old files are kept in {DAMAGED_DIR}"),
+        true => format!("this member replaces its data with the data of the other members; its old files are kept in {CORRUPT_DIR}"),
         false => "the most up-to-date running replica becomes leader, with all of its readable data; the other files are kept".to_owned(),
     };
     let step = RepairStep {
@@ -55,7 +55,7 @@ pub(super) fn run(
     report.step(&step, "If an absent member with intact data can be started, start it instead.")?;
     if let Some(refusal) = refusal(arguments, true, report)? {
         report.finish(false, refusal, None)?;
-        return Ok(DAMAGED);
+        return Ok(CORRUPT);
     }
     let write = || whole_file::write(fs, &path, if leaves_history { &[] } else { KEEPS_HISTORY.as_bytes() });
     // The server's user may own only version-2.

@@ -17,7 +17,7 @@ use diagnosis::{Diagnosis, FileAction, RepairStep};
 use serde_json::{Value, json};
 
 use super::args::RepairArguments;
-use super::failure::{DAMAGED, OK, ToolError};
+use super::failure::{CORRUPT, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
 use crate::config::{self, Config};
 use crate::console::{guarded, identity, named_files};
@@ -215,19 +215,19 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
             }
             Diagnosis::Hopeless(text) => {
                 report.finish(false, &format!("No server can start on these files: {text}"), change.copies.as_deref())?;
-                return Ok(DAMAGED);
+                return Ok(CORRUPT);
             }
             Diagnosis::Repairable(step) => step,
         };
         if (&step.problem, &step.remedy) == (&before.0, &before.1) {
             report.finish(false, &format!("The repair did not help: {}. Restore a backup.", step.problem), change.copies.as_deref())?;
-            return Ok(DAMAGED);
+            return Ok(CORRUPT);
         }
         report.step(&step, place.remark(fs, &step))?;
         if let Some(refusal) = refusal(arguments, step.loss.is_some(), &mut report)? {
             let can_start = if step.is_optional { " A Paddock server can start on these files without this repair." } else { "" };
             report.finish(step.is_optional, &format!("{refusal}{can_start}"), change.copies.as_deref())?;
-            return Ok(if step.is_optional { OK } else { DAMAGED });
+            return Ok(if step.is_optional { OK } else { CORRUPT });
         }
         if step.discards_txns() {
             has_discarded = true;
@@ -305,7 +305,7 @@ fn refetch(
     report.step(&step, remark)?;
     if let Some(refusal) = refusal(arguments, step.loss.is_some(), report)? {
         report.finish(false, refusal, None)?;
-        return Ok(DAMAGED);
+        return Ok(CORRUPT);
     }
     if let Some(store) = unreadable_store {
         // Do this first, because `Directories::open` fails on an unreadable store link.
@@ -339,8 +339,8 @@ fn unreadable_store(fs: &dyn FileSystem, place: &DataDirectories) -> Result<Opti
             let is_unreadable = |dir: &PathBuf| dir.is_dir() && !matches!(StoreIdentity::read(fs, dir), Ok(Some(_)));
             Ok(link.map(|link| link.store_dir(snap_dir)).filter(is_unreadable))
         }
-        Err(error) if error.is_damage() && place.store_dir.is_some() => Ok(place.store_dir.clone()),
-        Err(error) if error.is_damage() => Err(ToolError::Arguments(format!("{error}. With --config the store can be moved away too"))),
+        Err(error) if error.is_corruption() && place.store_dir.is_some() => Ok(place.store_dir.clone()),
+        Err(error) if error.is_corruption() => Err(ToolError::Arguments(format!("{error}. With --config the store can be moved away too"))),
         Err(error) => Err(error.into()),
     }
 }

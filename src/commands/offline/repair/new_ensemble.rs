@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::diagnosis::{self, Diagnosis, FileAction, RepairStep};
 use super::{FileEditor, RepairReport, refusal};
 use crate::commands::offline::args::RepairArguments;
-use crate::commands::offline::failure::{DAMAGED, OK, ToolError};
+use crate::commands::offline::failure::{CORRUPT, OK, ToolError};
 use crate::config::{EnsembleSettings, Member, MemberAddress, Members, Role, with_dynamic_file};
 use crate::console::identity::as_caller;
 use crate::console::{guarded, new_file};
@@ -73,7 +73,7 @@ pub(super) fn run(
     report.step(&step, "If several servers have survived, continue only on the one with the highest transaction.")?;
     if let Some(refusal) = refusal(arguments, true, report)? {
         report.finish(false, refusal, None)?;
-        return Ok(DAMAGED);
+        return Ok(CORRUPT);
     }
     let (file, text) = save_config(fs, file, change)?;
     if epochs.current.is_none() {

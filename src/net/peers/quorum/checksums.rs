@@ -60,13 +60,13 @@ pub(super) fn checked_length(buffer: &[u8], bytes_max: usize) -> Result<Option<u
     let number = |place: usize| u32::from_be_bytes(head.as_chunks().0[place]);
     let length = number(0) as usize;
     if number(0) != !number(1) {
-        return Err(PacketError::Damaged);
+        return Err(PacketError::Corrupt);
     }
     if length > bytes_max {
         return Err(PacketError::TooLarge { type_code: BEGIN, size: length as i64, limit: bytes_max });
     }
     match rest.get(..length) {
-        Some(content) if crc32fast::hash(content) != number(2) => Err(PacketError::Damaged),
+        Some(content) if crc32fast::hash(content) != number(2) => Err(PacketError::Corrupt),
         content => Ok(content.map(<[u8]>::len)),
     }
 }

@@ -125,7 +125,7 @@ impl PacketDecoder {
             }
             None if self.checked_bytes == Some(0) => Ok(None),
             // Packets never span frames, so a partial packet means that the frame is corrupt.
-            None if self.checked_bytes.is_some() => Err(PacketError::Damaged),
+            None if self.checked_bytes.is_some() => Err(PacketError::Corrupt),
             None if self.buffer.len() > self.data_bytes_max + PACKET_BYTES_BEYOND_DATA => {
                 Err(PacketError::AuthInfo { size: self.buffer.len() as i64 })
             }
@@ -247,7 +247,7 @@ mod tests {
                 let mut changed = stream.clone();
                 changed[bit / 8] ^= 1 << (bit % 8);
                 let before = if bit / 8 < framed(&[&bytes(&packets[..2])]).len() { 0 } else { 2 };
-                assert_eq!(unframe(&changed, step), (packets[..before].to_vec(), Some(PacketError::Damaged)), "bit {bit}");
+                assert_eq!(unframe(&changed, step), (packets[..before].to_vec(), Some(PacketError::Corrupt)), "bit {bit}");
             }
         }
     }
@@ -287,7 +287,7 @@ mod tests {
     fn a_frame_is_bounded_and_holds_whole_packets() {
         let long = framed(&[&vec![0; 2 << 20]]);
         assert!(matches!(unframe(&long[..12], 12).1, Some(PacketError::TooLarge { .. })));
-        assert_eq!(unframe(&framed(&[&bytes(&[Packet::UpToDate])[..19]]), 1).1, Some(PacketError::Damaged));
+        assert_eq!(unframe(&framed(&[&bytes(&[Packet::UpToDate])[..19]]), 1).1, Some(PacketError::Corrupt));
     }
 
     #[test]

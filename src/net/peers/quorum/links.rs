@@ -69,7 +69,7 @@ struct QuorumLinkTable {
     unchecked_bytes: usize,
     leader: Option<(LinkId, LeaderSlot)>,
     /// For each member, the number of connections closed because data from that member was corrupted in transit.
-    damaged: BTreeMap<ServerId, u64>,
+    corrupt: BTreeMap<ServerId, u64>,
     /// For each member, why this server closed its last broken connection as a learner.
     learner_faults: BTreeMap<ServerId, String>,
     /// Connections with packets that are queued and not written.
@@ -281,7 +281,7 @@ impl QuorumLinks {
             findings::count(Code::NetworkCorruption, &text);
             let mut table = self.table.lock();
             if table.members.contains_key(&sid) {
-                *table.damaged.entry(sid).or_default() += 1;
+                *table.corrupt.entry(sid).or_default() += 1;
             }
         }
     }
@@ -298,10 +298,10 @@ impl QuorumLinks {
         self.table.lock().learner_faults.get(&sid).cloned()
     }
 
-    pub(in crate::net::peers) fn damaged(&self) -> BTreeMap<ServerId, u64> {
+    pub(in crate::net::peers) fn corrupt(&self) -> BTreeMap<ServerId, u64> {
         let table = self.table.lock();
         let others = table.members.keys().filter(|sid| **sid != self.settings.server_id);
-        others.map(|sid| (*sid, table.damaged.get(sid).copied().unwrap_or(0))).collect()
+        others.map(|sid| (*sid, table.corrupt.get(sid).copied().unwrap_or(0))).collect()
     }
 
     // Learners.

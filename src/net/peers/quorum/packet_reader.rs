@@ -130,7 +130,7 @@ impl PacketReader {
                     self.decoder.begin_frames();
                     link.begin_frames();
                 }
-                Ok(Some(_)) if self.expects_frames => return Err(invalid(PacketError::Damaged)),
+                Ok(Some(_)) if self.expects_frames => return Err(invalid(PacketError::Corrupt)),
                 Ok(Some(packet)) => {
                     let is_last = matches!(packet, Packet::Snap { .. });
                     if inputs.is_empty() {
@@ -167,5 +167,5 @@ pub(in crate::net::peers) fn invalid(error: PacketError) -> io::Error {
 
 /// Whether `error` means that received data was corrupted in transit.
 pub(super) fn is_corruption(error: &io::Error) -> bool {
-    error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&PacketError::Damaged)
+    error.get_ref().and_then(|inner| inner.downcast_ref()) == Some(&PacketError::Corrupt)
 }

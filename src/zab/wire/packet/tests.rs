@@ -108,7 +108,7 @@ fn a_flipped_bit_in_the_epoch_or_data_of_follower_info_is_detected() {
     for bit in (4 * 8..8 * 8).chain(16 * 8..8 * (bytes.len() - 4)) {
         let mut changed = bytes.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
-        assert_eq!(Packet::decode(changed.into()), Err(PacketError::Damaged), "bit {bit}");
+        assert_eq!(Packet::decode(changed.into()), Err(PacketError::Corrupt), "bit {bit}");
     }
 }
 

@@ -330,5 +330,5 @@ fn a_store_is_not_replaced_by_a_tree_that_lacks_an_epoch() {
     fs.remove(Path::new("/data/version-2/log.200000001")).expect("there");
     fs.remove(Path::new("/data/version-2/paddock.epoch-ends")).expect("there");
     let refusal = setup.recover(&fs).map(drop).expect_err("the files give another tree");
-    assert!(matches!(refusal, StorageError::StoreDamaged { .. }) && refusal.to_string().contains("digest"), "{refusal}");
+    assert!(matches!(refusal, StorageError::StoreCorrupt { .. }) && refusal.to_string().contains("digest"), "{refusal}");
 }
