@@ -193,8 +193,8 @@ impl Replica {
     }
 
     /// Sets this server's memory limit for the tree. The other servers are informed after the next input.
-    pub fn set_ceiling(&mut self, ceiling: Option<crate::zab::Ceiling>) {
-        self.common.zab.set_ceiling(ceiling);
+    pub fn set_tree_limit(&mut self, tree_limit: Option<crate::zab::TreeMemoryLimit>) {
+        self.common.zab.set_tree_limit(tree_limit);
     }
 
     /// Records that the installation of the leader's snapshot has advanced.
@@ -215,8 +215,8 @@ impl Replica {
     /// Returns the server with the lowest memory limit for the tree, and that limit in bytes. Considers this server and the voters that
     /// keep their tree on disk (if `on_disk`) or in memory (otherwise).
     #[must_use]
-    pub fn lowest_ceiling(&self, on_disk: bool) -> Option<(ServerId, i64)> {
-        self.common.zab.lowest_ceiling(on_disk)
+    pub fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+        self.common.zab.lowest_tree_limit(on_disk)
     }
 
     /// Changes the timeouts with which Zab detects failures, starting with the next input.
@@ -290,9 +290,9 @@ impl Replica {
                 self.common.zab.restored(zxid, accepted, now.monotonic_ms, &mut self.common.outputs);
             }
             None => {
-                let ceiling = self.common.zab.own_ceiling();
+                let tree_limit = self.common.zab.own_tree_limit();
                 *self = Self::standalone(self.common.settings.clone(), Arc::clone(&self.shared), sessions, Some(zxid), now);
-                self.set_ceiling(ceiling);
+                self.set_tree_limit(tree_limit);
             }
         }
         old

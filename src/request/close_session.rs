@@ -47,7 +47,7 @@ impl Prepare<'_> {
         let session = self.session;
         let bytes = self.list_bytes() + listed_bytes(path);
         let Err(limit) = self.rules.sizes.check(bytes, |sizes| sizes.ephemerals, self.readers) else { return Ok(()) };
-        let disk_limit = (self.readers.ceiling().pinned / DISK_STORE_SHARE).max(limit as i64) as usize;
+        let disk_limit = (self.readers.tree_limit().pinned / DISK_STORE_SHARE).max(limit as i64) as usize;
         let reason = if self.rules.close_session_txn {
             format!("jute.maxbuffer allows {limit}. Use more sessions, or set closeSessionTxn.enabled=false on all servers")
         } else if bytes > disk_limit {

@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use super::ceiling::{Bounds, Demand, GrowthLimit, Reach, SMALL_GROWTH_BYTES};
 use super::overlay::Record;
 use super::prepare::Prepare;
 use super::subtree_sizes::subtree_of;
+use super::tree_limit::{Bounds, Demand, GrowthLimit, Reach, SMALL_GROWTH_BYTES};
 use crate::proto::error_code::ErrorCode;
 use crate::proto::txn::Body;
 use crate::tree::acl::AclList;
@@ -45,11 +45,11 @@ impl Prepare<'_> {
                     growth.pinned += parent.data_len as i64;
                 }
                 // ACLs are not charged to a session, so an ephemeral with a large new ACL must not use the reserve above the memory limit.
-                if of_acl.whole <= SMALL_GROWTH_BYTES { Reach::Ephemeral } else { Reach::Ceiling }
+                if of_acl.whole <= SMALL_GROWTH_BYTES { Reach::Ephemeral } else { Reach::TreeMemoryLimit }
             }
             OwnerKind::Container if is_bare => Reach::Small,
             OwnerKind::None if is_bare => Reach::Parent,
-            _ => Reach::Ceiling,
+            _ => Reach::TreeMemoryLimit,
         };
         self.admit(path, Demand { growth, reach })
     }
@@ -109,7 +109,7 @@ impl Prepare<'_> {
         paths: impl Iterator<Item = &'p str> + Clone,
     ) -> Option<GrowthLimit> {
         let applied = self.tree.footprint();
-        let bounds = self.overlay.growth.bounds(applied, self.readers.ceiling(), || self.readers.reserve_base());
+        let bounds = self.overlay.growth.bounds(applied, self.readers.tree_limit(), || self.readers.reserve_base());
         if !self.fits(demand, applied + pending, bounds, unlisted_bytes, paths.clone()) {
             return Some(GrowthLimit::Memory);
         }
@@ -167,13 +167,13 @@ impl Prepare<'_> {
             _ if !self.overlay.growth.may_warn(self.time_ms) => {}
             GrowthLimit::Memory => {
                 let size = self.tree.footprint() + self.overlay.growth.sum();
-                let ceiling = self.readers.ceiling();
-                let on_disk = ceiling.pinned - size.pinned < ceiling.whole - size.whole;
+                let tree_limit = self.readers.tree_limit();
+                let on_disk = tree_limit.pinned - size.pinned < tree_limit.whole - size.whole;
                 tracing::warn!(
                     session = %self.session,
                     path = ?logged_path,
                     bytes = size.in_store(on_disk),
-                    limit = ceiling.in_store(on_disk),
+                    limit = tree_limit.in_store(on_disk),
                     key = "paddock.maxTreeBytes",
                     "a write is refused: the tree has reached its memory limit; delete znodes, or give the members more memory"
                 );
@@ -193,7 +193,7 @@ impl Prepare<'_> {
 }
 
 fn reach_of_change(bytes: i64) -> Reach {
-    if bytes <= SMALL_GROWTH_BYTES { Reach::Small } else { Reach::Ceiling }
+    if bytes <= SMALL_GROWTH_BYTES { Reach::Small } else { Reach::TreeMemoryLimit }
 }
 
 /// The path of an operation that can grow the tree.

@@ -14,15 +14,15 @@ use crate::tree::acl::Identity;
 use crate::tree::data_tree::DataTree;
 use crate::tree::stat::OwnerRules;
 
-const CEILING: i64 = 2 << 20;
-const IN_MEMORY: Footprint = Footprint { whole: CEILING, ..Footprint::UNLIMITED };
-const ON_DISK: Footprint = Footprint { pinned: CEILING, ..Footprint::UNLIMITED };
+const TREE_LIMIT: i64 = 2 << 20;
+const IN_MEMORY: Footprint = Footprint { whole: TREE_LIMIT, ..Footprint::UNLIMITED };
+const ON_DISK: Footprint = Footprint { pinned: TREE_LIMIT, ..Footprint::UNLIMITED };
 const SEQUENTIAL: i32 = 2;
 const LOCK: i32 = 3;
 const CONTAINER: i32 = 4;
 
 struct Members {
-    ceiling: Footprint,
+    tree_limit: Footprint,
     base: Footprint,
     volume_limit: i64,
 }
@@ -32,8 +32,8 @@ impl Readers for Members {
         true
     }
 
-    fn ceiling(&self) -> Footprint {
-        self.ceiling
+    fn tree_limit(&self) -> Footprint {
+        self.tree_limit
     }
 
     fn reserve_base(&self) -> Footprint {
@@ -48,7 +48,7 @@ impl Readers for Members {
 struct Leader {
     tree: DataTree,
     overlay: Overlay,
-    ceiling: Footprint,
+    tree_limit: Footprint,
     inherited: Footprint,
     volume_limit: i64,
     session: i64,
@@ -59,13 +59,13 @@ struct Leader {
 }
 
 impl Leader {
-    fn new(ceiling: Footprint) -> Self {
+    fn new(tree_limit: Footprint) -> Self {
         let tree = DataTree::new(1, OwnerRules::default(), true);
         let overlay = Overlay::new(1, tree.digest());
         Self {
             tree,
             overlay,
-            ceiling,
+            tree_limit,
             inherited: Footprint::default(),
             volume_limit: i64::MAX,
             session: 1,
@@ -83,7 +83,7 @@ impl Leader {
             tree: &self.tree,
             overlay: &mut self.overlay,
             rules: &WriteRules { skip_acl: true, close_session_txn: true, ..WriteRules::default() },
-            readers: &Members { ceiling: self.ceiling, base: self.inherited, volume_limit: self.volume_limit },
+            readers: &Members { tree_limit: self.tree_limit, base: self.inherited, volume_limit: self.volume_limit },
             zxid: Zxid(self.zxid),
             time_ms: 1,
             session: SessionId(self.session),
@@ -126,11 +126,11 @@ impl Leader {
         passes
     }
 
-    /// Proposes writes in one pipeline until one is refused. Returns the size of the tree then, in thousandths of the ceiling.
+    /// Proposes writes in one pipeline until one is refused. Returns the size of the tree then, in thousandths of the tree memory limit.
     fn flood(&mut self, write: impl Fn(usize) -> Write<'static>) -> i64 {
         assert!((0..100_000).any(|index| !self.propose(write(index))), "nothing is refused");
         self.commit();
-        self.tree.footprint().in_store(self.ceiling == ON_DISK) * 1000 / CEILING
+        self.tree.footprint().in_store(self.tree_limit == ON_DISK) * 1000 / TREE_LIMIT
     }
 }
 
@@ -160,7 +160,7 @@ fn delete(path: &'static str) -> Write<'static> {
     Write::Delete(DeleteRequest { path: Some(path.into()), version: -1 })
 }
 
-/// A leader with `/big`, whose tree is at the ceiling.
+/// A leader with `/big`, whose tree is at the tree memory limit.
 fn full() -> Leader {
     let mut leader = Leader::new(IN_MEMORY);
     assert!(leader.write(create("/big", 100_000, 0)));
@@ -174,17 +174,17 @@ fn only_growth_is_refused_and_a_delete_frees_memory() {
     assert!(!leader.write(create("/new", 5000, 0)) && !leader.write(set("/big", 105_000)));
     assert!(!leader.write(set_acl("/big", &"x".repeat(5000))));
     assert_eq!(leader.refused[1..], ["/new", "/big", "/big"]);
-    leader.ceiling.whole /= 2;
+    leader.tree_limit.whole /= 2;
     assert!(leader.write(set("/big", 100_000)) && leader.write(set("/big", 99_000)) && leader.write(set_acl("/big", "all")));
     assert!(leader.write(Write::CloseSession));
-    leader.ceiling = IN_MEMORY;
+    leader.tree_limit = IN_MEMORY;
     assert!(leader.propose(delete("/big")) && leader.write(create("/new", 90_000, 0)), "also a pending one");
 }
 
 #[test]
 fn a_tree_far_above_a_new_memory_limit_still_has_a_reserve() {
     let mut leader = full();
-    leader.ceiling.whole /= 2;
+    leader.tree_limit.whole /= 2;
     assert!(!leader.write(create("/parent", 0, 0)) && !leader.write(create("/new", 1, 0)));
     assert!(leader.write(create("/locks", 0, CONTAINER)) && leader.write(create("/locks/l", 10, LOCK)));
     assert!(leader.write(delete("/big")) && !leader.write(create("/new", 1, 0)));
@@ -195,7 +195,7 @@ fn a_tree_far_above_a_new_memory_limit_still_has_a_reserve() {
 fn a_new_leader_grants_no_new_reserve() {
     for divisor in [1, 2] {
         let mut leader = full();
-        leader.ceiling.whole /= divisor;
+        leader.tree_limit.whole /= divisor;
         let first = leader.flood(|index| set("/big", 100_001 + 100 * index));
         for round in 0..7 {
             leader.change();
@@ -227,7 +227,7 @@ fn a_multi_is_checked_by_its_total_growth() {
     let mut leader = full();
     assert!(!leader.write(Write::Multi(vec![create("/new", 120_000, 0), delete("/big")])));
     assert!(!leader.write(Write::Multi(vec![create("/lock", 0, LOCK), create("/new", 5000, 0)])), "a lock takes nothing else along");
-    leader.ceiling.whole /= 2;
+    leader.tree_limit.whole /= 2;
     assert!(leader.write(Write::Multi(vec![create("/new", 90_000, 0), delete("/big")])));
     assert!(!Leader::new(IN_MEMORY).write(Write::Multi(vec![create("/n", 1, SEQUENTIAL); 20_000])));
 }
@@ -249,8 +249,8 @@ fn exhausting_one_reserve_tier_leaves_the_higher_tiers_available() {
 
 #[test]
 fn acls_count_once_in_both_stores() {
-    for ceiling in [IN_MEMORY, ON_DISK] {
-        let mut leader = Leader::new(ceiling);
+    for tree_limit in [IN_MEMORY, ON_DISK] {
+        let mut leader = Leader::new(tree_limit);
         let name = |index: usize| format!("{index}{}", "x".repeat(5000));
         assert!(leader.write(create_for(&name(0), "/a", 1, 0)));
         let before = leader.tree.footprint();

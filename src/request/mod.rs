@@ -1,7 +1,6 @@
 //! Client requests: writes become txns, reads are answered from the applied tree. Pure: no network, disk or clock.
 
 pub mod auth;
-mod ceiling;
 mod child_order;
 pub(crate) mod close_session;
 pub mod decode;
@@ -16,3 +15,4 @@ pub mod reply;
 pub mod size_limits;
 pub mod streamed_reply;
 mod subtree_sizes;
+mod tree_limit;

@@ -10,8 +10,8 @@ use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
-use super::ceiling::PendingGrowth;
 use super::quota_check::{Growth, PendingUsage};
+use super::tree_limit::PendingGrowth;
 use crate::ids::Zxid;
 use crate::tree::acl::AclList;
 use crate::tree::data_tree::{DataTree, listed_bytes};

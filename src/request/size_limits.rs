@@ -15,7 +15,7 @@ pub trait Readers {
     fn are_all_paddock(&self) -> bool;
 
     /// The largest tree that all of them can hold.
-    fn ceiling(&self) -> Footprint {
+    fn tree_limit(&self) -> Footprint {
         Footprint::UNLIMITED
     }
 

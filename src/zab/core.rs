@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::ceilings::Ceilings;
 use super::disk_op::DiskOp;
 use super::election::ElectionContext;
 use super::eligibility::{DigestVote, UNINITIALIZED, VoteEligibility};
@@ -19,6 +18,7 @@ use super::membership::{ConfigurationReader, Membership};
 use super::move_records::MoveRecords;
 use super::output::{NetworkOp, Output};
 use super::timing::Timing;
+use super::tree_limits::TreeMemoryLimits;
 use super::volume_limits::VolumeLimits;
 use super::vote_delay::{DelayReason, VoteDelay};
 use super::wire::message::Message;
@@ -104,7 +104,7 @@ pub(super) struct Core {
     pub(super) digest_vote: DigestVote,
     /// The first txn of the history, if that is known.
     pub(super) origin: Option<Zxid>,
-    pub(super) ceilings: Ceilings,
+    pub(super) tree_limits: TreeMemoryLimits,
     pub(super) volumes: VolumeLimits,
     pub(super) move_records: MoveRecords,
     pub(super) health: Health,
@@ -169,7 +169,7 @@ impl Core {
             eligibility,
             digest_vote: DigestVote::default(),
             origin: None,
-            ceilings: Ceilings::default(),
+            tree_limits: TreeMemoryLimits::default(),
             volumes: VolumeLimits::default(),
             move_records: MoveRecords::default(),
             health: Health::default(),

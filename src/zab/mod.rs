@@ -20,7 +20,6 @@
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
 //!   notification must not overtake a signal for which `Message::precedes_vote` is true.
 
-mod ceilings;
 mod core;
 mod disk_op;
 mod election;
@@ -39,6 +38,7 @@ mod output;
 mod quorum;
 mod reconfiguration;
 mod timing;
+mod tree_limits;
 mod volume_limits;
 mod vote_delay;
 mod wire;
@@ -72,7 +72,7 @@ pub use wire::message::{Message, Route, Signal};
 pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use wire::payloads::{
-    Ceiling, DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest,
+    DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
 };
 pub use wire::pulse::Pulse;
 pub use zab::{DurableState, Zab};

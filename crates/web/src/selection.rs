@@ -13,7 +13,7 @@ pub struct Selection {
     limit: usize,
     bytes: usize,
     /// The smallest name that did not fit: taking a larger one would leave a gap.
-    ceiling: Option<String>,
+    upper_bound: Option<String>,
     /// Each name with its number of children; `None` if the caller may not read the znode.
     pub(crate) names: BTreeMap<String, Option<u32>>,
     /// Number of all names offered.
@@ -41,20 +41,20 @@ impl Selection {
     /// Like `offer`, but calls `child_count` only if the name is inserted. It returns `None` for a znode that the caller may not read.
     pub fn offer_with(&mut self, name: &str, child_count: impl FnOnce() -> Option<u32>) {
         self.count += 1;
-        if name <= self.after.as_str() || self.ceiling.as_deref().is_some_and(|ceiling| name >= ceiling) {
+        if name <= self.after.as_str() || self.upper_bound.as_deref().is_some_and(|upper_bound| name >= upper_bound) {
             return;
         }
         if self.names.insert(name.to_owned(), child_count()).is_none() {
             self.bytes += name.len();
         }
         while self.names.len() > self.limit || (self.bytes > BYTES_MAX && self.names.len() > 1) {
-            self.ceiling = self.names.pop_last().map(|(name, _)| name);
-            self.bytes -= self.ceiling.as_ref().map_or(0, String::len);
+            self.upper_bound = self.names.pop_last().map(|(name, _)| name);
+            self.bytes -= self.upper_bound.as_ref().map_or(0, String::len);
         }
     }
 
     pub(crate) fn has_more(&self) -> bool {
-        self.ceiling.is_some()
+        self.upper_bound.is_some()
     }
 
     /// The selection in the JSON format that the web page expects.

@@ -27,8 +27,8 @@ impl Readers for Zab {
         self.reaches_only_paddock()
     }
 
-    fn ceiling(&self) -> Footprint {
-        let lowest = |on_disk| self.lowest_ceiling(on_disk).map_or(i64::MAX, |(_, bytes)| bytes);
+    fn tree_limit(&self) -> Footprint {
+        let lowest = |on_disk| self.lowest_tree_limit(on_disk).map_or(i64::MAX, |(_, bytes)| bytes);
         Footprint { whole: lowest(false), pinned: lowest(true) }
     }
 

@@ -99,7 +99,7 @@ fn answer(services: &Services, port: Option<SocketAddr>, question: &Value) -> Va
 /// The limit for which this leader rejects writes that add data, if any.
 fn reached_growth_limit(node: &Node) -> Option<ReachedLimit> {
     let tree_use = node.tree_use();
-    let memory_bytes = tree_use.ceiling.and_then(|(_, limit)| {
+    let memory_bytes = tree_use.tree_limit.and_then(|(_, limit)| {
         let free_bytes = limit - tree_use.bytes;
         (free_bytes < LARGE_WRITE_BYTES.min(limit / SMALL_LIMIT_DIVISOR)).then_some(free_bytes)
     });

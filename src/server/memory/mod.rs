@@ -21,7 +21,7 @@ use crate::ids::ServerId;
 use crate::net::Reading;
 use crate::proto::error_code::ErrorCode;
 use crate::server::clock::until_next;
-use crate::zab::Ceiling;
+use crate::zab::TreeMemoryLimit;
 use defragment::Defragmenter;
 use room::{Allotment, Usage};
 
@@ -37,8 +37,8 @@ const SHORT_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn plan(settings: &Config) -> MemoryPlan {
     let plan = MemoryPlan::of(settings);
     let memory_mib = plan.memory_bytes.map(|bytes| bytes >> 20);
-    let ceiling_mib = plan.tree_bytes_max.map(|bytes| bytes >> 20);
-    tracing::info!(memory_mib, ceiling_mib, "memory of this server");
+    let tree_limit_mib = plan.tree_bytes_max.map(|bytes| bytes >> 20);
+    tracing::info!(memory_mib, ceiling_mib = tree_limit_mib, "memory of this server");
     plan
 }
 
@@ -50,7 +50,7 @@ struct Regulation {
     room: Allotment,
     on_disk: bool,
     /// The tree memory limit and the session limit that were last passed to the replica.
-    given: Option<(Option<Ceiling>, u32)>,
+    given: Option<(Option<TreeMemoryLimit>, u32)>,
 }
 
 /// Sets up memory measurement at startup.
@@ -83,27 +83,28 @@ pub(super) struct TreeUse {
     /// The tree's memory use on the server that would fill up first, which depends on whether that server uses the disk store.
     pub(super) bytes: i64,
     /// The limiting server and its limit in bytes; `None` if no server has a limit.
-    pub(super) ceiling: Option<(ServerId, i64)>,
+    pub(super) tree_limit: Option<(ServerId, i64)>,
 }
 
 impl TreeUse {
     fn percent(&self) -> Option<i64> {
-        self.ceiling.map(|(_, bytes_max)| self.bytes * 100 / bytes_max)
+        self.tree_limit.map(|(_, bytes_max)| self.bytes * 100 / bytes_max)
     }
 
     pub(super) fn metrics(&self) -> [(&'static str, u64); 3] {
-        let (member, bytes_max) = self.ceiling.unwrap_or((ServerId(0), 0));
+        let (member, bytes_max) = self.tree_limit.unwrap_or((ServerId(0), 0));
         [("tree_bytes", self.bytes as u64), ("tree_bytes_max", bytes_max as u64), ("tree_ceiling_member", member.0 as u64)]
     }
 }
 
 impl Node {
     pub(super) fn tree_use(&self) -> TreeUse {
-        let ceilings = self.view_replica(|replica| [false, true].map(|on_disk| (on_disk, replica.lowest_ceiling(on_disk))));
+        let tree_limits = self.view_replica(|replica| [false, true].map(|on_disk| (on_disk, replica.lowest_tree_limit(on_disk))));
         let tree = self.shared.tree.read();
         let footprint = tree.footprint();
         let has_disk_store = tree.engine().is_some();
-        let uses = ceilings.map(|(on_disk, ceiling)| (TreeUse { bytes: footprint.in_store(on_disk), ceiling }, on_disk == has_disk_store));
+        let uses = tree_limits
+            .map(|(on_disk, tree_limit)| (TreeUse { bytes: footprint.in_store(on_disk), tree_limit }, on_disk == has_disk_store));
         uses.into_iter().max_by_key(|(tree_use, is_own)| (tree_use.percent(), *is_own)).expect("there are two").0
     }
 
@@ -152,10 +153,11 @@ impl Node {
         if let Some(peers) = self.peers() {
             peers.set_queue_room(grants.queues);
         }
-        let for_replica = (grants.ceiling_bytes.map(|bytes| Ceiling { bytes: bytes as i64, on_disk: *on_disk }), grants.sessions);
+        let for_replica =
+            (grants.tree_limit_bytes.map(|bytes| TreeMemoryLimit { bytes: bytes as i64, on_disk: *on_disk }), grants.sessions);
         if given.replace(for_replica) != Some(for_replica) {
             self.with_replica(|replica| {
-                replica.set_ceiling(for_replica.0);
+                replica.set_tree_limit(for_replica.0);
                 replica.set_sessions_max(for_replica.1 as usize);
             });
         }
@@ -171,7 +173,7 @@ pub(super) async fn watch(node: Arc<Node>) {
         defragmenter.start_if_needed(&node);
         let tree_use = node.tree_use();
         let percent = tree_use.percent().unwrap_or(0);
-        let (member, bytes_max) = tree_use.ceiling.unwrap_or((ServerId(0), 0));
+        let (member, bytes_max) = tree_use.tree_limit.unwrap_or((ServerId(0), 0));
         let text = || {
             format!(
                 "the tree is near its memory limit: it uses {percent}% of {} (paddock.maxTreeBytes of server {member}), and writes \

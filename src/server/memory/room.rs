@@ -11,7 +11,7 @@ const HALF_LIFE_MS: f64 = 3000.0;
 /// The minimum limit of a learner's send queue, before space is added for a few large txns and for the cache of committed txns.
 const LINK_BYTES_MIN: usize = 12 * MIB;
 /// Smallest adjustment of the tree's memory limit, because each change is sent to all servers.
-const CEILING_STEP_BYTES: usize = MIB / 4;
+const TREE_LIMIT_STEP_BYTES: usize = MIB / 4;
 
 /// One measurement of the server's memory use, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,7 +30,7 @@ pub(super) struct Usage {
 /// The limits derived from one memory measurement, which apply until the next measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Grants {
-    pub(super) ceiling_bytes: Option<usize>,
+    pub(super) tree_limit_bytes: Option<usize>,
     pub(super) sessions: u32,
     pub(super) snapshot_bytes: usize,
     pub(super) queues: QueueRoom,
@@ -41,8 +41,8 @@ pub(super) struct Grants {
 pub(super) struct Allotment {
     plan: MemoryPlan,
     /// Whether `paddock.maxTreeBytes` is set, in which case the tree's memory limit is never adjusted.
-    is_ceiling_fixed: bool,
-    ceiling: usize,
+    is_tree_limit_fixed: bool,
+    tree_limit: usize,
     /// The peak tree size while memory has been low.
     fullest_tree: usize,
     /// This field and the next two hold recent peak sizes in bytes, which decay with [`HALF_LIFE_MS`].
@@ -57,8 +57,8 @@ impl Allotment {
         let plan = MemoryPlan::of(settings);
         Self {
             plan,
-            is_ceiling_fixed: settings.limits.configured_tree_bytes_max.is_some(),
-            ceiling: plan.tree_bytes_max.unwrap_or(0) as usize,
+            is_tree_limit_fixed: settings.limits.configured_tree_bytes_max.is_some(),
+            tree_limit: plan.tree_bytes_max.unwrap_or(0) as usize,
             fullest_tree: 0,
             buffers: 0,
             watches: 0,
@@ -79,7 +79,7 @@ impl Allotment {
         // The queues' own memory counts as available, or the observers' queues would lower the followers' limit.
         let for_queues = |divisor: usize, bytes_min: usize| ((spare + held.queued) / divisor).max(bytes_min).next_multiple_of(MIB);
         Grants {
-            ceiling_bytes: self.plan.tree_bytes_max.map(|full| self.ceiling(full as usize, held.tree, resident)),
+            tree_limit_bytes: self.plan.tree_bytes_max.map(|full| self.tree_limit(full as usize, held.tree, resident)),
             sessions: if spare > buffer_bytes_min { self.plan.sessions_max } else { self.plan.sessions_min },
             snapshot_bytes: (held.saved + spare).saturating_sub(buffer_bytes_min).max(buffer_bytes_min / 2),
             queues: QueueRoom {
@@ -92,8 +92,8 @@ impl Allotment {
     }
 
     /// The tree's memory limit. It drops below `full` while watches, sessions or fragmentation use memory planned for the tree.
-    fn ceiling(&mut self, full: usize, tree: usize, resident: usize) -> usize {
-        if self.is_ceiling_fixed {
+    fn tree_limit(&mut self, full: usize, tree: usize, resident: usize) -> usize {
+        if self.is_tree_limit_fixed {
             return full;
         }
         // While the tree is below half of its limit, treat watch memory as available: the tree takes priority over watches.
@@ -103,16 +103,16 @@ impl Allotment {
         let margin = reserve_bytes(full as u64) as usize + self.plan.buffer_bytes_min as usize / 2;
         self.fullest_tree = if lasting + margin < end { tree } else { self.fullest_tree.max(tree) };
         let wanted = if lasting < end {
-            self.ceiling.max(tree + end - lasting).min(full)
+            self.tree_limit.max(tree + end - lasting).min(full)
         } else if tree == self.fullest_tree || lasting >= end + margin {
-            self.ceiling.min(tree).max(MIB)
+            self.tree_limit.min(tree).max(MIB)
         } else {
-            self.ceiling
+            self.tree_limit
         };
-        if wanted == full || wanted.abs_diff(self.ceiling) >= CEILING_STEP_BYTES {
-            self.ceiling = wanted;
+        if wanted == full || wanted.abs_diff(self.tree_limit) >= TREE_LIMIT_STEP_BYTES {
+            self.tree_limit = wanted;
         }
-        self.ceiling
+        self.tree_limit
     }
 }
 
@@ -124,10 +124,10 @@ mod tests {
     struct Server(Allotment, i64);
 
     impl Server {
-        fn new(ceiling_key: Option<u64>) -> Self {
+        fn new(tree_limit_key: Option<u64>) -> Self {
             let mut settings = Config::new(std::path::Path::new("data"), 1);
             settings.limits.configured_memory_bytes = Some(512 << 20);
-            settings.limits.configured_tree_bytes_max = ceiling_key.map(|mib| mib << 20);
+            settings.limits.configured_tree_bytes_max = tree_limit_key.map(|mib| mib << 20);
             Self(Allotment::new(&settings), 0)
         }
 
@@ -138,27 +138,27 @@ mod tests {
             self.0.follow(Usage { reading, tree: tree * MIB, ..Usage::default() }, self.1)
         }
 
-        fn ceiling(&mut self, sizes: [usize; 4]) -> usize {
-            self.grants(sizes).ceiling_bytes.expect("it has one") / MIB
+        fn tree_limit(&mut self, sizes: [usize; 4]) -> usize {
+            self.grants(sizes).tree_limit_bytes.expect("it has one") / MIB
         }
     }
 
     #[test]
     fn the_tree_memory_limit_falls_only_when_memory_is_low() {
         let mut server = Server::new(None);
-        assert_eq!(server.ceiling([300, 380, 0, 0]), 432);
-        assert_eq!(server.ceiling([300, 485, 105, 0]), 432, "buffers come and go");
-        assert_eq!(server.ceiling([360, 458, 0, 0]), 360, "the allocator wastes a quarter");
-        assert_eq!(server.ceiling([300, 459, 0, 0]), 360, "deletes make room although the allocator keeps their memory");
-        assert_eq!(server.ceiling([330, 480, 0, 0]), 330, "it could not use that memory again");
-        assert_eq!(server.ceiling([200, 212, 0, 0]), 432);
-        assert_eq!(Server::new(Some(400)).ceiling([360, 480, 0, 0]), 400, "a key keeps its meaning");
+        assert_eq!(server.tree_limit([300, 380, 0, 0]), 432);
+        assert_eq!(server.tree_limit([300, 485, 105, 0]), 432, "buffers come and go");
+        assert_eq!(server.tree_limit([360, 458, 0, 0]), 360, "the allocator wastes a quarter");
+        assert_eq!(server.tree_limit([300, 459, 0, 0]), 360, "deletes make room although the allocator keeps their memory");
+        assert_eq!(server.tree_limit([330, 480, 0, 0]), 330, "it could not use that memory again");
+        assert_eq!(server.tree_limit([200, 212, 0, 0]), 432);
+        assert_eq!(Server::new(Some(400)).tree_limit([360, 480, 0, 0]), 400, "a key keeps its meaning");
     }
 
     #[test]
     fn watches_lower_the_tree_memory_limit_only_if_the_tree_is_large() {
-        assert_eq!(Server::new(None).ceiling([50, 476, 0, 420]), 432);
-        assert_eq!(Server::new(None).ceiling([300, 463, 0, 150]), 300);
+        assert_eq!(Server::new(None).tree_limit([50, 476, 0, 420]), 432);
+        assert_eq!(Server::new(None).tree_limit([300, 463, 0, 150]), 300);
     }
 
     #[test]
@@ -178,7 +178,7 @@ mod tests {
         let grants = |queued: usize| {
             let reading = Reading { resident: (380 + queued) * MIB, spare: (96 - queued) * MIB, ..Reading::default() };
             let grants = Server::new(None).0.follow(Usage { reading, tree: 370 * MIB, queued: queued * MIB, ..Usage::default() }, 1);
-            (grants.queues, grants.ceiling_bytes)
+            (grants.queues, grants.tree_limit_bytes)
         };
         assert_eq!(grants(80), grants(0));
     }

@@ -5,17 +5,21 @@ use crate::proto::limits as fixed;
 use crate::request::close_session::DISK_STORE_SHARE;
 use crate::server::settings::{frame_bytes_max, outstanding_max, size_limits, sockets_before_handshake_max};
 
-/// `disk_ceiling` is the lowest tree memory limit of the voters that use the disk store.
-pub(in crate::server) fn view(settings: &Config, disk_ceiling: Option<i64>) -> Vec<(&'static str, u64)> {
-    configured(settings, disk_ceiling).into_iter().chain(constants()).collect()
+/// `disk_tree_limit` is the lowest tree memory limit of the voters that use the disk store.
+pub(in crate::server) fn view(settings: &Config, disk_tree_limit: Option<i64>) -> Vec<(&'static str, u64)> {
+    configured(settings, disk_tree_limit).into_iter().chain(constants()).collect()
 }
 
-fn ephemeral_bytes_max(settings: &Config, disk_ceiling: Option<i64>) -> u64 {
+fn ephemeral_bytes_max(settings: &Config, disk_tree_limit: Option<i64>) -> u64 {
     let listed = size_limits(settings).java.ephemerals as u64;
-    if settings.storage.close_session_txn { listed } else { disk_ceiling.map_or(0, |bytes| listed.max((bytes / DISK_STORE_SHARE) as u64)) }
+    if settings.storage.close_session_txn {
+        listed
+    } else {
+        disk_tree_limit.map_or(0, |bytes| listed.max((bytes / DISK_STORE_SHARE) as u64))
+    }
 }
 
-fn configured(settings: &Config, disk_ceiling: Option<i64>) -> Vec<(&'static str, u64)> {
+fn configured(settings: &Config, disk_tree_limit: Option<i64>) -> Vec<(&'static str, u64)> {
     let limits = &settings.limits;
     let network = &settings.network;
     let plan = MemoryPlan::of(settings);
@@ -23,7 +27,7 @@ fn configured(settings: &Config, disk_ceiling: Option<i64>) -> Vec<(&'static str
         ("budget_bytes", plan.budget_bytes),
         ("connections_max", network.max_cnxns.unwrap_or(0).into()),
         ("connections_per_address_max", network.max_client_cnxns.unwrap_or(0).into()),
-        ("ephemeral_bytes_per_session_max", ephemeral_bytes_max(settings, disk_ceiling)),
+        ("ephemeral_bytes_per_session_max", ephemeral_bytes_max(settings, disk_tree_limit)),
         ("frame_bytes_max", frame_bytes_max(settings).into()),
         ("input_bytes_max", plan.input_bytes_max),
         ("large_request_bytes_max", limits.large_request_max_bytes),
@@ -72,9 +76,9 @@ mod tests {
     #[test]
     fn the_limit_on_ephemerals_is_shown_as_it_applies() {
         let mut settings = Config::new(std::path::Path::new("data"), 2181);
-        for (has_list, disk_ceiling, bytes) in [(true, Some(1 << 30), 2_000_000), (false, None, 0), (false, Some(1 << 30), 1 << 26)] {
+        for (has_list, disk_tree_limit, bytes) in [(true, Some(1 << 30), 2_000_000), (false, None, 0), (false, Some(1 << 30), 1 << 26)] {
             settings.storage.close_session_txn = has_list;
-            assert!(view(&settings, disk_ceiling).contains(&("ephemeral_bytes_per_session_max", bytes)), "{bytes}");
+            assert!(view(&settings, disk_tree_limit).contains(&("ephemeral_bytes_per_session_max", bytes)), "{bytes}");
         }
     }
 

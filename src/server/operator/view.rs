@@ -401,11 +401,11 @@ impl ServerView for NodeView {
             ("watch_bytes", watch_bytes),
             ("watch_memory_bytes", stats.budget.watches.load(Relaxed)),
         ];
-        let disk_ceiling = self.node.view_replica(|replica| replica.lowest_ceiling(true)).map(|(_, bytes)| bytes);
+        let disk_tree_limit = self.node.view_replica(|replica| replica.lowest_tree_limit(true)).map(|(_, bytes)| bytes);
         held.into_iter()
             .map(|(name, bytes)| (name, bytes as u64))
             .chain(self.node.tree_use().metrics())
-            .chain(limits::view(&self.settings(), disk_ceiling))
+            .chain(limits::view(&self.settings(), disk_tree_limit))
             .collect()
     }
 

@@ -1,13 +1,13 @@
-//! The leader's part in sharing the tree memory limits (`ceilings.rs`) and the volume limits (`volume_limits.rs`).
+//! The leader's part in sharing the tree memory limits (`tree_limits.rs`) and the volume limits (`volume_limits.rs`).
 
 use std::collections::BTreeMap;
 
 use super::Leader;
 use crate::ids::ServerId;
-use crate::zab::ceilings::RESERVE_BASES;
 use crate::zab::core::Core;
 use crate::zab::input::LinkId;
 use crate::zab::output::Output;
+use crate::zab::tree_limits::RESERVE_BASES;
 use crate::zab::volume_limits::UNLIMITED;
 
 /// A leader forgets the memory limit of a server that has been disconnected for this long, which is enough for a reboot.
@@ -15,22 +15,22 @@ const ABSENCE_MS_MAX: i64 = 5 * 60_000;
 
 impl Leader {
     /// Forgets the memory limits of members that have not been connected to this leader for `ABSENCE_MS_MAX`.
-    pub(in crate::zab) fn forget_absent_ceilings(&mut self, core: &mut Core) {
+    pub(in crate::zab) fn forget_absent_tree_limits(&mut self, core: &mut Core) {
         for sid in self.learners.values().filter_map(|handler| handler.sid) {
             self.linked_ms.insert(sid, self.now_ms);
         }
-        let members = core.ceilings.known.keys().filter(|&&server| server != core.own && !RESERVE_BASES.contains(&server));
+        let members = core.tree_limits.known.keys().filter(|&&server| server != core.own && !RESERVE_BASES.contains(&server));
         self.linked_ms = members.map(|&server| (server, self.linked_ms.get(&server).copied().unwrap_or(self.now_ms))).collect();
         for (&server, _) in self.linked_ms.iter().filter(|&(_, &linked_ms)| self.now_ms - linked_ms > ABSENCE_MS_MAX) {
             tracing::info!(%server, "ignoring the tree memory limit of a member that has been absent for a long time");
-            core.announce_ceiling(server, None);
+            core.announce_tree_limit(server, None);
         }
     }
 
     /// Sends a changed memory limit to the learners that receive txns. The remaining learners get all limits when they synchronize.
-    pub(in crate::zab) fn spread_ceiling(&self, server: ServerId, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn spread_tree_limit(&self, server: ServerId, core: &Core, outputs: &mut Vec<Output>) {
         for handler in self.learners.values().filter(|handler| handler.is_forwarding() && handler.sid != Some(server)) {
-            handler.signal(core.ceilings.signal(server), self.epoch, outputs);
+            handler.signal(core.tree_limits.signal(server), self.epoch, outputs);
         }
     }
 
@@ -61,7 +61,7 @@ impl Leader {
 mod tests {
     use super::*;
     use crate::zab::master::handler::LearnerHandler;
-    use crate::zab::{Ceiling, Recovered, fixture};
+    use crate::zab::{Recovered, TreeMemoryLimit, fixture};
 
     fn learner(link: u64, sid: i64) -> LearnerHandler {
         let mut handler = LearnerHandler::new(LinkId(link), 0);
@@ -75,13 +75,13 @@ mod tests {
         let mut leader = Leader::standalone(&core, 0);
         leader.learners.insert(LinkId(3), learner(3, 3));
         for sid in [2, 3] {
-            core.ceiling_from_learner(&learner(sid as u64, sid), ServerId(sid), Ceiling::decode(100 * sid));
+            core.tree_limit_from_learner(&learner(sid as u64, sid), ServerId(sid), TreeMemoryLimit::decode(100 * sid));
         }
         core.set_reserve_base(false, 900);
         for (now_ms, lowest) in [(0, 2), (ABSENCE_MS_MAX, 2), (ABSENCE_MS_MAX + 1, 3), (9 * ABSENCE_MS_MAX, 3)] {
             leader.now_ms = now_ms;
-            leader.forget_absent_ceilings(&mut core);
-            assert_eq!(core.lowest_ceiling(false), Some((ServerId(lowest), 100 * lowest)), "{now_ms}");
+            leader.forget_absent_tree_limits(&mut core);
+            assert_eq!(core.lowest_tree_limit(false), Some((ServerId(lowest), 100 * lowest)), "{now_ms}");
         }
         assert_eq!(core.reserve_base(false), 900);
     }

@@ -374,7 +374,7 @@ impl Leader {
         {
             return Err(Reason::QuorumLost);
         }
-        self.forget_absent_ceilings(core);
+        self.forget_absent_tree_limits(core);
         self.refresh_volume_limits(core);
         self.ping(outputs);
         Ok(())

@@ -63,7 +63,7 @@ impl Learner {
             }
             Message::HandOver { successor, .. } => return Err(Reason::HandedOver { successor }),
             Message::RecordsMoves(since) => core.move_records.told(since, self.epoch),
-            message => core.ceiling_from_leader(message),
+            message => core.tree_limit_from_leader(message),
         }
         Ok(())
     }

@@ -138,7 +138,7 @@ impl Learner {
             }
         }
         self.request_digest_vote(core, outputs);
-        self.tell_own_ceiling(core, outputs);
+        self.tell_own_tree_limit(core, outputs);
         self.tell_volume_limit(core, outputs);
         self.say_hello(core, outputs);
         self.tell_willingness(core, outputs);

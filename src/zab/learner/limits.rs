@@ -1,4 +1,4 @@
-//! Reports a learner's tree memory limit (`ceilings.rs`) and its volume limit (`volume_limits.rs`) to the leader.
+//! Reports a learner's tree memory limit (`tree_limits.rs`) and its volume limit (`volume_limits.rs`) to the leader.
 
 use super::Learner;
 use crate::zab::core::Core;
@@ -8,15 +8,15 @@ use crate::zab::wire::message::Message;
 
 impl Learner {
     /// Sends this server's memory limit, if it has one, to a Paddock leader.
-    pub(in crate::zab) fn tell_own_ceiling(&self, core: &Core, outputs: &mut Vec<Output>) {
-        if core.own_ceiling().is_some() {
-            self.report_ceiling(core, outputs);
+    pub(in crate::zab) fn tell_own_tree_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
+        if core.own_tree_limit().is_some() {
+            self.report_tree_limit(core, outputs);
         }
     }
 
-    pub(in crate::zab) fn report_ceiling(&self, core: &Core, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn report_tree_limit(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock {
-            self.send(core.ceilings.signal(core.own).packet(self.epoch), outputs);
+            self.send(core.tree_limits.signal(core.own).packet(self.epoch), outputs);
         }
     }
 

@@ -395,7 +395,7 @@ impl Learner {
                         return Err(Reason::HandedOver { successor });
                     }
                     Message::Resigns => return Err(Reason::LeaderResigned),
-                    message => core.ceiling_from_leader(message),
+                    message => core.tree_limit_from_leader(message),
                 }
                 if let Some(grant) = self.heartbeat(message, epoch, core, outputs) {
                     self.send(grant.packet(epoch), outputs);

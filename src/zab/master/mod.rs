@@ -142,7 +142,7 @@ pub(super) trait LearnerMaster {
             (Message::UnusedRestore(restore), Some(handler)) => handler.restore = Some(restore),
             (Message::CountRequest, Some(_)) => core.digest_vote.note_report(),
             (Message::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
-            (Message::Ceiling(server, ceiling), Some(handler)) => core.ceiling_from_learner(handler, server, ceiling),
+            (Message::TreeMemoryLimit(server, tree_limit), Some(handler)) => core.tree_limit_from_learner(handler, server, tree_limit),
             (Message::Progress { is_loading }, Some(handler)) => {
                 handler.advanced_ms = now_ms;
                 handler.is_loading = is_loading;
@@ -226,7 +226,7 @@ pub(super) trait LearnerMaster {
         if handler.has_diverged_from(&core.history) {
             return self.refuse(link, core, outputs);
         }
-        core.forget_unreported_ceiling(handler);
+        core.forget_unreported_tree_limit(handler);
         let is_before_origin = core.origin.is_some_and(|origin| compared < origin);
         match core.history.at_or_below(compared).or(is_before_origin.then_some(Zxid::ZERO)) {
             Some(Zxid::ZERO) => self.tell_common(link, Zxid::ZERO, Some(0), outputs),
@@ -485,7 +485,7 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
     if let Some(since) = core.move_records.since(epoch) {
         handler.signal(Message::RecordsMoves(since), epoch, outputs);
     }
-    core.ceilings.tell_all(handler, epoch, outputs);
+    core.tree_limits.tell_all(handler, epoch, outputs);
     handler.told = core.history.delivered();
     handler.stage = Stage::Syncing;
     handler.send(Packet::NewLeader { epoch, config: Some(offered_configuration(core, epoch)) }, outputs);

@@ -12,7 +12,7 @@ use super::packet::Packet;
 use super::pulse::Pulse;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::payloads::{
-    Ceiling, DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest,
+    DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
 };
 
 /// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
@@ -126,7 +126,7 @@ pub enum Message {
     /// The sender's digest differs from its leader's.
     Differs(Difference),
     /// A server's memory limit for the tree, or `None` if it has no limit.
-    Ceiling(ServerId, Option<Ceiling>),
+    TreeMemoryLimit(ServerId, Option<TreeMemoryLimit>),
     /// A learner announces that it supports leadership transfers, and whether it would accept one.
     Willing(bool),
     /// A member asks the leader to transfer leadership to the given server, or to any follower.
@@ -233,7 +233,7 @@ impl Message {
             (15, _) => Self::HandOver { successor: ServerId(value), cause: MoveCause::of_number(stamp) },
             (16, _) => Self::KeepsConnections,
             (17, _) => Self::RecordsMoves(Epoch(value)),
-            (20, _) => Self::Ceiling(ServerId(zxid.0), Ceiling::decode(value)),
+            (20, _) => Self::TreeMemoryLimit(ServerId(zxid.0), TreeMemoryLimit::decode(value)),
             (21 | 22, _) => {
                 let holding = Holding { last: zxid, hidden: Zxid(value), has_given_up: code == 22 };
                 Self::Holds { report: DataReport { holding, current_epoch: epoch }, round: stamp }
@@ -287,7 +287,7 @@ impl Message {
             Self::HandOver { successor, cause } => number(15, cause.map_or(0, |cause| cause as i64), successor.0),
             Self::KeepsConnections => number(16, 0, 0),
             Self::RecordsMoves(since) => number(17, 0, since.0),
-            Self::Ceiling(server, ceiling) => fields(20, 0, Ceiling::encode(ceiling), Zxid(server.0)),
+            Self::TreeMemoryLimit(server, tree_limit) => fields(20, 0, TreeMemoryLimit::encode(tree_limit), Zxid(server.0)),
             Self::Holds { report: DataReport { holding: Holding { last, hidden, has_given_up }, current_epoch }, round } => {
                 SignalFields { epoch: current_epoch, ..fields(21 + i32::from(has_given_up), round, hidden.0, last) }
             }

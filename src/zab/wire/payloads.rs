@@ -71,17 +71,17 @@ pub struct Lineage {
 
 /// The most memory that the tree may take on one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ceiling {
+pub struct TreeMemoryLimit {
     /// The limit, which is always positive.
     pub bytes: i64,
     /// Whether the server stores its tree on disk, so that only a part of the tree takes memory.
     pub on_disk: bool,
 }
 
-impl Ceiling {
+impl TreeMemoryLimit {
     /// Encodes a memory limit for the wire: 0 means no limit, and the limit is negated if the server stores its tree on disk.
-    pub(in crate::zab) fn encode(ceiling: Option<Self>) -> i64 {
-        ceiling.map_or(0, |Self { bytes, on_disk }| if on_disk { -bytes } else { bytes })
+    pub(in crate::zab) fn encode(tree_limit: Option<Self>) -> i64 {
+        tree_limit.map_or(0, |Self { bytes, on_disk }| if on_disk { -bytes } else { bytes })
     }
 
     pub(in crate::zab) fn decode(value: i64) -> Option<Self> {

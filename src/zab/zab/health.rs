@@ -26,7 +26,7 @@ impl Zab {
     #[cfg(test)]
     pub(crate) fn applied_settings(&self) -> String {
         let core = &self.core;
-        format!("{:?}", (core.timing, core.health.placement, core.snap_syncs_max, core.diff_syncs_max, self.own_ceiling()))
+        format!("{:?}", (core.timing, core.health.placement, core.snap_syncs_max, core.diff_syncs_max, self.own_tree_limit()))
     }
 
     /// The health of the members, as this server knows it.

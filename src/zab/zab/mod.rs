@@ -35,7 +35,7 @@ use super::vote_delay::DelayReason;
 use super::wire::message::Message;
 use super::wire::notification::{Notification, ServerState, Vote};
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::wire::payloads::{Ceiling, DataReport, Difference, MoveCause, TransferRefusal, TreeDigest};
+use crate::zab::wire::payloads::{DataReport, Difference, MoveCause, TransferRefusal, TreeDigest, TreeMemoryLimit};
 
 /// A vote that arrived at most this long before this server stopped leading or following still counts in the next election, because its
 /// sender merely lost the leader first. The sender of an older vote may have found a leader since.
@@ -98,8 +98,8 @@ impl Zab {
         if let Err(reason) = result {
             self.end_role(reason, now_ms, outputs);
         }
-        if !self.core.ceilings.news.is_empty() || self.core.volumes.has_news {
-            self.pass_on_ceilings(outputs);
+        if !self.core.tree_limits.news.is_empty() || self.core.volumes.has_news {
+            self.pass_on_tree_limits(outputs);
         }
         self.advance(now_ms, outputs);
         if let Some(has_diverged) = self.core.eligibility.take_divergence_change() {
@@ -197,21 +197,21 @@ impl Zab {
     }
 
     /// Sets this server's memory limit for the tree. Peers are informed after the next input.
-    pub fn set_ceiling(&mut self, ceiling: Option<Ceiling>) {
-        self.core.announce_ceiling(self.core.own, ceiling);
+    pub fn set_tree_limit(&mut self, tree_limit: Option<TreeMemoryLimit>) {
+        self.core.announce_tree_limit(self.core.own, tree_limit);
     }
 
     /// This server's memory limit for the tree.
     #[must_use]
-    pub fn own_ceiling(&self) -> Option<Ceiling> {
-        self.core.own_ceiling()
+    pub fn own_tree_limit(&self) -> Option<TreeMemoryLimit> {
+        self.core.own_tree_limit()
     }
 
     /// The server with the lowest tree memory limit, and that limit in bytes, among this server and the voters. `on_disk` selects the
     /// servers that store the tree on disk, or else those that keep it in memory.
     #[must_use]
-    pub fn lowest_ceiling(&self, on_disk: bool) -> Option<(ServerId, i64)> {
-        self.core.lowest_ceiling(on_disk)
+    pub fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+        self.core.lowest_tree_limit(on_disk)
     }
 
     /// Some writes may exceed the tree's memory limit by a fixed reserve. Returns the tree size from which that reserve is counted, or 0 if
@@ -244,18 +244,18 @@ impl Zab {
 
     /// Sends changed memory and volume limits to the peers. A learner that has not sent ACKEPOCH yet reports them with ACKEPOCH instead.
     #[cold]
-    fn pass_on_ceilings(&mut self, outputs: &mut Vec<Output>) {
+    fn pass_on_tree_limits(&mut self, outputs: &mut Vec<Output>) {
         if std::mem::take(&mut self.core.volumes.has_news)
             && let ZabRole::Learning(learner) = &self.role
             && learner.has_promised()
         {
             learner.report_volume_limit(&self.core, outputs);
         }
-        for server in std::mem::take(&mut self.core.ceilings.news) {
+        for server in std::mem::take(&mut self.core.tree_limits.news) {
             match &self.role {
-                ZabRole::Leading(leader) => leader.spread_ceiling(server, &self.core, outputs),
+                ZabRole::Leading(leader) => leader.spread_tree_limit(server, &self.core, outputs),
                 ZabRole::Learning(learner) if learner.has_promised() && server == self.core.own => {
-                    learner.report_ceiling(&self.core, outputs)
+                    learner.report_tree_limit(&self.core, outputs)
                 }
                 _ => {}
             }

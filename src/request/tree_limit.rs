@@ -1,4 +1,4 @@
-//! Checks writes against the tree's memory limit, which the code calls the *ceiling* (docs/operating/memory.md). The limit
+//! Checks writes against the tree's memory limit (docs/operating/memory.md). The limit
 //! that follows from disk space uses the same rules.
 //!
 //! Only writes that grow the tree are rejected. A small reserve above the limit keeps locks and elections working. The reserve has tiers,
@@ -36,7 +36,7 @@ pub(super) enum GrowthLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reach {
     /// The write may not exceed the limit.
-    Ceiling,
+    TreeMemoryLimit,
     /// A persistent znode without data, such as the parent of a lock.
     Parent,
     /// A container without data, or small growth of a znode that exists.
@@ -52,7 +52,7 @@ pub(super) enum Reach {
 impl Reach {
     fn reserve_bytes(self, base: i64) -> i64 {
         let quarters = match self {
-            Self::Ceiling => 0,
+            Self::TreeMemoryLimit => 0,
             Self::Parent => 1,
             Self::Small => 2,
             Self::Subtree => 3,
@@ -65,17 +65,17 @@ impl Reach {
 /// Returns the tree size at which the reserve starts, given its previous value `before`. This is normally the memory limit. If the tree is
 /// larger than the reserve can explain, the base starts near the tree's size and then only decreases, so that a leader change or a lower
 /// limit does not grant a fresh reserve.
-fn reserve_base(before: i64, ceiling: i64, size: i64) -> i64 {
-    let before = before.max(ceiling);
+fn reserve_base(before: i64, tree_limit: i64, size: i64) -> i64 {
+    let before = before.max(tree_limit);
     let is_beyond_reserve = size.saturating_sub(before) > Reach::Super.reserve_bytes(before);
     let highest = if is_beyond_reserve { size } else { before };
-    highest.min(size - Reach::Parent.reserve_bytes(size.min(highest))).max(ceiling)
+    highest.min(size - Reach::Parent.reserve_bytes(size.min(highest))).max(tree_limit)
 }
 
 /// The tree's memory limit and the start of its reserve.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    pub(super) ceiling: Footprint,
+    pub(super) tree_limit: Footprint,
     /// The tree size from which the reserve above the memory limit is counted.
     pub(super) base: Footprint,
 }
@@ -96,13 +96,13 @@ impl Demand {
         [false, true].into_iter().all(|on_disk| {
             let growth = self.growth.in_store(on_disk);
             let grown = size.in_store(on_disk) + growth;
-            if growth <= 0 || grown <= bounds.ceiling.in_store(on_disk) {
+            if growth <= 0 || grown <= bounds.tree_limit.in_store(on_disk) {
                 return true;
             }
             let base = bounds.base.in_store(on_disk);
             let left = base + self.reach.reserve_bytes(base) - grown;
             match self.reach {
-                Reach::Ceiling => false,
+                Reach::TreeMemoryLimit => false,
                 Reach::Ephemeral => left >= 0 && own_bytes() <= left / SESSION_SHARE_DIVISOR,
                 Reach::Subtree => left >= 0 && own_bytes() <= left / SUBTREE_SHARE_DIVISOR,
                 Reach::Parent | Reach::Small | Reach::Super => left >= 0,
@@ -133,26 +133,26 @@ impl PendingGrowth {
 
     /// Returns the bounds for a tree whose applied size is `size`. `inherited` returns the previous leader's reserve base.
     #[inline]
-    pub(super) fn bounds(&mut self, size: Footprint, ceiling: Footprint, inherited: impl FnOnce() -> Footprint) -> Bounds {
-        let is_below = size.whole <= ceiling.whole && size.pinned <= ceiling.pinned;
+    pub(super) fn bounds(&mut self, size: Footprint, tree_limit: Footprint, inherited: impl FnOnce() -> Footprint) -> Bounds {
+        let is_below = size.whole <= tree_limit.whole && size.pinned <= tree_limit.pinned;
         let base = if is_below {
-            ceiling
+            tree_limit
         } else {
             let before = self.base.unwrap_or_else(inherited);
-            let of = |on_disk| reserve_base(before.in_store(on_disk), ceiling.in_store(on_disk), size.in_store(on_disk));
+            let of = |on_disk| reserve_base(before.in_store(on_disk), tree_limit.in_store(on_disk), size.in_store(on_disk));
             Footprint { whole: of(false), pinned: of(true) }
         };
         self.base = Some(base);
-        Bounds { ceiling, base }
+        Bounds { tree_limit, base }
     }
 
     /// Returns the size and the bounds with which a [`Demand`] is checked against the volume limit. `applied` is the tree's size.
     pub(super) fn volume_bounds(&mut self, applied: i64, limit: i64) -> (Footprint, Bounds) {
         let size = applied + VOLUME_OFFSET_BYTES;
-        let ceiling = limit + VOLUME_OFFSET_BYTES;
-        self.volume_base = reserve_base(self.volume_base, ceiling, size);
+        let tree_limit = limit + VOLUME_OFFSET_BYTES;
+        self.volume_base = reserve_base(self.volume_base, tree_limit, size);
         let only_whole = |whole| Footprint { whole, ..Footprint::UNLIMITED };
-        (Footprint { whole: size, pinned: 0 }, Bounds { ceiling: only_whole(ceiling), base: only_whole(self.volume_base) })
+        (Footprint { whole: size, pinned: 0 }, Bounds { tree_limit: only_whole(tree_limit), base: only_whole(self.volume_base) })
     }
 
     /// The reserve base that the last check used.

@@ -1,7 +1,8 @@
-//! Shares each server's ceiling, the memory limit for its tree, so that the leader can enforce the lowest (docs/protocol/quorum.md §17.4).
+//! Shares each server's tree memory limit, so that the leader can enforce the lowest (docs/protocol/quorum.md §17.4).
 //!
-//! A learner reports its ceiling before it synchronizes and after each change. The leader forwards every ceiling to every learner, so that
-//! the next leader also knows those of stopped servers. Only voters count, an absent voter's ceiling expires, and none is stored on disk.
+//! A learner reports its tree memory limit before it synchronizes and after each change. The leader forwards every limit to every learner,
+//! so that the next leader also knows those of stopped servers. Only voters count, an absent voter's limit expires, and none is stored on
+//! disk.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use super::master::handler::LearnerHandler;
 use super::output::Output;
 use super::wire::message::Message;
 use crate::ids::{Epoch, ServerId};
-use crate::zab::wire::payloads::Ceiling;
+use crate::zab::wire::payloads::TreeMemoryLimit;
 
 /// Above this many stored memory limits, those of non-members are dropped, because unknown peers can connect with any number of ids.
 const SERVERS_MAX: usize = 512;
@@ -20,9 +21,9 @@ const SERVERS_MAX: usize = 512;
 pub(super) const RESERVE_BASES: [ServerId; 2] = [ServerId(i64::MIN), ServerId(i64::MIN + 1)];
 
 #[derive(Debug, Default)]
-pub(super) struct Ceilings {
+pub(super) struct TreeMemoryLimits {
     /// The tree memory limit of each server that has a limit.
-    pub(super) known: BTreeMap<ServerId, Ceiling>,
+    pub(super) known: BTreeMap<ServerId, TreeMemoryLimit>,
     /// The memory limits in ascending order. Index 0 lists the servers with the tree in memory, and index 1 those with the tree on disk.
     rising: [Vec<(i64, ServerId)>; 2],
     /// The connection on which each learner last reported its memory limit.
@@ -31,9 +32,9 @@ pub(super) struct Ceilings {
     pub(super) news: Vec<ServerId>,
 }
 
-impl Ceilings {
+impl TreeMemoryLimits {
     pub(super) fn signal(&self, server: ServerId) -> Message {
-        Message::Ceiling(server, self.known.get(&server).copied())
+        Message::TreeMemoryLimit(server, self.known.get(&server).copied())
     }
 
     pub(super) fn tell_all(&self, handler: &LearnerHandler, epoch: Epoch, outputs: &mut Vec<Output>) {
@@ -42,75 +43,75 @@ impl Ceilings {
 }
 
 impl Core {
-    pub(super) fn own_ceiling(&self) -> Option<Ceiling> {
-        self.ceilings.known.get(&self.own).copied()
+    pub(super) fn own_tree_limit(&self) -> Option<TreeMemoryLimit> {
+        self.tree_limits.known.get(&self.own).copied()
     }
 
     /// Returns the server with the lowest tree memory limit, and that limit, among this server and the voters. `on_disk` selects the
     /// servers that store the tree on disk, or else those that keep it in memory. Called for every create request.
     #[inline]
-    pub(super) fn lowest_ceiling(&self, on_disk: bool) -> Option<(ServerId, i64)> {
-        let mut rising = self.ceilings.rising[usize::from(on_disk)].iter();
+    pub(super) fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+        let mut rising = self.tree_limits.rising[usize::from(on_disk)].iter();
         rising.find(|&&(_, server)| server == self.own || self.membership.is_participant(server)).map(|&(bytes, server)| (server, bytes))
     }
 
     /// Some writes may exceed the tree's memory limit by a fixed reserve. Returns the tree size from which that reserve is counted, or 0 if
     /// the reserve is counted from the limit itself.
     pub(super) fn reserve_base(&self, on_disk: bool) -> i64 {
-        self.ceilings.known.get(&RESERVE_BASES[usize::from(on_disk)]).map_or(0, |base| base.bytes)
+        self.tree_limits.known.get(&RESERVE_BASES[usize::from(on_disk)]).map_or(0, |base| base.bytes)
     }
 
     pub(super) fn set_reserve_base(&mut self, on_disk: bool, bytes: i64) {
-        let is_raised = self.lowest_ceiling(on_disk).is_some_and(|(_, ceiling)| bytes > ceiling);
-        self.announce_ceiling(RESERVE_BASES[usize::from(on_disk)], is_raised.then_some(Ceiling { bytes, on_disk }));
+        let is_raised = self.lowest_tree_limit(on_disk).is_some_and(|(_, tree_limit)| bytes > tree_limit);
+        self.announce_tree_limit(RESERVE_BASES[usize::from(on_disk)], is_raised.then_some(TreeMemoryLimit { bytes, on_disk }));
     }
 
-    fn put_ceiling(&mut self, server: ServerId, ceiling: Option<Ceiling>) {
-        let Ceilings { known, rising, told_on, .. } = &mut self.ceilings;
+    fn put_tree_limit(&mut self, server: ServerId, tree_limit: Option<TreeMemoryLimit>) {
+        let TreeMemoryLimits { known, rising, told_on, .. } = &mut self.tree_limits;
         if known.len().max(told_on.len()) > SERVERS_MAX {
             known.retain(|&server, _| server == self.own || self.membership.is_member(server));
             told_on.retain(|&server, _| self.membership.is_member(server));
         }
-        match ceiling {
-            Some(ceiling) => known.insert(server, ceiling),
+        match tree_limit {
+            Some(tree_limit) => known.insert(server, tree_limit),
             None => known.remove(&server),
         };
         *rising = Default::default();
-        known.iter().for_each(|(&server, ceiling)| rising[usize::from(ceiling.on_disk)].push((ceiling.bytes, server)));
-        rising.iter_mut().for_each(|ceilings| ceilings.sort_unstable());
+        known.iter().for_each(|(&server, tree_limit)| rising[usize::from(tree_limit.on_disk)].push((tree_limit.bytes, server)));
+        rising.iter_mut().for_each(|tree_limits| tree_limits.sort_unstable());
     }
 
     /// Records a server's memory limit, and queues the change to be sent to the peers.
-    pub(super) fn announce_ceiling(&mut self, server: ServerId, ceiling: Option<Ceiling>) {
-        if ceiling.is_some() || self.ceilings.known.contains_key(&server) {
-            self.put_ceiling(server, ceiling);
-            self.ceilings.news.push(server);
+    pub(super) fn announce_tree_limit(&mut self, server: ServerId, tree_limit: Option<TreeMemoryLimit>) {
+        if tree_limit.is_some() || self.tree_limits.known.contains_key(&server) {
+            self.put_tree_limit(server, tree_limit);
+            self.tree_limits.news.push(server);
         }
     }
 
     /// Records a learner's own memory limit. A learner cannot speak for another server.
-    pub(super) fn ceiling_from_learner(&mut self, handler: &LearnerHandler, server: ServerId, ceiling: Option<Ceiling>) {
+    pub(super) fn tree_limit_from_learner(&mut self, handler: &LearnerHandler, server: ServerId, tree_limit: Option<TreeMemoryLimit>) {
         if server != self.own && handler.sid == Some(server) {
-            self.announce_ceiling(server, ceiling);
-            if ceiling.is_some() {
-                self.ceilings.told_on.insert(server, handler.link);
+            self.announce_tree_limit(server, tree_limit);
+            if tree_limit.is_some() {
+                self.tree_limits.told_on.insert(server, handler.link);
             }
         }
     }
 
     /// Drops the memory limit of a learner that reported none on its current connection: it may now run ZooKeeper.
-    pub(super) fn forget_unreported_ceiling(&mut self, handler: &LearnerHandler) {
-        if let Some(sid) = handler.sid.filter(|sid| self.ceilings.told_on.get(sid) != Some(&handler.link)) {
-            self.announce_ceiling(sid, None);
+    pub(super) fn forget_unreported_tree_limit(&mut self, handler: &LearnerHandler) {
+        if let Some(sid) = handler.sid.filter(|sid| self.tree_limits.told_on.get(sid) != Some(&handler.link)) {
+            self.announce_tree_limit(sid, None);
         }
     }
 
     /// Records another server's memory limit, if this message from the leader carries one.
-    pub(super) fn ceiling_from_leader(&mut self, message: Message) {
-        if let Message::Ceiling(server, ceiling) = message
+    pub(super) fn tree_limit_from_leader(&mut self, message: Message) {
+        if let Message::TreeMemoryLimit(server, tree_limit) = message
             && server != self.own
         {
-            self.put_ceiling(server, ceiling);
+            self.put_tree_limit(server, tree_limit);
         }
     }
 }
@@ -129,17 +130,17 @@ mod tests {
     #[test]
     fn the_lowest_memory_limit_applies_until_its_member_reconnects_with_another_or_none() {
         let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
-        let of = |bytes| Some(Ceiling { bytes, on_disk: false });
-        core.announce_ceiling(ServerId(1), of(900));
-        core.ceiling_from_learner(&learner(1, 2), ServerId(2), of(100));
-        core.forget_unreported_ceiling(&learner(1, 2));
-        core.ceiling_from_learner(&learner(2, 3), ServerId(3), Some(Ceiling { bytes: 50, on_disk: true }));
-        assert_eq!([false, true].map(|on_disk| core.lowest_ceiling(on_disk)), [Some((ServerId(2), 100)), Some((ServerId(3), 50))]);
-        core.ceiling_from_learner(&learner(3, 2), ServerId(2), of(500));
-        assert_eq!(core.lowest_ceiling(false), Some((ServerId(2), 500)));
-        core.forget_unreported_ceiling(&learner(4, 2));
-        core.ceiling_from_leader(Message::Ceiling(ServerId(1), of(1)));
-        assert_eq!(core.lowest_ceiling(false), Some((ServerId(1), 900)));
+        let of = |bytes| Some(TreeMemoryLimit { bytes, on_disk: false });
+        core.announce_tree_limit(ServerId(1), of(900));
+        core.tree_limit_from_learner(&learner(1, 2), ServerId(2), of(100));
+        core.forget_unreported_tree_limit(&learner(1, 2));
+        core.tree_limit_from_learner(&learner(2, 3), ServerId(3), Some(TreeMemoryLimit { bytes: 50, on_disk: true }));
+        assert_eq!([false, true].map(|on_disk| core.lowest_tree_limit(on_disk)), [Some((ServerId(2), 100)), Some((ServerId(3), 50))]);
+        core.tree_limit_from_learner(&learner(3, 2), ServerId(2), of(500));
+        assert_eq!(core.lowest_tree_limit(false), Some((ServerId(2), 500)));
+        core.forget_unreported_tree_limit(&learner(4, 2));
+        core.tree_limit_from_leader(Message::TreeMemoryLimit(ServerId(1), of(1)));
+        assert_eq!(core.lowest_tree_limit(false), Some((ServerId(1), 900)));
     }
 
     #[test]
@@ -147,10 +148,10 @@ mod tests {
         let mut core = Core::new(fixture::settings(1), Recovered::default(), &mut Vec::new());
         for sid in 100..2000 {
             for server in [sid, 1, 2] {
-                core.ceiling_from_learner(&learner(1, sid), ServerId(server), Ceiling::decode(i64::MIN));
+                core.tree_limit_from_learner(&learner(1, sid), ServerId(server), TreeMemoryLimit::decode(i64::MIN));
             }
         }
-        assert_eq!(core.lowest_ceiling(true), None);
-        assert!(core.ceilings.known.len().max(core.ceilings.told_on.len()) <= SERVERS_MAX + 1);
+        assert_eq!(core.lowest_tree_limit(true), None);
+        assert!(core.tree_limits.known.len().max(core.tree_limits.told_on.len()) <= SERVERS_MAX + 1);
     }
 }
