@@ -217,12 +217,13 @@ pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) ->
                 None => _ = rows.insert(key.clone(), (amount, (sample.address, identity))),
             }
         }
-        let mut room = ROWS_BYTES_MAX / query.load_tables().count();
+        let mut free_bytes = ROWS_BYTES_MAX / query.load_tables().count();
         let rows = query.ordered(rows).into_iter().map(|(key, (sums, (address, identity)))| match table {
             "session" => json!([key, whole(sums), address.to_string(), &**identity]),
             _ => json!([key, whole(sums)]),
         });
-        part[table] = rows.take_while(|row| room.checked_sub(row.to_string().len() + 1).map(|left| room = left).is_some()).collect();
+        part[table] =
+            rows.take_while(|row| free_bytes.checked_sub(row.to_string().len() + 1).map(|left| free_bytes = left).is_some()).collect();
     }
     part
 }

@@ -19,7 +19,7 @@ use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::kept_files::Keeping;
 use crate::storage::ran_alone::{self, RanAlone};
 use crate::storage::{
-    Checkpoint, Directories, FileSystem, FilesLock, MakeRoom, ReceivedSnapshot, RecoveryOptions, StorageError, Truncation, TxnLog,
+    Checkpoint, Directories, FileSystem, FilesLock, ReceivedSnapshot, ReclaimSpace, RecoveryOptions, StorageError, Truncation, TxnLog,
     kept_files, loss_record, rebuild, restore_record, truncate, truncate_and_rebuild,
 };
 use crate::zab::RestoreRecord;
@@ -146,8 +146,8 @@ impl Journal {
     }
 
     /// Sets a callback that frees disk space. A log operation that finds the disk full calls it, and is then retried once.
-    pub(crate) fn on_full_disk(&mut self, make_room: MakeRoom) {
-        self.log.on_full_disk(make_room);
+    pub(crate) fn on_full_disk(&mut self, reclaim_space: ReclaimSpace) {
+        self.log.on_full_disk(reclaim_space);
     }
 
     /// Turns off the zeroing of the log's preallocated space.

@@ -71,7 +71,7 @@ impl Common {
     }
 
     /// Whether the global and local sessions together are below `paddock.maxSessions`. Logs a warning if not.
-    pub(super) fn has_room_for_session(&self) -> bool {
+    pub(super) fn has_capacity_for_session(&self) -> bool {
         self.is_below_session_limit(self.sessions.len() + self.local_sessions.table().len())
     }
 

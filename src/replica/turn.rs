@@ -78,7 +78,7 @@ impl Replica {
             {
                 step.effects.close(connection);
             }
-            Input::OpenSession { connection, .. } if !self.common.has_room_for_session() => step.effects.close(connection),
+            Input::OpenSession { connection, .. } if !self.common.has_capacity_for_session() => step.effects.close(connection),
             Input::OpenSession { connection, timeout_ms, takes_read_only } => {
                 self.open_session(connection, timeout_ms, takes_read_only, step);
             }

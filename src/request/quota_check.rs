@@ -68,11 +68,11 @@ impl PendingUsage {
             return false;
         }
         self.warned_ms.retain(|_, warned_ms| is_recent(warned_ms));
-        let has_room = self.warned_ms.len() < WARNED_QUOTAS_MAX;
-        if has_room {
+        let has_capacity = self.warned_ms.len() < WARNED_QUOTAS_MAX;
+        if has_capacity {
             self.warned_ms.insert(quota.to_owned(), now_ms);
         }
-        has_room
+        has_capacity
     }
 
     /// Counts the growth of the change with this number.

@@ -60,7 +60,7 @@ pub(super) fn restore(
     let Data { fs, directories, settings: database, .. } = data;
     // Opening the engine writes files, so check for disk space first.
     if how != StoreStart::StandIn {
-        let check = || directories.check_room(fs.as_ref());
+        let check = || directories.check_free_space(fs.as_ref());
         check().or_else(|error| if purge_full_disk(&error, fs.as_ref(), directories, &settings.storage) { check() } else { Err(error) })?;
     }
     let (store, engines) = parts(data, settings);

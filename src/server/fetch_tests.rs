@@ -448,7 +448,7 @@ impl QueueingInbox for RecordingInbox {
         self.0.lock().extend(inputs);
     }
 
-    fn make_room_beside(&self, waiting_bytes: usize) -> bool {
+    fn may_read_with_backlog(&self, waiting_bytes: usize) -> bool {
         waiting_bytes < 1000
     }
 }
@@ -543,11 +543,11 @@ fn a_write_stall_pauses_reading_from_the_leader_before_the_write_buffer_is_full(
     let server = DiskNode::new(&[]);
     let (links, _) = server.links();
     let mut client = server.client(30_000);
-    assert!(links.make_room_for_leader());
+    assert!(links.may_read_from_leader());
     server.engine.inner.set_refusing(true);
     client.call(create("/hot/a", &[7; 2000], 0));
-    until(|| !links.make_room_for_leader());
+    until(|| !links.may_read_from_leader());
     assert!(!server.context.fetcher.as_ref().is_some_and(|fetcher| fetcher.is_layer_full()));
     server.engine.inner.set_refusing(false);
-    until(|| links.make_room_for_leader());
+    until(|| links.may_read_from_leader());
 }

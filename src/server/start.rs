@@ -261,7 +261,7 @@ fn take_first_snapshot(
     let is_later = is_member || node.shared.tree.read().snapshot_bytes() > QUICK_SNAPSHOT_BYTES || !snapshots.fits_now(node);
     let needs_snapshot = report.needs_snapshot(is_later || on_disk) && !is_missing;
     if needs_snapshot || report.txn_count > 0 {
-        snapshots.retry_if_full(|| if needs_snapshot { snapshots.write(node).map(drop) } else { data.directories.check_room(fs) })?;
+        snapshots.retry_if_full(|| if needs_snapshot { snapshots.write(node).map(drop) } else { data.directories.check_free_space(fs) })?;
     }
     if !is_member {
         // Every txn that a standalone server has applied is committed.

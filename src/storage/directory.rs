@@ -148,7 +148,7 @@ impl Directories {
     ///
     /// # Errors
     /// When the disk is full.
-    pub fn check_room(&self, fs: &dyn FileSystem) -> Result<(), StorageError> {
+    pub fn check_free_space(&self, fs: &dyn FileSystem) -> Result<(), StorageError> {
         for dir in [&self.snap_dir, &self.log_dir] {
             let path = dir.join(format!("{TEMPORARY_PREFIX}-room{TEMPORARY_SUFFIX}"));
             let mut file = fs.create(&path).context("create", &path)?;

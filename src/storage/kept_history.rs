@@ -96,9 +96,9 @@ impl KeptHistory {
         self.bases().map(|base| base.bytes).max().unwrap_or(0)
     }
 
-    /// Whether `room` suffices for a snapshot of `bytes` and a useful amount of log.
-    pub(crate) fn can_hold(room: i64, bytes: i64) -> bool {
-        bytes + bytes / SNAPSHOT_BYTES_PER_LOG_BYTE <= room
+    /// Whether `history_space` suffices for a snapshot of `bytes` and a useful amount of log.
+    pub(crate) fn can_hold(history_space: i64, bytes: i64) -> bool {
+        bytes + bytes / SNAPSHOT_BYTES_PER_LOG_BYTE <= history_space
     }
 
     /// The snapshots that a history of `age` needs, oldest first. They start with the newest snapshot that is at least that old.
@@ -108,10 +108,10 @@ impl KeptHistory {
     }
 
     /// Whether a server with the disk store, which needs no snapshots for recovery, should write a snapshot for `paddock history` to start
-    /// from. `snapshot_bytes` is the expected snapshot size, and `room` is the disk space allowed for old snapshots and logs.
-    pub(super) fn wants_snapshot(&self, now: SystemTime, age: Duration, room: i64, applied: Zxid, snapshot_bytes: i64) -> bool {
+    /// from. `snapshot_bytes` is the expected snapshot size, and `history_space` is the disk space allowed for old snapshots and logs.
+    pub(super) fn wants_snapshot(&self, now: SystemTime, age: Duration, history_space: i64, applied: Zxid, snapshot_bytes: i64) -> bool {
         // The log that each of two snapshots can keep.
-        let share = ((room - 2 * snapshot_bytes).max(0) / 2).min(room / SNAPSHOTS_PER_BUDGET);
+        let share = ((history_space - 2 * snapshot_bytes).max(0) / 2).min(history_space / SNAPSHOTS_PER_BUDGET);
         let is_outdated = |newest: &HistoryFile| {
             // A new snapshot would not free the log file that is being written, so a file that began before `newest` does not count.
             let log_bytes: i64 = self.logs_since_snapshot().iter().map(|log| log.bytes).sum();
@@ -120,9 +120,10 @@ impl KeptHistory {
                 return is_old || log_bytes > share;
             }
             // A second snapshot would soon displace the first, and with it the whole history. Put that off as long as possible.
-            (is_old && log_bytes < share) || newest.bytes + log_bytes > room
+            (is_old && log_bytes < share) || newest.bytes + log_bytes > history_space
         };
-        Self::can_hold(room, snapshot_bytes) && self.bases().next_back().is_none_or(|newest| newest.zxid < applied && is_outdated(newest))
+        Self::can_hold(history_space, snapshot_bytes)
+            && self.bases().next_back().is_none_or(|newest| newest.zxid < applied && is_outdated(newest))
     }
 }
 
@@ -194,7 +195,8 @@ mod tests {
 
     #[test]
     fn a_disk_store_writes_a_snapshot_before_the_last_one_is_purged() {
-        let wants = |hours: &[u32], now, room, applied| history(hours).wants_snapshot(at(now), HOUR * 24, room, Zxid(applied), 5);
+        let wants =
+            |hours: &[u32], now, history_space, applied| history(hours).wants_snapshot(at(now), HOUR * 24, history_space, Zxid(applied), 5);
         assert!(wants(&[], 2, 1000, 150) && wants(&[1], 25, 1000, 150) && wants(&[1], 2, 39, 150));
         assert!(!wants(&[1], 24, 1000, 150), "the last one will do");
         assert!(!wants(&[1], 25, 1000, 100), "nothing was written");

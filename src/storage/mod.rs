@@ -47,7 +47,7 @@ pub(crate) use log::needed::NeededLog;
 pub use log::reader::{LogEnd, LogEntry, LogHeader, LogReader, RawEntry, RawRecord};
 pub(crate) use log::scanner::read_txn;
 pub use log::scanner::{LogScanner, LogStart, ScanEnd, txn_time_ms, used_bytes};
-pub(crate) use log::writer::MakeRoom;
+pub(crate) use log::writer::ReclaimSpace;
 pub use log::writer::{CommitStats, TxnLog, TxnLogOptions};
 pub use names::{LOCK_NAME, MARK_NAME, SnapshotName, list_logs, list_snapshots, parse_snapshot_name, snapshot_name};
 pub(crate) use names::{log_name, parse_log_name, remove_if_there};

@@ -90,8 +90,8 @@ mod tests {
         for id in 0..130_000 {
             table.insert(hash_of(id), id, hash_of);
             if id >= 60_000 && id % 1000 == 0 {
-                let room: usize = table.tables.iter().map(HashTable::capacity).sum();
-                assert!(room < id as usize * 16 / 10, "{room} places for {id} ids");
+                let capacity: usize = table.tables.iter().map(HashTable::capacity).sum();
+                assert!(capacity < id as usize * 16 / 10, "{capacity} places for {id} ids");
             }
         }
     }
@@ -100,18 +100,18 @@ mod tests {
     fn tables_grow_one_at_a_time_and_shrink_again() {
         let hash_of = |id: u32| id.wrapping_mul(0x9e37_79b1);
         let mut table = PathTable::new();
-        let room = |table: &PathTable| table.tables.iter().map(HashTable::capacity).sum::<usize>();
+        let capacity = |table: &PathTable| table.tables.iter().map(HashTable::capacity).sum::<usize>();
         let mut most_added = 0;
         for id in 0..100_000 {
-            let before = room(&table);
+            let before = capacity(&table);
             table.insert(hash_of(id), id, hash_of);
-            most_added = most_added.max(room(&table) - before);
+            most_added = most_added.max(capacity(&table) - before);
         }
         assert!(most_added <= 2 * 100_000 / TABLE_COUNT, "{most_added} places at once");
         assert!((0..100_000).all(|id| table.find(hash_of(id), |found| found == id) == Some(id)));
         assert_eq!(table.find(hash_of(7), |_| false), None);
         (10..100_000).for_each(|id| table.remove(hash_of(id), id, hash_of));
-        assert!(room(&table) <= CAPACITY_KEPT * TABLE_COUNT);
+        assert!(capacity(&table) <= CAPACITY_KEPT * TABLE_COUNT);
         assert!((0..10).all(|id| table.find(hash_of(id), |found| found == id) == Some(id)));
     }
 }

@@ -173,7 +173,7 @@ impl RecentEvents {
 
     #[inline(never)]
     pub(super) fn push(&mut self, zxid: Zxid, kind: EventType, path: &str, acl: &Arc<AclList>) {
-        self.make_room();
+        self.evict_oldest();
         let acl = if acl.allows(perms::READ, &[]) { ANYONE } else { self.open.index_of(acl) };
         self.append(KeptEvent { zxid, path_len: path.len() as u32, acl, kind }, path);
     }
@@ -181,11 +181,11 @@ impl RecentEvents {
     /// Records a session's start among the events, so that the record is retained as long as any earlier event.
     pub(super) fn push_session(&mut self, zxid: Zxid, session: SessionId) {
         let name = name_of(session);
-        self.make_room();
+        self.evict_oldest();
         self.append(KeptEvent { zxid, path_len: name.len() as u32, acl: SESSION, kind: EventType::NodeCreated }, &name);
     }
 
-    fn make_room(&mut self) {
+    fn evict_oldest(&mut self) {
         if self.open.bytes >= BLOCK_BYTES || self.clock_ms - self.open.began_ms >= BLOCK_AGE_MS {
             self.close_block();
         }

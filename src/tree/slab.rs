@@ -16,7 +16,7 @@ pub(super) struct Slab<T> {
     /// An empty chunk has no allocation.
     chunks: Vec<Chunk<T>>,
     /// Chunks that have a free slot; the last one is used first.
-    with_room: Vec<u32>,
+    with_free_slots: Vec<u32>,
     live: usize,
 }
 
@@ -95,7 +95,7 @@ impl<T> Chunk<T> {
 
 impl<T> Slab<T> {
     pub(super) fn new() -> Self {
-        Self { chunks: Vec::new(), with_room: Vec::new(), live: 0 }
+        Self { chunks: Vec::new(), with_free_slots: Vec::new(), live: 0 }
     }
 
     pub(super) fn get(&self, id: u32) -> Option<&T> {
@@ -107,7 +107,7 @@ impl<T> Slab<T> {
     }
 
     pub(super) fn insert(&mut self, value: T) -> u32 {
-        let index = match self.with_room.last() {
+        let index = match self.with_free_slots.last() {
             Some(&index) => index,
             None => self.add_chunk(),
         };
@@ -128,7 +128,7 @@ impl<T> Slab<T> {
         chunk.live += 1;
         self.live += 1;
         if chunk.live == CHUNK {
-            self.with_room.pop();
+            self.with_free_slots.pop();
         }
         index << CHUNK_SHIFT | slot as u32
     }
@@ -140,7 +140,7 @@ impl<T> Slab<T> {
         });
         assert!(index < (NONE >> CHUNK_SHIFT) as usize, "a slab is limited to {NONE} slots");
         self.chunks[index].slots.reserve_exact(CHUNK);
-        self.with_room.push(index as u32);
+        self.with_free_slots.push(index as u32);
         index as u32
     }
 
@@ -150,14 +150,14 @@ impl<T> Slab<T> {
         let slot = id as usize & (CHUNK - 1);
         let value = chunk.slot_mut(slot).and_then(Option::take).expect("an id names a live slot");
         if chunk.live == CHUNK {
-            self.with_room.push(index as u32);
+            self.with_free_slots.push(index as u32);
         }
         chunk.live -= 1;
         chunk.free.push(slot as u16);
         self.live -= 1;
         if chunk.live == 0 && self.live > 0 {
             self.chunks[index] = Chunk::empty();
-            self.with_room.retain(|&other| other as usize != index);
+            self.with_free_slots.retain(|&other| other as usize != index);
         }
         value
     }

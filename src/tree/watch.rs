@@ -326,9 +326,9 @@ impl WatchTable {
     pub fn admits(&mut self, watcher: Watcher, path: &str, quota: &Arc<WatchQuota>) -> bool {
         self.count_for(watcher, quota);
         let limit = quota.max.load(Relaxed);
-        let has_room = quota.count() < limit || self.modes(watcher, path) != 0;
-        let refused = quota.refused.fetch_add((!has_room).into(), Relaxed) + 1;
-        if !has_room && refused.is_power_of_two() {
+        let has_capacity = quota.count() < limit || self.modes(watcher, path) != 0;
+        let refused = quota.refused.fetch_add((!has_capacity).into(), Relaxed) + 1;
+        if !has_capacity && refused.is_power_of_two() {
             let path = &path[..path.floor_char_boundary(200)];
             tracing::warn!(
                 ?path,
@@ -339,7 +339,7 @@ impl WatchTable {
                 "a watch is refused: the tenant has reached its watch limit; remove watches, or raise the limit"
             );
         }
-        has_room
+        has_capacity
     }
 
     /// Charges all watches of a connection to `quota`, unless they are already charged to another quota that has a limit.

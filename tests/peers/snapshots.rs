@@ -132,20 +132,20 @@ async fn queue_space_is_reported_once_the_learner_has_read() {
     let mut raw = crate::hostile::connect_when_open(quorum_port(&members, 2)).await;
     raw.write_packets(&[introduction()]).await;
     let link = leader.learner().await;
-    soon("room at first", leader.peers.room(link)).await;
+    soon("room at first", leader.peers.drained(link)).await;
     let payload = bytes::Bytes::from(vec![7; 1 << 20]);
     let large = |counter| Packet::Proposal { zxid: Zxid::new(Epoch(1), counter), payload: payload.clone() };
     (0..20).for_each(|counter| leader.send_to_learner(link, large(counter)));
     leader.peers.flush();
-    let room = leader.peers.room(link);
+    let drained = leader.peers.drained(link);
     let reads = async {
         for counter in 0..20 {
             assert_eq!(raw.packet().await, large(counter));
         }
     };
-    let (_, ()) = tokio::join!(soon("room", room), reads);
+    let (_, ()) = tokio::join!(soon("room", drained), reads);
     drop(raw);
     leader.inbox.expect(Input::LearnerDisconnected(link)).await;
-    soon("no need for room", leader.peers.room(link)).await;
+    soon("no need for room", leader.peers.drained(link)).await;
     assert!(!leader.inbox.all().contains(&Input::PeerReachable(ServerId(2))));
 }

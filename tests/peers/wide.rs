@@ -120,7 +120,7 @@ async fn observers_do_not_reduce_what_a_follower_may_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_learners_can_connect_at_once_and_observers_leave_room_for_followers() {
+async fn all_learners_can_connect_at_once_and_observers_leave_space_for_followers() {
     let mut leader = Master::start(NetworkOp::OpenQuorumPort).await;
     let mut waiting = Vec::new();
     for _ in 0..LEARNERS_MAX {

@@ -134,11 +134,11 @@ impl Engine for SimEngine {
     }
 
     fn try_write(&self, batch: &Batch) -> bool {
-        let has_room = !self.random.lock().once_in(6);
-        if has_room {
+        let has_space = !self.random.lock().once_in(6);
+        if has_space {
             self.write(batch);
         }
-        has_room
+        has_space
     }
 
     /// Saves at random, because RocksDB also flushes without being asked.

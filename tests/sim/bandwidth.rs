@@ -69,11 +69,11 @@ impl World {
     }
 
     /// Gives a master an input once its queue for `link` has space.
-    fn answer_with_room(&mut self, node: usize, link: LinkId, input: Input) {
+    fn answer_when_drained(&mut self, node: usize, link: LinkId, input: Input) {
         let idle_at = self.nodes[node].links.get(&link).and_then(|(stream, _)| self.bandwidth.idle_at.get(stream));
-        let room_at = idle_at.map_or(self.now, |idle_at| self.now.max(idle_at - BUFFER_MS));
+        let drained_at = idle_at.map_or(self.now, |idle_at| self.now.max(idle_at - BUFFER_MS));
         let delay = self.random.between(0, 10);
-        self.at(room_at + delay, Event::Answer { node, run: self.nodes[node].run, input });
+        self.at(drained_at + delay, Event::Answer { node, run: self.nodes[node].run, input });
     }
 
     pub(super) fn stream_snapshot(&mut self, node: usize, link: LinkId) {
@@ -85,7 +85,7 @@ impl World {
             self.bandwidth.snapshot_stream = Some(stream);
         }
         self.transmit(stream, 1 - end, Message::Snapshot(state));
-        self.answer_with_room(node, link, Input::SnapshotSent(link));
+        self.answer_when_drained(node, link, Input::SnapshotSent(link));
     }
 
     pub(super) fn read_history(&mut self, node: usize, link: LinkId, after: Zxid, is_optional: bool) {
@@ -98,7 +98,7 @@ impl World {
         };
         let count = if self.bandwidth.costs.is_some() { 4 * count } else { count };
         let slice = self.nodes[node].disk.read_history(after, if is_read { count } else { 0 });
-        self.answer_with_room(node, link, Input::HistoryRead(link, slice));
+        self.answer_when_drained(node, link, Input::HistoryRead(link, slice));
     }
 
     /// Asks the server's real storage code whether it would send the log, which is one long file, instead of a snapshot.

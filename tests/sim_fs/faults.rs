@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 /// Operations that need free space.
-const NEED_ROOM: [Kind; 4] = [Kind::Create, Kind::Write, Kind::Allocate, Kind::Link];
+const NEED_SPACE: [Kind; 4] = [Kind::Create, Kind::Write, Kind::Allocate, Kind::Link];
 
 /// A way for a change to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -72,8 +72,8 @@ impl Faults {
         match self.at_change {
             Some((at, Fault::Error)) if at == number => Err((0, error())),
             Some((at, Fault::Short(bytes))) if at == number => Err((bytes, error())),
-            Some((at, Fault::Full(bytes))) if at == number && NEED_ROOM.contains(&kind) => Err((bytes, ErrorKind::StorageFull.into())),
-            Some((at, Fault::Full(_))) if at <= number && NEED_ROOM.contains(&kind) => Err((0, ErrorKind::StorageFull.into())),
+            Some((at, Fault::Full(bytes))) if at == number && NEED_SPACE.contains(&kind) => Err((bytes, ErrorKind::StorageFull.into())),
+            Some((at, Fault::Full(_))) if at <= number && NEED_SPACE.contains(&kind) => Err((0, ErrorKind::StorageFull.into())),
             _ => Ok(()),
         }
     }

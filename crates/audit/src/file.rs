@@ -47,7 +47,7 @@ impl LogFile {
     /// Writes `lines`, and advances the slice past each line that was written completely.
     pub(crate) fn write(&mut self, lines: &mut &[u8]) -> io::Result<()> {
         while !lines.is_empty() {
-            let bytes = self.make_room(lines)?;
+            let bytes = self.rotate_if_full(lines)?;
             if self.is_torn {
                 self.file.write_all(b"\n")?;
                 self.is_torn = false;
@@ -73,7 +73,7 @@ impl LogFile {
     }
 
     /// Reopens the file if another program has moved it, and rotates it if it is full. Returns how many bytes of `lines` to write now.
-    fn make_room(&mut self, lines: &[u8]) -> io::Result<usize> {
+    fn rotate_if_full(&mut self, lines: &[u8]) -> io::Result<usize> {
         let Some(path) = self.destination.path.clone() else { return Ok(lines.len()) };
         let own = self.file.metadata()?;
         if !fs::metadata(&path).is_ok_and(|named| (named.dev(), named.ino()) == (own.dev(), own.ino())) {

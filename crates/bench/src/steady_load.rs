@@ -142,15 +142,15 @@ impl<'a> SteadyLoad<'a> {
     fn pump(&mut self, event_loop: &mut EventLoop, mut next_link: usize) -> usize {
         let Some(schedule) = &self.schedule else { return next_link };
         let mut due = schedule.due_count(event_loop.now());
-        let mut without_room = 0;
-        while due > 0 && without_room < event_loop.connections().len() {
+        let mut without_capacity = 0;
+        while due > 0 && without_capacity < event_loop.connections().len() {
             let connection = &event_loop.connections()[next_link];
             if connection.is_open() && connection.outstanding() < self.plan.outstanding {
                 event_loop.poke(self, next_link, |_, _, _| {});
                 due -= 1;
-                without_room = 0;
+                without_capacity = 0;
             } else {
-                without_room += 1;
+                without_capacity += 1;
             }
             next_link = (next_link + 1) % event_loop.connections().len();
         }
@@ -160,9 +160,9 @@ impl<'a> SteadyLoad<'a> {
     /// The time of the next due operation, if a connection has free capacity.
     fn next_due(&self, event_loop: &EventLoop) -> u64 {
         let Some(schedule) = &self.schedule else { return u64::MAX };
-        let has_room =
+        let has_capacity =
             event_loop.connections().iter().any(|connection| connection.is_open() && connection.outstanding() < self.plan.outstanding);
-        if has_room { schedule.next_due() } else { u64::MAX }
+        if has_capacity { schedule.next_due() } else { u64::MAX }
     }
 
     fn finish(mut self, event_loop: &mut EventLoop, usage: Option<Usage>) -> Result<RunResult, BenchError> {
@@ -313,8 +313,8 @@ impl Load for SteadyLoad<'_> {
             return;
         }
         if self.schedule.is_some() {
-            let has_room = connection.outstanding() < self.plan.outstanding && self.window.is_open(now);
-            if let Some(since) = self.schedule.as_mut().filter(|_| has_room).and_then(|schedule| schedule.take(now)) {
+            let has_capacity = connection.outstanding() < self.plan.outstanding && self.window.is_open(now);
+            if let Some(since) = self.schedule.as_mut().filter(|_| has_capacity).and_then(|schedule| schedule.take(now)) {
                 self.issue(connection, since, now);
             }
             return;

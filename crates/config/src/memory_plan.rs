@@ -130,13 +130,13 @@ pub(super) fn complete(config: &mut Config) -> Vec<(&'static str, Fault)> {
         );
         return vec![("paddock.memory", Fault::Taken(text))];
     }
-    let room = plan.growth_end_bytes().saturating_sub(plan.cache_bytes + plan.watch_replay_bytes);
+    let free_bytes = plan.growth_end_bytes().saturating_sub(plan.cache_bytes + plan.watch_replay_bytes);
     let text = format!(
         "the server has {}, of which the tree can safely use {}: client load can get the server OOM-killed. Lower the value",
         size::format(memory_bytes),
-        size::format(room)
+        size::format(free_bytes)
     );
-    let is_too_high = config.limits.configured_tree_bytes_max.is_some_and(|bytes| bytes > room);
+    let is_too_high = config.limits.configured_tree_bytes_max.is_some_and(|bytes| bytes > free_bytes);
     is_too_high.then_some(("paddock.maxTreeBytes", Fault::Taken(text))).into_iter().collect()
 }
 
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tree_gets_most_of_the_memory_and_leaves_room_for_the_rest() {
+    fn the_tree_gets_most_of_the_memory_and_leaves_space_for_the_rest() {
         for (mib, tree_percent_min) in [(64, 25), (128, 40), (192, 60), (512, 84), (4096, 95), (1 << 20, 96)] {
             let plan = plan(&format!("paddock.memory={mib}MiB"));
             let tree = plan.tree_bytes_max.unwrap();

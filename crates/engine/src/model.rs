@@ -99,11 +99,11 @@ impl Engine for Model {
     }
 
     fn try_write(&self, batch: &Batch) -> bool {
-        let has_room = !self.history().is_refusing;
-        if has_room {
+        let has_space = !self.history().is_refusing;
+        if has_space {
             self.write(batch);
         }
-        has_room
+        has_space
     }
 
     fn write(&self, batch: &Batch) {

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_budget_has_room_for_small_bodies_only() {
+    fn a_full_budget_has_space_for_small_bodies_only() {
         static BUDGET: Budget = Budget::new(1 << 20);
         let mut first = BUDGET.share();
         assert!(first.grow(2 << 20));

@@ -62,13 +62,13 @@ impl Response {
     pub fn stream(status: u16, content_type: &'static str, length: u64, mut source: Box<dyn Read + Send>) -> Self {
         let (sender, chunks) = mpsc::channel(1);
         tokio::spawn(async move {
-            while let Ok(room) = sender.reserve().await {
+            while let Ok(permit) = sender.reserve().await {
                 let read;
                 (read, source) = blocking(move || (read_chunk(&mut source), source)).await;
                 if read.as_ref().is_ok_and(Bytes::is_empty) {
                     return;
                 }
-                room.send(read);
+                permit.send(read);
             }
         });
         Self { content: Content::Streamed { length, chunks }, ..Self::empty(status) }.with_header("content-type", content_type)

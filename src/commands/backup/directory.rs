@@ -238,8 +238,8 @@ impl Partial {
     }
 
     /// Fails unless the disk has enough free space for `bytes` more bytes.
-    pub(crate) fn check_room(&self, bytes: u64) -> Result<()> {
-        self.write(|| check_room(&self.path, bytes))
+    pub(crate) fn check_free_space(&self, bytes: u64) -> Result<()> {
+        self.write(|| check_free_space(&self.path, bytes))
     }
 
     /// Adds the manifest, makes everything durable, and gives the backup its name.
@@ -278,7 +278,7 @@ impl Drop for Partial {
 }
 
 /// Fails unless the disk that holds `dir` has enough free space for `bytes` more bytes.
-pub(crate) fn check_room(dir: &Path, bytes: u64) -> Result<()> {
+pub(crate) fn check_free_space(dir: &Path, bytes: u64) -> Result<()> {
     let Ok(disk) = statvfs(dir) else { return Ok(()) };
     let free = disk.f_bavail * disk.f_frsize;
     if free >= bytes + SPARE_BYTES {

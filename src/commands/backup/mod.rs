@@ -74,7 +74,7 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     }
     let options = partial.options();
     console::status("writing the snapshot");
-    partial.check_room(origin.state.snapshot_bytes())?;
+    partial.check_free_space(origin.state.snapshot_bytes())?;
     let is_on_disk = origin.state.is_on_disk();
     // Keep this snapshot separate for now, so that verifying the history has to replay the log.
     dir.write(|| origin.state.write(&partial.exact(), &source.form()))?;

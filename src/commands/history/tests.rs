@@ -287,8 +287,8 @@ fn run(seed: u64) -> usize {
         let now = world.tree.get(path).map(|now| (&now.data, now.perms, now.owner));
         assert_eq!(now, Some((&old.data, old.perms, old.owner)), "seed {seed}: {path} has changed");
     }
-    let has_room = |path: &str| !before.iter().any(|(above, znode)| znode.owner != 0 && is_within(path, above));
-    for (path, old) in world.owed.iter().filter(|(path, _)| has_room(path)) {
+    let has_space = |path: &str| !before.iter().any(|(above, znode)| znode.owner != 0 && is_within(path, above));
+    for (path, old) in world.owed.iter().filter(|(path, _)| has_space(path)) {
         let now = world.tree.get(path).map(|now| (&now.data, now.perms, now.counter.min(old.counter)));
         assert_eq!(now, Some((&old.data, old.perms, old.counter)), "seed {seed}: {path} is not back after {commands:?}");
     }

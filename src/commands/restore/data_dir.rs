@@ -21,7 +21,7 @@ use super::running_server::{self, old_data};
 use crate::commands::archive::Archive;
 use crate::commands::backup::args::DataPaths;
 use crate::commands::backup::choice::{BackupChoice, choose};
-use crate::commands::backup::directory::{check_room, remove, sync};
+use crate::commands::backup::directory::{check_free_space, remove, sync};
 use crate::commands::backup::large_snapshot::{LARGE_BYTES, LargeSnapshot, summarize};
 use crate::commands::backup::manifest::{self, Manifest, SavedEpochs};
 use crate::commands::backup::replay::Workspace;
@@ -332,10 +332,10 @@ fn write(
 /// Fails if the snapshot cannot fit. For a disk store, whose volume is sized for compressed data, compresses a snapshot that would leave
 /// too little space for building the store.
 fn form_that_fits(target: &DataPaths, bytes: u64) -> Result<SnapshotSections> {
-    if target.store_dir.is_some() && bytes > LARGE_BYTES && check_room(&target.data_dir, 3 * bytes).is_err() {
+    if target.store_dir.is_some() && bytes > LARGE_BYTES && check_free_space(&target.data_dir, 3 * bytes).is_err() {
         return Ok(SnapshotSections { compression: Compression::Snappy, ..target.form });
     }
-    check_room(&target.data_dir, bytes).map(|()| target.form)
+    check_free_space(&target.data_dir, bytes).map(|()| target.form)
 }
 
 /// Whether root writes into a directory that the server can use only through its group, as with `fsGroup` in Kubernetes.

@@ -47,7 +47,7 @@ pub struct Budget {
     /// Lock order: acquire this lock before any other.
     measure: Mutex<Option<Measure>>,
     /// The memory that requests and replies may take, as of the last measurement.
-    room: AtomicUsize,
+    capacity: AtomicUsize,
     /// The next measurement is due when the clients' buffers and watches exceed this many bytes.
     due_at: AtomicUsize,
     /// The memory of all watches.
@@ -56,13 +56,13 @@ pub struct Budget {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self { measure: Mutex::default(), room: (usize::MAX / 2).into(), due_at: usize::MAX.into(), watches: Arc::default() }
+        Self { measure: Mutex::default(), capacity: (usize::MAX / 2).into(), due_at: usize::MAX.into(), watches: Arc::default() }
     }
 }
 
 impl fmt::Debug for Budget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Budget").field("room", &self.room).finish_non_exhaustive()
+        f.debug_struct("Budget").field("room", &self.capacity).finish_non_exhaustive()
     }
 }
 
@@ -74,8 +74,8 @@ impl Budget {
     }
 
     /// Returns how many bytes all clients' requests and replies may use, as of the last memory measurement.
-    pub(crate) fn room(&self) -> usize {
-        self.room.load(Relaxed)
+    pub(crate) fn capacity(&self) -> usize {
+        self.capacity.load(Relaxed)
     }
 }
 
@@ -111,10 +111,10 @@ impl ServerStats {
             watches: self.budget.watches.load(Relaxed),
             spare: measure.bytes_max.saturating_sub(resident),
         };
-        // `room` is the total that client buffers may use, so add back the output buffers that `resident` already includes. Input buffers
-        // are not added back: a frame is counted in full before its bytes arrive, so its memory may not be resident yet.
-        let room = (measure.bytes_max + self.output.bytes()).saturating_sub(resident);
-        self.budget.room.store(room.max(measure.buffer_bytes_min), Relaxed);
+        // `capacity` is the total that client buffers may use, so add back the output buffers that `resident` already includes. Input
+        // buffers are not added back: a frame is counted in full before its bytes arrive, so its memory may not be resident yet.
+        let capacity = (measure.bytes_max + self.output.bytes()).saturating_sub(resident);
+        self.budget.capacity.store(capacity.max(measure.buffer_bytes_min), Relaxed);
         measure.lowest = measure.lowest.min(resident);
         if resident > measure.bytes_max && resident >= measure.lowest + STEP_BYTES && self.close_largest(table, resident, measure) {
             measure.lowest = resident;

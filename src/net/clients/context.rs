@@ -273,6 +273,6 @@ impl Context {
     /// Whether pending requests exceed their memory limit. They may use only 1/32 of the memory available to clients, because each write is
     /// copied several times, and on the leader once more for each member.
     pub(super) fn are_requests_exceeded(&self) -> bool {
-        self.stats.requests.bytes() > self.limits.request_bytes_max.get().min(self.stats.budget.room() / 32)
+        self.stats.requests.bytes() > self.limits.request_bytes_max.get().min(self.stats.budget.capacity() / 32)
     }
 }

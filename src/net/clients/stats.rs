@@ -42,7 +42,7 @@ pub struct ServerStats {
 pub struct Done {
     writes: usize,
     /// The capacity that the completed writes occupied in the write window (the limit on outstanding writes of high-load tenants).
-    pub(super) window_room: u64,
+    pub(super) window_share: u64,
     sent: u64,
     bytes: u64,
     last: usize,
@@ -85,7 +85,7 @@ impl Default for Done {
     fn default() -> Self {
         Self {
             writes: 0,
-            window_room: 0,
+            window_share: 0,
             sent: 0,
             bytes: 0,
             last: 0,
@@ -128,8 +128,8 @@ impl ServerStats {
     pub fn add_done(&self, done: &Done) {
         if done.writes > 0 {
             self.end(done.writes);
-            if done.window_room > 0 {
-                self.tenants.window.release(done.window_room);
+            if done.window_share > 0 {
+                self.tenants.window.release(done.window_share);
             }
         }
         if done.sent > 0 {

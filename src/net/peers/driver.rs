@@ -17,7 +17,7 @@ pub trait PeerInbox: Send + Sync {
 
     /// Returns whether the replica can accept more data from the leader. If not, the connection's task waits and calls again. Like
     /// [`Self::submit`], this may run the replica.
-    fn make_room_for_leader(&self) -> bool {
+    fn may_read_from_leader(&self) -> bool {
         true
     }
 

@@ -39,7 +39,7 @@ pub trait QueueingInbox: PeerInbox {
 
     /// Returns whether the replica can accept more data from the leader, given that another `waiting_bytes` are buffered outside this
     /// inbox. This may run the replica.
-    fn make_room_beside(&self, _waiting_bytes: usize) -> bool {
+    fn may_read_with_backlog(&self, _waiting_bytes: usize) -> bool {
         true
     }
 }
@@ -215,13 +215,13 @@ impl PeerInbox for FetchingInbox {
         self.inbox.note_election_port(sid, is_open);
     }
 
-    fn make_room_for_leader(&self) -> bool {
+    fn may_read_from_leader(&self) -> bool {
         let waiting_bytes: usize =
             self.links.lock().iter().filter(|(link, _)| matches!(link, LinkTo::Leader(_))).map(|(_, queue)| queue.bytes).sum();
         // Commits keep passing until the cache thread notices a write stall in the storage engine. Count the unwritten changes until then;
         // otherwise they could accumulate at network speed.
         let refused_bytes = if self.fetcher.is_layer_full() { 0 } else { self.fetcher.shared.tree.read().refused_bytes() };
-        self.inbox.make_room_beside(waiting_bytes + refused_bytes)
+        self.inbox.may_read_with_backlog(waiting_bytes + refused_bytes)
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) const OBSERVER_UNSENT_BYTES_MAX: u32 = 128 << 10;
 pub const OBSERVER_HISTORY_BYTES_MAX: usize = 40 << 20;
 
 /// Low-water mark: more history or snapshot data is queued only while a connection's output queue is below this size.
-pub const LINK_QUEUE_BYTES_ROOM: usize = 1 << 20;
+pub const LINK_QUEUE_BYTES_LOW_WATER: usize = 1 << 20;
 
 /// Size of the largest output buffer that a connection keeps for reuse. It is enough for a batch of proposals on a busy connection.
 pub const LINK_BUFFER_BYTES_KEPT: usize = 256 << 10;

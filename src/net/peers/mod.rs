@@ -42,7 +42,7 @@ pub use election::frame::{Notifications, notification_frame, take_notifications}
 pub use election::handshake::{ANONYMOUS, Greeting, GreetingError};
 pub use election::inquiries::{Inquiry, MemberQuestion, NoAnswer};
 pub use quorum::decoder::PacketDecoder;
-pub(crate) use quorum::learner_queues::QueueRoom;
+pub(crate) use quorum::learner_queues::QueueCapacity;
 pub use quorum::outbox::Outbox;
 pub use settings::{Addresses, PeerSettings, data_bytes_max};
 pub(crate) use transport::host_check::HostCheck;
@@ -232,9 +232,9 @@ impl Peers {
         format!("{settings:?} {:?}", self.quorum.silence_limit_ms())
     }
 
-    /// Limits the learners' output queues to `room`, which the caller derives from the available memory.
-    pub(crate) fn set_queue_room(&self, room: QueueRoom) {
-        self.quorum.set_queue_room(room);
+    /// Limits the learners' output queues to `capacity`, which the caller derives from the available memory.
+    pub(crate) fn set_queue_capacity(&self, capacity: QueueCapacity) {
+        self.quorum.set_queue_capacity(capacity);
     }
 
     /// Disconnects lagging learners until their output queues are within the limits, and returns the memory of the remaining queues.
@@ -286,9 +286,9 @@ impl Peers {
     }
 
     /// Waits until a learner's output queue has drained enough to queue more history, or the connection has closed.
-    pub async fn room(&self, link: LinkId) {
+    pub async fn drained(&self, link: LinkId) {
         if let Some(link) = self.quorum.learner(link) {
-            link.room().await;
+            link.drained().await;
         }
     }
 

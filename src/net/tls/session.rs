@@ -252,17 +252,17 @@ mod tests {
 
     const STORE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/crates/tls/fixtures/openssl/good.pem");
 
-    /// A socket that accepts at most `room` bytes per call, and is full at every other call.
+    /// A socket that accepts at most `capacity` bytes per call, and is full at every other call.
     struct Narrow {
         sent: Vec<u8>,
-        room: usize,
+        capacity: usize,
         is_full: bool,
     }
 
     impl Write for Narrow {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.is_full = !self.is_full;
-            if self.is_full { Err(io::ErrorKind::WouldBlock.into()) } else { self.sent.write(&bytes[..bytes.len().min(self.room)]) }
+            if self.is_full { Err(io::ErrorKind::WouldBlock.into()) } else { self.sent.write(&bytes[..bytes.len().min(self.capacity)]) }
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -293,7 +293,7 @@ mod tests {
         if is_for_client {
             session.end_records_with_messages();
         }
-        let mut socket = Narrow { sent: Vec::new(), room: 1000, is_full: false };
+        let mut socket = Narrow { sent: Vec::new(), capacity: 1000, is_full: false };
         for mut piece in output.chunks(piece_bytes) {
             while !piece.is_empty() {
                 match session.try_write(&mut socket, piece) {

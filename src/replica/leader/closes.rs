@@ -106,7 +106,7 @@ impl Closes {
 
 impl<E> LeaderTurn<'_, '_, E> {
     /// Whether another close may be proposed. Deletes that a stalled disk store has not accepted yet count against the batch.
-    fn batch_has_room(&self) -> bool {
+    fn batch_has_capacity(&self) -> bool {
         self.unapplied_close_bytes() + self.step.tree.refused_bytes() < self.common.close_batch_bytes
     }
 
@@ -117,7 +117,7 @@ impl<E> LeaderTurn<'_, '_, E> {
 
     /// Whether a request to close the session must wait for a later batch. Without ephemerals, a close costs no more than other writes.
     pub(super) fn close_must_wait(&self, session: SessionId) -> bool {
-        self.step.tree.ephemeral_count_of(session) > 0 && !self.batch_has_room()
+        self.step.tree.ephemeral_count_of(session) > 0 && !self.batch_has_capacity()
     }
 
     /// Adds the close that is about to be proposed to the current batch.
@@ -150,7 +150,7 @@ impl<E> LeaderTurn<'_, '_, E> {
     /// Holds a learner's packet if it must wait for a close, and returns whether it did. PINGs keep sessions alive, so they never wait.
     pub(super) fn hold_packet(&mut self, link: LinkId, packet: &SessionPacket) -> bool {
         let closes = &self.leading.closes;
-        if packet.kind == SessionPacketKind::Ping || (closes.is_empty() && self.batch_has_room()) {
+        if packet.kind == SessionPacketKind::Ping || (closes.is_empty() && self.batch_has_capacity()) {
             return false;
         }
         let must_wait = !closes.held.is_empty() || self.packet_must_wait(packet);
@@ -171,7 +171,7 @@ impl<E> LeaderTurn<'_, '_, E> {
 impl<E: Effects> LeaderTurn<'_, '_, E> {
     /// Fills the current batch. Every round takes from all three queues, so that no queue can starve another.
     pub(in crate::replica) fn propose_closes(&mut self) {
-        while !self.leading.closes.is_empty() && self.batch_has_room() && self.common.zab.can_propose() {
+        while !self.leading.closes.is_empty() && self.batch_has_capacity() && self.common.zab.can_propose() {
             self.release_packet();
             let closes = &mut self.leading.closes;
             for session in [closes.requested.pop_front(), closes.expired.pop_front()].into_iter().flatten() {

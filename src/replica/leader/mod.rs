@@ -390,7 +390,7 @@ impl<E: Effects> LeaderTurn<'_, '_, E> {
     }
 
     fn open_local(&mut self, connection: ConnectionId, timeout_ms: i32) {
-        if !self.common.has_room_for_session() {
+        if !self.common.has_capacity_for_session() {
             self.step.effects.close(connection);
         } else if self.common.zab.can_propose() {
             self.common.open_local(connection, timeout_ms, self.step);

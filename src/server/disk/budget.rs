@@ -92,7 +92,7 @@ impl Snapshots {
     }
 
     /// Fails if the snapshot for which `measured` was taken does not fit, even after the purge that its plan allows.
-    pub(super) fn make_room(&self, node: &Node, measured: &Measurement) -> Result<(), StorageError> {
+    pub(super) fn reclaim_space(&self, node: &Node, measured: &Measurement) -> Result<(), StorageError> {
         let SpacePlan { refusal: Some(refusal), purge, .. } = measured.plan() else { return Ok(()) };
         let Some((retention, true)) = purge else { return Err(refusal) };
         purge_files(self.fs.as_ref(), &self.directories, retention);

@@ -187,7 +187,7 @@ impl LogThread {
         self.node.repairs.replace_data(reason);
         // No purge removes the copy, so a member without room for it would fill up again after each synchronization.
         let is_routine = reason == KeepReason::Unconfirmed && discarded.is_none();
-        if is_routine && !self.snapshots.measure(&self.node, false).plan().has_room_for_copy {
+        if is_routine && !self.snapshots.measure(&self.node, false).plan().has_space_for_copy {
             return tracing::warn!("the volume is too small for a precautionary copy of the files that the leader's snapshot replaces");
         }
         self.journal.keep_files(match reason {

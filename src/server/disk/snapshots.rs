@@ -205,7 +205,7 @@ impl Snapshots {
         if compresses && self.settings.compression == Compression::None {
             Arc::make_mut(&mut writer.settings).compression = Compression::Snappy;
         }
-        let written = self.make_room(node, &measured).and_then(|()| {
+        let written = self.reclaim_space(node, &measured).and_then(|()| {
             let written = self.retry_if_full(|| writer.write(node));
             self.work.lock().failed = written.is_err().then(Instant::now);
             written

@@ -41,8 +41,8 @@ impl QueueingInbox for BufferedInbox {
         }
     }
 
-    fn make_room_beside(&self, waiting_bytes: usize) -> bool {
-        self.node.make_room_for_leader(waiting_bytes) && self.node.has_room_for_backlog()
+    fn may_read_with_backlog(&self, waiting_bytes: usize) -> bool {
+        self.node.may_read_from_leader(waiting_bytes) && self.node.has_capacity_for_backlog()
     }
 }
 
@@ -64,7 +64,7 @@ impl PeerInbox for BufferedInbox {
         self.node.with_replica(|replica| replica.note_election_port(sid, is_open));
     }
 
-    fn make_room_for_leader(&self) -> bool {
-        self.node.has_room_for_backlog()
+    fn may_read_from_leader(&self) -> bool {
+        self.node.has_capacity_for_backlog()
     }
 }

@@ -24,7 +24,7 @@ pub(in crate::server) fn leader_bytes(inputs: &[Input]) -> usize {
 
 impl Node {
     /// Whether more may be read from the leader, given `waiting_bytes` of packets that wait for disk reads. The caller retries on false.
-    pub(in crate::server) fn make_room_for_leader(&self, waiting_bytes: usize) -> bool {
+    pub(in crate::server) fn may_read_from_leader(&self, waiting_bytes: usize) -> bool {
         let tree = self.shared.tree.read();
         tree.catch_up_bytes_max().inspect(|bytes_max| self.catch_up_bytes_max.store(*bytes_max, Relaxed));
         let bytes_max = self.catch_up_bytes_max.load(Relaxed);
@@ -87,7 +87,7 @@ mod tests {
         let header = TxnHeader { client_id: 1, cxid: 1, zxid: 1, time: 1, type_: OpCode::SET_DATA.0 };
         let body = Body::SetData(SetDataTxn { path: Some("/".into()), data: Some(vec![0; LARGE].into()), version: 1 });
         node.shared.tree.write().apply(&Txn { header, body, digest: None }, &mut ());
-        let ask = || (node.make_room_for_leader(0), Head::read(&engine).expect("a store").zxid.0);
+        let ask = || (node.may_read_from_leader(0), Head::read(&engine).expect("a store").zxid.0);
         assert_eq!(ask(), (false, 0), "the log may lack the txn");
         let log_node = Arc::clone(&node);
         thread::spawn(move || drop(log_node.log.next_batch(&Mutex::new(()), Instant::now() + Duration::from_secs(600))));
@@ -104,14 +104,14 @@ mod tests {
     #[tokio::test]
     async fn reading_from_the_leader_pauses_for_a_backlog_in_any_queue() {
         let TestNode { node, dir: _dir, .. } = unsynchronized_node(&Model::default());
-        assert!(node.make_room_for_leader(0) && !node.make_room_for_leader(LARGE));
+        assert!(node.may_read_from_leader(0) && !node.may_read_from_leader(LARGE));
         let proposal = Packet::Proposal { zxid: Zxid(1), payload: vec![0; LARGE].into() };
         node.enqueue(vec![Input::Zab(zab::Input::LeaderPacket(LinkId(1), proposal))]);
-        assert!(!node.make_room_for_leader(0), "it is in the inbox");
+        assert!(!node.may_read_from_leader(0), "it is in the inbox");
         node.submit(Vec::new());
         *node.shared.tree.write() = DataTree::new(1, OwnerRules::default(), true);
-        assert!(!node.make_room_for_leader(0), "the core may hold it while an empty tree stands in for the store");
+        assert!(!node.may_read_from_leader(0), "the core may hold it while an empty tree stands in for the store");
         node.log.take();
-        assert!(node.make_room_for_leader(0));
+        assert!(node.may_read_from_leader(0));
     }
 }

@@ -168,7 +168,7 @@ impl Ensemble {
         let history = Arc::clone(&self.history);
         self.log_keeper.start(&node, &self.snapshots);
         self.runtime.spawn(async move {
-            peers.room(link).await;
+            peers.drained(link).await;
             let shared = Arc::clone(&node.shared);
             let read = tokio::task::spawn_blocking(move || {
                 if !is_optional {

@@ -12,7 +12,8 @@ use crate::replica::Replica;
 use crate::server::disk::background_drop::BackgroundDrop;
 use crate::server::node::Node;
 use crate::storage::{
-    Compression, Directories, FileSystem, MakeRoom, Purpose, ReceiveError, Received, ReceivedSnapshot, SnapshotReceiver, WatchedFileSystem,
+    Compression, Directories, FileSystem, Purpose, ReceiveError, Received, ReceivedSnapshot, ReclaimSpace, SnapshotReceiver,
+    WatchedFileSystem,
 };
 
 /// Wraps the file system of the received snapshots, so that each read during their installation counts as progress for the leader.
@@ -29,7 +30,7 @@ pub(crate) struct ReceivedSnapshots {
     compression: Compression,
     field_bytes_max: u32,
     /// Called when a snapshot does not fit.
-    pub(crate) on_full_disk: MakeRoom,
+    pub(crate) on_full_disk: ReclaimSpace,
     slot: Arc<Mutex<Installable>>,
 }
 
@@ -75,7 +76,7 @@ struct Sink {
     /// Dropping the receiver deletes the partial file. That can block, so it must not happen on the async task that reads from the leader.
     receiver: Option<BackgroundDrop<SnapshotReceiver>>,
     slot: Arc<Mutex<Installable>>,
-    on_full_disk: MakeRoom,
+    on_full_disk: ReclaimSpace,
 }
 
 impl SnapshotSink for Sink {
@@ -93,7 +94,7 @@ impl SnapshotSink for Sink {
     }
 }
 
-fn as_io_error(error: ReceiveError, on_full_disk: &MakeRoom) -> io::Error {
+fn as_io_error(error: ReceiveError, on_full_disk: &ReclaimSpace) -> io::Error {
     match &error {
         ReceiveError::Storage(cause) if cause.is_full() => {
             on_full_disk(cause);

@@ -18,7 +18,7 @@ impl Defragmenter {
     /// Starts a pass if the tree is fragmented and no pass is running.
     pub(super) fn start_if_needed(&mut self, node: &Arc<Node>) {
         let is_idle = self.0.as_ref().is_none_or(JoinHandle::is_finished);
-        if is_idle && node.shared.tree.read().is_fragmented(node.stats.budget.room()) {
+        if is_idle && node.shared.tree.read().is_fragmented(node.stats.budget.capacity()) {
             let node = Arc::clone(node);
             // If the thread cannot be spawned, the next call tries again.
             self.0 = thread::Builder::new().name("defragment".to_owned()).spawn(move || run_pass(&node)).ok();

@@ -1,8 +1,8 @@
 //! Measures the server's memory use, adjusts the limits that depend on it, and warns before the tree reaches its memory limit.
 
 pub(super) mod allocator;
+mod allotment;
 mod defragment;
-mod room;
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -22,8 +22,8 @@ use crate::net::Reading;
 use crate::proto::error_code::ErrorCode;
 use crate::server::clock::until_next;
 use crate::zab::TreeMemoryLimit;
+use allotment::{Allotment, Usage};
 use defragment::Defragmenter;
-use room::{Allotment, Usage};
 
 /// The server warns at this percentage of the tree's memory limit. Keep it equal to the alert in packaging/prometheus.
 const WARNING_PERCENT: i64 = 80;
@@ -47,7 +47,7 @@ pub(super) fn plan(settings: &Config) -> MemoryPlan {
 pub(super) struct Regulator(Mutex<Option<Regulation>>);
 
 struct Regulation {
-    room: Allotment,
+    allotment: Allotment,
     on_disk: bool,
     /// The tree memory limit and the session limit that were last passed to the replica.
     given: Option<(Option<TreeMemoryLimit>, u32)>,
@@ -109,11 +109,11 @@ impl Node {
     }
 
     /// Whether the backlog of unlogged txns is small enough to read more from the leader.
-    pub(super) fn has_room_for_backlog(&self) -> bool {
+    pub(super) fn has_capacity_for_backlog(&self) -> bool {
         let unlogged_bytes = self.log.unlogged_bytes();
         // A learner may use the memory that a leader needs for its send queues. Allow only a quarter of it here, because the batch being
         // logged and a copy of that batch need memory too.
-        unlogged_bytes + self.inbox_leader_bytes() <= (self.memory.link_bytes_max as usize).min(self.stats.budget.room() / 4) / 4
+        unlogged_bytes + self.inbox_leader_bytes() <= (self.memory.link_bytes_max as usize).min(self.stats.budget.capacity() / 4) / 4
     }
 
     /// Applies the configured memory limits at startup or after a reload. The caller must hold no lock.
@@ -126,20 +126,20 @@ impl Node {
         drop((watches, tree));
         self.with_replica(|replica| replica.set_compatible_limit_error(settings.limits.has_compatible_error));
         *self.regulator.0.lock() =
-            Some(Regulation { room: Allotment::new(settings), on_disk: settings.storage.store.on_disk, given: None });
+            Some(Regulation { allotment: Allotment::new(settings), on_disk: settings.storage.store.on_disk, given: None });
         self.regulate_memory();
     }
 
     /// Measures memory use, and updates the limits for the tree, sessions, snapshots and peer queues. The caller must hold no lock.
     pub(super) fn regulate_memory(&self) {
         let mut regulation = self.regulator.0.lock();
-        let Some(Regulation { room, on_disk, given }) = regulation.as_mut() else { return };
+        let Some(Regulation { allotment, on_disk, given }) = regulation.as_mut() else { return };
         let queued = self.peers().map_or(0, |peers| peers.enforce_queue_limits());
         let reading = self.stats.measure_memory(&self.table).unwrap_or(Reading { spare: usize::MAX / 4, ..Reading::default() });
         let largest_txn = self.log.take_largest_txn_bytes();
         let tree = self.shared.tree.read();
         let held = Usage { reading, tree: tree.footprint().in_store(*on_disk) as usize, saved: tree.saved_bytes(), queued, largest_txn };
-        let grants = room.follow(held, self.clock.monotonic().now_ms());
+        let grants = allotment.follow(held, self.clock.monotonic().now_ms());
         let ended = tree.end_snapshot_beyond(grants.snapshot_bytes);
         drop(tree);
         if ended.is_some() {
@@ -151,7 +151,7 @@ impl Node {
             );
         }
         if let Some(peers) = self.peers() {
-            peers.set_queue_room(grants.queues);
+            peers.set_queue_capacity(grants.queues);
         }
         let for_replica =
             (grants.tree_limit_bytes.map(|bytes| TreeMemoryLimit { bytes: bytes as i64, on_disk: *on_disk }), grants.sessions);

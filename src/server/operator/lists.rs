@@ -32,9 +32,9 @@ fn in_steps<T>(step: impl FnMut() -> Vec<T>) -> impl Iterator<Item = T> {
 fn one_step<T>(entries: impl Iterator<Item = (String, T)>) -> Vec<(String, T)> {
     let mut units = 0;
     let fits = |(path, _): &(String, T)| {
-        let has_room = units < STEP_UNITS;
+        let has_capacity = units < STEP_UNITS;
         units += ENTRY_UNITS + path.len() / BYTES_PER_UNIT;
-        has_room
+        has_capacity
     };
     entries.take_while(fits).collect()
 }

@@ -293,7 +293,7 @@ impl ServerView for NodeView {
     }
 
     fn refusal(&self, word: Word) -> Option<String> {
-        lists::refusal(&self.node.shared, word, self.node.stats.budget.room().saturating_sub(self.node.stats.output.bytes()))
+        lists::refusal(&self.node.shared, word, self.node.stats.budget.capacity().saturating_sub(self.node.stats.output.bytes()))
     }
 
     fn watch_summary(&self) -> WatchSummary {
@@ -394,7 +394,7 @@ impl ServerView for NodeView {
             self.node.shared.watches.lock().path_bytes()
         };
         let held = [
-            ("buffer_room_bytes", stats.budget.room()),
+            ("buffer_room_bytes", stats.budget.capacity()),
             ("input_bytes", stats.input.bytes()),
             ("output_bytes", stats.output.bytes()),
             ("request_bytes", stats.requests.bytes()),

@@ -29,7 +29,7 @@ use crate::database::OnWrongTree;
 use crate::ids::Zxid;
 use crate::storage::directory::note_accepted_copy;
 use crate::storage::inventory;
-use crate::storage::{IoContext, MakeRoom, RealFileSystem, StorageError, whole_file};
+use crate::storage::{IoContext, RealFileSystem, ReclaimSpace, StorageError, whole_file};
 use crate::zab::KeepReason;
 
 /// After this many repairs within [`WINDOW`], further corruption makes the process exit.
@@ -63,7 +63,7 @@ pub(super) struct Repairs {
     /// Several threads may hit the same disk store failure. The first to take this lock handles it; the rest block until the process ends.
     pub(in crate::server) store_failure: Mutex<()>,
     /// Purges for the next process after the running disk store has met a full disk, from which it cannot continue.
-    pub(in crate::server) on_full_store: OnceLock<MakeRoom>,
+    pub(in crate::server) on_full_store: OnceLock<ReclaimSpace>,
     /// When the last scrub (the background integrity check) ended, in seconds since 1970; 0 before the first scrub.
     pub(super) scrubbed_seconds: AtomicU64,
     /// How often files were found corrupt or gone.

@@ -268,9 +268,9 @@ mod tests {
             loop {
                 let before = seen.len();
                 let mut take = |zxid: Zxid, _: &[u8]| {
-                    let has_room = seen.len() - before < step;
-                    seen.extend((has_room && zxid > at).then_some(zxid.0));
-                    has_room
+                    let has_space = seen.len() - before < step;
+                    seen.extend((has_space && zxid > at).then_some(zxid.0));
+                    has_space
                 };
                 match scanner.scan(at, &mut take).expect("readable") {
                     (last, ScanEnd::Refused) => at = last,

@@ -50,7 +50,7 @@ pub struct CommitStats {
 }
 
 /// A callback that tries to free space when the disk is full.
-pub(crate) type MakeRoom = Arc<dyn Fn(&StorageError) + Send + Sync>;
+pub(crate) type ReclaimSpace = Arc<dyn Fn(&StorageError) + Send + Sync>;
 
 struct Open {
     file: Box<dyn File>,
@@ -80,7 +80,7 @@ pub struct TxnLog {
     /// The path of the newest log file, if no file is currently open.
     closed: Option<PathBuf>,
     mark: Option<MarkFile>,
-    make_room: Option<MakeRoom>,
+    reclaim_space: Option<ReclaimSpace>,
     may_zero: bool,
     zeroing: Zeroing,
     batch: Spliced,
@@ -107,7 +107,7 @@ impl TxnLog {
             open: None,
             closed: None,
             mark: None,
-            make_room: None,
+            reclaim_space: None,
             batch: Spliced::default(),
             batch_first: None,
             batch_count: 0,
@@ -118,8 +118,8 @@ impl TxnLog {
     }
 
     /// Sets the callback to run when a write fails because the disk is full. The write is then retried once.
-    pub(crate) fn on_full_disk(&mut self, make_room: MakeRoom) {
-        self.make_room = Some(make_room);
+    pub(crate) fn on_full_disk(&mut self, reclaim_space: ReclaimSpace) {
+        self.reclaim_space = Some(reclaim_space);
     }
 
     /// Makes this log zero its preallocated space at other offsets than a log with another `seed`.
@@ -138,7 +138,7 @@ impl TxnLog {
         // Try to release the preallocated space. This may fail if the file is no longer usable.
         let _ = self.close_file();
         let fresh = Self::new(Arc::clone(&self.fs), self.dir.clone(), self.options.clone(), last);
-        *self = Self { make_room: self.make_room.take(), may_zero: self.may_zero, ..fresh };
+        *self = Self { reclaim_space: self.reclaim_space.take(), may_zero: self.may_zero, ..fresh };
     }
 
     /// Remembers the newest log file, so that [`Self::lost`] can detect its removal. Called after startup and after the log files change.
@@ -284,9 +284,9 @@ impl TxnLog {
     /// Runs `step`, and retries it once after freeing space if the disk was full. A failed fsync is never retried, because the kernel may
     /// have dropped the unwritten pages.
     fn retry_if_full<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T, StorageError>) -> Result<T, StorageError> {
-        match (step(self), &self.make_room) {
-            (Err(error), Some(make_room)) if error.is_full() && !matches!(error, StorageError::Io { operation: "sync", .. }) => {
-                make_room(&error);
+        match (step(self), &self.reclaim_space) {
+            (Err(error), Some(reclaim_space)) if error.is_full() && !matches!(error, StorageError::Io { operation: "sync", .. }) => {
+                reclaim_space(&error);
                 step(self)
             }
             (result, _) => result,

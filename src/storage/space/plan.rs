@@ -49,7 +49,7 @@ pub(crate) struct SpacePlan {
     /// Whether the disk store's volume is short, but has room for a full compaction.
     pub(crate) may_compact: bool,
     /// Whether the server could keep running beside a quarantined copy of its current state.
-    pub(crate) has_room_for_copy: bool,
+    pub(crate) has_space_for_copy: bool,
     /// One finding for each volume that is short, with its directory as the subject.
     pub(crate) shortages: Vec<(Code, String, String)>,
 }
@@ -68,7 +68,7 @@ struct Balance<'a> {
     /// The space that the server needs to run indefinitely, with the margin.
     needed: i64,
     /// The space that is left for snapshots and logs beside the margin, the work and the disk store.
-    room: i64,
+    history_space: i64,
 }
 
 struct Planner<'a> {
@@ -144,8 +144,9 @@ impl<'a> Planner<'a> {
         };
         let for_history = if measured.is_early && !volume.has_failed { space.max(volume.disk.bytes as i64) } else { space };
         // The leader's snapshot needs a second store, and no purge can run while that is loaded.
-        let room = for_history - margin - work - store - if measured.is_receiving { volume.sum(0, 0, measured.store_bytes) } else { 0 };
-        Balance { volume, space, margin, kept, work, available: space - kept - store, needed: needed + store + margin, room }
+        let history_space =
+            for_history - margin - work - store - if measured.is_receiving { volume.sum(0, 0, measured.store_bytes) } else { 0 };
+        Balance { volume, space, margin, kept, work, available: space - kept - store, needed: needed + store + margin, history_space }
     }
 
     /// The snapshots and logs on `volume` after a purge that keeps the history from `base` on.
@@ -174,7 +175,7 @@ impl<'a> Planner<'a> {
 
     /// The history's budget on a volume. Half of the room stays free, but one base can take a third of a disk store's volume.
     fn history_budget(&self, balance: &Balance<'_>, base_bytes: i64) -> i64 {
-        let shared = balance.room - Self::slack(balance);
+        let shared = balance.history_space - Self::slack(balance);
         self.history_cap(balance, base_bytes).min(shared / 2 + balance.volume.sum(base_bytes, 0, 0)).min(shared)
     }
 
@@ -216,7 +217,7 @@ impl<'a> Planner<'a> {
         };
         // A store can be rebuilt from its last snapshot, which therefore goes only if the server would otherwise stop.
         let last_base = |coming| {
-            let budget = |balance: &Balance<'_>| balance.room.min(self.history_cap(balance, base_bytes).saturating_add(coming));
+            let budget = |balance: &Balance<'_>| balance.history_space.min(self.history_cap(balance, base_bytes).saturating_add(coming));
             bases.last().copied().filter(|base| writes_bases && is_allowed(*base, 0) && self.fits(*base, coming, budget))
         };
         let is_base_due = writes_bases
@@ -243,20 +244,21 @@ impl<'a> Planner<'a> {
                 let output = measured.store_work_bytes.min(measured.tree_bytes + measured.store_work_bytes - measured.store_bytes).max(0);
                 balance.volume.has_store && self.is_short(&balance) && balance.volume.disk.free_bytes as i64 >= output + balance.margin / 2
             }),
-            has_room_for_copy: !self.purges
+            has_space_for_copy: !self.purges
                 || self.balances().all(|balance| balance.space - balance.needed >= self.copy_bytes(balance.volume)),
             shortages: self.balances().filter_map(shortage).collect(),
         }
     }
 
     fn purge(&self, base: Option<Zxid>, coming: i64) -> (Retention, bool) {
-        let left = |balance: &Balance<'_>| balance.room - self.usage(balance.volume, Some(Zxid::ZERO)) - balance.volume.sum(coming, 0, 0);
+        let left =
+            |balance: &Balance<'_>| balance.history_space - self.usage(balance.volume, Some(Zxid::ZERO)) - balance.volume.sum(coming, 0, 0);
         let frees = |balance: &Balance<'_>| self.usage(balance.volume, base) < self.usage(balance.volume, Some(Zxid::ZERO));
         let of_log = self.balances().find(|balance| balance.volume.has_log);
         let retention = Retention {
             snapshots: self.measured.storage.autopurge_snap_retain_count as usize,
             base,
-            keeps_learner_log: self.measured.learner_zxid.is_none_or(|zxid| self.fits(zxid, coming, |balance| balance.room)),
+            keeps_learner_log: self.measured.learner_zxid.is_none_or(|zxid| self.fits(zxid, coming, |balance| balance.history_space)),
             spare_log_bytes: of_log.filter(|log| left(log) < Self::slack(log)).map(|log| left(&log).max(0) as u64),
             displaces_snapshots: self.balances().any(|balance| balance.volume.has_snapshots && left(&balance) < 0),
         };

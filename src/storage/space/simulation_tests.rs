@@ -351,7 +351,7 @@ fn a_leak_is_rejected_while_overwrites_continue_and_can_be_deleted() {
         simulation.write(Load::Leak, 4 * size);
         let has_stopped = simulation.rejected_growth > 0 && simulation.plan.shortages.len() == 1;
         assert!(has_stopped && simulation.tree > size / 12 && simulation.rejected_overwrites == 0, "{}", simulation.describe());
-        assert!(!simulation.plan.has_room_for_copy);
+        assert!(!simulation.plan.has_space_for_copy);
         simulation.delete_all();
         simulation.wait(SHORTAGE_DELAY);
         simulation.rejected_growth = 0;
@@ -503,14 +503,14 @@ fn a_disk_store_that_meets_the_formula_almost_always_has_a_history() {
 }
 
 #[test]
-fn the_formula_leaves_a_lagging_member_room_for_the_snapshot_of_the_leader() {
+fn the_formula_leaves_a_lagging_member_space_for_the_snapshot_of_the_leader() {
     for (store, tree) in STORES.into_iter().flat_map(|store| [300 * MIB, 15 * GIB].map(|tree| (store, tree))) {
         let size = formula(store, 3, tree);
         for written in 1..8 {
             let mut simulation = Simulation::new(store, SHARED, size, tree);
             simulation.write(Load::Overwrites, size / 4 * written);
             simulation.writing = None;
-            assert!(store == Store::Disk || simulation.plan.has_room_for_copy, "{}", simulation.describe());
+            assert!(store == Store::Disk || simulation.plan.has_space_for_copy, "{}", simulation.describe());
             for part in 1..=100 {
                 simulation.received = (tree * part.min(50) / 50, simulation.store_bytes() * (part - 50).max(0) / 50);
                 // The installation locks the files, so nothing is purged while the new store is loaded.

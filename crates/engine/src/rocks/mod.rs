@@ -125,7 +125,7 @@ impl Rocks {
         }
     }
 
-    fn write_if_room(&self, batch: &Batch) -> bool {
+    fn write_if_space(&self, batch: &Batch) -> bool {
         self.check();
         let mut pacing = self.pacing.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
@@ -184,7 +184,7 @@ impl Engine for Rocks {
     }
 
     fn try_write(&self, batch: &Batch) -> bool {
-        let is_written = self.write_if_room(batch);
+        let is_written = self.write_if_space(batch);
         self.refused_writes.fetch_add((!is_written).into(), Relaxed);
         is_written
     }
@@ -192,7 +192,7 @@ impl Engine for Rocks {
     fn write(&self, batch: &Batch) {
         self.fit_filters();
         // Wait here instead of inside RocksDB, which would block forever on a full disk.
-        while !self.write_if_room(batch) {
+        while !self.write_if_space(batch) {
             std::thread::sleep(PAUSE_MIN);
         }
     }

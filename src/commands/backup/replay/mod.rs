@@ -177,7 +177,7 @@ impl ReplayTarget {
         }
         self.unchecked_bytes = 0;
         self.apply_waiting();
-        if let Some((_, dir)) = self.store.as_ref().filter(|(_, dir)| !dir.has_room()) {
+        if let Some((_, dir)) = self.store.as_ref().filter(|(_, dir)| !dir.has_space()) {
             self.store_failure = Some(format!("the disk is too full for the temporary store in {}. {ADVICE}", dir.path().display()));
         }
         self.check()

@@ -44,10 +44,10 @@ pub(crate) fn on_disk<T>(near: Option<&Path>, create: impl Fn(&Path) -> io::Resu
         }
     }
     let others = near.into_iter().chain(["/var/tmp", "/tmp"].map(Path::new));
-    others.filter(|dir| is_on_disk(dir) && has_room(dir)).find_map(|dir| create(dir).ok())
+    others.filter(|dir| is_on_disk(dir) && has_space(dir)).find_map(|dir| create(dir).ok())
 }
 
-fn has_room(dir: &Path) -> bool {
+fn has_space(dir: &Path) -> bool {
     let disk = DiskSpace::of(dir);
     disk.free_bytes >= RESERVE_BYTES.min(disk.bytes / 20)
 }
@@ -124,8 +124,8 @@ impl ScratchDirectory {
         &self.path
     }
 
-    pub(super) fn has_room(&self) -> bool {
-        has_room(self.store())
+    pub(super) fn has_space(&self) -> bool {
+        has_space(self.store())
     }
 }
 

@@ -62,8 +62,8 @@ pub(crate) fn copy(source: &DataPaths, partial: &Partial, summary: &StateSummary
             },
             Err(CopyError::Source(why)) => why,
             // A disk store's history can take several times the space of its state, and must not cost the operator the backup.
-            Err(CopyError::NoRoom(error)) if is_on_disk => error.to_string(),
-            Err(CopyError::NoRoom(error) | CopyError::Fatal(error)) => return Err(error),
+            Err(CopyError::NoSpace(error)) if is_on_disk => error.to_string(),
+            Err(CopyError::NoSpace(error) | CopyError::Fatal(error)) => return Err(error),
         };
         failure = Some(format!("the history since {} is unusable: {why}", snapshot.name));
         partial.clear()?;
@@ -75,7 +75,7 @@ enum CopyError {
     /// A source file is corrupt, or was purged during the copy.
     Source(String),
     /// The backup's disk is too full.
-    NoRoom(BackupError),
+    NoSpace(BackupError),
     /// The backup cannot be written.
     Fatal(BackupError),
 }
@@ -92,7 +92,7 @@ fn copy_since(source: &DataPaths, partial: &Partial, last: Zxid, snapshot: &Snap
     let image = guarded::open(from.snap_dir.join(&snapshot.name)).map_err(|error| CopyError::Source(error.to_string()))?;
     let logs = open_logs(&from.log_dir, snapshot.zxid, last)?;
     let log_bytes: u64 = logs.iter().map(|(_, used)| used).sum();
-    partial.check_room(image.metadata().map_or(0, |data| data.len()) + log_bytes).map_err(CopyError::NoRoom)?;
+    partial.check_free_space(image.metadata().map_or(0, |data| data.len()) + log_bytes).map_err(CopyError::NoSpace)?;
     let to = partial.options();
     partial.write(|| {
         copy_file(image, &to.snap_dir.join(&snapshot.name)).map_err(CopyError::Fatal)?;

@@ -149,7 +149,7 @@ impl Context {
     /// the overall memory limit, against which the bytes count `copies` times. An eighth of the memory available to clients is reserved for
     /// allocations that cannot wait. `kind_backlog_bytes` is the part of `kind` that was read ahead.
     fn shortage(&self, kind: Shortage, kind_backlog_bytes: usize, bytes: usize, copies: usize) -> Option<MemoryWait> {
-        let all = Shortage { used: self.stats.buffer_bytes(), limit: self.stats.budget.room() / 8 * 7, key: "paddock.memory" };
+        let all = Shortage { used: self.stats.buffer_bytes(), limit: self.stats.budget.capacity() / 8 * 7, key: "paddock.memory" };
         // Input counts twice against the memory limit, because it also lowers the measured room.
         let limits = [(kind, bytes, kind_backlog_bytes), (all, bytes * copies, 2 * self.backlogs.bytes())];
         let (shortage, ..) = *limits.iter().find(|(of, more, _)| of.used + more > of.limit)?;
@@ -171,7 +171,7 @@ impl Context {
     #[inline]
     pub(super) fn holds_much_output(&self) -> bool {
         let used = self.stats.output.bytes();
-        used > 0 && used >= self.limits.output_bytes_max.get().min(self.stats.budget.room()) / 4
+        used > 0 && used >= self.limits.output_bytes_max.get().min(self.stats.budget.capacity()) / 4
     }
 
     /// Returns the limit that keeps a connection, whose input uses `own_bytes`, from reading further ahead. Half of that input is counted a
@@ -185,7 +185,7 @@ impl Context {
             ReadAhead::Reading => 6,
         };
         let input = (self.stats.input.bytes(), self.limits.input_bytes_max.get(), "the read-ahead share of paddock.maxInputBytes");
-        let all = (self.stats.buffer_bytes(), self.stats.budget.room(), "the read-ahead share of paddock.memory");
+        let all = (self.stats.buffer_bytes(), self.stats.budget.capacity(), "the read-ahead share of paddock.memory");
         let limits = [input, all].map(|(used, limit, key)| Shortage { used: used + own_bytes / 2, limit: limit / 8 * eighths, key });
         limits.into_iter().find(|of| of.used >= of.limit)
     }
@@ -193,7 +193,7 @@ impl Context {
     /// Returns the size limit for a multiRead reply. The limit shrinks under memory pressure, because the reply is built in full and then
     /// copied.
     pub(super) fn reply_bytes_max(&self) -> usize {
-        self.reply_bytes_max.min((self.stats.budget.room() / 8).max(REPLY_BYTES_MIN))
+        self.reply_bytes_max.min((self.stats.budget.capacity() / 8).max(REPLY_BYTES_MIN))
     }
 
     /// Closes connections as needed to enforce the server-wide output and memory limits. The caller must hold no lock.
@@ -226,7 +226,7 @@ impl Context {
     /// each connection's own task removes its watches.
     fn drop_largest_backlogs(&self) {
         let output = self.output_limit();
-        let budget = Shortage { limit: self.stats.budget.room(), key: "paddock.memory", ..output };
+        let budget = Shortage { limit: self.stats.budget.capacity(), key: "paddock.memory", ..output };
         let Some(shortage) = [output, budget].into_iter().find(|of| of.used > of.limit) else { return };
         let mut all = self.table.all();
         all.sort_by_cached_key(|connection| connection.output_bytes());
@@ -352,7 +352,7 @@ impl Connection {
             release_spare(buffered);
             return Ok(());
         };
-        let alone = Shortage { used: length * WRITE_COPIES, limit: context.stats.budget.room(), key: "paddock.memory" };
+        let alone = Shortage { used: length * WRITE_COPIES, limit: context.stats.budget.capacity(), key: "paddock.memory" };
         let is_too_large = alone.used > alone.limit;
         let beside_others = context.input_shortage(length.saturating_sub(buffered.capacity())).filter(|_| context.frames.bytes() > 0);
         let now_ms = context.now_ms();
@@ -416,7 +416,7 @@ impl Connection {
     #[inline(never)]
     fn close_if_beyond(&self, state: &mut State, first: Shortage) {
         let output = self.context.output_limit();
-        let budget = Shortage { limit: self.context.stats.budget.room() + state.held.exempt_bytes, key: "paddock.memory", ..output };
+        let budget = Shortage { limit: self.context.stats.budget.capacity() + state.held.exempt_bytes, key: "paddock.memory", ..output };
         if let Some(shortage) = [first, output, budget].into_iter().find(|of| of.used > of.limit) {
             self.drop_memory(state, shortage, "client does not read its replies");
         }

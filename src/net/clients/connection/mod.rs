@@ -93,7 +93,7 @@ pub(super) enum Phase {
 /// An unanswered request: either a write in progress, or a request queued behind one.
 pub(super) enum Pending {
     /// A write that has been submitted to the replica. It has an `outcome` if it was sampled for `paddock top`.
-    Write { op: OpCode, received_ms: i64, closes: bool, bytes: usize, is_large: bool, window_room: u32, outcome: Option<SharedOutcome> },
+    Write { op: OpCode, received_ms: i64, closes: bool, bytes: usize, is_large: bool, window_share: u32, outcome: Option<SharedOutcome> },
     /// A read that must see its session's earlier writes, but not its later ones. `bytes` includes the estimated size of the reply.
     Read { xid: i32, op: OpCode, received_ms: i64, bytes: usize, body: Bytes, identities: Arc<[Identity]> },
     /// An encoded reply that waits for the earlier requests' replies.
@@ -335,14 +335,14 @@ impl Connection {
             return;
         }
         debug_assert!(matches!(state.pending.front(), None | Some(Pending::Write { .. })), "only a write keeps other requests waiting");
-        let Some(Pending::Write { op, received_ms, closes, bytes, is_large, window_room, outcome }) = state.pending.pop_front() else {
+        let Some(Pending::Write { op, received_ms, closes, bytes, is_large, window_share, outcome }) = state.pending.pop_front() else {
             return;
         };
         if let Some(outcome) = outcome {
             outcome.get_or_init(|| sampling::outcome_of(applied));
         }
-        state.account.end_write(window_room);
-        done.window_room += u64::from(window_room);
+        state.account.end_write(window_share);
+        done.window_share += u64::from(window_share);
         if is_large {
             self.context.end_large(bytes);
         }
@@ -610,7 +610,7 @@ impl State {
     }
 
     /// Whether the connection's own limits allow another request.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.pending.len() < OUTSTANDING_REQUESTS_PER_CONNECTION_MAX
             && self.pending_bytes < OUTSTANDING_BYTES_PER_CONNECTION_MAX
             && self.output.len() < OUTPUT_BYTES_PAUSE

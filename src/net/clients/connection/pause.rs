@@ -44,7 +44,7 @@ impl State {
 
     /// Whether the connection must stop reading requests until another thread wakes it.
     pub(super) fn must_wait(&self) -> bool {
-        !self.has_room()
+        !self.has_capacity()
             || self.is_suspended
             || match self.pause {
                 Some(Pause::Disk) => true,

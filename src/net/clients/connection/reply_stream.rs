@@ -40,7 +40,7 @@ struct ReplyStream {
 impl Context {
     /// Whether streamed replies have reached their memory limit.
     pub(super) fn are_streams_exceeded(&self) -> bool {
-        self.stats.streams.bytes() > STREAMS_PER_REPLY_MAX * self.reply_bytes_max().min(self.stats.budget.room() / 16)
+        self.stats.streams.bytes() > STREAMS_PER_REPLY_MAX * self.reply_bytes_max().min(self.stats.budget.capacity() / 16)
     }
 }
 

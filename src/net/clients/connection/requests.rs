@@ -390,7 +390,7 @@ impl Connection {
 
     /// Whether the connection has reached its own limits, or has a pending write while the server has too many (`globalOutstandingLimit`).
     fn is_connection_busy(&self, state: &State) -> bool {
-        !state.has_room() || (state.pending_writes > 0 && self.context.stats.outstanding() > self.context.limits.outstanding_max.get())
+        !state.has_capacity() || (state.pending_writes > 0 && self.context.stats.outstanding() > self.context.limits.outstanding_max.get())
     }
 
     fn is_time_up(&self, turn: &Turn<'_>) -> bool {
@@ -443,9 +443,17 @@ impl Connection {
         let closes = op == OpCode::CLOSE_SESSION;
         let request = &turn.bodies.bytes[body.clone()];
         let cost = cost::of_write(op, request);
-        let window_room = state.account.begin_write(cost);
+        let window_share = state.account.begin_write(cost);
         let outcome = state.sampler.is_due(cost).then(|| self.sample_write(state, op, request, cost));
-        state.pending.push_back(Pending::Write { op, received_ms: turn.now_ms, closes, bytes: body.len(), is_large, window_room, outcome });
+        state.pending.push_back(Pending::Write {
+            op,
+            received_ms: turn.now_ms,
+            closes,
+            bytes: body.len(),
+            is_large,
+            window_share,
+            outcome,
+        });
         state.has_final_request |= closes;
         state.pending_bytes += body.len();
         state.pending_writes += 1;
@@ -606,8 +614,8 @@ mod tests {
         assert_eq!(with_identities(&old, vec![Identity::new("ip", "::1")]).map(|all| all.len()), Some(1));
         let many = (0..AUTH_IDS_PER_CONNECTION_MAX).map(|i| Identity::new("digest", &i.to_string())).collect();
         assert!(with_identities(&old, many).is_none());
-        let room = AUTH_BYTES_PER_CONNECTION_MAX - "ip::1digest".len();
+        let capacity = AUTH_BYTES_PER_CONNECTION_MAX - "ip::1digest".len();
         let one = |bytes: usize| with_identities(&old, vec![Identity::new("digest", &"x".repeat(bytes))]).map(|all| all.len());
-        assert_eq!((one(room), one(room + 1)), (Some(2), None));
+        assert_eq!((one(capacity), one(capacity + 1)), (Some(2), None));
     }
 }

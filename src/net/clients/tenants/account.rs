@@ -112,11 +112,11 @@ impl Account {
         cost
     }
 
-    /// Records the completion of a write that occupied `room` in the write window (the limit on outstanding writes of high-load tenants).
+    /// Records the completion of a write that occupied `share` in the write window (the limit on outstanding writes of high-load tenants).
     /// The caller must release that capacity.
     #[inline]
-    pub(in crate::net::clients) fn end_write(&mut self, room: u32) {
-        self.in_window -= u64::from(room);
+    pub(in crate::net::clients) fn end_write(&mut self, share: u32) {
+        self.in_window -= u64::from(share);
     }
 
     /// Charges the accumulated cost to the tenant's counters and rate limit.

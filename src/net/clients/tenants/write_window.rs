@@ -76,15 +76,15 @@ impl WindowState {
         let is_behind =
             self.ahead.as_ref().is_some_and(|ahead| !Arc::ptr_eq(ahead, tenant) && tenant.recent_writes() < ahead.recent_writes());
         let overdraft = if is_behind { self.size.max(self.largest.saturating_mul(2)) } else { 0 };
-        let room = u64::from(self.size.saturating_add(overdraft)).checked_sub(self.used).filter(|&room| room > 0)? as u32;
+        let available = u64::from(self.size.saturating_add(overdraft)).checked_sub(self.used).filter(|&available| available > 0)? as u32;
         if !is_behind {
-            if (wanted.first > room && self.used > 0) || self.pause_left().is_some() {
+            if (wanted.first > available && self.used > 0) || self.pause_left().is_some() {
                 return None;
             }
             let overdrawn = (f64::from(wanted.first) / f64::from(self.size)).min(self.part.recip());
             self.oversized = (overdrawn > 1.0).then(|| (Instant::now(), overdrawn - 1.0));
         }
-        let cost = wanted.all.min(room.max(self.size / GRANT_DIVISOR)).max(wanted.first);
+        let cost = wanted.all.min(available.max(self.size / GRANT_DIVISOR)).max(wanted.first);
         self.used += u64::from(cost);
         self.largest = self.largest.max(wanted.first);
         if !is_behind {

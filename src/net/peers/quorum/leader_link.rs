@@ -135,7 +135,7 @@ async fn exchange(quorum: &QuorumLinks, link: &Link, reading: &mut PacketReader)
         }
         reading.wait_for_inbox_space(link, &*quorum.inbox).await;
         while let asked = Instant::now()
-            && !quorum.inbox.make_room_for_leader()
+            && !quorum.inbox.may_read_from_leader()
         {
             // Each check may build a write batch that the stalled disk store rejects. Back off, to leave most CPU time to compaction.
             sleep((asked.elapsed() * 4).clamp(RESOURCE_PAUSE, BACKPRESSURE_PAUSE_MAX)).await;

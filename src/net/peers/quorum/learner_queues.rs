@@ -10,7 +10,7 @@ use crate::net::peers::settings::PeerSettings;
 
 /// The memory that the server can spare for the learners' output queues, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct QueueRoom {
+pub(crate) struct QueueCapacity {
     /// For one follower. An observer master has no followers, and uses this amount for all of its observers.
     pub(crate) follower: usize,
     /// For all followers together.
@@ -19,7 +19,7 @@ pub(crate) struct QueueRoom {
     pub(crate) observers: usize,
 }
 
-impl Default for QueueRoom {
+impl Default for QueueCapacity {
     fn default() -> Self {
         Self { follower: usize::MAX, followers: usize::MAX, observers: usize::MAX }
     }
@@ -30,7 +30,7 @@ impl Default for QueueRoom {
 pub(super) struct LearnerQueues {
     followers: Arc<QueueGroup>,
     observers: Arc<QueueGroup>,
-    pub(super) room: QueueRoom,
+    pub(super) capacity: QueueCapacity,
 }
 
 impl LearnerQueues {
@@ -46,11 +46,11 @@ impl LearnerQueues {
             group.queue_bytes_max.store(queue_bytes.min(total_bytes), Relaxed);
             group.total_bytes_max.store(total_bytes, Relaxed);
         };
-        set(&self.followers, settings.queue_bytes_max.min(self.room.follower), self.room.followers);
+        set(&self.followers, settings.queue_bytes_max.min(self.capacity.follower), self.capacity.followers);
         if is_observer_master {
-            set(&self.observers, settings.observer_queue_bytes_max, self.room.follower);
+            set(&self.observers, settings.observer_queue_bytes_max, self.capacity.follower);
         } else {
-            set(&self.observers, settings.queue_bytes_max, self.room.observers);
+            set(&self.observers, settings.queue_bytes_max, self.capacity.observers);
         }
     }
 

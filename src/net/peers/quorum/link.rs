@@ -16,8 +16,8 @@ use super::checksums;
 use super::queue_group::{QueueGroup, QueueReferences};
 use crate::net::output::OutputQueue;
 use crate::net::peers::limits::{
-    CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_ROOM, OBSERVER_BUFFER_BYTES_KEPT, OBSERVER_UNSENT_BYTES_MAX, OUTBOX_BYTES_MAX,
-    READ_BYTES,
+    CLOSE_WAIT, LINK_BUFFER_BYTES_KEPT, LINK_QUEUE_BYTES_LOW_WATER, OBSERVER_BUFFER_BYTES_KEPT, OBSERVER_UNSENT_BYTES_MAX,
+    OUTBOX_BYTES_MAX, READ_BYTES,
 };
 use crate::net::socket::{Socket, SocketReader};
 use crate::spliced::Spliced;
@@ -55,7 +55,7 @@ pub(in crate::net::peers) struct Link {
     pub(in crate::net::peers) socket: Socket,
     /// Wakes the connection's task.
     wake: Notify,
-    /// Notified when the output queue drops below [`LINK_QUEUE_BYTES_ROOM`] or the connection closes.
+    /// Notified when the output queue drops below [`LINK_QUEUE_BYTES_LOW_WATER`] or the connection closes.
     drained: Notify,
     state: Mutex<LinkState>,
     /// Why this server has closed the connection, if Zab did not request that.
@@ -151,7 +151,7 @@ impl Link {
         let bytes = state.queued_bytes();
         // The references also include buffers that are being written, or are partly written.
         let shared_bytes = self.references.bytes().min(bytes);
-        let is_lagging = state.phase == LinkPhase::Open && (state.blocked.is_some() || bytes > LINK_QUEUE_BYTES_ROOM);
+        let is_lagging = state.phase == LinkPhase::Open && (state.blocked.is_some() || bytes > LINK_QUEUE_BYTES_LOW_WATER);
         LinkBacklog { private_bytes: bytes - shared_bytes, shared_bytes, is_lagging }
     }
 
@@ -168,7 +168,7 @@ impl Link {
             if state.output.is_blocked() || is_over {
                 self.wake.notify_one();
             }
-            if state.output.len() < LINK_QUEUE_BYTES_ROOM {
+            if state.output.len() < LINK_QUEUE_BYTES_LOW_WATER {
                 self.drained.notify_waiters();
             }
         });
@@ -242,7 +242,7 @@ impl Link {
     }
 
     /// Waits until the output queue is short; false when the connection has ended.
-    pub(in crate::net::peers) async fn room(&self) -> bool {
+    pub(in crate::net::peers) async fn drained(&self) -> bool {
         loop {
             let mut notified = std::pin::pin!(self.drained.notified());
             notified.as_mut().enable();
@@ -251,7 +251,7 @@ impl Link {
                 if state.phase != LinkPhase::Open {
                     return false;
                 }
-                if state.output.len() < LINK_QUEUE_BYTES_ROOM {
+                if state.output.len() < LINK_QUEUE_BYTES_LOW_WATER {
                     return true;
                 }
             }

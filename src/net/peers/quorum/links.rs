@@ -16,7 +16,7 @@ use tokio::task::AbortHandle;
 
 use super::leader_link;
 use super::learner_link;
-use super::learner_queues::{LearnerQueues, QueueRoom};
+use super::learner_queues::{LearnerQueues, QueueCapacity};
 use super::link::Link;
 use super::outbox::Outbox;
 use super::packet_reader::is_corruption;
@@ -348,9 +348,9 @@ impl QuorumLinks {
         self.update_queue_limits(&self.table.lock());
     }
 
-    pub(in crate::net::peers) fn set_queue_room(&self, room: QueueRoom) {
+    pub(in crate::net::peers) fn set_queue_capacity(&self, capacity: QueueCapacity) {
         let mut table = self.table.lock();
-        table.queues.room = room;
+        table.queues.capacity = capacity;
         self.update_queue_limits(&table);
     }
 

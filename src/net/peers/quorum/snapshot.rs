@@ -16,7 +16,7 @@ use crate::zab::Input;
 /// Sends a snapshot as fast as the socket takes it, then informs the replica.
 pub(in crate::net::peers) async fn send(quorum: Arc<QuorumLinks>, link: Arc<Link>, mut source: Box<dyn SnapshotSource>) {
     let mut has_more = true;
-    while has_more && link.room().await {
+    while has_more && link.drained().await {
         let next = tokio::task::spawn_blocking(move || {
             let mut slice = Vec::new();
             let has_more = source.next_slice(&mut slice)?;

@@ -88,7 +88,7 @@ impl OutgoingCopy {
         state.abort_reason.is_none() && state.backup.as_ref().is_some_and(|backup| !backup.has_ended())
     }
 
-    fn has_room(&self) -> bool {
+    fn has_space(&self) -> bool {
         let state = self.state.lock();
         state.queued_bytes < if Moment::now() < state.urgent_until { URGENT_QUEUE_BYTES } else { QUEUE_BYTES }
     }
@@ -100,7 +100,7 @@ impl OutgoingCopy {
             let writer = std::thread::Builder::new().spawn_scoped(scope, move || frames.into_iter().try_for_each(&mut write))?;
             let mut buffer = vec![0; FRAME_BYTES_MAX];
             while !writer.is_finished() {
-                if !self.has_room() {
+                if !self.has_space() {
                     std::thread::sleep(QUEUE_PAUSE);
                     continue;
                 }

@@ -274,11 +274,11 @@ impl Database {
     /// Moves the old data out of the data directory, and returns whether that succeeded. A move to another disk is skipped if it would use
     /// half of that disk's free space or more.
     fn move_out(&self, old: &Path, target: &Path, user: Option<User>, call: &Call<'_>) -> bool {
-        let has_room = || free_bytes(self.copy_dir()).is_some_and(|free| free / 2 > used_bytes(old));
+        let has_space = || free_bytes(self.copy_dir()).is_some_and(|free| free / 2 > used_bytes(old));
         // The files lose the protection of the data directory's permissions, so restrict access first.
         let _ = as_user(user, || guarded::set_permissions(old, std::os::unix::fs::PermissionsExt::from_mode(0o700)));
         let _ = guarded::create_dir_all(self.copy_dir());
-        guarded::rename(old, target).is_ok() || (has_room() && self.move_to_other_disk(old, target, call))
+        guarded::rename(old, target).is_ok() || (has_space() && self.move_to_other_disk(old, target, call))
     }
 
     fn move_to_other_disk(&self, old: &Path, target: &Path, call: &Call<'_>) -> bool {

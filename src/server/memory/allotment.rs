@@ -2,7 +2,7 @@
 
 use crate::config::{Config, MemoryPlan};
 use crate::net::Reading;
-use crate::net::peers::QueueRoom;
+use crate::net::peers::QueueCapacity;
 use crate::proto::limits::reserve_bytes;
 
 const MIB: usize = 1 << 20;
@@ -33,7 +33,7 @@ pub(super) struct Grants {
     pub(super) tree_limit_bytes: Option<usize>,
     pub(super) sessions: u32,
     pub(super) snapshot_bytes: usize,
-    pub(super) queues: QueueRoom,
+    pub(super) queues: QueueCapacity,
 }
 
 /// Turns successive memory measurements into limits.
@@ -82,7 +82,7 @@ impl Allotment {
             tree_limit_bytes: self.plan.tree_bytes_max.map(|full| self.tree_limit(full as usize, held.tree, resident)),
             sessions: if spare > buffer_bytes_min { self.plan.sessions_max } else { self.plan.sessions_min },
             snapshot_bytes: (held.saved + spare).saturating_sub(buffer_bytes_min).max(buffer_bytes_min / 2),
-            queues: QueueRoom {
+            queues: QueueCapacity {
                 follower: for_queues(2, link_bytes_min),
                 // Two followers each have their own copy of small txns. More learners share one copy.
                 followers: for_queues(2, 2 * link_bytes_min),
