@@ -113,7 +113,7 @@ pub struct PeerView {
     pub id: i64,
     /// The round-trip time to the peer, or `None` if the peer sends no health reports.
     pub round_trip_ms: Option<i64>,
-    /// Whether the peer's health pulses have stopped, or its quorum connection has stalled.
+    /// Whether the peer's health reports have stopped, or its quorum connection has stalled.
     pub is_link_down: bool,
     /// The number of connections closed because of corrupt packets from this peer.
     pub corrupt_count: u64,

@@ -342,7 +342,7 @@ async fn serve(
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {
         let sasl = credentials.peer_sasl(node);
         join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum(), sasl, fetcher.clone()).await?;
-        vitals::start(Arc::clone(node), join::timing(settings).pulse_ms)?;
+        vitals::start(Arc::clone(node), join::timing(settings).report_interval_ms)?;
         waiting::start(Arc::clone(node), settings.storage.data_dir.clone())?;
     }
     tokio::spawn(super::ensemble::election_lock::follow_role(Arc::clone(node), data.directories.snap_dir().to_path_buf()));

@@ -82,7 +82,7 @@ pub enum Input {
     ToLeader(SessionPacket),
 
     /// This quorum connection is alive although it delivers no packet: a packet is still arriving, or reading is paused for backpressure.
-    /// The caller repeats this input ten times per `Timing::pulse_ms` (one second) while the condition lasts.
+    /// The caller repeats this input ten times per `Timing::report_interval_ms` (one second) while the condition lasts.
     LinkBusy(LinkId),
 
     /// The log is durable up to this zxid. Storage results arrive in the order of their `DiskOp` requests.

@@ -16,7 +16,8 @@
 //! * Packets of one link arrive in order, each at most once. When a link breaks, packets in flight are lost. The driver closes a link whose
 //!   queue of unsent bytes exceeds its limit.
 //! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the corrupt data files at that zxid and restarts the server.
-//! * The driver reports [`Input::Vitals`] every `Timing::pulse_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are off.
+//! * The driver reports [`Input::Vitals`] every `Timing::report_interval_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are
+//!   off.
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
 //!   notification must not overtake a signal for which `Message::precedes_vote` is true.
 
@@ -51,7 +52,7 @@ pub(crate) use eligibility::data_loss;
 pub use eligibility::{DoubtCause, ReadableCopy, RestoreRecord, Stake, StartFindings};
 pub use health::Vitals;
 pub use health::placement::Placement;
-pub use health::report::{Ailment, HealthReport, MemberHealth};
+pub use health::report::{Ailment, EnsembleHealth, MemberHealth};
 pub use history::{History, HistoryLimits, follows};
 pub use input::{HistorySlice, Input, LinkId, SyncId};
 pub use leader::LearnerCounts;
@@ -68,11 +69,11 @@ pub use output::{CloseReason, ConfigurationChange, FailoverEvent, FailoverOp, Le
 pub use quorum::QuorumVerifier;
 pub use timing::Timing;
 pub use wire::authinfo::AuthInfo;
+pub use wire::health_report::HealthReport;
 pub use wire::message::{Message, Route, Signal};
 pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use wire::payloads::{
     DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
 };
-pub use wire::pulse::Pulse;
 pub use zab::{DurableState, Zab};

@@ -26,8 +26,8 @@ pub struct Timing {
     /// `paddock.leaderTimeoutMs`: learners suspect a leader whose host has been silent for this long plus a few round trips. The value 0,
     /// which [`Timing::new`] sets, turns fast failover off.
     pub leader_timeout_ms: i64,
-    /// The interval between health reports (pulses). All health check thresholds are multiples of it.
-    pub pulse_ms: i64,
+    /// The interval between health reports. All health check thresholds are multiples of it.
+    pub report_interval_ms: i64,
 }
 
 impl Timing {
@@ -48,7 +48,7 @@ impl Timing {
             connect_limit_ms: tick_ms.saturating_mul(init_limit_ticks),
             connect_retry_ms: 20,
             leader_timeout_ms: 0,
-            pulse_ms: 1000,
+            report_interval_ms: 1000,
         }
     }
 
@@ -73,7 +73,7 @@ impl Timing {
     /// The time after which a blocked disk counts as failed: syncLimit, but at least ten seconds, which a busy disk may need.
     #[must_use]
     pub fn stall_limit_ms(&self) -> i64 {
-        self.sync_limit_ms().max(10 * self.pulse_ms)
+        self.sync_limit_ms().max(10 * self.report_interval_ms)
     }
 
     /// The time between two heartbeats of a leader, ms.

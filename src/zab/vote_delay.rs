@@ -37,7 +37,7 @@ impl DelayReason {
             Self::Rejected => timing.sync_limit_ms(),
             Self::ObserverJitter => timing.observer_delay_max_ms,
             Self::SuspectTree | Self::BetterReplica => restart_ms,
-            Self::Unhealthy => 2 * timing.pulse_ms,
+            Self::Unhealthy => 2 * timing.report_interval_ms,
             Self::FailedElections => timing.finalize_wait_ms,
             Self::FirstStart => restart_ms / 2,
         }

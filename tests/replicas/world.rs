@@ -288,7 +288,8 @@ impl World {
     /// Servers with health checks and the default settings, and with time limits in about the default proportions. None runs yet.
     pub fn with_health(seed: u64, variant: Variant, trace: bool) -> Self {
         let mut world = Self::stopped(seed, variant, trace);
-        world.timing = Timing { leader_timeout_ms: 200, pulse_ms: 200, sync_limit_ticks: 40, init_limit_ticks: 40, ..world.timing };
+        world.timing =
+            Timing { leader_timeout_ms: 200, report_interval_ms: 200, sync_limit_ticks: 40, init_limit_ticks: 40, ..world.timing };
         world.holds_connections = true;
         world.reads_disk_percent = 100;
         world.forces_snapshot = false;
@@ -536,7 +537,7 @@ impl World {
             let vitals = zab::Vitals { disk_wait_ms, synced_ago_ms: Some(disk_wait_ms), is_log_backlogged: false, cpu_wait_ms: Some(0) };
             self.zab_later(node, zab::Input::Vitals(vitals));
         }
-        self.at(self.now + self.timing.pulse_ms, Event::Vitals);
+        self.at(self.now + self.timing.report_interval_ms, Event::Vitals);
     }
 
     pub fn heal(&mut self) {

@@ -34,36 +34,38 @@ pub struct Host {
     busy_since: i64,
     synced_at: Option<i64>,
     period_ms: Option<i64>,
-    pulse_at: i64,
+    report_at: i64,
 }
 
 impl World {
     /// Enables health checks on the Paddock servers from their next start.
-    pub fn turn_on_health(&mut self, pulse_ms: i64) {
-        self.timing.pulse_ms = pulse_ms;
+    pub fn turn_on_health(&mut self, report_interval_ms: i64) {
+        self.timing.report_interval_ms = report_interval_ms;
         self.hosts = vec![Host::default(); self.nodes.len()];
     }
 
     pub(super) fn start_vitals(&mut self, node: usize) {
         if !self.hosts.is_empty() && !self.nodes[node].is_java {
-            (self.hosts[node].pulse_at, self.hosts[node].owes_write) = (self.now, false);
+            (self.hosts[node].report_at, self.hosts[node].owes_write) = (self.now, false);
             self.after(0, Event::Vitals { node, run: self.nodes[node].run, planned: self.now });
         }
     }
 
     pub(super) fn measure(&mut self, node: usize, planned: i64) {
-        let (now, pulse_ms, is_busy) = (self.now, self.timing.pulse_ms, self.nodes[node].disk.is_busy());
+        let (now, report_interval_ms, is_busy) = (self.now, self.timing.report_interval_ms, self.nodes[node].disk.is_busy());
         let host = &mut self.hosts[node];
         let call_at = [host.hung_at, is_busy.then_some(host.busy_since)].into_iter().flatten().min();
         if call_at.is_none() {
-            host.synced_at = host.synced_at.max(Some(now - self.random.between(0, pulse_ms)));
+            host.synced_at = host.synced_at.max(Some(now - self.random.between(0, report_interval_ms)));
         }
         let disk_wait_ms = call_at.map_or(0, |call_at| (planned - call_at).max(0));
-        let cpu_wait_ms = (planned >= host.pulse_at).then_some(now - planned);
+        let cpu_wait_ms = (planned >= host.report_at).then_some(now - planned);
         if cpu_wait_ms.is_some() {
-            host.pulse_at = host.pulse_at.max(now - pulse_ms / 2) + self.random.between(pulse_ms * 4 / 5, pulse_ms * 6 / 5);
+            host.report_at = host.report_at.max(now - report_interval_ms / 2)
+                + self.random.between(report_interval_ms * 4 / 5, report_interval_ms * 6 / 5);
         }
-        let planned = host.pulse_at.min(if disk_wait_ms >= pulse_ms / 2 { now + pulse_ms / 10 } else { i64::MAX }).max(now + 1);
+        let planned =
+            host.report_at.min(if disk_wait_ms >= report_interval_ms / 2 { now + report_interval_ms / 10 } else { i64::MAX }).max(now + 1);
         let vitals = Vitals { disk_wait_ms, synced_ago_ms: host.synced_at.map(|at| now - at), is_log_backlogged: false, cpu_wait_ms };
         let placement = Placement { priority: host.priority.unwrap_or(1), is_on: !host.keeps_lead };
         self.nodes[node].zab.iter_mut().for_each(|zab| zab.set_placement(placement));
@@ -104,7 +106,9 @@ impl World {
     pub fn infect(&mut self, node: usize, sickness: Sickness) {
         self.say(|| format!("{node} falls ill: {sickness:?}"));
         match sickness {
-            Sickness::HungDisk => _ = self.hosts[node].hung_at.get_or_insert(self.now + self.random.between(0, self.timing.pulse_ms)),
+            Sickness::HungDisk => {
+                _ = self.hosts[node].hung_at.get_or_insert(self.now + self.random.between(0, self.timing.report_interval_ms))
+            }
             Sickness::FilteredPort => self.network.filtered.push(node),
             Sickness::NarrowPath => self.network.narrow.push(node),
             Sickness::Throttled(period_ms) => self.hosts[node].period_ms = Some(period_ms),
@@ -112,10 +116,10 @@ impl World {
         }
     }
 
-    /// Picks a random gray failure, with durations scaled to the pulse interval.
+    /// Picks a random gray failure, with durations scaled to the report interval.
     pub fn any_sickness(&mut self) -> Sickness {
-        let period_ms = self.timing.pulse_ms / self.random.pick(&[10, 2, 1]).expect("a period");
-        let distance_ms = self.random.between(0, self.timing.pulse_ms / 5);
+        let period_ms = self.timing.report_interval_ms / self.random.pick(&[10, 2, 1]).expect("a period");
+        let distance_ms = self.random.between(0, self.timing.report_interval_ms / 5);
         let all = [
             Sickness::HungDisk,
             Sickness::FilteredPort,

@@ -345,7 +345,7 @@ fn leadership_moves_to_a_higher_priority_member_unless_it_is_distant() {
     });
 }
 
-/// A server that a reconfiguration has removed stays connected to the leader, and sends no pulses.
+/// A server that a reconfiguration has removed stays connected to the leader, and sends no health reports.
 #[test]
 fn a_server_outside_the_configuration_does_not_turn_placement_off() {
     let prepare = |world: &mut World| {

@@ -79,7 +79,7 @@ fn harm_all_and_recover(mut world: World) -> (u64, usize, usize) {
     (world.event_count, world.checkers.committed().len(), world.change_count)
 }
 
-/// Like `run`, with gray failures and health checks. The pulse interval is a tenth of syncLimit.
+/// Like `run`, with gray failures and health checks. The report interval is a tenth of syncLimit.
 fn run_with_gray_failures(seed: u64, trace: bool) -> (u64, usize, usize) {
     let has_common_harm = seed % 19 < 4;
     let mut world = World::new(seed, !has_common_harm && seed % 13 < 3, trace);

@@ -1,4 +1,4 @@
-//! The `vitals` thread measures disk stalls and CPU scheduling delay for Zab's periodic health report (the pulse).
+//! The `vitals` thread measures disk stalls and CPU scheduling delay for Zab's periodic health report.
 //!
 //! The thread must block only in its sleep, so that a late wake-up indicates a starved host and not a busy server.
 
@@ -50,18 +50,18 @@ impl CallAge {
     }
 }
 
-pub(in crate::server) fn start(node: Arc<Node>, pulse_ms: i64) -> io::Result<()> {
-    thread::Builder::new().name("vitals".to_owned()).spawn(move || run(&node, pulse_ms)).map(drop)
+pub(in crate::server) fn start(node: Arc<Node>, report_interval_ms: i64) -> io::Result<()> {
+    thread::Builder::new().name("vitals".to_owned()).spawn(move || run(&node, report_interval_ms)).map(drop)
 }
 
-fn run(node: &Node, pulse_ms: i64) {
+fn run(node: &Node, report_interval_ms: i64) {
     let clock = node.clock.monotonic();
     let mut disk = CallAge::default();
     let mut cpu = CpuWaits::default();
-    let mut pulse_at_ms = clock.now_ms();
+    let mut report_at_ms = clock.now_ms();
     let mut slept_ms = 0;
     let mut is_stalled = false;
-    let mut wake_at_ms = pulse_at_ms;
+    let mut wake_at_ms = report_at_ms;
     while !node.is_stopping() {
         let now_ms = clock.now_ms();
         let is_log_backlogged = node.log.size().1 >= LOG_QUEUE_BYTES_MAX / 2;
@@ -71,17 +71,19 @@ fn run(node: &Node, pulse_ms: i64) {
             log_stall(is_stalled, disk_wait_ms);
         }
         cpu.samples_ms.push((now_ms - wake_at_ms).max(0));
-        let cpu_wait_ms = (now_ms.max(wake_at_ms) >= pulse_at_ms).then(|| cpu.take());
+        let cpu_wait_ms = (now_ms.max(wake_at_ms) >= report_at_ms).then(|| cpu.take());
         let synced_ago_ms = node.disk.synced_ms().map(|synced_ms| (now_ms - synced_ms).max(0));
         node.submit(vec![Input::Zab(zab::Input::Vitals(Vitals { disk_wait_ms, synced_ago_ms, is_log_backlogged, cpu_wait_ms }))]);
         let now_ms = clock.now_ms();
         if cpu_wait_ms.is_some() {
             // Add jitter to the planned time, so that samples do not always hit the same phase of periodic CPU throttling.
-            pulse_at_ms = pulse_at_ms.max(now_ms - pulse_ms / 2) + fastrand::i64(pulse_ms * 4 / 5..=pulse_ms * 6 / 5);
+            report_at_ms =
+                report_at_ms.max(now_ms - report_interval_ms / 2) + fastrand::i64(report_interval_ms * 4 / 5..=report_interval_ms * 6 / 5);
         }
-        let look_at_ms = if disk_wait_ms >= pulse_ms / 2 { now_ms + pulse_ms / 10 } else { i64::MAX };
-        let sample_at_ms = if cpu.is_notable { now_ms + fastrand::i64(pulse_ms / 20..=pulse_ms * 3 / 20) } else { i64::MAX };
-        wake_at_ms = pulse_at_ms.min(look_at_ms).min(sample_at_ms).max(now_ms);
+        let look_at_ms = if disk_wait_ms >= report_interval_ms / 2 { now_ms + report_interval_ms / 10 } else { i64::MAX };
+        let sample_at_ms =
+            if cpu.is_notable { now_ms + fastrand::i64(report_interval_ms / 20..=report_interval_ms * 3 / 20) } else { i64::MAX };
+        wake_at_ms = report_at_ms.min(look_at_ms).min(sample_at_ms).max(now_ms);
         slept_ms = wake_at_ms - now_ms;
         thread::sleep(Duration::from_millis(slept_ms as u64));
     }

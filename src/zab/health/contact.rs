@@ -1,9 +1,9 @@
-//! Tracks one peer's pulses (periodic health reports), to measure the round-trip time and to detect a dead election link.
+//! Tracks one peer's periodic health reports, to measure the round-trip time and to detect a dead election link.
 
 use std::collections::VecDeque;
 
 use crate::ids::Epoch;
-use crate::zab::wire::pulse::Pulse;
+use crate::zab::wire::health_report::HealthReport;
 
 /// After this many missed health reports (one per second), a peer's last report is stale and its election connection is reopened.
 pub(super) const MISSES_MAX: u32 = 3;
@@ -14,7 +14,7 @@ const ROUND_TRIPS_KEPT: usize = 8;
 
 /// Whether a peer understands health reports. ZooKeeper logs every report, so it is sent only one per connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum PulseSupport {
+enum ReportSupport {
     #[default]
     Unknown,
     /// The peer sent health reports on an earlier connection, but may have been downgraded since.
@@ -24,7 +24,7 @@ enum PulseSupport {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Heard {
-    pub(super) pulse: Pulse,
+    pub(super) report: HealthReport,
     epoch: Epoch,
     sent_ms: i64,
     came_ms: i64,
@@ -32,7 +32,7 @@ pub(super) struct Heard {
 
 #[derive(Debug, Default)]
 pub(super) struct Contact {
-    support: PulseSupport,
+    support: ReportSupport,
     is_linked: bool,
     owes_greeting: bool,
     /// Health reports sent since the peer was last heard. Unlike elapsed time, this count does not grow while this process is paused.
@@ -45,8 +45,8 @@ pub(super) struct Contact {
 }
 
 impl Contact {
-    pub(super) fn sends_pulses(&self) -> bool {
-        self.support != PulseSupport::Unknown
+    pub(super) fn sends_reports(&self) -> bool {
+        self.support != ReportSupport::Unknown
     }
 
     /// Records a new connection. The last health report is dropped, because the peer may have restarted with another clock.
@@ -60,8 +60,8 @@ impl Contact {
         self.is_linked = false;
         self.last = None;
         self.misses = 0;
-        if self.support == PulseSupport::Yes {
-            self.support = PulseSupport::Before;
+        if self.support == ReportSupport::Yes {
+            self.support = ReportSupport::Before;
         }
     }
 
@@ -69,35 +69,35 @@ impl Contact {
     pub(super) fn heard(&mut self, is_vote: bool) {
         self.misses = 0;
         self.redials = 0;
-        if is_vote && self.support == PulseSupport::Before {
-            self.support = PulseSupport::Unknown;
+        if is_vote && self.support == ReportSupport::Before {
+            self.support = ReportSupport::Unknown;
         }
     }
 
     /// Records a received health report. Returns true for the first report on a connection, which needs an immediate reply.
-    pub(super) fn pulsed(&mut self, pulse: Pulse, epoch: Epoch, sent_ms: i64, now_ms: i64, pulse_ms: i64) -> bool {
-        if self.recent(now_ms, pulse_ms).is_none() || pulse.has_slow_disk {
+    pub(super) fn pulsed(&mut self, report: HealthReport, epoch: Epoch, sent_ms: i64, now_ms: i64, report_interval_ms: i64) -> bool {
+        if self.recent(now_ms, report_interval_ms).is_none() || report.has_slow_disk {
             self.fit_since_ms = now_ms;
         }
-        if pulse.echo != 0 {
+        if report.echo != 0 {
             if self.round_trips_ms.len() == ROUND_TRIPS_KEPT {
                 self.round_trips_ms.pop_front();
             }
-            self.round_trips_ms.push_back(i64::from((now_ms as u32).wrapping_sub(pulse.echo) as i32).max(0));
+            self.round_trips_ms.push_back(i64::from((now_ms as u32).wrapping_sub(report.echo) as i32).max(0));
         }
-        self.last = Some(Heard { pulse, epoch, sent_ms, came_ms: now_ms });
+        self.last = Some(Heard { report, epoch, sent_ms, came_ms: now_ms });
         self.is_linked = true;
-        std::mem::replace(&mut self.support, PulseSupport::Yes) != PulseSupport::Yes
+        std::mem::replace(&mut self.support, ReportSupport::Yes) != ReportSupport::Yes
     }
 
     /// Whether to send the peer a health report now. Every new connection gets one, to find out whether the peer supports them.
-    pub(super) fn takes_pulse(&mut self) -> bool {
-        std::mem::take(&mut self.owes_greeting) || (self.is_linked && self.sends_pulses())
+    pub(super) fn takes_report(&mut self) -> bool {
+        std::mem::take(&mut self.owes_greeting) || (self.is_linked && self.sends_reports())
     }
 
     /// Called once per second. Returns true if the peer has been silent for so long that its election connection must be reopened.
-    pub(super) fn misses_pulse(&mut self) -> bool {
-        self.misses += u32::from(self.is_linked && self.sends_pulses());
+    pub(super) fn misses_report(&mut self) -> bool {
+        self.misses += u32::from(self.is_linked && self.sends_reports());
         let is_dead = self.misses > MISSES_MAX << self.redials;
         if is_dead {
             self.misses = 0;
@@ -112,8 +112,8 @@ impl Contact {
     }
 
     /// The peer's last health report, unless that report is stale.
-    pub(super) fn recent(&self, now_ms: i64, pulse_ms: i64) -> Option<Heard> {
-        self.last.filter(|last| now_ms - last.came_ms <= i64::from(MISSES_MAX) * pulse_ms)
+    pub(super) fn recent(&self, now_ms: i64, report_interval_ms: i64) -> Option<Heard> {
+        self.last.filter(|last| now_ms - last.came_ms <= i64::from(MISSES_MAX) * report_interval_ms)
     }
 
     pub(super) fn has_history(&self) -> bool {
@@ -128,7 +128,7 @@ impl Contact {
     /// health report took a whole round trip to arrive.
     pub(super) fn synced_ms(&self) -> Option<i64> {
         let last = self.last?;
-        Some(last.came_ms - i64::from(last.pulse.synced_ago_ms?) - self.round_trips_ms.back()?)
+        Some(last.came_ms - i64::from(last.report.synced_ago_ms?) - self.round_trips_ms.back()?)
     }
 }
 
@@ -137,8 +137,8 @@ mod tests {
     use super::*;
 
     fn pulsed(contact: &mut Contact, echo: u32, now_ms: i64) -> bool {
-        let pulse = Pulse { echo, ..Pulse::default() };
-        contact.pulsed(pulse, Epoch(1), 7000, now_ms, 1000)
+        let report = HealthReport { echo, ..HealthReport::default() };
+        contact.pulsed(report, Epoch(1), 7000, now_ms, 1000)
     }
 
     #[test]
@@ -146,24 +146,24 @@ mod tests {
         let mut contact = Contact::default();
         contact.linked();
         assert!(pulsed(&mut contact, 0, 0) && !pulsed(&mut contact, 0, 1));
-        assert!(contact.takes_pulse() && contact.takes_pulse());
+        assert!(contact.takes_report() && contact.takes_report());
         // The peer restarts as ZooKeeper.
         contact.linked();
         contact.heard(true);
-        assert!(contact.takes_pulse() && !contact.takes_pulse());
-        assert!((0..100).all(|_| !contact.misses_pulse()));
+        assert!(contact.takes_report() && !contact.takes_report());
+        assert!((0..100).all(|_| !contact.misses_report()));
     }
 
     #[test]
     fn a_silent_link_is_reconnected_with_backoff() {
         let mut contact = Contact::default();
         pulsed(&mut contact, 0, 0);
-        let mut pulses_until_redial = || {
-            let count = (1..100).find(|_| contact.misses_pulse());
+        let mut intervals_until_redial = || {
+            let count = (1..100).find(|_| contact.misses_report());
             contact.linked();
             count
         };
-        assert_eq!([(); 5].map(|()| pulses_until_redial()), [4, 7, 13, 25, 25].map(Some));
+        assert_eq!([(); 5].map(|()| intervals_until_redial()), [4, 7, 13, 25, 25].map(Some));
     }
 
     #[test]

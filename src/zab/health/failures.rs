@@ -4,7 +4,7 @@
 //! therefore doubles how long a fault must last before the leader steps down. The health checks have no other back-off.
 
 /// For this many health report intervals (seconds), leadership is not transferred to a server that has failed as the leader.
-const BAR_PULSES: i64 = 600;
+const BAR_INTERVALS: i64 = 600;
 const DOUBLINGS_MAX: u32 = 6;
 
 /// A record of the times that this process stepped down as the leader because of its own fault.
@@ -16,9 +16,9 @@ pub(in crate::zab) struct FailedLeaderships {
 }
 
 impl FailedLeaderships {
-    pub(in crate::zab) fn add(&mut self, now_ms: i64, pulse_ms: i64) {
+    pub(in crate::zab) fn add(&mut self, now_ms: i64, report_interval_ms: i64) {
         self.in_a_row = DOUBLINGS_MAX.min(self.in_a_row + 1);
-        self.barred_until_ms = Some(now_ms + BAR_PULSES * pulse_ms);
+        self.barred_until_ms = Some(now_ms + BAR_INTERVALS * report_interval_ms);
     }
 
     /// Resets the count of consecutive failures as the leader, because this server now serves under another leader.

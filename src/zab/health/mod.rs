@@ -3,7 +3,7 @@
 //! A check may only make a leader step down or delay a vote. Peers see that as a crash or a slow server, so a wrong decision costs time but
 //! never data. A check acts only if the other voters form a quorum without this server and do not have the same fault.
 //!
-//! Servers exchange health reports, called pulses, every `Timing::pulse_ms`. The checks are off until the first [`Vitals`] arrive.
+//! Servers exchange health reports every `Timing::report_interval_ms`. The checks are off until the first [`Vitals`] arrive.
 
 mod contact;
 mod failures;
@@ -17,15 +17,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::core::Core;
 use super::output::{FailoverOp, Output};
 use super::vote_delay::DelayReason;
+use super::wire::health_report::HealthReport;
 use super::wire::message::Message;
-use super::wire::pulse::Pulse;
 use crate::ids::{Epoch, ServerId};
 use contact::Contact;
 use failures::FailedLeaderships;
 use placement::{MoveHistory, Placement};
 
 /// After one slow operation, a disk counts as slow for this many health report intervals (seconds).
-const SLOW_DISK_PULSES: i64 = 10;
+const SLOW_DISK_INTERVALS: i64 = 10;
 /// The CPU wait is the median of this many samples, so that occasional pauses do not count.
 const CPU_WAITS_KEPT: usize = 15;
 
@@ -48,7 +48,7 @@ struct HealthStatus {
     would_vote: bool,
     has_epoch: bool,
     /// The number of whole health report intervals (seconds) for which the disk has stalled, capped at 2.
-    stalled_pulses: i64,
+    stalled_intervals: i64,
     /// Number of other voters that could elect a leader.
     ready_count: usize,
 }
@@ -82,13 +82,13 @@ impl Health {
     }
 
     /// Whether this member has sent health reports. ZooKeeper sends none.
-    pub(super) fn sends_pulses(&self, sid: ServerId) -> bool {
-        self.contacts.get(&sid).is_some_and(Contact::sends_pulses)
+    pub(super) fn sends_reports(&self, sid: ServerId) -> bool {
+        self.contacts.get(&sid).is_some_and(Contact::sends_reports)
     }
 
     /// The members whose last health report says that they should not lead and are not voting now.
     pub(super) fn delaying_voters(&self) -> BTreeSet<ServerId> {
-        let delays_vote = |contact: &Contact| contact.last.is_some_and(|last| last.pulse.is_barred && !last.pulse.would_vote);
+        let delays_vote = |contact: &Contact| contact.last.is_some_and(|last| last.report.is_barred && !last.report.would_vote);
         self.contacts.iter().filter(|(_, contact)| delays_vote(contact)).map(|(&sid, _)| sid).collect()
     }
 
@@ -108,8 +108,8 @@ impl Health {
     /// Edits the stored health report of a leader that has resigned or was lost, so that the report no longer claims leadership.
     pub(super) fn forget_leader(&mut self, sid: ServerId, has_resigned: bool) {
         if let Some(last) = self.contacts.get_mut(&sid).and_then(|contact| contact.last.as_mut()) {
-            last.pulse.has_epoch = false;
-            last.pulse.would_vote &= !has_resigned;
+            last.report.has_epoch = false;
+            last.report.would_vote &= !has_resigned;
         }
     }
 }
@@ -125,7 +125,7 @@ impl Core {
         health.is_on = true;
         health.vitals = vitals;
         health.vitals_ms = now_ms;
-        if vitals.disk_wait_ms >= self.timing.pulse_ms {
+        if vitals.disk_wait_ms >= self.timing.report_interval_ms {
             health.slow_disk_ms = Some(now_ms);
         }
         let Some(cpu_wait_ms) = vitals.cpu_wait_ms else { return self.tell_changes(has_epoch, now_ms, outputs) };
@@ -135,72 +135,80 @@ impl Core {
         health.cpu_waits_ms.push_back(cpu_wait_ms);
         health.contacts.retain(|&sid, _| self.membership.is_member(sid));
         for (&peer, contact) in &mut health.contacts {
-            if contact.misses_pulse() {
+            if contact.misses_report() {
                 outputs.push(Output::Failover(FailoverOp::Redial { peer }));
             }
         }
         self.health.told = self.status(has_epoch, now_ms);
-        self.send_pulses(None, now_ms, outputs);
+        self.send_reports(None, now_ms, outputs);
     }
 
     /// Sends health reports immediately if this server's [`HealthStatus`] has changed.
     pub(super) fn tell_changes(&mut self, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
         let status = self.status(has_epoch, now_ms);
         if std::mem::replace(&mut self.health.told, status) != status {
-            self.send_pulses(None, now_ms, outputs);
+            self.send_reports(None, now_ms, outputs);
         }
     }
 
     fn status(&self, has_epoch: bool, now_ms: i64) -> HealthStatus {
         let has_vote = self.is_participant() && self.eligibility.doubt().is_none() && !self.digest_vote.is_open();
         let would_vote = has_vote && !self.is_leaving && self.vote_delay.deadline_ms(DelayReason::Unhealthy).is_none();
-        let stalled_pulses = (self.health.vitals.disk_wait_ms / self.timing.pulse_ms).min(2);
-        HealthStatus { would_vote, has_epoch, stalled_pulses, ready_count: self.ready_voters(now_ms).len() }
+        let stalled_intervals = (self.health.vitals.disk_wait_ms / self.timing.report_interval_ms).min(2);
+        HealthStatus { would_vote, has_epoch, stalled_intervals, ready_count: self.ready_voters(now_ms).len() }
     }
 
     /// Sends the first health report on a new connection, to find out whether the peer supports such reports.
-    pub(super) fn greet_with_pulse(&mut self, peer: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(super) fn greet_with_report(&mut self, peer: ServerId, now_ms: i64, outputs: &mut Vec<Output>) {
         // Observers do not exchange health reports with each other.
         if self.membership.is_member(peer) && (self.is_participant() || self.membership.is_participant(peer)) {
             self.health.contacts.entry(peer).or_default().linked();
-            self.send_pulses(Some(peer), now_ms, outputs);
+            self.send_reports(Some(peer), now_ms, outputs);
         }
     }
 
-    pub(super) fn note_pulse(&mut self, from: ServerId, pulse: Pulse, epoch: Epoch, sent_ms: i64, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(super) fn note_health_report(
+        &mut self,
+        from: ServerId,
+        report: HealthReport,
+        epoch: Epoch,
+        sent_ms: i64,
+        now_ms: i64,
+        outputs: &mut Vec<Output>,
+    ) {
         if !self.membership.is_member(from) || from == self.own {
             return;
         }
         let contact = self.health.contacts.entry(from).or_default();
         // An unhealthy peer delays its vote until it hears of a leader, so a leader replies at once when that delay starts.
-        let waits = self.health.told.has_epoch && !pulse.would_vote && contact.last.is_some_and(|last| last.pulse.would_vote);
-        if contact.pulsed(pulse, epoch, sent_ms, now_ms, self.timing.pulse_ms) || waits {
-            self.send_pulses(Some(from), now_ms, outputs);
+        let waits = self.health.told.has_epoch && !report.would_vote && contact.last.is_some_and(|last| last.report.would_vote);
+        if contact.pulsed(report, epoch, sent_ms, now_ms, self.timing.report_interval_ms) || waits {
+            self.send_reports(Some(from), now_ms, outputs);
         }
     }
 
-    fn send_pulses(&mut self, only: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
+    fn send_reports(&mut self, only: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
         if !self.health.is_on {
             return;
         }
-        let own = self.own_pulse(now_ms);
+        let own = self.own_report(now_ms);
         let mut voters = self.ready_voters(now_ms);
-        let is_ready = own.would_vote && self.health.told.stalled_pulses == 0;
+        let is_ready = own.would_vote && self.health.told.stalled_intervals == 0;
         voters.insert(self.own);
         for (&to, contact) in self.health.contacts.iter_mut().filter(|(sid, _)| only.is_none_or(|only| only == **sid)) {
-            if contact.takes_pulse() {
+            if contact.takes_report() {
                 let was_there = voters.remove(&to);
                 let spares_receiver = is_ready && self.membership.contains_quorum(&voters);
                 voters.extend(was_there.then_some(to));
-                let pulse = Pulse { echo: contact.echo(now_ms), spares_receiver, ..own };
-                outputs.push(Message::Pulse { pulse, sent_ms: now_ms }.output(to, self.current_epoch));
+                let report = HealthReport { echo: contact.echo(now_ms), spares_receiver, ..own };
+                outputs.push(Message::HealthReport { report, sent_ms: now_ms }.output(to, self.current_epoch));
             }
         }
     }
 
-    fn own_pulse(&self, now_ms: i64) -> Pulse {
+    fn own_report(&self, now_ms: i64) -> HealthReport {
         let health = &self.health;
-        Pulse {
+        HealthReport {
             echo: 0,
             // Without a round-trip time, this server is neither reported as distant nor replaced by leader placement.
             quorum_round_trip_ms: self.quorum_round_trip_ms(now_ms).filter(|_| !health.is_synchronizing_learner).map(short),
@@ -209,7 +217,9 @@ impl Core {
             synced_ago_ms: health.vitals.synced_ago_ms.map(|ago_ms| short(ago_ms + now_ms - health.vitals_ms)),
             priority: health.placement.priority,
             would_vote: health.told.would_vote,
-            has_slow_disk: health.slow_disk_ms.is_some_and(|seen_ms| now_ms - seen_ms <= SLOW_DISK_PULSES * self.timing.pulse_ms),
+            has_slow_disk: health
+                .slow_disk_ms
+                .is_some_and(|seen_ms| now_ms - seen_ms <= SLOW_DISK_INTERVALS * self.timing.report_interval_ms),
             is_barred: health.failures.is_barred(now_ms) || self.vote_delay.deadline_ms(DelayReason::Unhealthy).is_some(),
             has_epoch: health.told.has_epoch,
             spares_receiver: false,
@@ -219,30 +229,32 @@ impl Core {
 
 impl Core {
     /// The reachable members that have sent a health report recently, each with that report.
-    fn heard_members(&self, now_ms: i64) -> impl Iterator<Item = (ServerId, &Contact, Pulse)> {
+    fn heard_members(&self, now_ms: i64) -> impl Iterator<Item = (ServerId, &Contact, HealthReport)> {
         let reachable = self.health.contacts.iter().filter(|(sid, _)| !self.unreachable.contains(sid));
-        reachable.filter_map(move |(&sid, contact)| Some((sid, contact, contact.recent(now_ms, self.timing.pulse_ms)?.pulse)))
+        reachable.filter_map(move |(&sid, contact)| Some((sid, contact, contact.recent(now_ms, self.timing.report_interval_ms)?.report)))
     }
 
     /// The other voters that could elect a leader now. Voters without any data count only if this server has no data either.
     fn ready_voters(&self, now_ms: i64) -> BTreeSet<ServerId> {
-        let is_ready = |contact: &Contact, pulse: Pulse| {
-            pulse.would_vote && i64::from(pulse.disk_wait_ms) < self.timing.pulse_ms && (contact.has_history() || self.current_epoch.0 == 0)
+        let is_ready = |contact: &Contact, report: HealthReport| {
+            report.would_vote
+                && i64::from(report.disk_wait_ms) < self.timing.report_interval_ms
+                && (contact.has_history() || self.current_epoch.0 == 0)
         };
-        self.heard_members(now_ms).filter(|(_, contact, pulse)| is_ready(contact, *pulse)).map(|(sid, ..)| sid).collect()
+        self.heard_members(now_ms).filter(|(_, contact, report)| is_ready(contact, *report)).map(|(sid, ..)| sid).collect()
     }
 
     /// Whether this server forms a quorum with the reachable voters that are ready to vote and have not failed as leaders.
     pub(super) fn hears_healthy_quorum(&self, now_ms: i64) -> bool {
         let ready = self.ready_voters(now_ms);
-        let healthy = self.heard_members(now_ms).filter(|(sid, _, pulse)| ready.contains(sid) && !pulse.is_barred);
+        let healthy = self.heard_members(now_ms).filter(|(sid, _, report)| ready.contains(sid) && !report.is_barred);
         self.membership.contains_quorum(&healthy.map(|(sid, ..)| sid).chain([self.own]).collect())
     }
 
     /// Whether a member that used to send health reports has stopped sending them. Silence before `since_ms` does not count.
     pub(super) fn is_unheard(&self, sid: ServerId, since_ms: i64, now_ms: i64) -> bool {
-        let has_waited = now_ms - since_ms > i64::from(contact::MISSES_MAX) * self.timing.pulse_ms;
-        has_waited && self.health.sends_pulses(sid) && self.heard_members(now_ms).all(|(heard, ..)| heard != sid)
+        let has_waited = now_ms - since_ms > i64::from(contact::MISSES_MAX) * self.timing.report_interval_ms;
+        has_waited && self.health.sends_reports(sid) && self.heard_members(now_ms).all(|(heard, ..)| heard != sid)
     }
 
     /// The round-trip time from this server to its nearest quorum.
@@ -263,7 +275,7 @@ impl Core {
         let mut possible = self.membership.participants();
         possible.retain(|sid| *sid != self.own && (voters.contains(sid) || self.heard_members(now_ms).all(|(heard, ..)| heard != *sid)));
         self.membership.contains_quorum(&possible)
-            && self.heard_members(now_ms).any(|(sid, _, pulse)| pulse.spares_receiver && voters.contains(&sid))
+            && self.heard_members(now_ms).any(|(sid, _, report)| report.spares_receiver && voters.contains(&sid))
     }
 
     /// Whether the other voters could elect a leader without this server.
@@ -273,7 +285,7 @@ impl Core {
 
     /// Whether a peer reports that it leads and has completed discovery, after which a voter with newer data cannot make it step down.
     pub(super) fn hears_of_leader(&self, now_ms: i64) -> bool {
-        self.heard_members(now_ms).any(|(_, _, pulse)| pulse.has_epoch)
+        self.heard_members(now_ms).any(|(_, _, report)| report.has_epoch)
     }
 
     /// If the local disk has stalled for `limit_ms`, returns the voters with fast disks that have completed an fsync since the stall began.
@@ -282,15 +294,16 @@ impl Core {
         let wait_ms = Some(self.health.vitals.disk_wait_ms).filter(|wait_ms| *wait_ms >= limit_ms)?;
         let ready = self.ready_voters(now_ms);
         let stalled_ms = self.health.vitals_ms - wait_ms;
-        let quick = self.heard_members(now_ms).filter(|(_, contact, pulse)| !pulse.has_slow_disk && contact.synced_ms() > Some(stalled_ms));
+        let quick =
+            self.heard_members(now_ms).filter(|(_, contact, report)| !report.has_slow_disk && contact.synced_ms() > Some(stalled_ms));
         let voters = quick.map(|(sid, ..)| sid).filter(|sid| ready.contains(sid)).collect();
         self.have_quorum_without_self(&voters, now_ms).then_some(voters)
     }
 
     /// Whether `sid` reports that its disk has stalled for two health report intervals (seconds), while the local disk is fast.
     pub(super) fn has_stalled_disk(&self, sid: ServerId, now_ms: i64) -> bool {
-        let is_stalled = |pulse: Pulse| i64::from(pulse.disk_wait_ms) >= 2 * self.timing.pulse_ms;
-        self.heard_members(now_ms).any(|(other, _, pulse)| other == sid && is_stalled(pulse)) && !self.own_pulse(now_ms).has_slow_disk
+        let is_stalled = |report: HealthReport| i64::from(report.disk_wait_ms) >= 2 * self.timing.report_interval_ms;
+        self.heard_members(now_ms).any(|(other, _, report)| other == sid && is_stalled(report)) && !self.own_report(now_ms).has_slow_disk
     }
 
     pub(super) fn is_log_backlogged(&self) -> bool {

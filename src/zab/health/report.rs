@@ -2,10 +2,10 @@
 
 use crate::ids::ServerId;
 use crate::zab::core::Core;
-use crate::zab::wire::pulse::Pulse;
+use crate::zab::wire::health_report::HealthReport;
 
 /// A disk is reported as stalled after it has been blocked for this many health report intervals (seconds).
-const STALLED_PULSES: i64 = 3;
+const STALLED_INTERVALS: i64 = 3;
 
 /// The health measurements of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub enum Ailment {
 
 /// The health of this server and of the peers that send health reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HealthReport {
+pub struct EnsembleHealth {
     /// This server, followed by the peers that have reported recently.
     pub members: Vec<MemberHealth>,
     /// Each detected problem, with the affected member.
@@ -50,31 +50,32 @@ pub struct HealthReport {
 
 impl Core {
     /// Reports the health of all members. Stuck quorum connections are left out, because `Leader` tracks them and `Core` does not.
-    pub(in crate::zab) fn health_report(&self, now_ms: i64) -> HealthReport {
-        let own = (self.own, None, self.own_pulse(now_ms));
-        let others = self.heard_members(now_ms).map(|(sid, contact, pulse)| (sid, contact.round_trip_ms(), pulse));
-        let all: Vec<(ServerId, Option<i64>, Pulse)> = [own].into_iter().chain(others).collect();
+    pub(in crate::zab) fn ensemble_health(&self, now_ms: i64) -> EnsembleHealth {
+        let own = (self.own, None, self.own_report(now_ms));
+        let others = self.heard_members(now_ms).map(|(sid, contact, health_report)| (sid, contact.round_trip_ms(), health_report));
+        let all: Vec<(ServerId, Option<i64>, HealthReport)> = [own].into_iter().chain(others).collect();
         let voters = all.iter().filter(|(sid, ..)| self.membership.is_participant(*sid));
-        let nearest_ms = voters.filter_map(|(_, _, pulse)| pulse.quorum_round_trip_ms).min().map_or(0, i64::from);
-        let mut report = HealthReport::default();
-        for &(id, round_trip_ms, pulse) in &all {
-            let reported_ms = pulse.quorum_round_trip_ms.map(i64::from);
+        let nearest_ms = voters.filter_map(|(_, _, health_report)| health_report.quorum_round_trip_ms).min().map_or(0, i64::from);
+        let mut report = EnsembleHealth::default();
+        for &(id, round_trip_ms, health_report) in &all {
+            let reported_ms = health_report.quorum_round_trip_ms.map(i64::from);
             let member = MemberHealth {
                 id,
-                disk_wait_ms: if id == self.own { self.health.vitals.disk_wait_ms } else { pulse.disk_wait_ms.into() },
-                cpu_wait_ms: pulse.cpu_wait_ms.into(),
+                disk_wait_ms: if id == self.own { self.health.vitals.disk_wait_ms } else { health_report.disk_wait_ms.into() },
+                cpu_wait_ms: health_report.cpu_wait_ms.into(),
                 quorum_round_trip_ms: if id == self.own { self.quorum_round_trip_ms(now_ms) } else { reported_ms },
                 round_trip_ms,
-                priority: pulse.priority,
+                priority: health_report.priority,
             };
-            let disk = (member.disk_wait_ms >= STALLED_PULSES * self.timing.pulse_ms).then_some(Ailment::Disk(member.disk_wait_ms));
-            let cpu = self.lacks_cpu(pulse).then_some(Ailment::Cpu(member.cpu_wait_ms));
+            let disk =
+                (member.disk_wait_ms >= STALLED_INTERVALS * self.timing.report_interval_ms).then_some(Ailment::Disk(member.disk_wait_ms));
+            let cpu = self.lacks_cpu(health_report).then_some(Ailment::Cpu(member.cpu_wait_ms));
             // CPU starvation also inflates round-trip times, so a member that lacks CPU is not additionally reported as distant.
-            let far = reported_ms.filter(|&ms| pulse.has_epoch && cpu.is_none() && self.is_much_lower(nearest_ms, ms));
+            let far = reported_ms.filter(|&ms| health_report.has_epoch && cpu.is_none() && self.is_much_lower(nearest_ms, ms));
             report.ailments.extend([disk, cpu, far.map(Ailment::Distance)].into_iter().flatten().map(|ailment| (id, ailment)));
             report.members.push(member);
         }
-        let speakers = self.health.contacts.iter().filter(|(_, contact)| contact.sends_pulses()).map(|(&sid, _)| sid);
+        let speakers = self.health.contacts.iter().filter(|(_, contact)| contact.sends_reports()).map(|(&sid, _)| sid);
         // Two servers that do not vote exchange no health reports.
         let speakers = speakers.filter(|&sid| self.membership.is_participant(sid) || self.membership.is_participant(self.own));
         report.ailments.extend(speakers.filter(|sid| all.iter().all(|(id, ..)| id != sid)).map(|sid| (sid, Ailment::Silent)));

@@ -10,23 +10,23 @@ fn server() -> Core {
     Core::new(fixture::settings(1), recovered, &mut Vec::new())
 }
 
-fn healthy() -> Pulse {
-    Pulse { would_vote: true, spares_receiver: true, quorum_round_trip_ms: Some(1), priority: 1, ..Pulse::default() }
+fn healthy() -> HealthReport {
+    HealthReport { would_vote: true, spares_receiver: true, quorum_round_trip_ms: Some(1), priority: 1, ..HealthReport::default() }
 }
 
-fn hear(core: &mut Core, from: i64, pulse: Pulse, epoch: i64, now_ms: i64) {
-    let pulse = Pulse { echo: now_ms as u32, ..pulse };
-    core.note_pulse(ServerId(from), pulse, Epoch(epoch), 0, now_ms, &mut Vec::new());
+fn hear(core: &mut Core, from: i64, report: HealthReport, epoch: i64, now_ms: i64) {
+    let report = HealthReport { echo: now_ms as u32, ..report };
+    core.note_health_report(ServerId(from), report, Epoch(epoch), 0, now_ms, &mut Vec::new());
 }
 
 #[test]
 fn a_disk_stall_is_reported_in_whole_intervals_and_the_last_fsync_keeps_aging() {
     let mut core = server();
-    for (disk_wait_ms, pulses) in [(999, 0), (1000, 1), (2000, 2), (9000, 2)] {
+    for (disk_wait_ms, reports) in [(999, 0), (1000, 1), (2000, 2), (9000, 2)] {
         core.note_vitals(Vitals { disk_wait_ms, synced_ago_ms: Some(70), ..Vitals::default() }, false, 5000, &mut Vec::new());
-        assert_eq!(core.health.told.stalled_pulses, pulses);
+        assert_eq!(core.health.told.stalled_intervals, reports);
     }
-    assert_eq!(core.own_pulse(5300).synced_ago_ms, Some(370));
+    assert_eq!(core.own_report(5300).synced_ago_ms, Some(370));
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_recent_health_report_reveals_a_leader() {
     let mut core = server();
     hear(&mut core, 2, healthy(), 1, 0);
     assert!(!core.hears_of_leader(0));
-    hear(&mut core, 3, Pulse { has_epoch: true, ..healthy() }, 1, 0);
+    hear(&mut core, 3, HealthReport { has_epoch: true, ..healthy() }, 1, 0);
     assert_eq!([3000, 3001].map(|now_ms| core.hears_of_leader(now_ms)), [true, false]);
 }
 
@@ -56,23 +56,26 @@ fn empty_servers_cannot_replace_a_server_with_data() {
 
 #[test]
 fn a_write_costs_one_round_trip_and_two_waits_for_a_processor() {
-    assert_eq!(Pulse { quorum_round_trip_ms: Some(7), cpu_wait_ms: 30, ..healthy() }.cost_ms(), Some(67));
+    assert_eq!(HealthReport { quorum_round_trip_ms: Some(7), cpu_wait_ms: 30, ..healthy() }.cost_ms(), Some(67));
 }
 
 #[test]
 fn leadership_moves_to_a_higher_priority_only_after_a_healthy_minute() {
-    let preferred = Pulse { priority: 2, ..healthy() };
-    let unfit =
-        [Pulse { spares_receiver: false, ..preferred }, Pulse { has_slow_disk: true, ..preferred }, Pulse { is_barred: true, ..preferred }];
-    for (pulse, expected_ms) in unfit.into_iter().chain([healthy()]).map(|pulse| (pulse, None)).chain([(preferred, Some(65_000))]) {
+    let preferred = HealthReport { priority: 2, ..healthy() };
+    let unfit = [
+        HealthReport { spares_receiver: false, ..preferred },
+        HealthReport { has_slow_disk: true, ..preferred },
+        HealthReport { is_barred: true, ..preferred },
+    ];
+    for (report, expected_ms) in unfit.into_iter().chain([healthy()]).map(|report| (report, None)).chain([(preferred, Some(65_000))]) {
         let mut core = server();
         let followers = [ServerId(2), ServerId(3)].into();
         let moved_ms = (5000..70_000).step_by(1000).find(|&now_ms| {
-            hear(&mut core, 2, pulse, 1, now_ms);
+            hear(&mut core, 2, report, 1, now_ms);
             hear(&mut core, 3, healthy(), 1, now_ms);
             core.better_leader(&followers, &followers, None, now_ms).is_some()
         });
-        assert_eq!(moved_ms, expected_ms, "{pulse:?}");
+        assert_eq!(moved_ms, expected_ms, "{report:?}");
     }
 }
 

@@ -6,32 +6,33 @@ use std::collections::BTreeSet;
 use super::{Leader, LeaderPhase};
 use crate::ids::ServerId;
 use crate::zab::core::Core;
-use crate::zab::health::placement::STEADY_PULSES;
+use crate::zab::health::placement::STEADY_INTERVALS;
 use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{Output, Reason};
 use crate::zab::wire::payloads::MoveCause;
 
 /// A leader tolerates a stall of its disk for this many health report intervals (one second each) if the stall blocks clients. A stall
 /// blocks clients before the epoch is established, or when log writes have piled up.
-const AWAITED_DISK_PULSES: i64 = 2;
+const AWAITED_DISK_INTERVALS: i64 = 2;
 /// A leader tolerates a stall of its disk for this many seconds if the followers' ACKs are still enough to commit writes.
-const HIDDEN_DISK_PULSES: i64 = 3;
+const HIDDEN_DISK_INTERVALS: i64 = 3;
 /// A quorum must connect to a new leader within this many seconds plus `CONNECT_ROUND_TRIPS`. TCP resends a lost SYN after one second.
-const CONNECT_PULSES: i64 = 3;
+const CONNECT_INTERVALS: i64 = 3;
 const CONNECT_ROUND_TRIPS: i64 = 8;
 
 impl Leader {
     /// Runs the health checks after a measurement. An error makes the leader step down.
-    pub(in crate::zab) fn check_health(&mut self, is_pulse: bool, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(in crate::zab) fn check_health(&mut self, is_report_due: bool, core: &mut Core, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         let now_ms = self.now_ms;
-        let pulse_ms = core.timing.pulse_ms;
+        let report_interval_ms = core.timing.report_interval_ms;
         let failures = &core.health.failures;
         let is_hidden = self.phase == LeaderPhase::Broadcasting && !core.is_log_backlogged();
-        let disk_pulses = if is_hidden { HIDDEN_DISK_PULSES } else { AWAITED_DISK_PULSES };
-        if let Some(healthy) = core.healthy_disk_voters(failures.threshold_ms(disk_pulses * pulse_ms), now_ms) {
+        let disk_intervals = if is_hidden { HIDDEN_DISK_INTERVALS } else { AWAITED_DISK_INTERVALS };
+        if let Some(healthy) = core.healthy_disk_voters(failures.threshold_ms(disk_intervals * report_interval_ms), now_ms) {
             return self.step_down_for_disk(&healthy, is_hidden, core, outputs);
         }
-        let connect_ms = failures.threshold_ms(CONNECT_PULSES * pulse_ms + CONNECT_ROUND_TRIPS * core.farthest_round_trip_ms(now_ms));
+        let connect_ms =
+            failures.threshold_ms(CONNECT_INTERVALS * report_interval_ms + CONNECT_ROUND_TRIPS * core.farthest_round_trip_ms(now_ms));
         if self.phase == LeaderPhase::Collecting && now_ms - self.elected_ms >= connect_ms && core.is_replaceable(now_ms) {
             return Err(Reason::Resigned(MoveCause::Links));
         }
@@ -42,11 +43,11 @@ impl Leader {
         if self.stalled.is_some_and(|(_, since_ms)| now_ms - since_ms >= stall_ms) && core.is_replaceable(now_ms) {
             return Err(Reason::Resigned(MoveCause::Links));
         }
-        if !is_pulse || self.transfer.is_some() || !self.hears_all(core) {
+        if !is_report_due || self.transfer.is_some() || !self.hears_all(core) {
             return Ok(());
         }
         let followers = self.possible_successors(core);
-        let is_steady = |handler: &&LearnerHandler| now_ms - handler.serves_since_ms >= STEADY_PULSES * pulse_ms;
+        let is_steady = |handler: &&LearnerHandler| now_ms - handler.serves_since_ms >= STEADY_INTERVALS * report_interval_ms;
         let steady = self.learners.values().filter(is_steady).filter_map(|handler| handler.sid).collect();
         match core.better_leader(&followers, &steady, self.is_designated.then_some(self.adopted_before), now_ms) {
             Some((successor, cause)) => self.begin_transfer(Some(successor), None, cause, core, outputs),
@@ -75,6 +76,9 @@ impl Leader {
 
     /// Whether every connected member sends health reports. ZooKeeper sends none, and loses its clients in a leadership transfer.
     fn hears_all(&self, core: &Core) -> bool {
-        self.learners.values().filter_map(|handler| handler.sid).all(|sid| core.health.sends_pulses(sid) || !core.membership.is_member(sid))
+        self.learners
+            .values()
+            .filter_map(|handler| handler.sid)
+            .all(|sid| core.health.sends_reports(sid) || !core.membership.is_member(sid))
     }
 }

@@ -45,7 +45,7 @@ impl LearnerHandler {
     }
 
     fn is_checked(&self, core: &Core) -> bool {
-        self.is_in_sync() && self.sid.is_some_and(|sid| core.membership.is_participant(sid) && core.health.sends_pulses(sid))
+        self.is_in_sync() && self.sid.is_some_and(|sid| core.membership.is_participant(sid) && core.health.sends_reports(sid))
     }
 }
 
@@ -63,7 +63,7 @@ impl Leader {
         let is_suspect = self.learners.values().any(|handler| handler.is_still_for(SUSPECT_BEATS * beat_ms));
         for handler in self.learners.values_mut().filter(|handler| handler.is_checked(core)) {
             let is_awaited =
-                handler.check.asked_ms.is_some_and(|asked_ms| now_ms - asked_ms < core.timing.pulse_ms + handler.round_trip_ms());
+                handler.check.asked_ms.is_some_and(|asked_ms| now_ms - asked_ms < core.timing.report_interval_ms + handler.round_trip_ms());
             let Some(to) = handler.sid.filter(|_| !is_awaited) else { continue };
             let is_large = is_suspect && !std::mem::replace(&mut handler.check.has_sent_large, true);
             handler.check.asked_ms = Some(now_ms);
@@ -82,13 +82,13 @@ impl Leader {
         // leader change would not help.
         let gap_max_ms = 3 * core.timing.heartbeat_interval_ms() / 2 + handler.round_trip_ms();
         let gap_ms = handler.check.answered_ms.map_or(0, |answered_ms| self.now_ms - answered_ms);
-        let is_lossy = gap_ms > gap_max_ms + core.timing.pulse_ms / RETRANSMISSION_PART;
+        let is_lossy = gap_ms > gap_max_ms + core.timing.report_interval_ms / RETRANSMISSION_PART;
         let silence_ms = silence_ms.max(self.now_ms - handler.heard_ms.max(handler.busy_ms));
         let still_ms = if is_lossy { 0 } else { silence_ms.min(handler.check.still_ms + gap_ms.min(gap_max_ms)) };
         handler.check = LinkCheck { asked_ms: None, answered_ms: Some(self.now_ms), still_ms, ..handler.check };
         let stuck = self.stuck_followers(core);
         // A follower that is silent on both ports does not count toward the working quorum.
-        let is_heard = |handler: &LearnerHandler| self.now_ms - handler.heard_ms.max(handler.busy_ms) < core.timing.pulse_ms;
+        let is_heard = |handler: &LearnerHandler| self.now_ms - handler.heard_ms.max(handler.busy_ms) < core.timing.report_interval_ms;
         let may_work = |handler: &&LearnerHandler| !handler.is_observer && (!handler.is_checked(core) || is_heard(handler));
         let linked = self.learners.values().filter(may_work).filter_map(|handler| handler.sid);
         let working = linked.filter(|sid| !stuck.contains(sid)).chain([core.own]).collect();
@@ -97,7 +97,8 @@ impl Leader {
     }
 
     pub(in crate::zab) fn stuck_followers(&self, core: &Core) -> BTreeSet<ServerId> {
-        let limit_ms = core.health.failures.threshold_ms(core.timing.pulse_ms.max(STUCK_BEATS * core.timing.heartbeat_interval_ms()));
+        let limit_ms =
+            core.health.failures.threshold_ms(core.timing.report_interval_ms.max(STUCK_BEATS * core.timing.heartbeat_interval_ms()));
         self.learners.values().filter(|handler| handler.is_still_for(limit_ms)).filter_map(|handler| handler.sid).collect()
     }
 }

@@ -8,8 +8,8 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::health_report::HealthReport;
 use super::packet::Packet;
-use super::pulse::Pulse;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::payloads::{
     DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
@@ -150,7 +150,7 @@ pub enum Message {
     /// The learner's answer to NEWLEADER: it has stored the new epoch, but its tree digest differs from the leader's.
     Objects(Objection),
     /// The sender's health report. The signal's epoch is the sender's `currentEpoch`.
-    Pulse { pulse: Pulse, sent_ms: i64 },
+    HealthReport { report: HealthReport, sent_ms: i64 },
     /// The sender has stepped down as the leader and released its lease.
     Resigns,
     /// The leader asks a follower to write a test packet to its quorum connection.
@@ -243,7 +243,7 @@ impl Message {
             (24, _) => Self::CountRequest,
             (25, Route::ElectionPort) => Self::NewerVoter { restore: digest, voter: ServerId(stamp) },
             (25 | 26, _) => Self::Objects(Objection { digest, is_suspect: code == 26 }),
-            (27, _) => Self::Pulse { pulse: Pulse::decode(value, zxid.0), sent_ms: stamp },
+            (27, _) => Self::HealthReport { report: HealthReport::decode(value, zxid.0), sent_ms: stamp },
             (28, _) => Self::Resigns,
             (29, _) => Self::Check { is_large: value != 0, sent_ms: stamp },
             (30, _) => Self::Checked { silence_ms: value.try_into().ok()?, asked_ms: stamp },
@@ -294,8 +294,8 @@ impl Message {
             Self::SoleVoter { round } => number(23, round, 0),
             Self::Counts | Self::CountRequest => number(24, 0, 0),
             Self::Objects(objection) => digest(25 + i32::from(objection.is_suspect), 0, objection.digest),
-            Self::Pulse { pulse, sent_ms } => {
-                let [value, times] = pulse.encode();
+            Self::HealthReport { report, sent_ms } => {
+                let [value, times] = report.encode();
                 fields(27, sent_ms, value, Zxid(times))
             }
             Self::Resigns => number(28, 0, 0),

@@ -8,7 +8,7 @@ use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
 use crate::zab::health::Vitals;
 use crate::zab::health::placement::Placement;
-use crate::zab::health::report::{Ailment, HealthReport};
+use crate::zab::health::report::{Ailment, EnsembleHealth};
 use crate::zab::leader::LeaderPhase;
 use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
@@ -31,8 +31,8 @@ impl Zab {
 
     /// The health of the members, as this server knows it.
     #[must_use]
-    pub fn health(&self, now_ms: i64) -> HealthReport {
-        let mut report = self.core.health_report(now_ms);
+    pub fn health(&self, now_ms: i64) -> EnsembleHealth {
+        let mut report = self.core.ensemble_health(now_ms);
         if let ZabRole::Leading(leader) = &self.role {
             report.ailments.extend(leader.stuck_followers(&self.core).into_iter().map(|sid| (sid, Ailment::StuckLink)));
         }
@@ -91,13 +91,13 @@ impl Zab {
         outputs: &mut Vec<Output>,
     ) -> Result<(), Reason> {
         match (message, &mut self.role) {
-            (Message::Pulse { pulse, sent_ms }, _) => {
+            (Message::HealthReport { report, sent_ms }, _) => {
                 // A replaced leader counts as unreachable only for that election. It may never send this server another vote.
                 if self.is_serving() {
                     self.core.unreachable.remove(&from);
                 }
-                self.core.note_pulse(from, pulse, epoch, sent_ms, now_ms, outputs);
-                if !pulse.would_vote && self.core.membership.is_participant(from) {
+                self.core.note_health_report(from, report, epoch, sent_ms, now_ms, outputs);
+                if !report.would_vote && self.core.membership.is_participant(from) {
                     self.stop_waiting_for(from, now_ms, outputs);
                 }
             }
@@ -143,7 +143,7 @@ impl Zab {
     /// Records why this server stopped leading or following, and delays its next vote if it is unhealthy. A leader must have released its
     /// leader lease before this call.
     pub(super) fn review_ended_role(&mut self, reason: Reason, now_ms: i64, outputs: &mut Vec<Output>) {
-        let pulse_ms = self.core.timing.pulse_ms;
+        let report_interval_ms = self.core.timing.report_interval_ms;
         let core = &mut self.core;
         core.health.may_be_at_fault = false;
         let is_handed_over = matches!(reason, Reason::HandedOver { .. });
@@ -162,11 +162,11 @@ impl Zab {
                 }
                 // A leader that steps down immediately has merely lost the election to another server, and is not at fault.
                 let has_waited =
-                    matches!(reason, Reason::QuorumNeverCame | Reason::FollowerAhead) && now_ms - leader.elected_ms >= pulse_ms;
+                    matches!(reason, Reason::QuorumNeverCame | Reason::FollowerAhead) && now_ms - leader.elected_ms >= report_interval_ms;
                 core.health.may_be_at_fault = (reason == Reason::QuorumLost || has_waited) && core.is_replaceable(now_ms);
                 let has_failed = core.health.may_be_at_fault || matches!(reason, Reason::Resigned(_));
                 // Announce the resignation on the election port, because a learner would not notice that a stuck connection was closed.
-                let told = core.membership.members().filter(|&sid| has_failed && core.health.sends_pulses(sid));
+                let told = core.membership.members().filter(|&sid| has_failed && core.health.sends_reports(sid));
                 outputs.extend(told.map(|to| Message::Resigns.output(to, leader.epoch)));
                 has_failed
             }
@@ -174,7 +174,7 @@ impl Zab {
                 core.end_leadership(learner.epoch, learner.move_cause, now_ms);
                 core.health.forget_leader(learner.leader, false);
                 // Two unhealthy servers would alternate as the leader if each delayed its vote only right after its own failure.
-                let is_unhealthy = core.health.failures.is_barred(now_ms) || core.healthy_disk_voters(pulse_ms, now_ms).is_some();
+                let is_unhealthy = core.health.failures.is_barred(now_ms) || core.healthy_disk_voters(report_interval_ms, now_ms).is_some();
                 is_unhealthy
                     && matches!(reason, Reason::LeaderLost | Reason::LeaderSilent | Reason::LeaderSuspected | Reason::LeaderResigned)
             }
@@ -189,7 +189,7 @@ impl Zab {
     /// so that it does not win. Between two delays, the server takes part in the election for one second, in case its vote is needed.
     pub(super) fn delay_vote_if_unhealthy(&mut self, now_ms: i64) {
         let core = &mut self.core;
-        let has_voted = core.health.delay_ended_ms.is_none_or(|ended_ms| now_ms - ended_ms >= core.timing.pulse_ms);
+        let has_voted = core.health.delay_ended_ms.is_none_or(|ended_ms| now_ms - ended_ms >= core.timing.report_interval_ms);
         let is_unhealthy = core.health.failures.is_barred(now_ms) || !core.hears_healthy_quorum(now_ms);
         if matches!(self.role, ZabRole::Looking(_))
             && has_voted
@@ -222,7 +222,7 @@ impl Core {
     fn note_move(&mut self, cause: MoveCause, successor: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
         outputs.push(Output::Failover(FailoverOp::Event(FailoverEvent::LeadMoves { cause, successor })));
         if cause.is_fault() {
-            self.health.failures.add(now_ms, self.timing.pulse_ms);
+            self.health.failures.add(now_ms, self.timing.report_interval_ms);
         }
     }
 }

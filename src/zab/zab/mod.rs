@@ -86,7 +86,7 @@ impl Zab {
             Input::Signal { from, signal } => self.signalled(from, signal.message, signal.epoch, now_ms, outputs),
             Input::PeerReachable(peer) => {
                 self.greet(peer, outputs);
-                self.core.greet_with_pulse(peer, now_ms, outputs);
+                self.core.greet_with_report(peer, now_ms, outputs);
                 Ok(())
             }
             Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
@@ -533,8 +533,10 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use Message::{Check, Checked, Differs, Holds, Loss, NewerVoter, OtherHistory, Pulse, Resigns, Restored, SoleVoter, WasStandalone};
-        if let Pulse { .. } | Resigns | Check { .. } | Checked { .. } = message {
+        use Message::{
+            Check, Checked, Differs, HealthReport, Holds, Loss, NewerVoter, OtherHistory, Resigns, Restored, SoleVoter, WasStandalone,
+        };
+        if let HealthReport { .. } | Resigns | Check { .. } | Checked { .. } = message {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
         if let Holds { .. }

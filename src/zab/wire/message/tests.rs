@@ -18,8 +18,9 @@ fn frame(code: i32, longs: [i64; 4]) -> Vec<u8> {
 }
 
 fn failover() -> Vec<Golden> {
-    let times = Pulse { echo: 1, quorum_round_trip_ms: Some(2), cpu_wait_ms: 3, disk_wait_ms: 4, priority: 6, ..Pulse::default() };
-    let pulse = Pulse { would_vote: true, is_barred: true, spares_receiver: true, ..times };
+    let times =
+        HealthReport { echo: 1, quorum_round_trip_ms: Some(2), cpu_wait_ms: 3, disk_wait_ms: 4, priority: 6, ..HealthReport::default() };
+    let report = HealthReport { would_vote: true, is_barred: true, spares_receiver: true, ..times };
     vec![
         (Message::Hello, ROUTES, 0, [7, 0, 0, 0]),
         (Message::Heartbeat { window_ms: 400, sent_ms: 12 }, ROUTES, 1, [7, 12, 400, 0]),
@@ -40,7 +41,7 @@ fn failover() -> Vec<Golden> {
         (Message::TreeMemoryLimit(PEER, Some(TreeMemoryLimit { bytes: 90, on_disk: false })), ROUTES, 20, [7, 0, 90, 3]),
         (Message::TreeMemoryLimit(PEER, Some(TreeMemoryLimit { bytes: 90, on_disk: true })), ROUTES, 20, [7, 0, -90, 3]),
         (Message::TreeMemoryLimit(PEER, None), ROUTES, 20, [7, 0, 0, 3]),
-        (Message::Pulse { pulse: pulse, sent_ms: 12 }, ROUTES, 27, [7, 12, 0x1_0600_0015, 0x0002_0003_0004_ffff]),
+        (Message::HealthReport { report: report, sent_ms: 12 }, ROUTES, 27, [7, 12, 0x1_0600_0015, 0x0002_0003_0004_ffff]),
         (Message::Resigns, ROUTES, 28, [7, 0, 0, 0]),
         (Message::Check { is_large: true, sent_ms: 12 }, ROUTES, 29, [7, 12, 1, 0]),
         (Message::Checked { silence_ms: 400, asked_ms: 12 }, ROUTES, 30, [7, 12, 400, 0]),

@@ -1,8 +1,8 @@
-//! The health report ("pulse") that servers exchange every second. It must fit into two 64-bit fields (docs/protocol/quorum.md §7.8).
+//! The health report that servers exchange every second. It must fit into two 64-bit fields (docs/protocol/quorum.md §7.8).
 
 /// A server's periodic health report. Times are in milliseconds, and saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Pulse {
+pub struct HealthReport {
     /// The low bits of the last timestamp that the sender got from the receiver, plus the time since it arrived, or 0 if there is none. The
     /// receiver subtracts this value from its own clock to get the round-trip time.
     pub(in crate::zab) echo: u32,
@@ -27,7 +27,7 @@ pub struct Pulse {
     pub(in crate::zab) spares_receiver: bool,
 }
 
-impl Pulse {
+impl HealthReport {
     /// Packs the health report into the two 64-bit payload fields of a message.
     pub(super) fn encode(&self) -> [i64; 2] {
         let flags = [self.would_vote, self.has_slow_disk, self.is_barred, self.has_epoch, self.spares_receiver];
@@ -63,23 +63,23 @@ mod tests {
 
     #[test]
     fn each_field_round_trips_independently() {
-        let none = Pulse::default();
-        for pulse in [
+        let none = HealthReport::default();
+        for report in [
             none,
-            Pulse { echo: u32::MAX, ..none },
-            Pulse { quorum_round_trip_ms: Some(u16::MAX - 1), ..none },
-            Pulse { cpu_wait_ms: u16::MAX, ..none },
-            Pulse { disk_wait_ms: u16::MAX, ..none },
-            Pulse { synced_ago_ms: Some(0), ..none },
-            Pulse { priority: u8::MAX, ..none },
-            Pulse { would_vote: true, ..none },
-            Pulse { has_slow_disk: true, ..none },
-            Pulse { is_barred: true, ..none },
-            Pulse { has_epoch: true, ..none },
-            Pulse { spares_receiver: true, ..none },
+            HealthReport { echo: u32::MAX, ..none },
+            HealthReport { quorum_round_trip_ms: Some(u16::MAX - 1), ..none },
+            HealthReport { cpu_wait_ms: u16::MAX, ..none },
+            HealthReport { disk_wait_ms: u16::MAX, ..none },
+            HealthReport { synced_ago_ms: Some(0), ..none },
+            HealthReport { priority: u8::MAX, ..none },
+            HealthReport { would_vote: true, ..none },
+            HealthReport { has_slow_disk: true, ..none },
+            HealthReport { is_barred: true, ..none },
+            HealthReport { has_epoch: true, ..none },
+            HealthReport { spares_receiver: true, ..none },
         ] {
-            let [first, times] = pulse.encode();
-            assert_eq!(Pulse::decode(first, times), pulse);
+            let [first, times] = report.encode();
+            assert_eq!(HealthReport::decode(first, times), report);
         }
     }
 }
