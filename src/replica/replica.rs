@@ -318,7 +318,7 @@ impl Replica {
 
     /// Whether this server cannot rely on its data.
     pub(crate) fn is_recovering(&self) -> bool {
-        self.common.zab.doubt_cause().is_some()
+        self.common.zab.recovery_cause().is_some()
     }
 
     /// The Zab state machine, for read-only queries such as whether this server may vote.

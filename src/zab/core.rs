@@ -418,7 +418,7 @@ impl Core {
 
     /// The last zxid to report to peers. While this server may have lost data, it reports `UNINITIALIZED` so that peers do not count it.
     pub(super) fn last_zxid(&self) -> Zxid {
-        if self.eligibility.doubt().is_some() { UNINITIALIZED } else { self.history.last() }
+        if self.eligibility.recovery_cause().is_some() { UNINITIALIZED } else { self.history.last() }
     }
 
     /// The notification that tells a LOOKING peer the result of the last election.

@@ -60,7 +60,7 @@ pub enum Reason {
     /// A quorum agrees that the leader is silent.
     LeaderSuspected,
     /// This server's log or tree may be incomplete or wrong, because of data loss, corruption, divergence or a digest mismatch.
-    Doubt,
+    UnreliableData,
     /// The histories of this server and the leader have diverged.
     OtherHistory,
     /// The leader has transferred leadership to a named successor, so there is no election.
@@ -92,7 +92,7 @@ impl Reason {
             Self::Reconfigured { .. } => "reconfiguration",
             Self::Restored => "a snapshot was restored",
             Self::LeaderSuspected => "a quorum confirmed that the leader is not responding",
-            Self::Doubt => "this server's data may be incomplete or incorrect",
+            Self::UnreliableData => "this server's data may be incomplete or incorrect",
             Self::OtherHistory => "this server's data has diverged from the leader's",
             Self::HandedOver { .. } => "leadership was transferred",
             Self::Resigned(_) => "this leader failed a health check",

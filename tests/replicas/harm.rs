@@ -7,7 +7,7 @@ use paddock::proto::op_code::OpCode;
 use paddock::proto::records::txn::SetDataTxn;
 use paddock::proto::txn::{self, Body, TxnHeader};
 use paddock::tree::data_tree::DataTree;
-use paddock::zab::DoubtCause;
+use paddock::zab::RecoveryCause;
 
 use crate::world::{Node, World};
 
@@ -27,8 +27,8 @@ pub fn falsified_at(tree: &DataTree) -> i64 {
 }
 
 fn is_harmed(node: &Node) -> bool {
-    let doubt = node.replica.as_ref().and_then(|replica| replica.ordering().doubt_cause());
-    node.disk.is_harmed() || doubt.is_some_and(|doubt| doubt != DoubtCause::Differs)
+    let cause = node.replica.as_ref().and_then(|replica| replica.ordering().recovery_cause());
+    node.disk.is_harmed() || cause.is_some_and(|cause| cause != RecoveryCause::Differs)
 }
 
 /// Injects a disk fault into an intact server, if the other intact servers form a quorum. Returns whether it did.

@@ -5,7 +5,7 @@
 
 use paddock::ids::ServerId;
 use paddock::replica::{CloseCause, Input, Replica};
-use paddock::zab::{self, DoubtCause, Membership, ServerState};
+use paddock::zab::{self, Membership, RecoveryCause, ServerState};
 
 use crate::clients::{Clients, Reconfigs};
 use crate::disk::Disk;
@@ -249,7 +249,7 @@ impl Run {
     }
 
     fn has_diverged(&self, node: usize) -> bool {
-        self.replica(node).ordering().doubt_cause() == Some(DoubtCause::OtherHistory)
+        self.replica(node).ordering().recovery_cause() == Some(RecoveryCause::OtherHistory)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use paddock::ids::{Epoch, ServerId, Zxid};
-use paddock::zab::{DoubtCause, Input, Packet, StartFindings, Zab};
+use paddock::zab::{Input, Packet, RecoveryCause, StartFindings, Zab};
 
 use super::{Event, Node, World};
 use crate::members;
@@ -48,12 +48,15 @@ pub(super) struct Harms {
 }
 
 impl Node {
-    pub(super) fn doubt(&self) -> Option<DoubtCause> {
-        self.zab.as_ref()?.doubt_cause()
+    pub(super) fn recovery_cause(&self) -> Option<RecoveryCause> {
+        self.zab.as_ref()?.recovery_cause()
     }
 
     pub(super) fn is_harmed(&self) -> bool {
-        self.disk.is_blank() || self.disk.is_lost || self.disk.is_corrupt || self.doubt().is_some_and(|doubt| doubt != DoubtCause::Differs)
+        self.disk.is_blank()
+            || self.disk.is_lost
+            || self.disk.is_corrupt
+            || self.recovery_cause().is_some_and(|cause| cause != RecoveryCause::Differs)
     }
 }
 
@@ -238,7 +241,7 @@ impl World {
 
     pub(super) fn check_no_wait(&self, node: usize) {
         assert!(!self.harms.must_wait, "server index {node} serves without the txns behind damage");
-        assert!(self.nodes[node].doubt().is_none(), "a server with a doubt does not serve");
+        assert!(self.nodes[node].recovery_cause().is_none(), "a server with a doubt does not serve");
     }
 
     /// Accepts the loss of unreadable txns, the only case that needs an operator when all servers are running. Checks that a random voter

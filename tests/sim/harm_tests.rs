@@ -37,9 +37,9 @@ impl World {
         (0..self.nodes.len()).find(|&node| self.is_leading(node)).expect("one leads")
     }
 
-    fn waiting(&self, node: usize) -> Option<(DoubtCause, Vec<ServerId>)> {
+    fn waiting(&self, node: usize) -> Option<(RecoveryCause, Vec<ServerId>)> {
         let zab = self.nodes[node].zab.as_ref()?;
-        zab.doubt_cause().zip(zab.voters_awaited())
+        zab.recovery_cause().zip(zab.voters_awaited())
     }
 
     /// A new connection repeats the last notification, however old it is.
@@ -84,12 +84,13 @@ impl World {
 
 #[test]
 fn a_server_that_lost_data_waits_for_the_last_intact_replica() {
-    for (harm, doubt) in [(Harm::LoseEverything, DoubtCause::Empty), (Harm::LoseEnd, DoubtCause::Corrupt), (Harm::Rot, DoubtCause::Corrupt)]
+    for (harm, cause) in
+        [(Harm::LoseEverything, RecoveryCause::Empty), (Harm::LoseEnd, RecoveryCause::Corrupt), (Harm::Rot, RecoveryCause::Corrupt)]
     {
         play(3, |world| {
             world.leave_one_copy(harm);
             world.expect_no_leader();
-            assert_eq!(world.waiting(1), Some((doubt, vec![ServerId(3)])));
+            assert_eq!(world.waiting(1), Some((cause, vec![ServerId(3)])));
             world.expect_equal_trees();
         });
     }
@@ -390,7 +391,7 @@ fn a_diverged_server_does_not_join_and_keeps_its_files() {
             world.restart(0);
             let connections = world.network.streams.len();
             world.pass(10_000);
-            assert_eq!(world.nodes[0].doubt(), Some(DoubtCause::OtherHistory));
+            assert_eq!(world.nodes[0].recovery_cause(), Some(RecoveryCause::OtherHistory));
             assert_eq!(world.nodes[0].disk.readable(), old);
             assert!(world.network.streams.len() - connections < 40, "it retries slowly");
             world.input(0, Input::GiveUp);
@@ -491,7 +492,7 @@ fn two_survivors_do_not_overturn_a_rollback() {
         world.pass(500);
         crate::faults::heal(world);
         world.pass(5000);
-        assert_eq!([3, 4].map(|node| world.nodes[node].doubt()), [Some(DoubtCause::OtherHistory); 2]);
+        assert_eq!([3, 4].map(|node| world.nodes[node].recovery_cause()), [Some(RecoveryCause::OtherHistory); 2]);
     });
 }
 

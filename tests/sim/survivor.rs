@@ -7,7 +7,7 @@
 pub mod restores;
 
 use paddock::ids::{Epoch, ServerId};
-use paddock::zab::{DoubtCause, Input};
+use paddock::zab::{Input, RecoveryCause};
 
 use super::{Event, World};
 use crate::disk::Disk;
@@ -258,7 +258,7 @@ impl World {
     }
 
     fn has_diverged(&self, node: usize) -> bool {
-        self.nodes[node].doubt() == Some(DoubtCause::OtherHistory)
+        self.nodes[node].recovery_cause() == Some(RecoveryCause::OtherHistory)
     }
 
     fn is_quorum(&self, nodes: &[usize]) -> bool {

@@ -898,7 +898,8 @@ impl World {
             let (logged, delivered) = node.zab.as_ref().map(|zab| (zab.last_logged(), zab.last_delivered())).unwrap_or_default();
             let version = node.zab.as_ref().map(|zab| (zab.membership().committed().version, zab.membership().is_changing()));
             let (id, serving, count) = (node.id, node.serving, node.state.len());
-            let (waiting, wrong_by) = (node.zab.as_ref().and_then(|zab| zab.doubt_cause().zip(zab.voters_awaited())), node.tree.wrong_by);
+            let (waiting, wrong_by) =
+                (node.zab.as_ref().and_then(|zab| zab.recovery_cause().zip(zab.voters_awaited())), node.tree.wrong_by);
             let history = format!("{count} txns, logged {logged}, delivered {delivered}, wrong by {wrong_by}");
             format!("server {id} serves {serving:?}, {history}, configuration {version:x?}, {waiting:?}")
         };

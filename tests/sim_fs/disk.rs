@@ -52,8 +52,8 @@ enum Fate {
     /// The next sync makes the change durable.
     Open,
     /// A failed sync dropped the change. It may have reached the disk, but no later sync makes it durable.
-    Doubtful,
-    /// Durable, but still pending because it must be applied after a `Doubtful` change.
+    Uncertain,
+    /// Durable, but still pending because it must be applied after an `Uncertain` change.
     Sure,
 }
 
@@ -165,7 +165,7 @@ impl Disk {
             Op::Write(file, offset, bytes) => self.change(*file, Change::Write(*offset, Arc::clone(bytes))),
             Op::SetLen(file, len) => self.change(*file, Change::SetLen(*len)),
             Op::Sync(file) => self.files.entry(*file).or_default().sync(),
-            Op::SyncFailed(file) => self.files.entry(*file).or_default().settle(Fate::Doubtful),
+            Op::SyncFailed(file) => self.files.entry(*file).or_default().settle(Fate::Uncertain),
             Op::SyncDir(dir) => self.sync_dir(dir),
         }
     }

@@ -122,7 +122,7 @@ impl TenantSettings {
 
 /// Returns warnings for `match` entries that are valid but unlikely to match any request. They do not prevent startup.
 pub(super) fn idle_entries(config: &Config) -> Vec<(String, Fault)> {
-    let doubt = |entry: &TenantMatch| {
+    let caution = |entry: &TenantMatch| {
         let (TenantMatch::Subtree(text) | TenantMatch::Login(text)) = entry else { return None };
         let reason = match text.split(':').next() {
             _ if text.starts_with('/') && text.contains(['*', '?']) => {
@@ -137,7 +137,7 @@ pub(super) fn idle_entries(config: &Config) -> Vec<(String, Fault)> {
         Some(Fault::Taken(format!("the entry {} {reason}", Visible(&as_typed(text)))))
     };
     let entries = config.tenants.named.iter().flat_map(|(name, tenant)| tenant.matches.iter().map(move |entry| (name, entry)));
-    entries.filter_map(|(name, entry)| Some((format!("{PREFIX}{name}.match"), doubt(entry)?))).collect()
+    entries.filter_map(|(name, entry)| Some((format!("{PREFIX}{name}.match"), caution(entry)?))).collect()
 }
 
 /// The name of the tenant, and the last part of the key.

@@ -86,7 +86,7 @@ fn judge_stores(examined: &Examined, report: &mut Report) {
                     report.add(Level::Good, ABOUT, format!("Paddock can use the stores of {prefix}*"));
                 }
                 verdict.faults.iter().chain(&verdict.differences).for_each(|finding| report.add(Level::Stop, ABOUT, finding.to_string()));
-                verdict.doubts.iter().for_each(|doubt| report.add(Level::Caution, ABOUT, doubt.to_string()));
+                verdict.cautions.iter().for_each(|caution| report.add(Level::Caution, ABOUT, caution.to_string()));
                 loaded.warnings().into_iter().for_each(|warning| report.add(Level::Caution, ABOUT, warning));
             }
             Err(error) => report.add(level, ABOUT, error.to_string()),

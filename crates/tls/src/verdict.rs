@@ -20,7 +20,7 @@ pub struct Verdict {
     /// Problems that will make the other members reject this server.
     pub faults: Vec<Error>,
     /// Problems that may make some peers reject this server.
-    pub doubts: Vec<Error>,
+    pub cautions: Vec<Error>,
     /// Signs that Paddock will reject some peers that ZooKeeper accepts.
     pub differences: Vec<Error>,
 }
@@ -28,7 +28,7 @@ pub struct Verdict {
 impl Verdict {
     /// All findings, the worst first.
     pub fn all(&self) -> impl Iterator<Item = &Error> {
-        self.faults.iter().chain(&self.doubts).chain(&self.differences)
+        self.faults.iter().chain(&self.cautions).chain(&self.differences)
     }
 
     pub(crate) fn of(builders: &Builders, waiting: Waiting) -> Self {
@@ -58,14 +58,14 @@ impl Verdict {
         }
         builders.iter().for_each(|builder| verdict.check_trusted_keys(builder));
         verdict.faults.dedup();
-        verdict.doubts.dedup();
+        verdict.cautions.dedup();
         verdict.differences.dedup();
         verdict
     }
 
     /// Returns the finding that makes these certificates worse than those with the verdict `old`, and so prevents their use.
     pub(crate) fn worse_than(&self, old: &Self) -> Option<&Error> {
-        self.faults.first().or(self.doubts.first().filter(|_| old.doubts.is_empty())).filter(|_| old.faults.is_empty())
+        self.faults.first().or(self.cautions.first().filter(|_| old.cautions.is_empty())).filter(|_| old.faults.is_empty())
     }
 
     fn check_trusted_keys(&mut self, builder: &Builder) {
@@ -136,7 +136,7 @@ impl Trial<'_> {
                 Refusal::Standard(CertificateError::UnknownIssuer | CertificateError::BadSignature) if self.may_be_trusted_elsewhere() => {
                     let text =
                         format!("the certificate \"{subject}\" is not in this member's trust store; the other members need it in theirs");
-                    self.verdict.doubts.push(self.finding(&text));
+                    self.verdict.cautions.push(self.finding(&text));
                 }
                 _ => {
                     let text = format!("the other members would refuse the certificate \"{subject}\": it {refusal}");
@@ -156,7 +156,7 @@ impl Trial<'_> {
                  server connects. Add {host} to its subject alternative names",
                 self.own.subject.text
             );
-            self.verdict.doubts.push(self.finding(&text));
+            self.verdict.cautions.push(self.finding(&text));
         }
     }
 
@@ -173,7 +173,7 @@ impl Trial<'_> {
         let outcome = self.verify(Role::Server);
         if !self.own.is_for_role(Role::Server) && outcome.is_err() {
             let refusal = Refusal::from(CertificateError::InvalidPurpose);
-            self.verdict.doubts.push(self.finding(&format!("clients would refuse the certificate \"{subject}\": it {refusal}")));
+            self.verdict.cautions.push(self.finding(&format!("clients would refuse the certificate \"{subject}\": it {refusal}")));
         }
         if let Err(refusal @ Refusal::Unsupported(_)) = outcome
             && self.builder.options.client_auth != ClientAuth::None
@@ -196,7 +196,7 @@ impl Trial<'_> {
     fn check_dates(&mut self) {
         if let Err(text) = self.own.check_time(now()) {
             let text = format!("{text}. Only peers that have this exact certificate in their trust store accept it");
-            self.verdict.doubts.push(self.finding(&text));
+            self.verdict.cautions.push(self.finding(&text));
         }
     }
 }

@@ -150,8 +150,8 @@ impl LineTail {
         }
         let reached = self.cursor.zxid.max(page.exhausts.unwrap_or_default());
         // After a recovery, the feed passes the zxid of a snapshot even if the snapshot's last txns were lost.
-        let is_doubtful = |zxid| skips_epochs(zxid, reached) && zxid != self.first && zxid != self.cursor.zxid;
-        self.offered.take_if(|(snapshot, is_confirmed)| !*is_confirmed && is_doubtful(snapshot.id.zxid));
+        let is_uncertain = |zxid| skips_epochs(zxid, reached) && zxid != self.first && zxid != self.cursor.zxid;
+        self.offered.take_if(|(snapshot, is_confirmed)| !*is_confirmed && is_uncertain(snapshot.id.zxid));
         if let Some((snapshot, is_confirmed)) = &mut self.offered {
             *is_confirmed |= reached >= snapshot.id.zxid;
         }

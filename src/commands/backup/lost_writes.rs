@@ -87,8 +87,8 @@ impl StoredBackup {
 
     /// Explains why it is unknown whether this backup precedes `next`. Backups without sequence numbers are ordered by their dates alone.
     pub(crate) fn order_note(&self, next: &Self) -> Option<String> {
-        let is_doubtful = self.manifest.sequence.is_none() && next.manifest.sequence.is_none() && next.manifest.last < self.manifest.last;
-        is_doubtful.then(|| {
+        let is_uncertain = self.manifest.sequence.is_none() && next.manifest.sequence.is_none() && next.manifest.last < self.manifest.last;
+        is_uncertain.then(|| {
             format!(
                 "{} has a later date but a lower zxid than {}, so a wrong clock may have reversed their order",
                 next.path.display(),

@@ -79,7 +79,7 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
         let waiting = node.view_replica(|replica| waiting::view(replica, repair_command));
         waiting.into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
         let conflict = node.view_replica(|replica| {
-            replica.ordering().conflicting_voters().first().copied().filter(|_| replica.ordering().doubt_cause().is_none())
+            replica.ordering().conflicting_voters().first().copied().filter(|_| replica.ordering().recovery_cause().is_none())
         });
         let (code, text) = conflict.map_or_else(|| why_not_serving(&status, &members, peers, &synchronizing), undecided_conflict);
         add(code, own, text);

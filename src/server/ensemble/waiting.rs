@@ -14,7 +14,7 @@ use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WA
 use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, DoubtCause, ReadableCopy, RestoreRecord, ServerState, Stake};
+use crate::zab::{self, ReadableCopy, RecoveryCause, RestoreRecord, ServerState, Stake};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -43,9 +43,9 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     if let silent @ [_, ..] = replica.ordering().silent_voters() {
         return Some(("lost", silent_voter_advice(silent, stake.own)));
     }
-    let (reason, why) = match replica.ordering().doubt_cause()? {
-        DoubtCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
-        DoubtCause::Restored => {
+    let (reason, why) = match replica.ordering().recovery_cause()? {
+        RecoveryCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
+        RecoveryCause::Restored => {
             let why = format!(
                 "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore and none of them \
                  reports newer writes. Without that majority, the data of any member that was not restored replaces it",
@@ -53,14 +53,14 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             );
             ("lost", why)
         }
-        DoubtCause::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
+        RecoveryCause::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
             let text = "this member has no vote: it has no database. It will copy the leader's data. If no member has any and \
                         db.autocreate=false, create the empty file `initialize` in the dataDir of each, and start them again";
             return Some(("lost", WaitingNote::new(text.to_owned(), None)));
         }
-        DoubtCause::Lost => ("lost", "it has no database".to_owned()),
-        DoubtCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
-        DoubtCause::Differs => {
+        RecoveryCause::Lost => ("lost", "it has no database".to_owned()),
+        RecoveryCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
+        RecoveryCause::Differs => {
             let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);
             let text = format!(
                 "this member does not serve: the digest of its tree differs. The members compare their trees as soon as a quorum runs, and \
@@ -68,7 +68,7 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             );
             return Some(("differs", WaitingNote::new(text, None)));
         }
-        DoubtCause::OtherHistory => {
+        RecoveryCause::OtherHistory => {
             let ordering = replica.ordering();
             let remedy = if ordering.membership().counts(ordering.own_id()) {
                 "stop the others, back up and then empty their data directories except for myid, and start them"

@@ -260,7 +260,7 @@ impl Election {
         let elected = self.decide(now_ms, context, outputs);
         if elected.is_none() && now_ms >= self.resend_at_ms {
             self.broadcast(context, outputs);
-            let must_poll = context.eligibility.doubt().is_some() || context.membership.observes(context.own);
+            let must_poll = context.eligibility.recovery_cause().is_some() || context.membership.observes(context.own);
             let max_ms = if must_poll { WAITING_INTERVAL_MAX_MS } else { i64::MAX };
             self.interval_ms = (2 * self.interval_ms).min(context.timing.notification_max_ms).min(max_ms);
             self.resend_at_ms = now_ms + self.interval_ms;
@@ -338,7 +338,7 @@ impl Election {
             }
             return if self.is_ranking() { self.rank_replicas(now_ms, context, outputs) } else { None };
         }
-        if context.eligibility.doubt().is_some() && ballot.has_history() && self.interval_ms > context.timing.notification_min_ms {
+        if context.eligibility.recovery_cause().is_some() && ballot.has_history() && self.interval_ms > context.timing.notification_min_ms {
             // A peer with data is voting, so a leader may emerge soon: poll more often.
             self.interval_ms = context.timing.notification_min_ms;
             self.resend_at_ms = self.resend_at_ms.min(now_ms + self.interval_ms);

@@ -43,7 +43,7 @@ pub(super) const ABANDONED_UNUSED: Zxid = Zxid(-1);
 
 /// Why a server cannot rely on its data, and therefore serves no clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DoubtCause {
+pub enum RecoveryCause {
     /// The server is empty but the ensemble is not. The server may be new, or may have lost its disk.
     Empty,
     /// The database is missing.
@@ -94,7 +94,7 @@ enum Eligibility {
     /// The server is empty and has seen no sign that the ensemble has data, so it votes.
     New,
     /// The server may have lost acknowledged txns, and does not vote. The cause is `Empty`, `Lost` or `Corrupt`.
-    Recovering(DoubtCause),
+    Recovering(RecoveryCause),
     /// The server's history has diverged from the ensemble's, so it does not vote.
     Diverged,
     /// The server was restored from a backup, and votes only with members that have the same restore (`restore.rs`).
@@ -140,12 +140,12 @@ impl VoteEligibility {
         let unusable = ReadableCopy { last: GIVEN_UP, ..ReadableCopy::default() };
         let (state, copy) = match (recovered.is_uninitialized, recovered.is_corrupt) {
             (true, true) => {
-                (Eligibility::Recovering(DoubtCause::Corrupt), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable }))
+                (Eligibility::Recovering(RecoveryCause::Corrupt), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable }))
             }
-            (true, false) if recovered.may_be_wiped => (Eligibility::Recovering(DoubtCause::Lost), Some(ReadableCopy::default())),
-            (true, false) => (Eligibility::Recovering(DoubtCause::Lost), Some(unusable)),
+            (true, false) if recovered.may_be_wiped => (Eligibility::Recovering(RecoveryCause::Lost), Some(ReadableCopy::default())),
+            (true, false) => (Eligibility::Recovering(RecoveryCause::Lost), Some(unusable)),
             // An empty server with an `acceptedEpoch` may have been recovering lost data, and a restart must not let it vote.
-            _ if is_blank && has_promised => (Eligibility::Recovering(DoubtCause::Empty), None),
+            _ if is_blank && has_promised => (Eligibility::Recovering(RecoveryCause::Empty), None),
             _ if is_blank => (Eligibility::New, None),
             _ => (Eligibility::Eligible, None),
         };
@@ -157,8 +157,10 @@ impl VoteEligibility {
         let is_allowed = match (self.state, next) {
             (Eligibility::Restarting, _) | (_, Eligibility::New) => false,
             (_, Eligibility::Eligible) => self.copy.is_none(),
-            (_, Eligibility::Recovering(DoubtCause::Empty)) => self.state == Eligibility::New || self.has_abandoned,
-            (from, Eligibility::Recovering(doubt)) => from == Eligibility::Diverged && doubt == DoubtCause::Corrupt && self.copy.is_some(),
+            (_, Eligibility::Recovering(RecoveryCause::Empty)) => self.state == Eligibility::New || self.has_abandoned,
+            (from, Eligibility::Recovering(cause)) => {
+                from == Eligibility::Diverged && cause == RecoveryCause::Corrupt && self.copy.is_some()
+            }
             (_, Eligibility::Diverged) => self.has_own_history(),
             (from, Eligibility::Pending) => from == Eligibility::Eligible && self.restored.is_some(),
             (_, Eligibility::Restarting) => self.copy.is_some_and(|copy| copy.last >= Zxid::ZERO),
@@ -169,7 +171,7 @@ impl VoteEligibility {
 
     pub(super) fn note_findings(&mut self, findings: &StartFindings, now_ms: i64) {
         assert!(
-            findings.copy.is_none() || self.state == Eligibility::Recovering(DoubtCause::Corrupt),
+            findings.copy.is_none() || self.state == Eligibility::Recovering(RecoveryCause::Corrupt),
             "only damaged files have a readable part"
         );
         self.copy = findings.copy.or(self.copy);
@@ -188,7 +190,7 @@ impl VoteEligibility {
     }
 
     fn has_own_history(&self) -> bool {
-        matches!(self.state, Eligibility::Eligible | Eligibility::Recovering(DoubtCause::Corrupt))
+        matches!(self.state, Eligibility::Eligible | Eligibility::Recovering(RecoveryCause::Corrupt))
     }
 
     pub(super) fn note_data(&mut self, has_data: bool) {
@@ -207,7 +209,7 @@ impl VoteEligibility {
     pub(super) fn hears_of_history(&mut self) -> bool {
         let is_new = self.state == Eligibility::New;
         if is_new {
-            self.enter(Eligibility::Recovering(DoubtCause::Empty));
+            self.enter(Eligibility::Recovering(RecoveryCause::Empty));
         }
         is_new
     }
@@ -233,7 +235,7 @@ impl VoteEligibility {
 
     /// Resumes with the local data after a comparison showed that no voter has more. Corrupt or lost files require a restart first.
     pub(super) fn accept_copy(&mut self) {
-        assert!(self.doubt().is_some() || self.restored.is_some(), "a server with a vote needs no verdict");
+        assert!(self.recovery_cause().is_some() || self.restored.is_some(), "a server with a vote needs no verdict");
         if let Some(restore) = &mut self.restored {
             restore.has_won = true;
         }
@@ -242,7 +244,7 @@ impl VoteEligibility {
 
     /// Records whether this server, which may have lost data, chose the election's winner by comparing how much data each voter has.
     pub(super) fn elected(&mut self, backs_best: bool) {
-        assert!(!backs_best || self.doubt().is_some(), "a server with a vote backs by its own history");
+        assert!(!backs_best || self.recovery_cause().is_some(), "a server with a vote backs by its own history");
         self.backs_best = backs_best;
     }
 
@@ -266,7 +268,7 @@ impl VoteEligibility {
     /// Clears the divergence, because a leader has confirmed that it has this server's last txn.
     pub(super) fn meets_own_history(&mut self) {
         if self.state == Eligibility::Diverged {
-            self.enter(if self.copy.is_some() { Eligibility::Recovering(DoubtCause::Corrupt) } else { Eligibility::Eligible });
+            self.enter(if self.copy.is_some() { Eligibility::Recovering(RecoveryCause::Corrupt) } else { Eligibility::Eligible });
         }
     }
 
@@ -281,7 +283,7 @@ impl VoteEligibility {
 
     fn abandon_history(&mut self) {
         self.has_abandoned = true;
-        self.enter(Eligibility::Recovering(DoubtCause::Empty));
+        self.enter(Eligibility::Recovering(RecoveryCause::Empty));
     }
 
     /// Handles `repair --give-up`. A diverged server abandons its history, and a recovering server stops waiting for missing data. Returns
@@ -292,13 +294,13 @@ impl VoteEligibility {
         } else {
             self.force_recovery();
         }
-        self.doubt().is_some()
+        self.recovery_cause().is_some()
     }
 
     /// Records that an operator has accepted possible data loss by running `repair --give-up` on any voter. Returns false if this server's
     /// data is intact or the decision was already recorded.
     pub(super) fn force_recovery(&mut self) -> bool {
-        self.doubt().is_some() && !std::mem::replace(&mut self.has_given_up, true)
+        self.recovery_cause().is_some() && !std::mem::replace(&mut self.has_given_up, true)
     }
 
     /// Returns the epoch that the next leader must exceed if txns after `last` may be lost. `known` is the highest epoch seen so far.
@@ -308,13 +310,13 @@ impl VoteEligibility {
     }
 
     /// Why this server is not eligible to vote, or `None` if it is eligible.
-    pub(super) fn doubt(&self) -> Option<DoubtCause> {
+    pub(super) fn recovery_cause(&self) -> Option<RecoveryCause> {
         match self.state {
             Eligibility::Eligible | Eligibility::New => None,
-            Eligibility::Recovering(doubt) => Some(doubt),
-            Eligibility::Diverged => Some(DoubtCause::OtherHistory),
-            Eligibility::Pending => Some(DoubtCause::Restored),
-            Eligibility::Restarting => Some(DoubtCause::Corrupt),
+            Eligibility::Recovering(cause) => Some(cause),
+            Eligibility::Diverged => Some(RecoveryCause::OtherHistory),
+            Eligibility::Pending => Some(RecoveryCause::Restored),
+            Eligibility::Restarting => Some(RecoveryCause::Corrupt),
         }
     }
 
@@ -339,7 +341,7 @@ impl VoteEligibility {
     /// How much data this server still has, as it reports in elections after data loss or divergence. `None` if it may vote normally.
     /// `last_logged` is the end of the history that the server has loaded.
     pub(super) fn report(&self, last_logged: Zxid) -> Option<DataReport> {
-        self.doubt()?;
+        self.recovery_cause()?;
         let (last, hidden) = match (self.state, self.copy()) {
             // Zxids of different histories are not comparable, so these servers never outrank a server of the ensemble's history.
             (Eligibility::Diverged | Eligibility::Pending, _) => (Zxid(1), Zxid(-self.last_readable(last_logged).0.max(0))),
@@ -378,12 +380,12 @@ impl VoteEligibility {
 
     /// Returns this server's vote for itself, normally `intact`. After possible data loss, a negative zxid makes the vote rank last.
     pub(super) fn vote(&self, intact: Vote) -> Vote {
-        let (zxid, peer_epoch) = match self.doubt() {
+        let (zxid, peer_epoch) = match self.recovery_cause() {
             None => return intact,
-            Some(DoubtCause::Empty) => (EMPTY, Epoch(0)),
+            Some(RecoveryCause::Empty) => (EMPTY, Epoch(0)),
             // The backup may be from another ensemble, whose later epoch would make a leader reject this server.
-            Some(DoubtCause::Restored) => (UNINITIALIZED, Epoch(1)),
-            Some(DoubtCause::Lost) => (UNINITIALIZED, intact.peer_epoch),
+            Some(RecoveryCause::Restored) => (UNINITIALIZED, Epoch(1)),
+            Some(RecoveryCause::Lost) => (UNINITIALIZED, intact.peer_epoch),
             // A nonzero epoch tells new servers that the ensemble has data, even if the epoch files are the corrupt ones.
             Some(_) => (UNINITIALIZED, intact.peer_epoch.max(Epoch(1))),
         };
@@ -392,11 +394,11 @@ impl VoteEligibility {
 
     /// The last zxid and the current epoch to send in ACKEPOCH. `current_epoch` is `None` if this server had already accepted the epoch.
     pub(super) fn promise(&self, last: Zxid, current_epoch: Option<Epoch>) -> (Zxid, Option<Epoch>) {
-        match self.doubt() {
+        match self.recovery_cause() {
             None => (last, current_epoch),
             Some(_) if self.backs_best => (if self.has_given_up { GIVEN_UP } else { EMPTY }, current_epoch.and(Some(Epoch(0)))),
             // Report the real zxid without counting toward the quorum, so that the leader compares the histories again.
-            Some(DoubtCause::OtherHistory) if self.copy.is_none() => (last, None),
+            Some(RecoveryCause::OtherHistory) if self.copy.is_none() => (last, None),
             Some(_) => (UNINITIALIZED, current_epoch),
         }
     }
@@ -406,8 +408,8 @@ impl VoteEligibility {
     pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<KeepReason> {
         match self.state {
             _ if self.has_abandoned || self.is_pending() => Some(KeepReason::OtherHistory),
-            Eligibility::Recovering(DoubtCause::Corrupt) if is_shared && !self.backs_best => Some(KeepReason::Superseded),
-            Eligibility::Recovering(DoubtCause::Corrupt) => Some(KeepReason::Corrupt),
+            Eligibility::Recovering(RecoveryCause::Corrupt) if is_shared && !self.backs_best => Some(KeepReason::Superseded),
+            Eligibility::Recovering(RecoveryCause::Corrupt) => Some(KeepReason::Corrupt),
             _ => None,
         }
     }
@@ -419,12 +421,12 @@ mod tests {
 
     #[test]
     fn a_first_epoch_makes_a_new_server_eligible_but_not_a_recovering_one() {
-        for (accepted, doubt) in [(0, None), (1, Some(DoubtCause::Empty))] {
+        for (accepted, cause) in [(0, None), (1, Some(RecoveryCause::Empty))] {
             let recovered = Recovered { accepted_epoch: Some(Epoch(accepted)), may_be_wiped: true, ..Recovered::default() };
             let mut eligibility = VoteEligibility::new(&recovered);
             eligibility.begins_history();
             eligibility.hears_of_history();
-            assert_eq!(eligibility.doubt(), doubt);
+            assert_eq!(eligibility.recovery_cause(), cause);
         }
     }
 

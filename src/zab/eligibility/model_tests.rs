@@ -239,7 +239,7 @@ impl Model {
 
     fn steps(&self, state: &State) -> Vec<Step> {
         let mut steps = Vec::new();
-        let eligible = self.select(|index| state.eligibility(index).doubt().is_none());
+        let eligible = self.select(|index| state.eligibility(index).recovery_cause().is_none());
         for index in 0..self.bounds.voters {
             if state.past.faults < self.bounds.faults {
                 self.disk_faults(state, index, &mut steps);

@@ -169,7 +169,7 @@ impl VoteEligibility {
 
     /// The signal that tells pending members which restore this member's history starts from, and since when.
     pub(in crate::zab) fn restore_claim(&self, last: Zxid, current_epoch: Epoch) -> Option<RestoreClaim> {
-        let record = self.restore_record().filter(|_| self.doubt().is_none() || self.is_pending())?;
+        let record = self.restore_record().filter(|_| self.recovery_cause().is_none() || self.is_pending())?;
         let started_ms = if record.is_pending(last, current_epoch) { None } else { Some(record.started_ms?) };
         // A member stores a new leader's epoch before its vote shows that epoch. The earlier signal still matches the vote.
         let announced = self.restored.as_ref()?.announced.filter(|announced| announced.started_ms == started_ms);

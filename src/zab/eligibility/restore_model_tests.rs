@@ -333,7 +333,8 @@ impl Model {
             let all = running.iter().map(|&leader| Election { leader, followers: followers(leader), is_ranked });
             all.filter(|election| !election.followers.is_empty()).collect::<Vec<_>>()
         };
-        let rank = members.each_ref().map(|member| member.eligibility().doubt().is_none().then(|| (member.current, member.last())));
+        let rank =
+            members.each_ref().map(|member| member.eligibility().recovery_cause().is_none().then(|| (member.current, member.last())));
         let is_best = |leader: usize| running.iter().all(|&index| rank[index] <= rank[leader]);
         let mut found = elections(&|index, leader| rank[index].is_some() && is_best(leader), false);
         let may_vote = |index: usize| !members[index].has_newer_voter || (is_forced && self.makes(Mistake::ForcingRollsBack));

@@ -152,7 +152,7 @@ impl Core {
     }
 
     fn status(&self, has_epoch: bool, now_ms: i64) -> HealthStatus {
-        let has_vote = self.is_participant() && self.eligibility.doubt().is_none() && !self.digest_vote.is_open();
+        let has_vote = self.is_participant() && self.eligibility.recovery_cause().is_none() && !self.digest_vote.is_open();
         let would_vote = has_vote && !self.is_leaving && self.vote_delay.deadline_ms(DelayReason::Unhealthy).is_none();
         let stalled_intervals = (self.health.vitals.disk_wait_ms / self.timing.report_interval_ms).min(2);
         HealthStatus { would_vote, has_epoch, stalled_intervals, ready_count: self.ready_voters(now_ms).len() }

@@ -290,7 +290,7 @@ impl Leader {
             self.count_digests(core, outputs)?;
         }
         if core.eligibility.is_diverged() || core.eligibility.has_abandoned {
-            return Err(Reason::Doubt);
+            return Err(Reason::UnreliableData);
         }
         match self.dismissed {
             Some(reason) => Err(reason),

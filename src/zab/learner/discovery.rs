@@ -124,7 +124,7 @@ impl Learner {
         // To get SNAP after refusing a TRUNC, this server reports an empty history. That is safe only in an ACKEPOCH that does not count
         // toward the leader's quorum, which is one without a current epoch (docs/protocol/quorum.md §5.2).
         let is_refused = current_epoch.is_none() && core.untruncatable == Some(self.epoch);
-        let (last_zxid, current_epoch) = match core.eligibility.doubt() {
+        let (last_zxid, current_epoch) = match core.eligibility.recovery_cause() {
             None if self.wants_tree(core) => (UNINITIALIZED, current_epoch),
             None if is_refused => (if self.is_paddock { UNINITIALIZED } else { Zxid::ZERO }, None),
             _ => core.eligibility.promise(core.history.last(), current_epoch),

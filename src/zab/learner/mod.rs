@@ -344,7 +344,7 @@ impl Learner {
             (LearnerPhase::Promised, Packet::Diff { zxid })
                 if zxid.epoch() > Epoch(0) && zxid.counter() > 0 && core.eligibility.hears_of_history() =>
             {
-                Err(Reason::Doubt)
+                Err(Reason::UnreliableData)
             }
             (LearnerPhase::Promised, Packet::Diff { .. }) if !self.needs_snapshot => {
                 // The local log is a prefix of the leader's history. The zxid of the packet is informative only (ZOOKEEPER-2355).
@@ -358,7 +358,7 @@ impl Learner {
             }
             (LearnerPhase::Objecting, Packet::Session(_)) => Ok(()),
             // Any other packet means that a quorum has accepted the leader's tree despite this server's different digest.
-            (LearnerPhase::Objecting, _) => Err(Reason::Doubt),
+            (LearnerPhase::Objecting, _) => Err(Reason::UnreliableData),
             (LearnerPhase::Collecting | LearnerPhase::Persisting { .. } | LearnerPhase::Adopting | LearnerPhase::Adopted, packet) => {
                 self.synchronizing(packet, core, outputs)
             }

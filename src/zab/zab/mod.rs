@@ -20,7 +20,7 @@ use super::core::Core;
 use super::disk_op::DiskOp;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
-use super::eligibility::{DoubtCause, EMPTY, Mismatch, Stake};
+use super::eligibility::{EMPTY, Mismatch, RecoveryCause, Stake};
 use super::input::{Input, LinkId, SyncId};
 use super::leader::lease::UNLIMITED;
 use super::leader::restore_point::RestorePoint;
@@ -375,15 +375,15 @@ impl Zab {
 
     /// Why this server cannot rely on its data. `None` if the data is intact.
     #[must_use]
-    pub fn doubt_cause(&self) -> Option<DoubtCause> {
-        self.core.doubt_cause()
+    pub fn recovery_cause(&self) -> Option<RecoveryCause> {
+        self.core.recovery_cause()
     }
 
     /// The voters that this server waits for because they are unreachable or have not reported their data. `None` if its data is intact.
     #[must_use]
     pub fn voters_awaited(&self) -> Option<Vec<ServerId>> {
         let Core { own, membership, unreachable, .. } = &self.core;
-        self.doubt_cause().map(|_| match &self.role {
+        self.recovery_cause().map(|_| match &self.role {
             ZabRole::Looking(election) if membership.is_participant(*own) => election.missing_voters(*own, membership, unreachable),
             _ => Vec::new(),
         })
@@ -406,12 +406,12 @@ impl Zab {
         match &mut self.role {
             ZabRole::Learning(learner) => {
                 learner.now_ms = now_ms;
-                if learner.differs(difference, &mut self.core, outputs) == Mismatch::Leaves { Err(Reason::Doubt) } else { Ok(()) }
+                if learner.differs(difference, &mut self.core, outputs) == Mismatch::Leaves { Err(Reason::UnreliableData) } else { Ok(()) }
             }
             // The leader's tree does not match the digest in a txn that the leader itself proposed, so the tree may be corrupt.
             ZabRole::Leading(leader) if !self.core.is_standalone && difference.own.zxid.epoch() == leader.epoch => {
                 self.core.digest_vote.suspect();
-                Err(Reason::Doubt)
+                Err(Reason::UnreliableData)
             }
             _ => Ok(()),
         }
@@ -455,7 +455,7 @@ impl Zab {
     fn vote_changed(&mut self, now_ms: i64) -> Result<(), Reason> {
         self.core.vote_delay.cancel(DelayReason::Rejected);
         match self.role {
-            ZabRole::Leading(_) | ZabRole::Learning(_) => return Err(Reason::Doubt),
+            ZabRole::Leading(_) | ZabRole::Learning(_) => return Err(Reason::UnreliableData),
             ZabRole::Looking(_) | ZabRole::Pausing { .. } => self.role = ZabRole::Pausing { since_ms: now_ms, designated: None },
             ZabRole::Stopped => {}
         }
@@ -721,9 +721,9 @@ impl Zab {
         for (from, (_, notification)) in std::mem::take(&mut self.missed) {
             // These votes arrived before the election began and may be stale. An error from replaying one is therefore ignored, unless the
             // vote changed whether this server suspects that it has lost data.
-            let has_doubt = self.core.eligibility.doubt().is_some();
+            let was_recovering = self.core.eligibility.recovery_cause().is_some();
             if let Err(reason) = self.notification(from, notification, now_ms, outputs)
-                && self.core.eligibility.doubt().is_some() != has_doubt
+                && self.core.eligibility.recovery_cause().is_some() != was_recovering
             {
                 self.end_role(reason, now_ms, outputs);
             }

@@ -8,7 +8,7 @@ use super::{Zab, ZabRole};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::core::{Core, Recovered, Settings};
 use crate::zab::disk_op::AdoptedEpoch;
-use crate::zab::eligibility::{DoubtCause, RestoreRecord, StartFindings};
+use crate::zab::eligibility::{RecoveryCause, RestoreRecord, StartFindings};
 use crate::zab::leader::Leader;
 use crate::zab::output::{Output, Reason, RoleChange};
 use crate::zab::vote_delay::DelayReason;
@@ -56,8 +56,8 @@ impl Core {
     }
 
     /// Why this server cannot rely on its data. `None` if the data is intact.
-    pub(super) fn doubt_cause(&self) -> Option<DoubtCause> {
-        self.eligibility.doubt().or(self.digest_vote.is_open().then_some(DoubtCause::Differs))
+    pub(super) fn recovery_cause(&self) -> Option<RecoveryCause> {
+        self.eligibility.recovery_cause().or(self.digest_vote.is_open().then_some(RecoveryCause::Differs))
     }
 
     pub(super) fn is_only_voter(&self) -> bool {
@@ -69,7 +69,7 @@ impl Core {
         let last = self.history.last();
         let is_restore = self.eligibility.restore_record().is_some_and(|record| record.data.zxid == last);
         let recovers_from = (heeds_loss && !is_restore && self.pending_loss() > Some(last)).then_some(last);
-        AdoptedEpoch { epoch, is_only_voter: self.is_only_voter(), recovers_from, is_waiting: self.doubt_cause().is_some() }
+        AdoptedEpoch { epoch, is_only_voter: self.is_only_voter(), recovers_from, is_waiting: self.recovery_cause().is_some() }
     }
 }
 
@@ -85,7 +85,7 @@ impl Zab {
         let Recovered { accepted_epoch, current_epoch, .. } = recovered;
         let mut core = Core::new(settings, recovered, outputs);
         // Corrupt epoch files are not rewritten, because the next startup would then miss the corruption.
-        let is_corrupt = core.eligibility.doubt() == Some(DoubtCause::Corrupt);
+        let is_corrupt = core.eligibility.recovery_cause() == Some(RecoveryCause::Corrupt);
         core.note_findings(&findings, now_ms);
         core.eligibility.ran_alone = ran_alone;
         if let Some(has_data) = has_data {

@@ -85,7 +85,7 @@ impl Zab {
     /// Whether the local tree is a valid state of the ensemble. False while it is being replaced, or may be incomplete or wrong.
     #[must_use]
     pub fn has_state(&self) -> bool {
-        !self.core.is_replacing() && self.core.eligibility.doubt().is_none() && !self.core.digest_vote.is_open()
+        !self.core.is_replacing() && self.core.eligibility.recovery_cause().is_none() && !self.core.digest_vote.is_open()
     }
 
     /// The durable `acceptedEpoch`: the newest epoch that this server has promised to follow.

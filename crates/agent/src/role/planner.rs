@@ -249,7 +249,7 @@ impl<'a> Planner<'a> {
         let is_on = state.machine.phase() == Phase::On;
         let may_stay_on = self.view.term.is_none() || (state.machine.token().is_some() && step != Step::Release);
         if probe.is_none() && self.is_adopted_writer && !may_stay_on {
-            state.machine.doubt();
+            state.machine.mark_unknown();
             return Task::Idle;
         }
         if let Some(probe) = probe {
@@ -259,7 +259,7 @@ impl<'a> Planner<'a> {
             self.report.instance = probe.instance;
             self.report.term = self.view.number();
             if probe.is_writable.is_some_and(|is_writable| is_writable != is_on) && !(self.is_adopted_writer && may_stay_on) {
-                state.machine.doubt();
+                state.machine.mark_unknown();
                 return Task::Idle;
             }
         }
@@ -467,7 +467,7 @@ impl Planner<'_> {
     /// Marks the start of a demotion. `fenced` identifies, by its renewal time, the last lease whose expiry made the watchdog process stop
     /// the service by force. If that lease is the current one, the service need not be stopped by force again.
     pub fn begin_demote(&self, state: &mut State, fenced: Option<Moment>) {
-        state.machine.doubt();
+        state.machine.mark_unknown();
         state.demotions += u64::from(state.is_guarded && self.report.state != Condition::Starting && !self.is_demotion_pending);
         state.is_guarded &= fenced.is_none() || state.machine.lease().map(|(_, lease)| lease.sent) != fenced;
         state.is_demoting = true;

@@ -182,7 +182,7 @@ impl Machine {
     }
 
     /// Marks the service's state as unknown, which forces a demotion.
-    pub fn doubt(&mut self) {
+    pub fn mark_unknown(&mut self) {
         self.phase = Phase::Unknown;
     }
 
@@ -194,7 +194,7 @@ impl Machine {
 
     fn interrupt(&mut self) {
         if self.phase != Phase::Off {
-            self.doubt();
+            self.mark_unknown();
         }
     }
 

@@ -75,7 +75,7 @@ impl Candidacy {
         let old = self.change(|state| state.proven(clock(), renewal, lease));
         if old.is_some_and(|old| !old.covers(clock())) {
             // The old lease expired before the file was updated, so the watchdog process may already have demoted the service.
-            self.state.lock().machine.doubt();
+            self.state.lock().machine.mark_unknown();
         }
     }
 

@@ -88,7 +88,7 @@ fn a_renewed_client_certificate_for_another_host_causes_only_a_warning() {
         dir.join("live", &["common.pem"]);
         assert_eq!(tls.refresh(None), Refresh::Renewed);
         let verdict = tls.verdict();
-        assert_eq!((verdict.faults.len(), verdict.doubts.len()), (0, usize::from(verify_client_name)));
+        assert_eq!((verdict.faults.len(), verdict.cautions.len()), (0, usize::from(verify_client_name)));
         dir.join("live", &["old-localhost.pem"]);
         assert!(matches!(tls.refresh(None), Refresh::Failed(error) if error.to_string().contains("expired")));
     }

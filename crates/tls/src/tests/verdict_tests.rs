@@ -13,7 +13,7 @@ fn member(options: Options) -> Tls {
 /// The worst finding with its kind.
 fn worst(tls: &Tls) -> String {
     let verdict = tls.verdict();
-    let kinds = [("fault", &verdict.faults), ("doubt", &verdict.doubts), ("difference", &verdict.differences)];
+    let kinds = [("fault", &verdict.faults), ("doubt", &verdict.cautions), ("difference", &verdict.differences)];
     kinds.iter().find_map(|(kind, findings)| Some(format!("{kind}: {}", findings.first()?))).unwrap_or_else(|| "none".to_owned())
 }
 
