@@ -67,7 +67,7 @@ impl SnapshotJob {
         match walked {
             Walked::More => {}
             Walked::Whole => self.walk = None,
-            Walked::Ended => return Err(StorageError::SnapshotGivenUp { zxid: self.zxid }),
+            Walked::Ended => return Err(StorageError::SnapshotAborted { zxid: self.zxid }),
         }
         self.writer.write(&self.slice)?;
         self.slice.clear();

@@ -105,7 +105,7 @@ impl Replica {
         // A client that closes its session gets the reply before the connection is closed.
         if let Some(connection) = closed.filter(|_| !was_own) {
             if self.kept.forget(SessionId(txn.header.client_id), connection) {
-                effects.give_up(connection, CloseCause::SessionEnded);
+                effects.disconnect(connection, CloseCause::SessionEnded);
             } else {
                 effects.close(connection);
             }

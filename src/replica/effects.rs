@@ -128,7 +128,7 @@ pub trait Effects {
     fn unsuspend(&mut self, _connection: ConnectionId) {}
 
     /// Closes a client connection because of a leader change. The connection's pending writes get no reply.
-    fn give_up(&mut self, connection: ConnectionId, _cause: CloseCause) {
+    fn disconnect(&mut self, connection: ConnectionId, _cause: CloseCause) {
         self.close(connection);
     }
 

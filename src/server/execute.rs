@@ -364,7 +364,7 @@ impl Effects for Execute<'_> {
         self.with(connection, Connection::unsuspend);
     }
 
-    fn give_up(&mut self, connection: ConnectionId, cause: CloseCause) {
+    fn disconnect(&mut self, connection: ConnectionId, cause: CloseCause) {
         self.node.audit.abandon_writes_of(connection);
         if self.node.table.get(connection).is_some() {
             self.node.stats.metrics.connections_closed[cause as usize].inc();

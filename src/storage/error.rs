@@ -113,7 +113,7 @@ pub enum StorageError {
     },
     /// A snapshot in progress was aborted, because the tree was replaced or because concurrent changes needed too much memory.
     #[error("the snapshot of {zxid} was cancelled: the data was replaced, or too much changed while the snapshot was being written")]
-    SnapshotGivenUp {
+    SnapshotAborted {
         /// The zxid of the snapshot.
         zxid: Zxid,
     },
@@ -449,7 +449,7 @@ impl StorageError {
             | Self::StoreCorrupt { .. }
             | Self::DigestDiffers { .. }
             | Self::RepairUnfinished { .. } => true,
-            Self::SnapshotGivenUp { .. }
+            Self::SnapshotAborted { .. }
             | Self::MissingDirectory { .. }
             | Self::DanglingLink { .. }
             | Self::LogElsewhere { .. }

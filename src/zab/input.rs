@@ -118,7 +118,7 @@ pub enum Input {
     DigestDiffers(Difference),
     /// An operator accepts data loss (`repair --give-up`), so the reachable voter with the most data leads without waiting for absent
     /// voters. If this server's history has diverged from the ensemble's, this input abandons the local history instead.
-    GiveUp,
+    AcceptLoss,
     /// An operator asks any member to transfer leadership to the given server, or to any follower if `None`. Success is reported as
     /// `Reason::HandedOver`, and refusal as `FailoverEvent::TransferRefused`. On a learner, the request may also go unanswered.
     TransferLeader(Option<ServerId>),

@@ -119,7 +119,7 @@ fn restored_members_still_wait_for_the_second_newer_voter() {
 
 /// The line is reworded in both files, so the loss can only come from `paddock.waiting-loss`.
 #[test]
-fn give_up_shows_the_recorded_loss() {
+fn accepting_a_loss_shows_the_recorded_loss() {
     for member in recorded("restore/waiting") {
         let dir = unpack(&member);
         let record = read_json(member.join("data/paddock.waiting-loss"));

@@ -140,12 +140,12 @@ impl Clients {
         }
         // Give up only soon after sending, or a lost request would never be detected.
         if client.cell.is_some() && world.now - client.asked_ms < 3 * TICK_MS && world.random.chance(3) {
-            self.give_up(index);
+            self.abort_session(index);
         }
     }
 
     /// The client abandons its connection without the server noticing.
-    fn give_up(&mut self, index: usize) {
+    fn abort_session(&mut self, index: usize) {
         let client = &mut self.clients[index];
         (client.connection, client.cell) = (None, None);
         client.asked.clear();
@@ -187,7 +187,7 @@ impl Clients {
             // The network delays a write, for longer than its client waits.
             let (sent, at) = (self.write(index, connection, world), world.now + world.random.between(0, 8 * TICK_MS));
             world.at(at, Event::Late { node, connection, sent });
-            return self.give_up(index);
+            return self.abort_session(index);
         }
         // Client 0 only reads while its server is unplugged, because a pending write would block all further replies.
         let only_reads = world.random.chance(30) || (index == 0 && world.unplugged.contains(&node));
@@ -220,7 +220,7 @@ impl Clients {
         if world.random.chance(50) {
             let at = world.now + world.random.between(0, TICK_MS);
             world.at(at, Event::Late { node, connection, sent });
-            self.give_up(index);
+            self.abort_session(index);
         } else {
             world.receive(node, connection, sent);
         }

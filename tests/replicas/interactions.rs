@@ -172,7 +172,7 @@ impl Run {
             }
             for &node in nodes {
                 if self.replica(node).ordering().voters_awaited().is_some_and(|awaited| !awaited.is_empty()) || self.has_diverged(node) {
-                    self.world.turn(node, vec![Input::Zab(zab::Input::GiveUp)]);
+                    self.world.turn(node, vec![Input::Zab(zab::Input::AcceptLoss)]);
                 }
             }
         }

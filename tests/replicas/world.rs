@@ -176,7 +176,7 @@ impl Effects for Turn {
     fn unsuspend(&mut self, connection: ConnectionId) {
         self.acts.push(Act::Unsuspend(connection));
     }
-    fn give_up(&mut self, connection: ConnectionId, cause: CloseCause) {
+    fn disconnect(&mut self, connection: ConnectionId, cause: CloseCause) {
         self.close_causes.push(cause);
         self.close(connection);
     }

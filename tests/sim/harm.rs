@@ -257,7 +257,7 @@ impl World {
         assert_eq!(Some(hidden), self.nodes.iter().map(|node| node.disk.hidden).max(), "a member says what it waits for");
         self.say(|| format!("an operator gives up on {node}"));
         self.harms.must_wait = false;
-        self.input(node, Input::GiveUp);
+        self.input(node, Input::AcceptLoss);
     }
 }
 

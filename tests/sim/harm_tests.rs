@@ -120,7 +120,7 @@ fn accepting_data_loss_ends_the_wait_for_the_last_replica() {
             world.leave_one_copy(harm);
             world.expect_no_leader();
             world.checkers.forget_all_but(&[0, 1].map(|node| world.nodes[node].disk.readable()));
-            world.input(1, Input::GiveUp);
+            world.input(1, Input::AcceptLoss);
             world.serve(&[0, 1]);
         });
     }
@@ -193,7 +193,7 @@ fn an_empty_server_does_not_cause_the_loss_of_txns_after_a_corrupt_record() {
         world.restart(2);
         world.expect_no_leader();
         world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
-        world.input(1, Input::GiveUp);
+        world.input(1, Input::AcceptLoss);
         world.expect_equal_trees();
     });
 }
@@ -208,7 +208,7 @@ fn a_forced_recovery_still_waits_for_a_running_member() {
             world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
             (0..3).for_each(|node| world.restart(node));
             world.expect_no_leader();
-            world.input(told, Input::GiveUp);
+            world.input(told, Input::AcceptLoss);
             while world.nodes[0].disk.accepted.is_none() {
                 world.pass(1);
             }
@@ -394,7 +394,7 @@ fn a_diverged_server_does_not_join_and_keeps_its_files() {
             assert_eq!(world.nodes[0].recovery_cause(), Some(RecoveryCause::OtherHistory));
             assert_eq!(world.nodes[0].disk.readable(), old);
             assert!(world.network.streams.len() - connections < 40, "it retries slowly");
-            world.input(0, Input::GiveUp);
+            world.input(0, Input::AcceptLoss);
             world.expect_equal_trees();
         });
     }
@@ -403,19 +403,19 @@ fn a_diverged_server_does_not_join_and_keeps_its_files() {
 /// The sender restarts with its readable data, and then no longer reports the operator's decision.
 #[test]
 fn a_wiped_server_remembers_a_forced_recovery_from_its_first_message() {
-    for has_given_up in [false, true] {
+    for has_accepted_loss in [false, true] {
         play(3, |world| {
             world.stop_all_after(200);
             world.harm_disk(1, Harm::LoseEverything, true);
             world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
             world.restart(1);
             world.pass(100);
-            let holding = Holding { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_given_up };
+            let holding = Holding { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_accepted_loss };
             let message = Message::Holds { report: DataReport { holding, current_epoch: Epoch(0) }, round: 2 };
             world.input(1, Input::Signal { from: ServerId(1), signal: Signal::new(message, Epoch(0)) });
             world.restart(0);
             world.pass(5000);
-            assert_eq!(world.is_leading(0), has_given_up, "{}", world.describe());
+            assert_eq!(world.is_leading(0), has_accepted_loss, "{}", world.describe());
         });
     }
 }
@@ -432,7 +432,7 @@ fn a_forced_recovery_gives_a_silent_voter_time_to_answer() {
         world.network.cut_paths(&[2], &[0, 1]);
         [0, 1].into_iter().for_each(|node| world.restart(node));
         world.pass(500);
-        world.input(1, Input::GiveUp);
+        world.input(1, Input::AcceptLoss);
         world.pass(1000);
         crate::faults::heal(world);
         world.expect_equal_trees();
@@ -642,7 +642,7 @@ fn discarded_writes_are_quarantined_permanently_after_many_new_writes() {
         world.leave_one_copy(Harm::LoseEverything);
         world.expect_no_leader();
         world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
-        world.input(1, Input::GiveUp);
+        world.input(1, Input::AcceptLoss);
         world.serve(&[0, 1]);
         world.pass(1000);
         world.nodes[2].disk.kept.clear();

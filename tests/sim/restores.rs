@@ -184,7 +184,7 @@ impl World {
         // The operator wants the survivor's txns before the other members have started.
         let all: Vec<usize> = (0..self.nodes.len()).collect();
         self.checkers.forget_all_but(&[self.nodes[survivor].disk.readable()]);
-        self.input(informed, Input::GiveUp);
+        self.input(informed, Input::AcceptLoss);
         uninformed.iter().for_each(|&node| self.restart(node));
         self.expect_no_service(&all, 8000);
         faults::heal(self);
@@ -229,7 +229,7 @@ impl World {
         self.restart(kept);
         self.expect_no_service(&all, 3000);
         self.checkers.forget_all_but(&[history]);
-        self.give_up_on_one_of(&seeded);
+        self.accept_loss_on_one_of(&seeded);
         self.await_service(&all);
         self.await_writes();
     }
@@ -265,12 +265,12 @@ impl World {
                 let pause_ms = self.random.between(100, 5000);
                 self.expect_no_service(&all, pause_ms);
                 self.checkers.forget_all_but(&[history]);
-                self.give_up_on_one_of(seeded);
+                self.accept_loss_on_one_of(seeded);
             }
             1 => {
                 // Forcing a recovery keeps the later txns, however long their server is absent.
                 self.checkers.forget_all_but(&[history]);
-                self.give_up_on_one_of(seeded);
+                self.accept_loss_on_one_of(seeded);
                 self.expect_no_service(&all, 8000);
             }
             _ => {
@@ -315,7 +315,7 @@ impl World {
         if outcome == 0 {
             // Forcing a recovery keeps the most recent data, so it is no consent to a rollback.
             self.checkers.forget_all_but(&[history]);
-            self.give_up_on_one_of(seeded);
+            self.accept_loss_on_one_of(seeded);
             self.expect_no_service(&all, 20_000);
             faults::heal(self);
         } else {
@@ -349,7 +349,7 @@ impl World {
         seeded.iter().for_each(|&node| self.restart(node));
         self.report_port(silent, seeded, true);
         self.expect_no_service(&all, 5000);
-        self.give_up_on_one_of(seeded);
+        self.accept_loss_on_one_of(seeded);
         self.expect_no_service(&all, 5000);
         let cut_off = self.random.pick(seeded).expect("they are a quorum");
         self.network.cut_paths(&[silent], &[cut_off]);
@@ -366,10 +366,10 @@ impl World {
         to.iter().for_each(|&node| self.nodes[node].zab.as_mut().expect("it runs").note_election_port(sid, is_open));
     }
 
-    fn give_up_on_one_of(&mut self, nodes: &[usize]) {
+    fn accept_loss_on_one_of(&mut self, nodes: &[usize]) {
         let voters: Vec<usize> = nodes.iter().copied().filter(|&node| self.may_lead(node)).collect();
         let node = self.random.pick(&voters).expect("there is a voter");
-        self.input(node, Input::GiveUp);
+        self.input(node, Input::AcceptLoss);
     }
 
     fn expect_no_service(&mut self, nodes: &[usize], duration_ms: i64) {
@@ -415,7 +415,7 @@ impl World {
             self.wait_until("each server joins or gives advice", |world| world.all_serve(&[node]) || world.has_diverged(node));
             if self.has_diverged(node) {
                 assert!(actions[node] == Action::Keep && winner != Action::Keep, "server index {node} needs no operator");
-                self.input(node, Input::GiveUp);
+                self.input(node, Input::AcceptLoss);
             }
         }
         self.await_service(all);

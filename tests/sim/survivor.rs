@@ -159,7 +159,7 @@ impl World {
                 self.nodes[*node].zab.as_ref().and_then(|zab| zab.voters_awaited()).is_some_and(|awaited| !awaited.is_empty())
             };
             let waiting: Vec<usize> = nodes.iter().copied().filter(awaits_voter).collect();
-            self.random.pick(&waiting).into_iter().for_each(|node| self.input(node, Input::GiveUp));
+            self.random.pick(&waiting).into_iter().for_each(|node| self.input(node, Input::AcceptLoss));
         }
         self.await_service(nodes);
     }
@@ -203,11 +203,11 @@ impl World {
     /// Follows the server's advice for keeping the other servers' data. A real server reads the decision again after a restart.
     fn choose_others(&mut self, survivor: usize, all: &[usize]) {
         if self.has_diverged(survivor) {
-            self.input(survivor, Input::GiveUp);
+            self.input(survivor, Input::AcceptLoss);
             self.restart_some_of(all);
         }
         if self.has_diverged(survivor) {
-            self.input(survivor, Input::GiveUp);
+            self.input(survivor, Input::AcceptLoss);
         }
         self.await_service(all);
     }

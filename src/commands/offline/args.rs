@@ -273,8 +273,8 @@ pub struct RepairArguments {
     /// Accept data loss, so that this ensemble member (running or stopped) stops waiting for absent members. The most up-to-date running
     /// replica becomes leader. Acknowledged writes that no running member can read are lost. A diverged member loses its own data instead,
     /// and copies the data of the other members.
-    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir"])]
-    pub give_up: bool,
+    #[arg(id = "give_up", long = "give-up", requires = "config", conflicts_with_all = ["refetch", "data_dir"])]
+    pub stop_waiting: bool,
     /// Make this stopped server the only member, because most hosts of its ensemble are permanently lost. Rewrites the server lines in
     /// zoo.cfg. Acknowledged writes that this server lacks are lost, and all sessions end. Refuses while a quorum is reachable.
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up"])]

@@ -50,7 +50,7 @@ pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut 
         Err(error) => return Err(none(&error.to_string()).into()),
     };
     let snapshot = list_snapshots(fs, &options.snap_dir)?.into_iter().find(|snapshot| snapshot.zxid == zxid);
-    let path = options.snap_dir.join(snapshot.ok_or(StorageError::SnapshotGivenUp { zxid })?.name);
+    let path = options.snap_dir.join(snapshot.ok_or(StorageError::SnapshotAborted { zxid })?.name);
     let name = path.to_string_lossy();
     let text = format!("{}: snapshot of transaction {zxid}; later ones are in the log\n", one_line(&name));
     printer.print(&if arguments.json { json_line(&json!({ "file": name, "zxid": zxid.to_string() })) } else { text })?;

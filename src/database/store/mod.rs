@@ -179,7 +179,7 @@ impl DiskStore {
         self.flush()?;
         let _files = self.files.lock()?;
         if !is_log_kept_after(self.dir.fs.as_ref(), &self.dir.options, job.zxid())? {
-            return Err(StorageError::SnapshotGivenUp { zxid: job.zxid() });
+            return Err(StorageError::SnapshotAborted { zxid: job.zxid() });
         }
         job.finish()
     }

@@ -84,7 +84,7 @@ impl Replica {
         for (cell, connection) in self.connected() {
             let until_ms = self.hold_until_ms(cell, now);
             if until_ms.is_some_and(|until_ms| (due_ms..=now_ms).contains(&until_ms)) {
-                effects.give_up(connection, CloseCause::LeaseLapsed);
+                effects.disconnect(connection, CloseCause::LeaseLapsed);
             }
             deadlines_ms.extend(until_ms);
         }

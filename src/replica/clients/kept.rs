@@ -167,8 +167,8 @@ impl Replica {
             let is_intact = (!cell.is_closing() || closing.contains(&connection)) && !handshakes.contains(&connection);
             match self.kept.recorded_epoch {
                 _ if !is_intact => {}
-                _ if self.common.sessions.has_moved_on(cell.id()) => step.effects.give_up(connection, CloseCause::SessionMoved),
-                None => step.effects.give_up(connection, CloseCause::Uncertain),
+                _ if self.common.sessions.has_moved_on(cell.id()) => step.effects.disconnect(connection, CloseCause::SessionMoved),
+                None => step.effects.disconnect(connection, CloseCause::Uncertain),
                 Some(epoch) => {
                     let kept = KeptConnection { connection, epoch, until_ms, limit_ms, waiting: Vec::new(), has_closed: false };
                     self.suspend(cell.id(), kept, step);
@@ -324,7 +324,7 @@ impl Replica {
         } else if self.common.sessions.connection(session) == Some(connection) {
             self.common.sessions.bind(session, None);
         }
-        effects.give_up(connection, cause);
+        effects.disconnect(connection, cause);
     }
 
     pub(in crate::replica) fn close_all_kept(&mut self, cause: CloseCause, effects: &mut impl Effects) {

@@ -56,7 +56,7 @@ pub(super) struct Outside {
     pub(super) refused: BTreeSet<ConnectionId>,
     pub(super) closed: BTreeSet<ConnectionId>,
     pub(super) suspended: BTreeSet<ConnectionId>,
-    /// The causes passed to `Effects::give_up` and `Effects::close_all`.
+    /// The causes passed to `Effects::disconnect` and `Effects::close_all`.
     pub(super) causes: Vec<CloseCause>,
     pub(super) expired: Vec<SessionId>,
     pub(super) serving: Option<ServerState>,
@@ -152,7 +152,7 @@ impl Effects for Outside {
         self.suspended.remove(&connection);
     }
 
-    fn give_up(&mut self, connection: ConnectionId, cause: CloseCause) {
+    fn disconnect(&mut self, connection: ConnectionId, cause: CloseCause) {
         self.causes.push(cause);
         self.close(connection);
     }

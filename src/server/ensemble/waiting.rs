@@ -32,13 +32,13 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     let awaited = replica.ordering().voters_awaited()?;
     let stake = replica.ordering().stake();
     let loss = forced_loss(&stake, replica.ordering().own_id(), &awaited);
-    let give_up = format!("`{repair_command} --give-up`");
+    let accept_loss = format!("`{repair_command} --give-up`");
     if newer_voter(replica).is_some() && replica.ordering().state() == ServerState::Following {
         let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
         return Some(("lost", WaitingNote::new(text.to_owned(), None)));
     }
     if let Some(newer) = blocking_voter(replica) {
-        return Some(("lost", rollback_advice(newer, &awaited, &stake, &give_up, loss)));
+        return Some(("lost", rollback_advice(newer, &awaited, &stake, &accept_loss, loss)));
     }
     if let silent @ [_, ..] = replica.ordering().silent_voters() {
         return Some(("lost", silent_voter_advice(silent, stake.own)));
@@ -80,13 +80,13 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             let text = format!(
                 "this member has no vote: the other members have another history, as after a restore or after most disks were lost. Its data \
                  has diverged, and a restart does not change that. If this member's data is correct, {remedy}. If the data of the others is \
-                 correct, run {give_up} here."
+                 correct, run {accept_loss} here."
             );
             let loss = format!("all writes of this member, up to transaction {}; its files are kept", stake.own);
             return Some((DIVERGED, WaitingNote::new(text, Some(loss))));
         }
     };
-    let (advice, loss) = recovery_advice(&awaited, &stake, &give_up, loss);
+    let (advice, loss) = recovery_advice(&awaited, &stake, &accept_loss, loss);
     Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
 }
 
@@ -106,12 +106,12 @@ fn lacks_newer_voter(snap_dir: &Path, known: &RestoreRecord) -> bool {
 }
 
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
-fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, give_up: &str, loss: String) -> WaitingNote {
+fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, accept_loss: &str, loss: String) -> WaitingNote {
     let keep = match stake.best {
-        _ if awaited.contains(&newer) => format!("start member {newer} or repair the connection to it, and run {give_up}"),
-        Some((_, last)) if last > stake.own => format!("run {give_up}"),
+        _ if awaited.contains(&newer) => format!("start member {newer} or repair the connection to it, and run {accept_loss}"),
+        Some((_, last)) if last > stake.own => format!("run {accept_loss}"),
         // The voter cannot become the leader, because it has no weight.
-        _ => format!("back up member {newer}, and restore that backup; do not run {give_up}"),
+        _ => format!("back up member {newer}, and restore that backup; do not run {accept_loss}"),
     };
     let text = format!(
         "this member has no vote: it was restored to transaction {}, but member {newer} has newer writes. To roll back, repeat the \
@@ -150,12 +150,12 @@ fn forced_loss(stake: &Stake, own: ServerId, awaited: &[ServerId]) -> String {
 }
 
 /// Returns the advice, and the possible loss if the advice offers to force recovery.
-fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str, loss: String) -> (String, Option<String>) {
+fn recovery_advice(awaited: &[ServerId], stake: &Stake, accept_loss: &str, loss: String) -> (String, Option<String>) {
     if !awaited.is_empty() {
         let members = name_members(awaited);
         let advice = format!(
             "It waits for {members}, which may have acknowledged writes. The wait ends when all voters run, or a quorum that has its data. \
-             If they cannot be recovered, run {give_up}."
+             If they cannot be recovered, run {accept_loss}."
         );
         return (advice, Some(loss));
     }
@@ -165,7 +165,7 @@ fn recovery_advice(awaited: &[ServerId], stake: &Stake, give_up: &str, loss: Str
     let extent = if hidden == ReadableCopy::UNKNOWN { "later transactions".to_owned() } else { format!("transactions up to {hidden}") };
     let advice = format!(
         "The files of member {sid} are damaged or not mounted, and may hold {extent}, which no member can read. The wait ends when they are \
-         mounted or repaired, and that member is started again. Otherwise run {give_up}."
+         mounted or repaired, and that member is started again. Otherwise run {accept_loss}."
     );
     (advice, Some(loss))
 }
@@ -250,7 +250,7 @@ fn watch(node: &Node, data_dir: &Path) {
             let decision = Some((reason, accept_loss.metadata().and_then(|file| file.modified()).ok()));
             if std::mem::replace(&mut decided, decision) != decision {
                 tracing::warn!(file = %accept_loss.display(), "an operator has forced recovery: acknowledged writes may be lost");
-                node.submit(vec![Input::Zab(zab::Input::GiveUp)]);
+                node.submit(vec![Input::Zab(zab::Input::AcceptLoss)]);
             }
         }
         thread::sleep(until_next(if is_serving { SERVING_POLL } else { POLL }));

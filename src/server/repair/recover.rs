@@ -96,8 +96,8 @@ fn refusal(corruption: StorageError, repairs: &Repairs) -> StorageError {
 
 /// Whether a server with corrupt data may start without voting and wait for the leader's data, instead of exiting.
 fn may_wait(settings: &Config) -> bool {
-    let has_given_up = settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists();
-    has_given_up || (is_on(settings) && !join::is_only_voter(settings))
+    let has_accepted_loss = settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists();
+    has_accepted_loss || (is_on(settings) && !join::is_only_voter(settings))
 }
 
 impl Recovery<'_> {

@@ -113,15 +113,15 @@ impl Election {
     }
 
     /// The other voters whose data is compared to choose a leader, or `None` while a voter that may have more data is still awaited.
-    fn voters_to_rank(&self, has_given_up: bool, now_ms: i64, context: &ElectionContext<'_>) -> Option<Vec<Present>> {
-        let needs_all = !has_given_up && !self.grows_from_sole_voter(context);
+    fn voters_to_rank(&self, has_accepted_loss: bool, now_ms: i64, context: &ElectionContext<'_>) -> Option<Vec<Present>> {
+        let needs_all = !has_accepted_loss && !self.grows_from_sole_voter(context);
         // After `repair --give-up`, the timeout for voters that have never answered runs once per election instead of once per round.
-        let is_late = now_ms - if has_given_up { self.started_ms } else { self.round_began_ms } > STRAGGLERS_MS;
+        let is_late = now_ms - if has_accepted_loss { self.started_ms } else { self.round_began_ms } > STRAGGLERS_MS;
         let mut voters = Vec::new();
         for sid in context.membership.participants().into_iter().filter(|sid| *sid != context.own) {
             match self.present(sid) {
                 // After `repair --give-up`, await any voter heard earlier, even if unreachable: it may be restarting with the newest data.
-                present if needs_all || (has_given_up && self.heard.contains_key(&sid)) => voters.push(present?),
+                present if needs_all || (has_accepted_loss && self.heard.contains_key(&sid)) => voters.push(present?),
                 _ if context.unreachable.contains(&sid) => {}
                 present if is_late => voters.extend(present.filter(|present| present.ballot.election_epoch == *context.round)),
                 present => voters.push(present?),
@@ -143,13 +143,13 @@ impl Election {
         let report = context.eligibility.report(context.last_logged)?;
         let holding = report.holding;
         let own_claim = (context.own, Candidacy::of_report(context.own, report));
-        let others = self.voters_to_rank(holding.has_given_up, now_ms, context)?;
+        let others = self.voters_to_rank(holding.has_accepted_loss, now_ms, context)?;
         let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim]).collect();
         if has_restored_quorum(&claims, context.membership) {
             return None;
         }
         let (verdict, stake) = judge(&claims, context.membership);
-        let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_given_up)?;
+        let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_accepted_loss)?;
         let voting: BTreeSet<_> = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
         if matches!(verdict, Winner::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
             return None;
@@ -171,19 +171,20 @@ impl Election {
         }
         let intact = &voting - &self.not_intact;
         let is_growth = self.grows_from_sole_voter(context) || self.grows_from_one_server(holding, context);
-        self.may_lose_txns = holding.has_given_up || (may_have_lost_txns(&claims, &intact, context.membership) && !is_growth);
+        self.may_lose_txns = holding.has_accepted_loss || (may_have_lost_txns(&claims, &intact, context.membership) && !is_growth);
         match verdict {
             Winner::Copy(sid) => {
                 // The winner may restart, and would forget that an operator ran `repair --give-up`, so all waiting voters must know first.
-                let is_told =
-                    |other: &Present| self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.holding.has_given_up);
+                let is_told = |other: &Present| {
+                    self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.holding.has_accepted_loss)
+                };
                 // The voter to whose txns another member yields must be among those that this ranking has left out.
                 let yields = |other: &Present| match other.claim {
                     Candidacy::Copy(theirs) => context.eligibility.is_yielded_by(other.sid, &theirs),
                     Candidacy::Vote(_) => false,
                 };
                 let lacks_newer_voter = claims.len() < context.membership.participants().len() && others.iter().any(yields);
-                self.is_best = sid == context.own && !lacks_newer_voter && (!holding.has_given_up || others.iter().all(is_told));
+                self.is_best = sid == context.own && !lacks_newer_voter && (!holding.has_accepted_loss || others.iter().all(is_told));
                 None
             }
             Winner::Back(_) if context.eligibility.is_diverged() => None,

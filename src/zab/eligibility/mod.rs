@@ -34,7 +34,7 @@ pub(super) const UNINITIALIZED: Zxid = Zxid(-1);
 /// The last zxid that an empty server reports if the ensemble has data. Leaders rank this zxid below any history, and reply with SNAP.
 pub(super) const EMPTY: Zxid = Zxid(-2);
 /// An empty server sends this zxid in ACKEPOCH after an operator has accepted data loss. In a report, it means "no usable data".
-pub(super) const GIVEN_UP: Zxid = Zxid(-3);
+pub(super) const LOSS_ACCEPTED: Zxid = Zxid(-3);
 /// A placeholder zxid in the vote of a server with corrupt data, which reports its real last zxid in `Message::Holds`. Peers join the
 /// election round of such a vote, whereas they ignore a vote with [`UNINITIALIZED`].
 pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
@@ -114,7 +114,7 @@ pub(super) struct VoteEligibility {
     /// This server has abandoned a diverged history, which remains on disk until a snapshot replaces it.
     pub(super) has_abandoned: bool,
     /// An operator has accepted possible data loss by running `repair --give-up` on this server or on another voter.
-    has_given_up: bool,
+    has_accepted_loss: bool,
     /// This server's ACKEPOCH may count despite possible data loss, because the leader was found to have the newest data of all voters.
     backs_best: bool,
     /// The epoch in which this server was the only voter.
@@ -137,7 +137,7 @@ impl VoteEligibility {
     pub(super) fn new(recovered: &Recovered) -> Self {
         let has_promised = recovered.accepted_epoch > Some(Epoch(0));
         let is_blank = recovered.may_be_wiped && recovered.current_epoch <= Some(Epoch(0)) && recovered.last_zxid == Zxid::ZERO;
-        let unusable = ReadableCopy { last: GIVEN_UP, ..ReadableCopy::default() };
+        let unusable = ReadableCopy { last: LOSS_ACCEPTED, ..ReadableCopy::default() };
         let (state, copy) = match (recovered.is_uninitialized, recovered.is_corrupt) {
             (true, true) => {
                 (Eligibility::Recovering(RecoveryCause::Corrupt), Some(ReadableCopy { hidden: ReadableCopy::UNKNOWN, ..unusable }))
@@ -225,7 +225,7 @@ impl VoteEligibility {
     pub(super) fn restore(&mut self) {
         self.copy = None;
         self.has_abandoned = false;
-        self.has_given_up = false;
+        self.has_accepted_loss = false;
         self.backs_best = false;
         self.skipped_to = None;
         self.restored.take_if(|restore| restore.record.started_ms.is_none());
@@ -288,7 +288,7 @@ impl VoteEligibility {
 
     /// Handles `repair --give-up`. A diverged server abandons its history, and a recovering server stops waiting for missing data. Returns
     /// false if this server's data is intact.
-    pub(super) fn give_up(&mut self) -> bool {
+    pub(super) fn accept_loss(&mut self) -> bool {
         if self.state == Eligibility::Diverged {
             self.abandon_history();
         } else {
@@ -300,7 +300,7 @@ impl VoteEligibility {
     /// Records that an operator has accepted possible data loss by running `repair --give-up` on any voter. Returns false if this server's
     /// data is intact or the decision was already recorded.
     pub(super) fn force_recovery(&mut self) -> bool {
-        self.recovery_cause().is_some() && !std::mem::replace(&mut self.has_given_up, true)
+        self.recovery_cause().is_some() && !std::mem::replace(&mut self.has_accepted_loss, true)
     }
 
     /// Returns the epoch that the next leader must exceed if txns after `last` may be lost. `known` is the highest epoch seen so far.
@@ -353,7 +353,7 @@ impl VoteEligibility {
             Some(record) if self.is_pending() && !self.yields_restore() => record.identity(),
             _ => self.copy().map_or(Epoch(0), |copy| copy.current_epoch),
         };
-        Some(DataReport { holding: Holding { last, hidden, has_given_up: self.has_given_up }, current_epoch })
+        Some(DataReport { holding: Holding { last, hidden, has_accepted_loss: self.has_accepted_loss }, current_epoch })
     }
 
     /// The last readable txn if the files are corrupt, and otherwise `last_logged`.
@@ -396,7 +396,7 @@ impl VoteEligibility {
     pub(super) fn promise(&self, last: Zxid, current_epoch: Option<Epoch>) -> (Zxid, Option<Epoch>) {
         match self.recovery_cause() {
             None => (last, current_epoch),
-            Some(_) if self.backs_best => (if self.has_given_up { GIVEN_UP } else { EMPTY }, current_epoch.and(Some(Epoch(0)))),
+            Some(_) if self.backs_best => (if self.has_accepted_loss { LOSS_ACCEPTED } else { EMPTY }, current_epoch.and(Some(Epoch(0)))),
             // Report the real zxid without counting toward the quorum, so that the leader compares the histories again.
             Some(RecoveryCause::OtherHistory) if self.copy.is_none() => (last, None),
             Some(_) => (UNINITIALIZED, current_epoch),
@@ -432,7 +432,7 @@ mod tests {
 
     #[test]
     fn a_later_epoch_outranks_a_longer_log_unless_its_server_is_empty() {
-        let holding = Holding { last: Zxid::new(Epoch(1), 9), hidden: Zxid::ZERO, has_given_up: false };
+        let holding = Holding { last: Zxid::new(Epoch(1), 9), hidden: Zxid::ZERO, has_accepted_loss: false };
         let report = DataReport { holding, current_epoch: Epoch(1) };
         let vote = |zxid| Vote { leader: ServerId(1), zxid, peer_epoch: Epoch(2) };
         assert_eq!([Zxid::new(Epoch(1), 5), Zxid::ZERO].map(|zxid| outranks(&report, &vote(zxid))), [false, true]);

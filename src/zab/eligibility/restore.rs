@@ -110,7 +110,7 @@ impl VoteEligibility {
     /// Whether the operator has ended the wait for consent with `repair --give-up`. The member then matches no other, so that the ranking
     /// chooses the most recent data.
     pub(in crate::zab) fn yields_restore(&self) -> bool {
-        self.has_given_up && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
+        self.has_accepted_loss && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
     }
 
     /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter, but the signal
@@ -267,7 +267,7 @@ mod tests {
         let mut eligibility = VoteEligibility::new(&Recovered::default());
         eligibility.note_restore(RestoreRecord { newer_voter: Some(ServerId(5)), ..record }, 0);
         eligibility.enter(Eligibility::Pending);
-        let holding = Holding { last: EMPTY, hidden: Zxid::ZERO, has_given_up: false };
+        let holding = Holding { last: EMPTY, hidden: Zxid::ZERO, has_accepted_loss: false };
         let empty = (ServerId(5), Candidacy::Copy(DataReport { holding, current_epoch: Epoch(0) }));
         let vote = |leader, zxid| (ServerId(4), Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) }));
         let newer_voters = |claims: &[_]| eligibility.newer_voters(OWN, claims, None, &BTreeSet::new());

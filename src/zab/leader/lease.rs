@@ -107,7 +107,7 @@ impl Lease {
         }
     }
 
-    pub(in crate::zab) fn give_up(&mut self, outputs: &mut Vec<Output>) {
+    pub(in crate::zab) fn cancel(&mut self, outputs: &mut Vec<Output>) {
         if self.is_on || self.until_ms != UNLIMITED {
             self.set(NO_LEASE, outputs);
         }

@@ -92,8 +92,8 @@ impl Leader {
         let may_work = |handler: &&LearnerHandler| !handler.is_observer && (!handler.is_checked(core) || is_heard(handler));
         let linked = self.learners.values().filter(may_work).filter_map(|handler| handler.sid);
         let working = linked.filter(|sid| !stuck.contains(sid)).chain([core.own]).collect();
-        let gives_up = !stuck.is_empty() && !core.membership.contains_quorum(&working) && core.is_replaceable(self.now_ms);
-        if gives_up { Err(Reason::Resigned(MoveCause::Links)) } else { Ok(()) }
+        let steps_down = !stuck.is_empty() && !core.membership.contains_quorum(&working) && core.is_replaceable(self.now_ms);
+        if steps_down { Err(Reason::Resigned(MoveCause::Links)) } else { Ok(()) }
     }
 
     pub(in crate::zab) fn stuck_followers(&self, core: &Core) -> BTreeSet<ServerId> {

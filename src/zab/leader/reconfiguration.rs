@@ -37,7 +37,7 @@ impl Leader {
         if designated == Some(core.own) {
             self.count_grants(core, outputs);
         } else {
-            self.lease.give_up(outputs);
+            self.lease.cancel(outputs);
         }
         let told = designated.unwrap_or(core.own);
         self.activated.push((zxid, told));

@@ -165,7 +165,7 @@ impl Leader {
     /// Tells the learners on their quorum connections why this leadership ends, before those connections close.
     pub(in crate::zab) fn signal_end(&mut self, message: Message, outputs: &mut Vec<Output>) {
         // The lease must end first: it rests on the followers' promises not to vote, and this message frees them to vote.
-        self.lease.give_up(outputs);
+        self.lease.cancel(outputs);
         for handler in
             self.learners.values().filter(|handler| handler.stage == Stage::Synced && handler.is_paddock && handler.is_willing.is_some())
         {

@@ -62,7 +62,7 @@ impl Observer {
         }
     }
 
-    fn gives_up(&self, why: Reason) -> bool {
+    fn disconnects(&self, why: Reason) -> bool {
         self.outputs.contains(&Output::Role(RoleChange::Looking { reason: why }))
     }
 }
@@ -115,7 +115,7 @@ fn a_lost_observer_master_is_not_retried_first() {
     observer.give(Input::LeaderPacket(link, Packet::LeaderInfo { epoch: Epoch(2), version: 0x1_0000, is_paddock: true }));
     observer.give(Input::AcceptedEpochStored(Epoch(2)));
     observer.give(Input::LeaderDisconnected(link));
-    assert!(observer.gives_up(Reason::LeaderLost));
+    assert!(observer.disconnects(Reason::LeaderLost));
     assert_eq!(observer.zab.learner_master(), None);
     while observer.zab.state() == ServerState::Looking {
         observer.now_ms += 50;
@@ -134,7 +134,7 @@ fn an_observer_disconnects_from_a_master_with_an_older_epoch() {
         let (link, _, _) = observer.next_dialed();
         observer.give(Input::LeaderConnected(link));
         observer.give(Input::LeaderPacket(link, Packet::LeaderInfo { epoch: Epoch(epoch), version: 0x1_0000, is_paddock: true }));
-        assert_eq!(observer.gives_up(Reason::EpochTooOld), is_left, "epoch {epoch}");
+        assert_eq!(observer.disconnects(Reason::EpochTooOld), is_left, "epoch {epoch}");
     }
 }
 

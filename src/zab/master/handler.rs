@@ -496,7 +496,7 @@ mod tests {
     #[test]
     fn the_silence_timeout_depends_on_the_learners_stage() {
         let mut handler = handler(false);
-        for (stage, is_given_up) in [
+        for (stage, is_disconnected) in [
             (Stage::Freezing, false),
             (Stage::Streaming { at: zxid(1) }, false),
             (Stage::Loading { at: zxid(1) }, true),
@@ -505,7 +505,7 @@ mod tests {
             (Stage::Synced, true),
         ] {
             handler.stage = stage;
-            assert_eq!(handler.is_too_slow(9001, 9000, 1000), is_given_up, "{stage:?}");
+            assert_eq!(handler.is_too_slow(9001, 9000, 1000), is_disconnected, "{stage:?}");
             assert_eq!(handler.is_too_slow(9000, 9000, 1000), stage == Stage::Synced, "{stage:?}");
         }
     }

@@ -235,7 +235,7 @@ impl Message {
             (17, _) => Self::RecordsMoves(Epoch(value)),
             (20, _) => Self::TreeMemoryLimit(ServerId(zxid.0), TreeMemoryLimit::decode(value)),
             (21 | 22, _) => {
-                let holding = Holding { last: zxid, hidden: Zxid(value), has_given_up: code == 22 };
+                let holding = Holding { last: zxid, hidden: Zxid(value), has_accepted_loss: code == 22 };
                 Self::Holds { report: DataReport { holding, current_epoch: epoch }, round: stamp }
             }
             (23, _) => Self::SoleVoter { round: stamp },
@@ -288,8 +288,8 @@ impl Message {
             Self::KeepsConnections => number(16, 0, 0),
             Self::RecordsMoves(since) => number(17, 0, since.0),
             Self::TreeMemoryLimit(server, tree_limit) => fields(20, 0, TreeMemoryLimit::encode(tree_limit), Zxid(server.0)),
-            Self::Holds { report: DataReport { holding: Holding { last, hidden, has_given_up }, current_epoch }, round } => {
-                SignalFields { epoch: current_epoch, ..fields(21 + i32::from(has_given_up), round, hidden.0, last) }
+            Self::Holds { report: DataReport { holding: Holding { last, hidden, has_accepted_loss }, current_epoch }, round } => {
+                SignalFields { epoch: current_epoch, ..fields(21 + i32::from(has_accepted_loss), round, hidden.0, last) }
             }
             Self::SoleVoter { round } => number(23, round, 0),
             Self::Counts | Self::CountRequest => number(24, 0, 0),

@@ -37,7 +37,7 @@ pub struct Holding {
     /// The last txn that may exist after a corrupt part of the files, or 0. A diverged or restored voter sends its negated last zxid here.
     pub hidden: Zxid,
     /// An operator has accepted possible data loss by running `repair --give-up`.
-    pub has_given_up: bool,
+    pub has_accepted_loss: bool,
 }
 
 /// A voter's report of how much data it still has, together with its `currentEpoch`.

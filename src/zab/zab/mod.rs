@@ -90,7 +90,7 @@ impl Zab {
                 Ok(())
             }
             Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
-            Input::GiveUp if self.core.eligibility.give_up() => self.vote_changed(now_ms),
+            Input::AcceptLoss if self.core.eligibility.accept_loss() => self.vote_changed(now_ms),
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
             Input::Vitals(vitals) => self.measured(vitals, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),
@@ -430,7 +430,7 @@ impl Zab {
             Message::Differs(_) => self.core.digest_vote.note_report(),
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
-            Message::Holds { report: DataReport { holding, .. }, .. } if holding.has_given_up => {
+            Message::Holds { report: DataReport { holding, .. }, .. } if holding.has_accepted_loss => {
                 // An empty server may receive this signal before any vote, and the sender does not repeat it after a restart.
                 if holding.last > Zxid::ZERO && !matches!(self.role, ZabRole::Leading(_) | ZabRole::Learning(_)) {
                     self.core.eligibility.hears_of_history();
@@ -679,7 +679,7 @@ impl Zab {
     fn leave(&mut self, outputs: &mut Vec<Output>) {
         match &mut self.role {
             ZabRole::Leading(leader) => {
-                leader.lease.give_up(outputs);
+                leader.lease.cancel(outputs);
                 outputs.push(Output::Network(NetworkOp::CloseQuorumPort));
             }
             ZabRole::Learning(learner) => {

@@ -5,8 +5,8 @@
 
 mod bits;
 mod diagnosis;
-mod give_up;
 mod new_ensemble;
+mod stop_waiting;
 mod wrong_tree;
 
 use std::io::{self, IsTerminal};
@@ -174,8 +174,8 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     let load = |file: &PathBuf| config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()));
     let configured = arguments.config.as_ref().map(load).transpose()?.map(|loaded| loaded.config);
     let mut report = RepairReport { printer, is_json: arguments.json, steps: Vec::new() };
-    if let Some(settings) = configured.as_ref().filter(|_| arguments.give_up) {
-        return give_up::run(fs, settings, arguments, &mut report);
+    if let Some(settings) = configured.as_ref().filter(|_| arguments.stop_waiting) {
+        return stop_waiting::run(fs, settings, arguments, &mut report);
     }
     let place = DataDirectories::new(arguments, configured.as_ref())?;
     place.refuse_running_server(fs)?;

@@ -45,7 +45,7 @@ pub(in crate::net::peers) async fn dial(
         for (HostPort { host, .. }, addresses) in found.addresses {
             addresses.into_iter().for_each(|address| attempts.start((address, tls.map(|_| host.clone()))));
         }
-        let give_up_at = attempts.give_up_at().map_or(deadline, |time| time.min(deadline));
+        let abort_at = attempts.abort_at().map_or(deadline, |time| time.min(deadline));
         // Once all known addresses have failed, do not wait for a slow DNS lookup: that would delay the caller's next attempt.
         let awaits_lookup = if attempts.tried.is_empty() { found.is_pending } else { found.is_early };
         if awaits_lookup || !attempts.silent.is_empty() || !attempts.handshakes.is_empty() {
@@ -55,7 +55,7 @@ pub(in crate::net::peers) async fn dial(
                     Some(connected) => return Ok(connected),
                     None => continue,
                 },
-                () = sleep_until(give_up_at) => {}
+                () = sleep_until(abort_at) => {}
                 () = search.more() => continue,
                 () = sleep_until(repeat_at) => {
                     search.start_lookups();
@@ -93,7 +93,7 @@ impl DialAttempts {
     }
 
     /// When to stop waiting for silent addresses, so that the caller learns promptly that the server is not running.
-    fn give_up_at(&self) -> Option<Instant> {
+    fn abort_at(&self) -> Option<Instant> {
         self.rejection.as_ref().filter(|_| self.handshakes.is_empty()).map(|(since, _)| *since + SILENT_ADDRESS_WAIT)
     }
 

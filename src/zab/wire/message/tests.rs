@@ -56,8 +56,8 @@ fn failover() -> Vec<Golden> {
 fn recovery() -> Vec<Golden> {
     let restored = |started_ms| Message::Restored(RestoreClaim { data: DIGEST, epoch: Epoch(4), started_ms });
     let lineage = |restore| Message::Lineage(Lineage { lossless_since: Epoch(4), restore });
-    let holds = |has_given_up| {
-        let holding = Holding { last: Zxid(-2), hidden: Zxid(9), has_given_up };
+    let holds = |has_accepted_loss| {
+        let holding = Holding { last: Zxid(-2), hidden: Zxid(9), has_accepted_loss };
         Message::Holds { report: DataReport { holding, current_epoch: Epoch(4) }, round: 6 }
     };
     vec![
