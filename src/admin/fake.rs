@@ -205,7 +205,7 @@ impl ServerView for FakeServer {
         Environment::new(vec![("host.name", "localhost".to_owned()), ("java.home", String::new())])
     }
 
-    fn holdings(&self) -> Vec<(&'static str, u64)> {
+    fn resource_usage(&self) -> Vec<(&'static str, u64)> {
         vec![("output_bytes", 77)]
     }
 

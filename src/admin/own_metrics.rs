@@ -21,9 +21,11 @@ pub(super) struct Family {
 /// Collects the Paddock-specific metrics, except the histograms and counters that are stored in `Metrics`.
 pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<Family> {
     let single = |name, help, value: u64| Family { name, help, label: None, samples: vec![(String::new(), value.into())] };
-    let holdings = view.holdings();
-    let mut all: Vec<_> =
-        holdings.iter().map(|&(name, value)| single(name, "A resource limit, or the current usage of that resource.", value)).collect();
+    let resource_usage = view.resource_usage();
+    let mut all: Vec<_> = resource_usage
+        .iter()
+        .map(|&(name, value)| single(name, "A resource limit, or the current usage of that resource.", value))
+        .collect();
     all.push(single("serving", "Whether this server serves clients.", view.is_serving().into()));
     all.push(role(view));
     all.push(waiting(view));
@@ -47,7 +49,7 @@ pub(super) fn families(view: &dyn ServerView, learners: &[LearnerView]) -> Vec<F
             replays.incomplete,
         ));
     }
-    all.extend(of_queues(view, &holdings));
+    all.extend(of_queues(view, &resource_usage));
     all.extend(of_learners(learners));
     all.push(plain("disk_wait_seconds", "Duration of the pending transaction log I/O operation.", Some(seconds(view.disk_wait_ms()))));
     all.extend(view.health().iter().flat_map(of_health));
@@ -138,8 +140,8 @@ fn connections_closed(view: &dyn ServerView) -> Family {
     Family { name: "connections_closed_total", help: "Connections closed during a leader change.", label: Some("reason"), samples }
 }
 
-fn of_queues(view: &dyn ServerView, holdings: &[(&str, u64)]) -> [Family; 2] {
-    let held = |wanted: &str| holdings.iter().find(|(name, _)| *name == wanted).map_or(0, |&(_, value)| value);
+fn of_queues(view: &dyn ServerView, resource_usage: &[(&str, u64)]) -> [Family; 2] {
+    let held = |wanted: &str| resource_usage.iter().find(|(name, _)| *name == wanted).map_or(0, |&(_, value)| value);
     let mut queues = vec![
         QueueView { name: "client_input_bytes", length: held("input_bytes"), limit: held("input_bytes_max") },
         QueueView { name: "client_requests", length: view.outstanding_requests(), limit: held("outstanding_requests_max") },

@@ -467,7 +467,7 @@ pub trait ServerView {
         Vec::new()
     }
 
-    /// The queues between the threads of the server, and to its leader. Those of clients are in [`Self::holdings`].
+    /// The queues between the threads of the server, and to its leader. Those of clients are in [`Self::resource_usage`].
     fn queues(&self) -> Vec<QueueView> {
         Vec::new()
     }
@@ -539,7 +539,7 @@ pub trait ServerView {
     }
 
     /// The resource limits and their current usage, as metric names and values.
-    fn holdings(&self) -> Vec<(&'static str, u64)>;
+    fn resource_usage(&self) -> Vec<(&'static str, u64)>;
 
     /// The memory used by recent watch events, and the replay counters. `None` if no events are kept.
     fn watch_replay(&self) -> Option<(u64, ReplayCounts)> {

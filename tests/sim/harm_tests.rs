@@ -1,7 +1,7 @@
 //! Scripted disk fault scenarios that random runs reach too rarely, or that exceed the faults that Paddock guarantees to survive.
 
 use paddock::ids::Epoch;
-use paddock::zab::{DataReport, HistoryLimits, Holding, KeepReason, Message, Notification, ServerState, Signal, Timing, Vote};
+use paddock::zab::{DataReport, HistoryLimits, KeepReason, Message, Notification, RecoveryClaim, ServerState, Signal, Timing, Vote};
 
 use super::*;
 
@@ -410,8 +410,8 @@ fn a_wiped_server_remembers_a_forced_recovery_from_its_first_message() {
             world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
             world.restart(1);
             world.pass(100);
-            let holding = Holding { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_accepted_loss };
-            let message = Message::Holds { report: DataReport { holding, current_epoch: Epoch(0) }, round: 2 };
+            let claim = RecoveryClaim { last: Zxid(0x1_0000_0002), hidden: Zxid::ZERO, has_accepted_loss };
+            let message = Message::Holds { report: DataReport { claim, current_epoch: Epoch(0) }, round: 2 };
             world.input(1, Input::Signal { from: ServerId(1), signal: Signal::new(message, Epoch(0)) });
             world.restart(0);
             world.pass(5000);

@@ -315,7 +315,7 @@ fn a_leader_with_an_expired_lease_disconnects_its_clients() {
 }
 
 /// Server 0 leads with fast failover and a syncLimit of 10 s, and has one connection for each of these session timeouts.
-fn holding(timeouts_ms: &[i32]) -> Ensemble {
+fn with_sessions(timeouts_ms: &[i32]) -> Ensemble {
     let mut ensemble = Ensemble::serving(3, 0);
     for node in &mut ensemble.nodes {
         node.replica.set_timing(Timing { leader_timeout_ms: 400, ..Timing::new(TICK_MS, 100, 100) });
@@ -329,7 +329,7 @@ fn holding(timeouts_ms: &[i32]) -> Ensemble {
 #[test]
 fn a_partitioned_leader_holds_a_connection_for_sync_limit_or_half_the_session_timeout() {
     for loses_role in [false, true] {
-        let mut ensemble = holding(&[4000, 12_000, 40_000]);
+        let mut ensemble = with_sessions(&[4000, 12_000, 40_000]);
         ensemble.held.extend([1, 2]);
         ensemble.isolated.insert(0);
         ensemble.stop(1);
@@ -350,7 +350,7 @@ fn a_partitioned_leader_holds_a_connection_for_sync_limit_or_half_the_session_ti
 #[test]
 fn a_server_whose_peers_have_crashed_holds_no_connection() {
     for index in [0, 1] {
-        let mut ensemble = holding(&[]);
+        let mut ensemble = with_sessions(&[]);
         ensemble.open(index, 1, 40_000);
         ensemble.lose(index);
         ensemble.advance(1000 + TICK_MS);

@@ -387,7 +387,7 @@ impl ServerView for NodeView {
         (u32::MAX - 1).saturating_sub(last.counter()).into()
     }
 
-    fn holdings(&self) -> Vec<(&'static str, u64)> {
+    fn resource_usage(&self) -> Vec<(&'static str, u64)> {
         let stats = &self.node.stats;
         let watch_bytes = {
             let _tree = self.node.shared.tree.read();

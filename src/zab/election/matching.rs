@@ -24,7 +24,7 @@ impl Election {
     }
 
     fn has_same_restore(&self, sid: ServerId, ballot: &Ballot, context: &ElectionContext<'_>) -> bool {
-        let theirs = self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch);
+        let theirs = self.data_reports.get(&sid).filter(|(round, _)| *round == ballot.election_epoch);
         let own = context.eligibility.report(context.last_logged);
         theirs.zip(own).is_some_and(|((_, theirs), own)| own.has_same_restore(theirs))
     }

@@ -146,7 +146,7 @@ pub(super) struct Election {
     /// For each voter: the round of its first notification (possibly a stale one, resent on a new connection), and its latest ballot.
     heard: BTreeMap<ServerId, (i64, Ballot)>,
     /// For each voter that may have lost data: the election round of its last report, and how much data it still has.
-    holdings: BTreeMap<ServerId, (i64, DataReport)>,
+    data_reports: BTreeMap<ServerId, (i64, DataReport)>,
     /// The voters that have reported possible data loss during this election. They must be remembered, because such a voter casts ordinary
     /// votes again once the voters have compared their data.
     not_intact: BTreeSet<ServerId>,
@@ -420,7 +420,7 @@ impl Election {
     /// if all other voters are reachable.
     fn is_outranked(&self, context: &ElectionContext<'_>) -> bool {
         let is_there = |sid: &ServerId| !context.unreachable.contains(sid);
-        self.holdings.iter().any(|(holder, (_, report))| {
+        self.data_reports.iter().any(|(holder, (_, report))| {
             let has_voted = self.heard.get(holder).is_some_and(|(_, ballot)| ballot.has_history());
             let are_all_there = || context.membership.participants().iter().all(|sid| sid == holder || is_there(sid));
             !has_voted && outranks(report, &self.proposal) && are_all_there()

@@ -13,7 +13,7 @@ use crate::zab::membership::Membership;
 use crate::zab::output::Output;
 use crate::zab::wire::message::Message;
 use crate::zab::wire::notification::{ServerState, Vote};
-use crate::zab::wire::payloads::{DataReport, Holding};
+use crate::zab::wire::payloads::{DataReport, RecoveryClaim};
 
 /// How long an election after data loss waits for silent voters that are not required. This exceeds the one-second vote resend interval.
 const STRAGGLERS_MS: i64 = 1500;
@@ -40,7 +40,7 @@ impl Election {
         }
         match message {
             Message::Holds { report, round } => {
-                self.holdings.insert(from, (round, report));
+                self.data_reports.insert(from, (round, report));
             }
             Message::SoleVoter { round } => self.sole = Some((from, round)),
             Message::WasStandalone => self.ran_alone = Some(from),
@@ -55,7 +55,7 @@ impl Election {
 
     /// The highest `currentEpoch` that a voter with corrupt data has reported during this election.
     pub(in crate::zab) fn highest_reported_epoch(&self) -> Epoch {
-        self.holdings.values().map(|(_, report)| report.current_epoch).max().unwrap_or(Epoch(0))
+        self.data_reports.values().map(|(_, report)| report.current_epoch).max().unwrap_or(Epoch(0))
     }
 
     fn present(&self, sid: ServerId) -> Option<Present> {
@@ -66,7 +66,9 @@ impl Election {
     /// The data behind a LOOKING voter's ballot, or `None` if its report has not arrived.
     pub(super) fn claim(&self, sid: ServerId, ballot: &Ballot) -> Option<Candidacy> {
         Some(match ballot.vote.zxid {
-            UNINITIALIZED | HOLDS_COPY => Candidacy::Copy(self.holdings.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1),
+            UNINITIALIZED | HOLDS_COPY => {
+                Candidacy::Copy(self.data_reports.get(&sid).filter(|(round, _)| *round == ballot.election_epoch)?.1)
+            }
             _ => Candidacy::Vote(ballot.vote),
         })
     }
@@ -101,15 +103,15 @@ impl Election {
 
     /// Whether the voters that cannot vote are all empty, and join a server that has not served since it ran alone. That server may have
     /// sent its data to an absent voter, or may have run standalone by mistake, so it does not end the wait for the other voters.
-    fn grows_from_one_server(&self, own: Holding, context: &ElectionContext<'_>) -> bool {
-        let reported = self.holdings.iter().map(|(&sid, (_, report))| (sid, report.holding));
-        let mut holdings = reported.chain([(context.own, own)]);
+    fn grows_from_one_server(&self, own: RecoveryClaim, context: &ElectionContext<'_>) -> bool {
+        let reported = self.data_reports.iter().map(|(&sid, (_, report))| (sid, report.claim));
+        let mut data_reports = reported.chain([(context.own, own)]);
         // New servers that start first begin a history of their own, from which this server diverges until they have abandoned it.
         let came_late = context.eligibility.ran_alone
             && context.eligibility.is_diverged()
-            && holdings.clone().any(|(_, holding)| holding.last < Zxid::ZERO && holding.hidden == ABANDONED_UNUSED);
+            && data_reports.clone().any(|(_, claim)| claim.last < Zxid::ZERO && claim.hidden == ABANDONED_UNUSED);
         let Some(origin) = self.ran_alone.or(came_late.then_some(context.own)) else { return false };
-        holdings.all(|(sid, holding)| sid == origin || (holding.last < Zxid::ZERO && holding.hidden <= Zxid::ZERO))
+        data_reports.all(|(sid, claim)| sid == origin || (claim.last < Zxid::ZERO && claim.hidden <= Zxid::ZERO))
     }
 
     /// The other voters whose data is compared to choose a leader, or `None` while a voter that may have more data is still awaited.
@@ -141,15 +143,15 @@ impl Election {
             return None;
         }
         let report = context.eligibility.report(context.last_logged)?;
-        let holding = report.holding;
+        let claim = report.claim;
         let own_claim = (context.own, Candidacy::of_report(context.own, report));
-        let others = self.voters_to_rank(holding.has_accepted_loss, now_ms, context)?;
+        let others = self.voters_to_rank(claim.has_accepted_loss, now_ms, context)?;
         let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim]).collect();
         if has_restored_quorum(&claims, context.membership) {
             return None;
         }
         let (verdict, stake) = judge(&claims, context.membership);
-        let verdict = verdict.filter(|_| stake.hidden.is_none() || holding.has_accepted_loss)?;
+        let verdict = verdict.filter(|_| stake.hidden.is_none() || claim.has_accepted_loss)?;
         let voting: BTreeSet<_> = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
         if matches!(verdict, Winner::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
             return None;
@@ -170,13 +172,13 @@ impl Election {
             return None;
         }
         let intact = &voting - &self.not_intact;
-        let is_growth = self.grows_from_sole_voter(context) || self.grows_from_one_server(holding, context);
-        self.may_lose_txns = holding.has_accepted_loss || (may_have_lost_txns(&claims, &intact, context.membership) && !is_growth);
+        let is_growth = self.grows_from_sole_voter(context) || self.grows_from_one_server(claim, context);
+        self.may_lose_txns = claim.has_accepted_loss || (may_have_lost_txns(&claims, &intact, context.membership) && !is_growth);
         match verdict {
             Winner::Copy(sid) => {
                 // The winner may restart, and would forget that an operator ran `repair --give-up`, so all waiting voters must know first.
                 let is_told = |other: &Present| {
-                    self.holdings.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.holding.has_accepted_loss)
+                    self.data_reports.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.claim.has_accepted_loss)
                 };
                 // The voter to whose txns another member yields must be among those that this ranking has left out.
                 let yields = |other: &Present| match other.claim {
@@ -184,7 +186,7 @@ impl Election {
                     Candidacy::Vote(_) => false,
                 };
                 let lacks_newer_voter = claims.len() < context.membership.participants().len() && others.iter().any(yields);
-                self.is_best = sid == context.own && !lacks_newer_voter && (!holding.has_accepted_loss || others.iter().all(is_told));
+                self.is_best = sid == context.own && !lacks_newer_voter && (!claim.has_accepted_loss || others.iter().all(is_told));
                 None
             }
             Winner::Back(_) if context.eligibility.is_diverged() => None,

@@ -12,7 +12,7 @@ use super::super::membership::Membership;
 use super::{EMPTY, Stake};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::notification::Vote;
-use crate::zab::wire::payloads::{DataReport, Holding};
+use crate::zab::wire::payloads::{DataReport, RecoveryClaim};
 
 /// The history that can still be read from a server's corrupt files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,12 +53,12 @@ impl DataReport {
 
     /// Whether both voters were restored to the same zxid and digest, and have not synchronized since.
     pub(in crate::zab) fn has_same_restore(&self, other: &Self) -> bool {
-        self.current_epoch < Epoch(0) && self.current_epoch == other.current_epoch && self.holding.hidden == other.holding.hidden
+        self.current_epoch < Epoch(0) && self.current_epoch == other.current_epoch && self.claim.hidden == other.claim.hidden
     }
 
     /// Orders the voters that cannot vote. All diverged voters report the same `last`, so their real last zxid breaks the tie.
     fn order(&self) -> (Zxid, Reverse<Zxid>) {
-        (self.holding.last, Reverse(self.holding.hidden.min(Zxid::ZERO)))
+        (self.claim.last, Reverse(self.claim.hidden.min(Zxid::ZERO)))
     }
 }
 
@@ -74,7 +74,7 @@ pub(in crate::zab) enum Candidacy {
 impl Candidacy {
     /// The claim of a voter that cannot vote. An empty voter remains a candidate, in case that all voters are empty.
     pub(in crate::zab) fn of_report(sid: ServerId, report: DataReport) -> Self {
-        if report.holding.last == EMPTY { Self::Vote(Vote { leader: sid, zxid: EMPTY, peer_epoch: Epoch(0) }) } else { Self::Copy(report) }
+        if report.claim.last == EMPTY { Self::Vote(Vote { leader: sid, zxid: EMPTY, peer_epoch: Epoch(0) }) } else { Self::Copy(report) }
     }
 }
 
@@ -94,7 +94,7 @@ fn rank(epoch: Epoch, last: Zxid) -> (Epoch, Zxid) {
 
 /// Whether a corrupt voter's data is more recent than that of the candidate of `vote`, and no later txns are unreadable.
 pub(in crate::zab) fn outranks(report: &DataReport, vote: &Vote) -> bool {
-    let Holding { last, hidden, .. } = report.holding;
+    let RecoveryClaim { last, hidden, .. } = report.claim;
     last > Zxid::ZERO && hidden <= last && report.exceeds(last, rank(vote.peer_epoch, vote.zxid))
 }
 
@@ -121,22 +121,22 @@ pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membe
     let best_intact = votes.clone().map(|vote| (rank(vote.peer_epoch, vote.zxid), vote.leader)).max();
     let best_corrupt = reports
         .clone()
-        .filter(|(sid, report)| may_lead(*sid) && report.holding.last >= Zxid::ZERO)
-        .filter(|(_, report)| best_intact.is_none_or(|(best, _)| report.exceeds(report.holding.last, best)))
+        .filter(|(sid, report)| may_lead(*sid) && report.claim.last >= Zxid::ZERO)
+        .filter(|(_, report)| best_intact.is_none_or(|(best, _)| report.exceeds(report.claim.last, best)))
         .max_by_key(|(sid, report)| (report.order(), *sid))
-        .map(|(sid, report)| (rank(report.holding.last.epoch(), report.holding.last), sid));
+        .map(|(sid, report)| (rank(report.claim.last.epoch(), report.claim.last), sid));
     let verdict = match best_corrupt {
         Some((_, sid)) => Some(Winner::Copy(sid)),
         None => votes.reduce(|best, vote| if beats(&vote, &best, membership) { vote } else { best }).map(Winner::Back),
     };
 
     let best = best_corrupt.or(best_intact);
-    let negated_last = |sid| reports.clone().find(|(other, _)| *other == sid).map_or(0, |(_, report)| report.holding.hidden.0.min(0));
+    let negated_last = |sid| reports.clone().find(|(other, _)| *other == sid).map_or(0, |(_, report)| report.claim.hidden.0.min(0));
     let shown = best.map(|((_, last), sid)| (sid, last.max(Zxid(negated_last(sid).saturating_neg()))));
     let hidden = reports
-        .filter(|(_, report)| report.holding.hidden > Zxid::ZERO)
-        .filter(|(_, report)| best.is_none_or(|(best, _)| report.exceeds(report.holding.hidden, best)))
-        .map(|(sid, report)| (sid, report.holding.hidden))
+        .filter(|(_, report)| report.claim.hidden > Zxid::ZERO)
+        .filter(|(_, report)| best.is_none_or(|(best, _)| report.exceeds(report.claim.hidden, best)))
+        .map(|(sid, report)| (sid, report.claim.hidden))
         .max_by_key(|&(sid, hidden)| (hidden, sid));
     (verdict, Stake { own: Zxid::ZERO, best: shown, hidden })
 }

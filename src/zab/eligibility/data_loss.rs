@@ -110,7 +110,7 @@ pub(in crate::zab) fn reveals_loss(message: Message) -> bool {
 pub(in crate::zab) fn may_have_lost_txns(claims: &[(ServerId, Candidacy)], intact: &BTreeSet<ServerId>, membership: &Membership) -> bool {
     let has_history = claims.iter().any(|(_, claim)| match claim {
         Candidacy::Vote(vote) => vote.zxid > Zxid::ZERO,
-        Candidacy::Copy(report) => report.holding.last >= Zxid::ZERO,
+        Candidacy::Copy(report) => report.claim.last >= Zxid::ZERO,
     });
     let verifier = &membership.committed().verifier;
     has_history && verifier.contains_quorum(&verifier.participants().difference(intact).copied().collect())

@@ -27,7 +27,7 @@ use super::membership::Membership;
 use super::wire::message::Message;
 use super::wire::notification::Vote;
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::wire::payloads::{DataReport, Holding};
+use crate::zab::wire::payloads::{DataReport, RecoveryClaim};
 
 /// The last zxid that a server reports so that neither its vote nor its ACKEPOCH counts, as in ZooKeeper (ZOOKEEPER-261).
 pub(super) const UNINITIALIZED: Zxid = Zxid(-1);
@@ -38,7 +38,7 @@ pub(super) const LOSS_ACCEPTED: Zxid = Zxid(-3);
 /// A placeholder zxid in the vote of a server with corrupt data, which reports its real last zxid in `Message::Holds`. Peers join the
 /// election round of such a vote, whereas they ignore a vote with [`UNINITIALIZED`].
 pub(super) const HOLDS_COPY: Zxid = Zxid(-4);
-/// An empty server reports this as `Holding::hidden` if it has abandoned a history without client writes.
+/// An empty server reports this as `RecoveryClaim::hidden` if it has abandoned a history without client writes.
 pub(super) const ABANDONED_UNUSED: Zxid = Zxid(-1);
 
 /// Why a server cannot rely on its data, and therefore serves no clients.
@@ -353,7 +353,7 @@ impl VoteEligibility {
             Some(record) if self.is_pending() && !self.yields_restore() => record.identity(),
             _ => self.copy().map_or(Epoch(0), |copy| copy.current_epoch),
         };
-        Some(DataReport { holding: Holding { last, hidden, has_accepted_loss: self.has_accepted_loss }, current_epoch })
+        Some(DataReport { claim: RecoveryClaim { last, hidden, has_accepted_loss: self.has_accepted_loss }, current_epoch })
     }
 
     /// The last readable txn if the files are corrupt, and otherwise `last_logged`.
@@ -432,8 +432,8 @@ mod tests {
 
     #[test]
     fn a_later_epoch_outranks_a_longer_log_unless_its_server_is_empty() {
-        let holding = Holding { last: Zxid::new(Epoch(1), 9), hidden: Zxid::ZERO, has_accepted_loss: false };
-        let report = DataReport { holding, current_epoch: Epoch(1) };
+        let claim = RecoveryClaim { last: Zxid::new(Epoch(1), 9), hidden: Zxid::ZERO, has_accepted_loss: false };
+        let report = DataReport { claim, current_epoch: Epoch(1) };
         let vote = |zxid| Vote { leader: ServerId(1), zxid, peer_epoch: Epoch(2) };
         assert_eq!([Zxid::new(Epoch(1), 5), Zxid::ZERO].map(|zxid| outranks(&report, &vote(zxid))), [false, true]);
     }

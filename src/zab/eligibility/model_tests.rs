@@ -391,8 +391,8 @@ impl Model {
                 return vote;
             }
             Some(Mistake::IgnoresEpochFile) => report.current_epoch = Epoch(0),
-            Some(Mistake::IgnoresHiddenTxns) => report.holding.hidden = report.holding.hidden.min(Zxid::ZERO),
-            Some(Mistake::RanksDivergedById) => report.holding.hidden = report.holding.hidden.max(Zxid::ZERO),
+            Some(Mistake::IgnoresHiddenTxns) => report.claim.hidden = report.claim.hidden.min(Zxid::ZERO),
+            Some(Mistake::RanksDivergedById) => report.claim.hidden = report.claim.hidden.max(Zxid::ZERO),
             _ => {}
         }
         Candidacy::of_report(sid, report)

@@ -121,7 +121,7 @@ impl VoteEligibility {
         is_unaware
             && claim.is_some_and(|claim| claim.started_ms.is_none())
             && report.current_epoch >= Epoch(0)
-            && report.holding.hidden < Zxid::ZERO
+            && report.claim.hidden < Zxid::ZERO
     }
 
     /// The voters whose txns an unconfirmed restore would discard. `claims` are the voters' last claims, and `reported` is a newer
@@ -139,7 +139,7 @@ impl VoteEligibility {
         let holder = |(sid, claim): &(ServerId, Candidacy)| match claim {
             Candidacy::Vote(vote) => (vote.zxid > record.data.zxid && !self.is_continued_by(vote)).then_some(vote.leader),
             // Diverged and restored voters report the zxid 1.
-            Candidacy::Copy(report) => (report.holding.last > record.data.zxid.max(Zxid(1))).then_some(*sid),
+            Candidacy::Copy(report) => (report.claim.last > record.data.zxid.max(Zxid(1))).then_some(*sid),
         };
         let is_disproved =
             |voter: &ServerId| !unreachable.contains(voter) && claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
@@ -246,7 +246,7 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{DataReport, EMPTY, Holding};
+    use super::super::{DataReport, EMPTY, RecoveryClaim};
     use super::*;
     use crate::zab::Recovered;
 
@@ -267,8 +267,8 @@ mod tests {
         let mut eligibility = VoteEligibility::new(&Recovered::default());
         eligibility.note_restore(RestoreRecord { newer_voter: Some(ServerId(5)), ..record }, 0);
         eligibility.enter(Eligibility::Pending);
-        let holding = Holding { last: EMPTY, hidden: Zxid::ZERO, has_accepted_loss: false };
-        let empty = (ServerId(5), Candidacy::Copy(DataReport { holding, current_epoch: Epoch(0) }));
+        let claim = RecoveryClaim { last: EMPTY, hidden: Zxid::ZERO, has_accepted_loss: false };
+        let empty = (ServerId(5), Candidacy::Copy(DataReport { claim, current_epoch: Epoch(0) }));
         let vote = |leader, zxid| (ServerId(4), Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) }));
         let newer_voters = |claims: &[_]| eligibility.newer_voters(OWN, claims, None, &BTreeSet::new());
         assert_eq!(newer_voters(&[vote(5, 20)]), [ServerId(5), ServerId(4)]);

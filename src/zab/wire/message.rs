@@ -12,7 +12,7 @@ use super::health_report::HealthReport;
 use super::packet::Packet;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::payloads::{
-    DataReport, Difference, Holding, Lineage, MoveCause, Objection, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
+    DataReport, Difference, Lineage, MoveCause, Objection, RecoveryClaim, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
 };
 
 /// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
@@ -235,8 +235,8 @@ impl Message {
             (17, _) => Self::RecordsMoves(Epoch(value)),
             (20, _) => Self::TreeMemoryLimit(ServerId(zxid.0), TreeMemoryLimit::decode(value)),
             (21 | 22, _) => {
-                let holding = Holding { last: zxid, hidden: Zxid(value), has_accepted_loss: code == 22 };
-                Self::Holds { report: DataReport { holding, current_epoch: epoch }, round: stamp }
+                let claim = RecoveryClaim { last: zxid, hidden: Zxid(value), has_accepted_loss: code == 22 };
+                Self::Holds { report: DataReport { claim, current_epoch: epoch }, round: stamp }
             }
             (23, _) => Self::SoleVoter { round: stamp },
             (24, Route::FromLeader) => Self::Counts,
@@ -288,7 +288,7 @@ impl Message {
             Self::KeepsConnections => number(16, 0, 0),
             Self::RecordsMoves(since) => number(17, 0, since.0),
             Self::TreeMemoryLimit(server, tree_limit) => fields(20, 0, TreeMemoryLimit::encode(tree_limit), Zxid(server.0)),
-            Self::Holds { report: DataReport { holding: Holding { last, hidden, has_accepted_loss }, current_epoch }, round } => {
+            Self::Holds { report: DataReport { claim: RecoveryClaim { last, hidden, has_accepted_loss }, current_epoch }, round } => {
                 SignalFields { epoch: current_epoch, ..fields(21 + i32::from(has_accepted_loss), round, hidden.0, last) }
             }
             Self::SoleVoter { round } => number(23, round, 0),

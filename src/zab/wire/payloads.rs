@@ -31,7 +31,7 @@ pub struct Objection {
 
 /// A voter's report of how much data it still has after data loss or divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Holding {
+pub struct RecoveryClaim {
     /// The last readable txn, or a negative value if the voter has no usable data.
     pub last: Zxid,
     /// The last txn that may exist after a corrupt part of the files, or 0. A diverged or restored voter sends its negated last zxid here.
@@ -44,7 +44,7 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DataReport {
     /// The txns that the voter has.
-    pub holding: Holding,
+    pub claim: RecoveryClaim,
     /// The `currentEpoch` of corrupt files. It is 0 if that file is unreadable. A negative value
     /// identifies a pending restore.
     pub current_epoch: Epoch,

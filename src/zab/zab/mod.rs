@@ -430,9 +430,9 @@ impl Zab {
             Message::Differs(_) => self.core.digest_vote.note_report(),
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
-            Message::Holds { report: DataReport { holding, .. }, .. } if holding.has_accepted_loss => {
+            Message::Holds { report: DataReport { claim: recovery_claim, .. }, .. } if recovery_claim.has_accepted_loss => {
                 // An empty server may receive this signal before any vote, and the sender does not repeat it after a restart.
-                if holding.last > Zxid::ZERO && !matches!(self.role, ZabRole::Leading(_) | ZabRole::Learning(_)) {
+                if recovery_claim.last > Zxid::ZERO && !matches!(self.role, ZabRole::Leading(_) | ZabRole::Learning(_)) {
                     self.core.eligibility.hears_of_history();
                 }
                 if self.core.eligibility.force_recovery() && self.is_looking() {

@@ -57,8 +57,8 @@ fn recovery() -> Vec<Golden> {
     let restored = |started_ms| Message::Restored(RestoreClaim { data: DIGEST, epoch: Epoch(4), started_ms });
     let lineage = |restore| Message::Lineage(Lineage { lossless_since: Epoch(4), restore });
     let holds = |has_accepted_loss| {
-        let holding = Holding { last: Zxid(-2), hidden: Zxid(9), has_accepted_loss };
-        Message::Holds { report: DataReport { holding, current_epoch: Epoch(4) }, round: 6 }
+        let claim = RecoveryClaim { last: Zxid(-2), hidden: Zxid(9), has_accepted_loss };
+        Message::Holds { report: DataReport { claim, current_epoch: Epoch(4) }, round: 6 }
     };
     vec![
         (Message::Ends { floor: Zxid(5), fingerprint: Some(9) }, ROUTES, 5, [7, 0, 0x1_0000_0009, 5]),
