@@ -52,7 +52,7 @@ pub(crate) use eligibility::data_loss;
 pub use eligibility::{ReadableCopy, RecoveryCause, RestoreRecord, Stake, StartFindings};
 pub use health::Vitals;
 pub use health::placement::Placement;
-pub use health::report::{Ailment, EnsembleHealth, MemberHealth};
+pub use health::report::{EnsembleHealth, HealthFault, MemberHealth};
 pub use history::{History, HistoryLimits, follows};
 pub use input::{HistorySlice, Input, LinkId, SyncId};
 pub use leader::LearnerCounts;

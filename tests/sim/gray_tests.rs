@@ -1,7 +1,7 @@
 //! Tests gray failures (degraded servers) with the default timeouts, and healthy situations that must not be mistaken for them.
 
 use paddock::ids::ServerId;
-use paddock::zab::{Ailment, FailoverEvent, Input, MoveCause};
+use paddock::zab::{FailoverEvent, HealthFault, Input, MoveCause};
 
 use super::super::bandwidth::Costs;
 use super::super::gray::Sickness;
@@ -62,10 +62,10 @@ impl Scene {
         self.world.nodes[node].failover.events.iter().filter_map(cause).collect()
     }
 
-    fn ailments(&self, node: usize) -> Vec<(usize, Ailment)> {
+    fn health_faults(&self, node: usize) -> Vec<(usize, HealthFault)> {
         let node = &self.world.nodes[node];
         let report = node.zab.as_ref().expect("it runs").health(node.local(self.world.now));
-        report.ailments.into_iter().map(|(sid, ailment)| (sid.0 as usize - 1, ailment)).collect()
+        report.health_faults.into_iter().map(|(sid, fault)| (sid.0 as usize - 1, fault)).collect()
     }
 
     fn is_unfit(&self, node: usize) -> bool {
@@ -115,7 +115,7 @@ fn one_stalled_link_changes_the_leader_only_if_the_leaders_network_is_at_fault()
         let stream = (0..scene.world.network.streams.len()).rfind(is_its_link).expect("it follows");
         scene.world.network.blocked.insert((stream, 1));
         scene.expect_same_leader_for(4000);
-        assert_eq!(scene.ailments(scene.leader), [(follower, Ailment::StuckLink)]);
+        assert_eq!(scene.health_faults(scene.leader), [(follower, HealthFault::StuckLink)]);
         scene.expect_same_leader_for(20_000);
         let stream = scene.world.network.streams.len() - 1;
         scene.world.network.blocked.insert((stream, 1));
@@ -171,10 +171,10 @@ fn a_leader_whose_disk_hangs_hands_over() {
             scenario(scene);
             scene.expect_move(Sickness::HungDisk, MoveCause::Disk, 4500);
             assert!(scene.is_unfit(old) && !scene.is_unfit(scene.leader));
-            assert!(matches!(scene.ailments(scene.leader)[..], [(sick, Ailment::Disk(40_000..))] if sick == old));
+            assert!(matches!(scene.health_faults(scene.leader)[..], [(sick, HealthFault::Disk(40_000..))] if sick == old));
             scene.world.cure();
             scene.expect_same_leader_for(5000);
-            assert!(scene.world.is_serving() && scene.ailments(scene.leader).is_empty());
+            assert!(scene.world.is_serving() && scene.health_faults(scene.leader).is_empty());
         });
     }
 }
@@ -270,7 +270,7 @@ fn no_server_reports_a_replaced_leader_that_has_returned() {
         scene.world.network.heal();
         scene.pass(10_000);
         for node in 0..scene.world.nodes.len() {
-            assert_eq!(scene.ailments(node), [], "server {}", node + 1);
+            assert_eq!(scene.health_faults(node), [], "server {}", node + 1);
         }
     });
 }
@@ -379,7 +379,7 @@ fn one_setting_disables_leader_placement() {
         (scene.world.hosts[scene.leader].keeps_lead, scene.world.hosts[preferred].priority) = (true, Some(2));
         scene.world.infect(scene.leader, Sickness::Far(100));
         scene.expect_same_leader_for(90_000);
-        assert!(matches!(scene.ailments(preferred)[..], [(far, Ailment::Distance(200..))] if far == scene.leader));
+        assert!(matches!(scene.health_faults(preferred)[..], [(far, HealthFault::Distance(200..))] if far == scene.leader));
     });
 }
 
@@ -511,7 +511,7 @@ fn a_leader_is_judged_by_its_distance_only_after_a_synchronization() {
     Scene::some(with_health, |scene| {
         scene.begin_long_snapshot();
         scene.expect_same_leader_for(90_000);
-        assert!(scene.voters().into_iter().all(|node| scene.ailments(node).is_empty()));
+        assert!(scene.voters().into_iter().all(|node| scene.health_faults(node).is_empty()));
         scene.expect_same_leader_for(15_000);
         assert!(scene.world.is_serving());
         // Some seeds force a snapshot for every synchronization, so the count is final only until leadership moves.

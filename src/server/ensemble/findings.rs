@@ -8,7 +8,7 @@ use crate::findings::{self, Code, Finding};
 use crate::ids::ServerId;
 use crate::net::peers::Peers;
 use crate::server::node::Node;
-use crate::zab::{Ailment, FailedSync, MoveCause, Reason, ServerState, SyncFailure};
+use crate::zab::{FailedSync, HealthFault, MoveCause, Reason, ServerState, SyncFailure};
 
 /// The codes of the conditions that [`update`] reports.
 const POLLED: [Code; 10] = [
@@ -36,10 +36,10 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
     let status = ensemble.status();
     let mut found = Vec::new();
     let mut add = |code, sid: ServerId, text| found.push((code, format!("server {sid}"), text));
-    let ailments = node.view_replica(|replica| replica.ordering().health(node.clock.monotonic().now_ms())).ailments;
+    let faults = node.view_replica(|replica| replica.ordering().health(node.clock.monotonic().now_ms())).health_faults;
     // The caller reports this server's own disk.
-    for (sid, ailment) in ailments.into_iter().filter(|(sid, ailment)| *sid != own || !matches!(ailment, Ailment::Disk(_))) {
-        let (code, text) = describe(own, sid, ailment);
+    for (sid, fault) in faults.into_iter().filter(|(sid, fault)| *sid != own || !matches!(fault, HealthFault::Disk(_))) {
+        let (code, text) = describe(own, sid, fault);
         let host = members.servers.get(&sid).and_then(|member| member.addresses.first()).map_or("unknown", |address| &address.host);
         add(code, sid, format!("{text} (host {host})"));
     }
@@ -160,21 +160,21 @@ pub(in crate::server) fn view(node: &Node) -> Option<HealthView> {
     let peer = |(&id, &corrupt_count): (&ServerId, &u64)| PeerView {
         id: id.0,
         round_trip_ms: report.members.iter().find(|member| member.id == id).and_then(|member| member.round_trip_ms),
-        is_link_down: [Ailment::Silent, Ailment::StuckLink].iter().any(|&ailment| report.ailments.contains(&(id, ailment))),
+        is_link_down: [HealthFault::Silent, HealthFault::StuckLink].iter().any(|&fault| report.health_faults.contains(&(id, fault))),
         corrupt_count,
     };
     let changed = corrupt.iter().filter(|(_, count)| **count > 0).map(|(sid, count)| {
         format!("data from server {sid} to server {} was corrupted in transit and dropped (connections closed: {count})", own.id)
     });
     let sentences = |of_links: bool| {
-        let ailments = report.ailments.iter().filter(move |(_, ailment)| cause(*ailment).is_none() == of_links);
-        ailments.map(move |&(sid, ailment)| describe(own.id, sid, ailment)).map(|(code, text)| Finding::new(code, &text).to_string())
+        let faults = report.health_faults.iter().filter(move |(_, fault)| cause(*fault).is_none() == of_links);
+        faults.map(move |&(sid, fault)| describe(own.id, sid, fault)).map(|(code, text)| Finding::new(code, &text).to_string())
     };
     Some(HealthView {
         cpu_wait_ms: own.cpu_wait_ms,
         quorum_round_trip_ms: own.quorum_round_trip_ms,
         priority: own.priority,
-        own_causes: report.ailments.iter().filter(|(sid, _)| *sid == own.id).filter_map(|(_, ailment)| cause(*ailment)).collect(),
+        own_causes: report.health_faults.iter().filter(|(sid, _)| *sid == own.id).filter_map(|(_, fault)| cause(*fault)).collect(),
         peers: corrupt.iter().map(peer).collect(),
         moves: MoveCause::ALL.iter().zip(&ensemble.moves).map(|(cause, count)| (cause.name(), count.value())).collect(),
         member_findings: sentences(false).collect(),
@@ -183,27 +183,27 @@ pub(in crate::server) fn view(node: &Node) -> Option<HealthView> {
 }
 
 /// The entry of [`HealthView::CAUSES`] for a health problem; `None` if the problem concerns the connection between two servers.
-fn cause(ailment: Ailment) -> Option<&'static str> {
-    match ailment {
-        Ailment::Disk(_) => Some("disk"),
-        Ailment::Cpu(_) => Some("cpu"),
-        Ailment::Distance(_) => Some("distance"),
-        Ailment::Silent | Ailment::StuckLink => None,
+fn cause(fault: HealthFault) -> Option<&'static str> {
+    match fault {
+        HealthFault::Disk(_) => Some("disk"),
+        HealthFault::Cpu(_) => Some("cpu"),
+        HealthFault::Distance(_) => Some("distance"),
+        HealthFault::Silent | HealthFault::StuckLink => None,
     }
 }
 
 /// Anyone can read these texts with the four-letter word `hlth`, so they must not contain an address, a path or a key.
-fn describe(own: ServerId, sid: ServerId, ailment: Ailment) -> (Code, String) {
-    match ailment {
-        Ailment::Disk(ms) => (Code::DiskStalled, format!("the disk of server {sid} has not answered for at least {} s", ms / 1000)),
-        Ailment::Cpu(ms) => (Code::CpuStarvation, format!("server {sid} lacks CPU: it usually waits {ms} ms for a processor")),
-        Ailment::Distance(ms) => {
+fn describe(own: ServerId, sid: ServerId, fault: HealthFault) -> (Code, String) {
+    match fault {
+        HealthFault::Disk(ms) => (Code::DiskStalled, format!("the disk of server {sid} has not answered for at least {} s", ms / 1000)),
+        HealthFault::Cpu(ms) => (Code::CpuStarvation, format!("server {sid} lacks CPU: it usually waits {ms} ms for a processor")),
+        HealthFault::Distance(ms) => {
             (Code::LeaderDistant, format!("the leader, server {sid}, is {ms} ms from its quorum, and another member is much nearer"))
         }
-        Ailment::Silent => {
+        HealthFault::Silent => {
             (Code::PeerUnreachable, format!("server {own} receives no heartbeats from server {sid}, which is down or unreachable"))
         }
-        Ailment::StuckLink => {
+        HealthFault::StuckLink => {
             (Code::FollowerNotSynced, format!("the quorum link between servers {own} and {sid} has stalled, though both are running"))
         }
     }

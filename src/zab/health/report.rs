@@ -26,7 +26,7 @@ pub struct MemberHealth {
 
 /// What is wrong with a member, or with this server's link to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ailment {
+pub enum HealthFault {
     /// The member's disk has stalled for this many milliseconds.
     Disk(i64),
     /// The member typically waits this many milliseconds for a CPU.
@@ -45,7 +45,7 @@ pub struct EnsembleHealth {
     /// This server, followed by the peers that have reported recently.
     pub members: Vec<MemberHealth>,
     /// Each detected problem, with the affected member.
-    pub ailments: Vec<(ServerId, Ailment)>,
+    pub health_faults: Vec<(ServerId, HealthFault)>,
 }
 
 impl Core {
@@ -67,18 +67,18 @@ impl Core {
                 round_trip_ms,
                 priority: health_report.priority,
             };
-            let disk =
-                (member.disk_wait_ms >= STALLED_INTERVALS * self.timing.report_interval_ms).then_some(Ailment::Disk(member.disk_wait_ms));
-            let cpu = self.lacks_cpu(health_report).then_some(Ailment::Cpu(member.cpu_wait_ms));
+            let disk = (member.disk_wait_ms >= STALLED_INTERVALS * self.timing.report_interval_ms)
+                .then_some(HealthFault::Disk(member.disk_wait_ms));
+            let cpu = self.lacks_cpu(health_report).then_some(HealthFault::Cpu(member.cpu_wait_ms));
             // CPU starvation also inflates round-trip times, so a member that lacks CPU is not additionally reported as distant.
             let far = reported_ms.filter(|&ms| health_report.has_epoch && cpu.is_none() && self.is_much_lower(nearest_ms, ms));
-            report.ailments.extend([disk, cpu, far.map(Ailment::Distance)].into_iter().flatten().map(|ailment| (id, ailment)));
+            report.health_faults.extend([disk, cpu, far.map(HealthFault::Distance)].into_iter().flatten().map(|fault| (id, fault)));
             report.members.push(member);
         }
         let speakers = self.health.contacts.iter().filter(|(_, contact)| contact.sends_reports()).map(|(&sid, _)| sid);
         // Two servers that do not vote exchange no health reports.
         let speakers = speakers.filter(|&sid| self.membership.is_participant(sid) || self.membership.is_participant(self.own));
-        report.ailments.extend(speakers.filter(|sid| all.iter().all(|(id, ..)| id != sid)).map(|sid| (sid, Ailment::Silent)));
+        report.health_faults.extend(speakers.filter(|sid| all.iter().all(|(id, ..)| id != sid)).map(|sid| (sid, HealthFault::Silent)));
         report
     }
 }

@@ -8,7 +8,7 @@ use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
 use crate::zab::health::Vitals;
 use crate::zab::health::placement::Placement;
-use crate::zab::health::report::{Ailment, EnsembleHealth};
+use crate::zab::health::report::{EnsembleHealth, HealthFault};
 use crate::zab::leader::LeaderPhase;
 use crate::zab::master::handler::LearnerHandler;
 use crate::zab::output::{FailoverEvent, FailoverOp, Output, Reason};
@@ -34,7 +34,7 @@ impl Zab {
     pub fn health(&self, now_ms: i64) -> EnsembleHealth {
         let mut report = self.core.ensemble_health(now_ms);
         if let ZabRole::Leading(leader) = &self.role {
-            report.ailments.extend(leader.stuck_followers(&self.core).into_iter().map(|sid| (sid, Ailment::StuckLink)));
+            report.health_faults.extend(leader.stuck_followers(&self.core).into_iter().map(|sid| (sid, HealthFault::StuckLink)));
         }
         report
     }
