@@ -75,7 +75,7 @@ pub enum KeepReason {
     /// The tree's digest differs from the leader's.
     Differs,
     /// The files are intact, but belong to another history.
-    OtherHistory,
+    Diverged,
 }
 
 /// Data that a leader's snapshot replaces, with the zxid of its last txn.

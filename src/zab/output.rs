@@ -62,7 +62,7 @@ pub enum Reason {
     /// This server's log or tree may be incomplete or wrong, because of data loss, corruption, divergence or a digest mismatch.
     UnreliableData,
     /// The histories of this server and the leader have diverged.
-    OtherHistory,
+    Diverged,
     /// The leader has transferred leadership to a named successor, so there is no election.
     HandedOver {
         /// The next leader.
@@ -93,7 +93,7 @@ impl Reason {
             Self::Restored => "a snapshot was restored",
             Self::LeaderSuspected => "a quorum confirmed that the leader is not responding",
             Self::UnreliableData => "this server's data may be incomplete or incorrect",
-            Self::OtherHistory => "this server's data has diverged from the leader's",
+            Self::Diverged => "this server's data has diverged from the leader's",
             Self::HandedOver { .. } => "leadership was transferred",
             Self::Resigned(_) => "this leader failed a health check",
             Self::LeaderResigned => "the leader stepped down",

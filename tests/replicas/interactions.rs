@@ -249,7 +249,7 @@ impl Run {
     }
 
     fn has_diverged(&self, node: usize) -> bool {
-        self.replica(node).ordering().recovery_cause() == Some(RecoveryCause::OtherHistory)
+        self.replica(node).ordering().recovery_cause() == Some(RecoveryCause::Diverged)
     }
 }
 

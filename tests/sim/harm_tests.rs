@@ -391,7 +391,7 @@ fn a_diverged_server_does_not_join_and_keeps_its_files() {
             world.restart(0);
             let connections = world.network.streams.len();
             world.pass(10_000);
-            assert_eq!(world.nodes[0].recovery_cause(), Some(RecoveryCause::OtherHistory));
+            assert_eq!(world.nodes[0].recovery_cause(), Some(RecoveryCause::Diverged));
             assert_eq!(world.nodes[0].disk.readable(), old);
             assert!(world.network.streams.len() - connections < 40, "it retries slowly");
             world.input(0, Input::AcceptLoss);
@@ -440,7 +440,7 @@ fn a_forced_recovery_gives_a_silent_voter_time_to_answer() {
 }
 
 #[test]
-fn a_diverged_server_does_not_vote_for_the_other_history() {
+fn a_diverged_server_does_not_vote_for_a_server_with_different_data() {
     play(2, |world| {
         world.stop_all_after(500);
         let accepted = world.nodes[0].disk.accepted_epoch;
@@ -471,7 +471,7 @@ fn a_running_server_quarantines_rolled_back_writes_permanently() {
             world.pass(300);
             crate::faults::heal(world);
             world.expect_equal_trees();
-            assert_eq!(world.nodes[2].disk.kept, [KeepReason::OtherHistory]);
+            assert_eq!(world.nodes[2].disk.kept, [KeepReason::Diverged]);
         });
     }
 }
@@ -492,7 +492,7 @@ fn two_survivors_do_not_overturn_a_rollback() {
         world.pass(500);
         crate::faults::heal(world);
         world.pass(5000);
-        assert_eq!([3, 4].map(|node| world.nodes[node].recovery_cause()), [Some(RecoveryCause::OtherHistory); 2]);
+        assert_eq!([3, 4].map(|node| world.nodes[node].recovery_cause()), [Some(RecoveryCause::Diverged); 2]);
     });
 }
 
@@ -647,7 +647,7 @@ fn discarded_writes_are_quarantined_permanently_after_many_new_writes() {
         world.pass(1000);
         world.nodes[2].disk.kept.clear();
         world.serve(&[2]);
-        assert_eq!(world.nodes[2].disk.kept, [KeepReason::OtherHistory]);
+        assert_eq!(world.nodes[2].disk.kept, [KeepReason::Diverged]);
     });
 }
 
@@ -740,7 +740,7 @@ fn a_truncated_voter_causes_a_recovery_only_if_the_quorum_needs_it() {
             }
             world.serve(&[0, 1, 2]);
             assert_eq!(world.nodes[1].disk.loss.is_some(), is_needed);
-            assert_eq!(world.nodes[2].disk.kept.contains(&KeepReason::OtherHistory), is_needed);
+            assert_eq!(world.nodes[2].disk.kept.contains(&KeepReason::Diverged), is_needed);
         });
     }
 }

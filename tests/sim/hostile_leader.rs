@@ -158,7 +158,7 @@ impl Follower {
                     self.pending.push_back(Input::ToLeader(answer_ping(&ping, Some(Bytes::new()))));
                 }
                 // Only a snapshot from a later epoch may roll back visible txns, and only if the old files are kept permanently.
-                Output::Storage(DiskOp::KeepFiles { reason: KeepReason::OtherHistory, .. }) if self.shown.epoch() < self.known.epoch => {
+                Output::Storage(DiskOp::KeepFiles { reason: KeepReason::Diverged, .. }) if self.shown.epoch() < self.known.epoch => {
                     self.shown = Zxid::ZERO;
                 }
                 Output::FromLeader(_) | Output::Role(_) | Output::Storage(DiskOp::KeepFiles { .. } | DiskOp::StoreLoss(_)) => {}

@@ -433,7 +433,7 @@ impl World {
         let rolled_back = intact.iter().zip(&old_histories).filter(|(_, history)| has_lost(history)).map(|(node, _)| node);
         let replaced = all.iter().filter(|&&node| matches!(actions[node], Action::Restore(_)) && actions[node] != winner);
         for &node in rolled_back.chain(replaced) {
-            assert!(self.nodes[node].disk.kept.contains(&KeepReason::OtherHistory), "server index {node} keeps its files");
+            assert!(self.nodes[node].disk.kept.contains(&KeepReason::Diverged), "server index {node} keeps its files");
             assert!(actions[node] != Action::Keep || self.reports_loss(node), "server index {node} reports its lost writes");
         }
         // Crashes can cause a second recovery, which leaves another epoch gap and cannot rule out a loss.

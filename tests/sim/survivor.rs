@@ -258,7 +258,7 @@ impl World {
     }
 
     fn has_diverged(&self, node: usize) -> bool {
-        self.nodes[node].recovery_cause() == Some(RecoveryCause::OtherHistory)
+        self.nodes[node].recovery_cause() == Some(RecoveryCause::Diverged)
     }
 
     fn is_quorum(&self, nodes: &[usize]) -> bool {

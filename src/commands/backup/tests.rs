@@ -744,7 +744,7 @@ fn the_last_backup_before_a_wipe_is_kept_after_the_zxids_have_caught_up() {
 }
 
 #[test]
-fn a_backup_is_kept_if_another_history_has_overtaken_it_before_the_next_backup() {
+fn a_backup_is_kept_if_diverged_data_has_overtaken_it_before_the_next_backup() {
     let place = Place::new(3);
     place.append(4, 6);
     place.back_up(Some(1)).expect("an intact source");

@@ -131,7 +131,7 @@ impl KeptConnections {
 
 /// Whether this reason to stop serving means that clients may have seen data that the ensemble never had, or no longer has.
 fn invalidates_state(reason: Reason) -> bool {
-    matches!(reason, Reason::UnreliableData | Reason::OtherHistory | Reason::Restored)
+    matches!(reason, Reason::UnreliableData | Reason::Diverged | Reason::Restored)
 }
 
 impl Replica {

@@ -68,7 +68,7 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             );
             return Some(("differs", WaitingNote::new(text, None)));
         }
-        RecoveryCause::OtherHistory => {
+        RecoveryCause::Diverged => {
             let ordering = replica.ordering();
             let remedy = if ordering.membership().counts(ordering.own_id()) {
                 "stop the others, back up and then empty their data directories except for myid, and start them"

@@ -163,7 +163,7 @@ impl Repairs {
             self.exit_if_too_often(&corruption);
         }
         // Files from before a restore or a recovery are intact, and must not raise the alert for corruption.
-        if !matches!(reason, KeepReason::Unconfirmed | KeepReason::OtherHistory) {
+        if !matches!(reason, KeepReason::Unconfirmed | KeepReason::Diverged) {
             self.count();
         }
     }

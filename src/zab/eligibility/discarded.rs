@@ -51,7 +51,7 @@ impl Core {
         }
         let is_proven = self.has_lost_commits || self.eligibility.has_abandoned;
         let is_disproved = !is_proven && lineage.is_some_and(|lineage| lineage.lossless_since <= self.current_epoch);
-        let has_writes = reason == KeepReason::OtherHistory && self.eligibility.has_data() != Some(false);
+        let has_writes = reason == KeepReason::Diverged && self.eligibility.has_data() != Some(false);
         (has_writes && !is_disproved).then_some(Discarded::Writes(last))
     }
 }

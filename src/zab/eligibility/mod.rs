@@ -55,7 +55,7 @@ pub enum RecoveryCause {
     /// The server's tree digest differs from the leader's. The server may still vote, because its log is intact.
     Differs,
     /// The server's history has diverged from the ensemble's.
-    OtherHistory,
+    Diverged,
 }
 
 /// What startup found in the data files, in addition to the history.
@@ -250,7 +250,7 @@ impl VoteEligibility {
 
     /// Records that `other` has a different history. This server counts as the diverged one if `other` is an established leader, or if the
     /// voters that may still share the local history cannot form a quorum.
-    pub(super) fn meets_other_history(&mut self, other: ServerId, is_established: bool, membership: &Membership) {
+    pub(super) fn meets_diverged_data(&mut self, other: ServerId, is_established: bool, membership: &Membership) {
         // Discarding this history is useful only if the other server can become the leader.
         if (is_established || membership.counts(other)) && self.abandon_if_unused() {
             return;
@@ -314,7 +314,7 @@ impl VoteEligibility {
         match self.state {
             Eligibility::Eligible | Eligibility::New => None,
             Eligibility::Recovering(cause) => Some(cause),
-            Eligibility::Diverged => Some(RecoveryCause::OtherHistory),
+            Eligibility::Diverged => Some(RecoveryCause::Diverged),
             Eligibility::Pending => Some(RecoveryCause::Restored),
             Eligibility::Restarting => Some(RecoveryCause::Corrupt),
         }
@@ -371,10 +371,10 @@ impl VoteEligibility {
         let is_sole = self.state == Eligibility::Eligible && self.sole_in == Some(accepted_epoch);
         // This signal makes voters without client writes count as empty.
         let has_other_data = self.is_diverged() || (self.is_pending() && self.has_data == Some(true));
-        let other_history = has_other_data.then_some(Message::OtherHistory { is_established: false });
+        let diverged = has_other_data.then_some(Message::Diverged { is_established: false });
         let ran_alone = (self.state == Eligibility::Eligible && self.ran_alone).then_some(Message::WasStandalone);
         let flags =
-            [other_history, ran_alone, is_sole.then_some(Message::SoleVoter { round }), self.pending_loss(last_logged).map(Message::Loss)];
+            [diverged, ran_alone, is_sole.then_some(Message::SoleVoter { round }), self.pending_loss(last_logged).map(Message::Loss)];
         holds.into_iter().chain(flags.into_iter().flatten())
     }
 
@@ -398,7 +398,7 @@ impl VoteEligibility {
             None => (last, current_epoch),
             Some(_) if self.backs_best => (if self.has_accepted_loss { LOSS_ACCEPTED } else { EMPTY }, current_epoch.and(Some(Epoch(0)))),
             // Report the real zxid without counting toward the quorum, so that the leader compares the histories again.
-            Some(RecoveryCause::OtherHistory) if self.copy.is_none() => (last, None),
+            Some(RecoveryCause::Diverged) if self.copy.is_none() => (last, None),
             Some(_) => (UNINITIALIZED, current_epoch),
         }
     }
@@ -407,7 +407,7 @@ impl VoteEligibility {
     /// `is_shared` is true if the leader has this server's last readable txn.
     pub(super) fn reason_to_keep(&self, is_shared: bool) -> Option<KeepReason> {
         match self.state {
-            _ if self.has_abandoned || self.is_pending() => Some(KeepReason::OtherHistory),
+            _ if self.has_abandoned || self.is_pending() => Some(KeepReason::Diverged),
             Eligibility::Recovering(RecoveryCause::Corrupt) if is_shared && !self.backs_best => Some(KeepReason::Superseded),
             Eligibility::Recovering(RecoveryCause::Corrupt) => Some(KeepReason::Corrupt),
             _ => None,

@@ -32,9 +32,9 @@ impl Learner {
                 // leader that shares no txn with this server therefore has a different history.
                 let shares_nothing = zxid == Zxid::ZERO && fingerprint.is_some() && core.eligibility.has_data() == Some(true);
                 if is_same == Some(false) || shares_nothing {
-                    self.send(Message::OtherHistory { is_established: false }.packet(self.epoch), outputs);
-                    core.eligibility.meets_other_history(self.leader, is_established, &core.membership);
-                    return Err(Reason::OtherHistory);
+                    self.send(Message::Diverged { is_established: false }.packet(self.epoch), outputs);
+                    core.eligibility.meets_diverged_data(self.leader, is_established, &core.membership);
+                    return Err(Reason::Diverged);
                 }
                 // A restored leader has no log, so it names its last txn without a fingerprint.
                 if (fingerprint.is_some() || zxid > Zxid::ZERO) && core.history.last().counter() > 0 {
@@ -45,9 +45,9 @@ impl Learner {
                     core.eligibility.meets_own_history();
                 }
             }
-            Message::OtherHistory { is_established } if self.phase <= LearnerPhase::Promised => {
-                core.eligibility.meets_other_history(self.leader, is_established, &core.membership);
-                return Err(Reason::OtherHistory);
+            Message::Diverged { is_established } if self.phase <= LearnerPhase::Promised => {
+                core.eligibility.meets_diverged_data(self.leader, is_established, &core.membership);
+                return Err(Reason::Diverged);
             }
             Message::Loss(record) if self.phase == LearnerPhase::Promised && record.epoch() <= self.epoch => {
                 self.withdraws_loss = false;
@@ -86,7 +86,7 @@ impl Learner {
         // A leader that has logged many txns since a recovery can no longer tell which of this server's txns the recovery discarded.
         let has_missed_recovery = may_be_discarded(Zxid::ZERO, core.current_epoch, self.epoch) && core.unused_restore().is_none();
         let may_be_only_copy = core.has_seen_rollback || (is_unconfirmed && has_missed_recovery);
-        let reason = reason.or(may_be_only_copy.then_some(KeepReason::OtherHistory));
+        let reason = reason.or(may_be_only_copy.then_some(KeepReason::Diverged));
         if let Some(reason) = reason.or(is_unconfirmed.then_some(KeepReason::Unconfirmed)) {
             outputs.push(Output::Storage(DiskOp::KeepFiles { reason, discarded: core.discarded(reason) }));
         }

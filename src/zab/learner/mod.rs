@@ -338,7 +338,7 @@ impl Learner {
             (phase, Packet::Unknown { type_code, data, .. }) if phase != LearnerPhase::Serving => {
                 Message::of_packet(type_code, data, Route::FromLeader).map_or(Ok(()), |(message, _)| self.compare(message, core, outputs))
             }
-            (LearnerPhase::Promised, _) if core.eligibility.is_diverged() => Err(Reason::OtherHistory),
+            (LearnerPhase::Promised, _) if core.eligibility.is_diverged() => Err(Reason::Diverged),
             // The DIFF shows that the ensemble has data, so this empty server may have been wiped. It reconnects for a snapshot, because
             // after a crash during a DIFF it would vote with a partial log.
             (LearnerPhase::Promised, Packet::Diff { zxid })

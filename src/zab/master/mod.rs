@@ -115,9 +115,9 @@ pub(super) trait LearnerMaster {
         let epoch = self.epoch();
         let is_established = self.is_established();
         let Some(handler) = self.learners().get(&link) else { return };
-        handler.signal(Message::OtherHistory { is_established }, epoch, outputs);
+        handler.signal(Message::Diverged { is_established }, epoch, outputs);
         if let Some(sid) = handler.sid.filter(|_| !is_established) {
-            core.eligibility.meets_other_history(sid, false, &core.membership);
+            core.eligibility.meets_diverged_data(sid, false, &core.membership);
         }
         self.close(link, CloseReason::OtherPast, outputs);
     }
@@ -152,7 +152,7 @@ pub(super) trait LearnerMaster {
                     self.catch_up(link, at, core, outputs);
                 }
             }
-            (Message::OtherHistory { .. }, Some(_)) => self.refuse(link, core, outputs),
+            (Message::Diverged { .. }, Some(_)) => self.refuse(link, core, outputs),
             (Message::Objects(objection), Some(handler)) if handler.stage == Stage::Syncing => {
                 handler.objection = Some(objection);
                 handler.stage = Stage::Waiting;

@@ -111,7 +111,7 @@ pub enum Message {
         is_established: bool,
     },
     /// The two servers have different histories.
-    OtherHistory {
+    Diverged {
         /// Whether a quorum has the sender's history.
         is_established: bool,
     },
@@ -221,7 +221,7 @@ impl Message {
             (4, _) => Self::Agree { asked_ms: stamp },
             (5, _) => Self::Ends { floor: zxid, fingerprint },
             (6, _) => Self::Common { zxid, fingerprint, is_established },
-            (7, _) => Self::OtherHistory { is_established },
+            (7, _) => Self::Diverged { is_established },
             (8, Route::FromLeader) => Self::LeaderTree(digest),
             (8, Route::FromLearner) => Self::UnusedRestore(digest),
             (8, Route::ElectionPort) => Self::Restored(RestoreClaim { data: digest, epoch, started_ms: start_time(stamp) }),
@@ -273,7 +273,7 @@ impl Message {
             Self::Agree { asked_ms } => number(4, asked_ms, 0),
             Self::Ends { floor, fingerprint } => fields(5, 0, flags(fingerprint, false), floor),
             Self::Common { zxid, fingerprint, is_established } => fields(6, 0, flags(fingerprint, is_established), zxid),
-            Self::OtherHistory { is_established } => number(7, 0, flags(None, is_established)),
+            Self::Diverged { is_established } => number(7, 0, flags(None, is_established)),
             Self::LeaderTree(data) | Self::UnusedRestore(data) => digest(8, 0, data),
             Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
                 SignalFields { epoch, ..digest(8, started_ms.unwrap_or(NOT_STARTED), data) }

@@ -420,7 +420,7 @@ impl Zab {
     /// Handles a voter's report of data loss, divergence or a digest mismatch.
     fn recovery_signal(&mut self, from: ServerId, message: Message, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         match message {
-            Message::OtherHistory { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
+            Message::Diverged { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
                 return self.vote_changed(now_ms);
             }
             Message::Restored(claim) => self.core.eligibility.hears_of_restore(from, claim),
@@ -534,19 +534,13 @@ impl Zab {
     #[cold]
     fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         use Message::{
-            Check, Checked, Differs, HealthReport, Holds, Loss, NewerVoter, OtherHistory, Resigns, Restored, SoleVoter, WasStandalone,
+            Check, Checked, Differs, Diverged, HealthReport, Holds, Loss, NewerVoter, Resigns, Restored, SoleVoter, WasStandalone,
         };
         if let HealthReport { .. } | Resigns | Check { .. } | Checked { .. } = message {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
-        if let Holds { .. }
-        | SoleVoter { .. }
-        | WasStandalone
-        | Loss(_)
-        | Restored(_)
-        | NewerVoter { .. }
-        | OtherHistory { .. }
-        | Differs(_) = message
+        if let Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | NewerVoter { .. } | Diverged { .. } | Differs(_) =
+            message
         {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
         }
@@ -603,7 +597,7 @@ impl Zab {
         };
         let is_rejected =
             reason == Reason::LeaderLost && matches!(&self.role, ZabRole::Learning(learner) if learner.is_rejected(&self.core));
-        let is_refused = is_rejected || matches!(reason, Reason::OtherHistory | Reason::EpochTooOld | Reason::LeaderMisbehaved);
+        let is_refused = is_rejected || matches!(reason, Reason::Diverged | Reason::EpochTooOld | Reason::LeaderMisbehaved);
         if self.is_serving() {
             self.core.vote_delay.forget_rejections();
             self.has_left_early = self.is_early(reason);

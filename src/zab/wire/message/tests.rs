@@ -65,7 +65,7 @@ fn recovery() -> Vec<Golden> {
         (Message::Ends { floor: Zxid(5), fingerprint: None }, ROUTES, 5, [7, 0, 0, 5]),
         (Message::Common { zxid: Zxid(5), fingerprint: Some(u32::MAX), is_established: false }, ROUTES, 6, [7, 0, 0x1_ffff_ffff, 5]),
         (Message::Common { zxid: Zxid(5), fingerprint: None, is_established: true }, ROUTES, 6, [7, 0, 0x2_0000_0000, 5]),
-        (Message::OtherHistory { is_established: true }, ROUTES, 7, [7, 0, 0x2_0000_0000, 0]),
+        (Message::Diverged { is_established: true }, ROUTES, 7, [7, 0, 0x2_0000_0000, 0]),
         (Message::LeaderTree(DIGEST), &[FromLeader], 8, [7, 0, -1, 5]),
         (Message::UnusedRestore(DIGEST), &[FromLearner], 8, [7, 0, -1, 5]),
         (restored(None), &[ElectionPort], 8, [4, -1, -1, 5]),
@@ -111,7 +111,7 @@ fn every_signal_has_its_released_bytes_on_each_route() {
 #[test]
 fn a_report_before_a_vote_is_stamped_with_the_round() {
     for (message, code, value, zxid) in
-        [(Message::OtherHistory { is_established: false }, 7, 0, 0), (Message::Loss(Zxid(5)), 31, 0, 5), (Message::WasStandalone, 32, 0, 0)]
+        [(Message::Diverged { is_established: false }, 7, 0, 0), (Message::Loss(Zxid(5)), 31, 0, 5), (Message::WasStandalone, 32, 0, 0)]
     {
         assert_eq!(sent_frame(message.output_before_vote(PEER, 6)), frame(code, [0, 6, value, zxid]));
     }
