@@ -49,7 +49,7 @@ mod zab;
 pub use core::{Recovered, Settings};
 pub use disk_op::{AdoptedEpoch, Discarded, DiskOp, KeepReason};
 pub(crate) use eligibility::data_loss;
-pub use eligibility::{ReadableCopy, RecoveryCause, RestoreRecord, Stake, StartFindings};
+pub use eligibility::{LossEstimate, ReadableCopy, RecoveryCause, RestoreRecord, StartFindings};
 pub use health::Vitals;
 pub use health::placement::Placement;
 pub use health::report::{EnsembleHealth, HealthFault, MemberHealth};

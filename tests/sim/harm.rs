@@ -253,7 +253,7 @@ impl World {
         let until = self.now + 3 * self.init_limit_ms();
         while self.run_until(until).is_some() {}
         let node = self.random.between(0, self.first.verifier.participants().len() as i64 - 1) as usize;
-        let hidden = self.nodes[node].zab.as_ref().and_then(|zab| zab.stake().hidden).map_or(Zxid::ZERO, |(_, hidden)| hidden);
+        let hidden = self.nodes[node].zab.as_ref().and_then(|zab| zab.loss_estimate().hidden).map_or(Zxid::ZERO, |(_, hidden)| hidden);
         assert_eq!(Some(hidden), self.nodes.iter().map(|node| node.disk.hidden).max(), "a member says what it waits for");
         self.say(|| format!("an operator gives up on {node}"));
         self.harms.must_wait = false;

@@ -14,7 +14,7 @@ use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WA
 use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, ReadableCopy, RecoveryCause, RestoreRecord, ServerState, Stake};
+use crate::zab::{self, LossEstimate, ReadableCopy, RecoveryCause, RestoreRecord, ServerState};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -30,18 +30,18 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
 /// Returns the [`WaitingView::reason`] and the explanation.
 fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
     let awaited = replica.ordering().voters_awaited()?;
-    let stake = replica.ordering().stake();
-    let loss = forced_loss(&stake, replica.ordering().own_id(), &awaited);
+    let estimate = replica.ordering().loss_estimate();
+    let loss = forced_loss(&estimate, replica.ordering().own_id(), &awaited);
     let accept_loss = format!("`{repair_command} --give-up`");
     if newer_voter(replica).is_some() && replica.ordering().state() == ServerState::Following {
         let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
         return Some(("lost", WaitingNote::new(text.to_owned(), None)));
     }
     if let Some(newer) = blocking_voter(replica) {
-        return Some(("lost", rollback_advice(newer, &awaited, &stake, &accept_loss, loss)));
+        return Some(("lost", rollback_advice(newer, &awaited, &estimate, &accept_loss, loss)));
     }
     if let silent @ [_, ..] = replica.ordering().silent_voters() {
-        return Some(("lost", silent_voter_advice(silent, stake.own)));
+        return Some(("lost", silent_voter_advice(silent, estimate.own)));
     }
     let (reason, why) = match replica.ordering().recovery_cause()? {
         RecoveryCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
@@ -49,17 +49,17 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
             let why = format!(
                 "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore and none of them \
                  reports newer writes. Without that majority, the data of any member that was not restored replaces it",
-                stake.own
+                estimate.own
             );
             ("lost", why)
         }
-        RecoveryCause::Lost if awaited.is_empty() && stake.best.or(stake.hidden).is_none() => {
+        RecoveryCause::Lost if awaited.is_empty() && estimate.best.or(estimate.hidden).is_none() => {
             let text = "this member has no vote: it has no database. It will copy the leader's data. If no member has any and \
                         db.autocreate=false, create the empty file `initialize` in the dataDir of each, and start them again";
             return Some(("lost", WaitingNote::new(text.to_owned(), None)));
         }
         RecoveryCause::Lost => ("lost", "it has no database".to_owned()),
-        RecoveryCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", stake.own)),
+        RecoveryCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", estimate.own)),
         RecoveryCause::Differs => {
             let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);
             let text = format!(
@@ -82,11 +82,11 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
                  has diverged, and a restart does not change that. If this member's data is correct, {remedy}. If the data of the others is \
                  correct, run {accept_loss} here."
             );
-            let loss = format!("all writes of this member, up to transaction {}; its files are kept", stake.own);
+            let loss = format!("all writes of this member, up to transaction {}; its files are kept", estimate.own);
             return Some((DIVERGED, WaitingNote::new(text, Some(loss))));
         }
     };
-    let (advice, loss) = recovery_advice(&awaited, &stake, &accept_loss, loss);
+    let (advice, loss) = recovery_advice(&awaited, &estimate, &accept_loss, loss);
     Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
 }
 
@@ -106,17 +106,17 @@ fn lacks_newer_voter(snap_dir: &Path, known: &RestoreRecord) -> bool {
 }
 
 /// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
-fn rollback_advice(newer: ServerId, awaited: &[ServerId], stake: &Stake, accept_loss: &str, loss: String) -> WaitingNote {
-    let keep = match stake.best {
+fn rollback_advice(newer: ServerId, awaited: &[ServerId], estimate: &LossEstimate, accept_loss: &str, loss: String) -> WaitingNote {
+    let keep = match estimate.best {
         _ if awaited.contains(&newer) => format!("start member {newer} or repair the connection to it, and run {accept_loss}"),
-        Some((_, last)) if last > stake.own => format!("run {accept_loss}"),
+        Some((_, last)) if last > estimate.own => format!("run {accept_loss}"),
         // The voter cannot become the leader, because it has no weight.
         _ => format!("back up member {newer}, and restore that backup; do not run {accept_loss}"),
     };
     let text = format!(
         "this member has no vote: it was restored to transaction {}, but member {newer} has newer writes. To roll back, repeat the \
          restore with --rollback on each restored member. To keep the newer writes, {keep}.",
-        stake.own
+        estimate.own
     );
     let loss = if awaited.contains(&newer) { format!("any write that member {newer} does not have") } else { loss };
     WaitingNote::new(text, Some(loss))
@@ -140,17 +140,17 @@ fn name_members(sids: &[ServerId]) -> String {
 }
 
 /// What `repair --give-up` may discard. The operator consents to this text, so it must never understate the loss.
-fn forced_loss(stake: &Stake, own: ServerId, awaited: &[ServerId]) -> String {
+fn forced_loss(estimate: &LossEstimate, own: ServerId, awaited: &[ServerId]) -> String {
     // An intact voter keeps proposing a candidate that has since stopped or lost its data. That vote hides how much the voter itself has.
-    if let Some((sid, last)) = stake.best.filter(|&(sid, last)| awaited.contains(&sid) || (sid == own && last > stake.own)) {
+    if let Some((sid, last)) = estimate.best.filter(|&(sid, last)| awaited.contains(&sid) || (sid == own && last > estimate.own)) {
         return format!("any write that no running member has, even before transaction {last}, the last that member {sid} had");
     }
-    let (best, last) = stake.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
+    let (best, last) = estimate.best.map_or(("no member".to_owned(), Zxid::ZERO), |(sid, last)| (format!("member {sid}"), last));
     format!("any write after transaction {last}, the last on the most up-to-date replica ({best})")
 }
 
 /// Returns the advice, and the possible loss if the advice offers to force recovery.
-fn recovery_advice(awaited: &[ServerId], stake: &Stake, accept_loss: &str, loss: String) -> (String, Option<String>) {
+fn recovery_advice(awaited: &[ServerId], estimate: &LossEstimate, accept_loss: &str, loss: String) -> (String, Option<String>) {
     if !awaited.is_empty() {
         let members = name_members(awaited);
         let advice = format!(
@@ -159,7 +159,7 @@ fn recovery_advice(awaited: &[ServerId], stake: &Stake, accept_loss: &str, loss:
         );
         return (advice, Some(loss));
     }
-    let Some((sid, hidden)) = stake.hidden else {
+    let Some((sid, hidden)) = estimate.hidden else {
         return ("It copies the data from a leader, or becomes the leader if it has the most up-to-date copy".to_owned(), None);
     };
     let extent = if hidden == ReadableCopy::UNKNOWN { "later transactions".to_owned() } else { format!("transactions up to {hidden}") };
@@ -265,8 +265,8 @@ mod tests {
     fn the_announced_loss_names_a_limit_only_if_a_running_member_has_that_txn() {
         let (own, other) = (ServerId(1), ServerId(5));
         let has_limit = |best, last, awaited: &[ServerId]| {
-            let stake = Stake { own: Zxid(9), best: Some((best, Zxid(last))), hidden: None };
-            forced_loss(&stake, own, awaited).starts_with("any write after transaction")
+            let estimate = LossEstimate { own: Zxid(9), best: Some((best, Zxid(last))), hidden: None };
+            forced_loss(&estimate, own, awaited).starts_with("any write after transaction")
         };
         assert!(has_limit(other, 20, &[ServerId(4)]));
         assert!(has_limit(own, 9, &[other]));

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::{Ballot, Elected, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
-use crate::zab::eligibility::{ABANDONED_UNUSED, Candidacy, HOLDS_COPY, Stake, UNINITIALIZED, Winner, has_restored_quorum, judge};
+use crate::zab::eligibility::{ABANDONED_UNUSED, Candidacy, HOLDS_COPY, LossEstimate, UNINITIALIZED, Winner, has_restored_quorum, judge};
 use crate::zab::membership::Membership;
 use crate::zab::output::Output;
 use crate::zab::wire::message::Message;
@@ -81,13 +81,13 @@ impl Election {
     }
 
     /// Reports which voter has the most recent data so far, and any later txns that corruption makes unreadable.
-    pub(in crate::zab) fn stake(
+    pub(in crate::zab) fn loss_estimate(
         &self,
         own: ServerId,
         report: Option<DataReport>,
         membership: &Membership,
         unreachable: &BTreeSet<ServerId>,
-    ) -> Stake {
+    ) -> LossEstimate {
         let others = membership.participants().into_iter().filter(|sid| !unreachable.contains(sid)).filter_map(|sid| self.present(sid));
         let claims: Vec<_> =
             others.map(|other| (other.sid, other.claim)).chain(report.map(|report| (own, Candidacy::of_report(own, report)))).collect();
@@ -150,8 +150,8 @@ impl Election {
         if has_restored_quorum(&claims, context.membership) {
             return None;
         }
-        let (verdict, stake) = judge(&claims, context.membership);
-        let verdict = verdict.filter(|_| stake.hidden.is_none() || claim.has_accepted_loss)?;
+        let (verdict, estimate) = judge(&claims, context.membership);
+        let verdict = verdict.filter(|_| estimate.hidden.is_none() || claim.has_accepted_loss)?;
         let voting: BTreeSet<_> = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
         if matches!(verdict, Winner::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
             return None;

@@ -9,7 +9,7 @@ use std::cmp::Reverse;
 use super::super::election::beats;
 use super::super::history::fingerprint;
 use super::super::membership::Membership;
-use super::{EMPTY, Stake};
+use super::{EMPTY, LossEstimate};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::notification::Vote;
 use crate::zab::wire::payloads::{DataReport, RecoveryClaim};
@@ -110,9 +110,9 @@ fn reports(claims: &[(ServerId, Candidacy)]) -> impl Iterator<Item = (ServerId, 
     claims.iter().filter_map(|(sid, claim)| if let Candidacy::Copy(report) = claim { Some((*sid, report)) } else { None })
 }
 
-/// Picks the voter with the newest data among those that may lead. The returned `Stake` tells whether that choice would lose txns that
-/// follow a corrupt record. The caller must set `Stake::own`.
-pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membership) -> (Option<Winner>, Stake) {
+/// Picks the voter with the newest data among those that may lead. The returned `LossEstimate` tells whether that choice would lose txns
+/// that follow a corrupt record. The caller must set `LossEstimate::own`.
+pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membership) -> (Option<Winner>, LossEstimate) {
     let may_lead = |sid: ServerId| membership.committed().verifier.weight(sid) != 0;
     let votes = claims.iter().filter_map(|(_, claim)| if let Candidacy::Vote(vote) = claim { Some(*vote) } else { None });
     let votes = votes.filter(|vote| may_lead(vote.leader));
@@ -138,5 +138,5 @@ pub(in crate::zab) fn judge(claims: &[(ServerId, Candidacy)], membership: &Membe
         .filter(|(_, report)| best.is_none_or(|(best, _)| report.exceeds(report.claim.hidden, best)))
         .map(|(sid, report)| (sid, report.claim.hidden))
         .max_by_key(|&(sid, hidden)| (hidden, sid));
-    (verdict, Stake { own: Zxid::ZERO, best: shown, hidden })
+    (verdict, LossEstimate { own: Zxid::ZERO, best: shown, hidden })
 }

@@ -77,7 +77,7 @@ pub struct StartFindings {
 
 /// The txns that would be kept and lost if an operator ran `repair --give-up` to continue with the data of the reachable voters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stake {
+pub struct LossEstimate {
     /// This server's last readable txn.
     pub own: Zxid,
     /// The reachable voter with the most recent data, and that voter's last txn.

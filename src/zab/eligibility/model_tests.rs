@@ -407,7 +407,7 @@ impl Model {
         }
         let sid = |other: usize| ServerId(((other + self.bounds.voters - index - 1) % self.bounds.voters + 1) as i64);
         let claims: Vec<_> = elements(present).map(|other| (sid(other), self.claim(state, other, sid(other)))).collect();
-        let (Some(Winner::Copy(winner) | Winner::Back(Vote { leader: winner, .. })), stake) = judge(&claims, &self.membership) else {
+        let (Some(Winner::Copy(winner) | Winner::Back(Vote { leader: winner, .. })), estimate) = judge(&claims, &self.membership) else {
             return;
         };
         if winner != sid(index) {
@@ -415,7 +415,7 @@ impl Model {
         }
         let mut next = *state;
         elements(present).for_each(|other| next.servers[other] = state.servers[other].looking());
-        let is_forced = stake.hidden.is_some() || (present != self.all() && !self.makes(Mistake::RanksOnlyAQuorum));
+        let is_forced = estimate.hidden.is_some() || (present != self.all() && !self.makes(Mistake::RanksOnlyAQuorum));
         if is_forced {
             next.past.was_forced = true;
             // A winner that has lost its epoch files can still be outvoted by an absent voter that returns before the next election.

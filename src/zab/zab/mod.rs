@@ -20,7 +20,7 @@ use super::core::Core;
 use super::disk_op::DiskOp;
 use super::election::{Elected, Election};
 use super::eligibility::data_loss::epoch_after_loss;
-use super::eligibility::{EMPTY, Mismatch, RecoveryCause, Stake};
+use super::eligibility::{EMPTY, LossEstimate, Mismatch, RecoveryCause};
 use super::input::{Input, LinkId, SyncId};
 use super::leader::lease::UNLIMITED;
 use super::leader::restore_point::RestorePoint;
@@ -391,15 +391,15 @@ impl Zab {
 
     /// Which server would lead, and which txns would be lost, if an operator ended the wait for absent voters now (`repair --give-up`).
     #[must_use]
-    pub fn stake(&self) -> Stake {
+    pub fn loss_estimate(&self) -> LossEstimate {
         let Core { own, membership, unreachable, eligibility, history, .. } = &self.core;
         let last = eligibility.last_readable(history.last());
-        let stake = if let ZabRole::Looking(election) = &self.role {
-            election.stake(*own, eligibility.report(history.last()), membership, unreachable)
+        let estimate = if let ZabRole::Looking(election) = &self.role {
+            election.loss_estimate(*own, eligibility.report(history.last()), membership, unreachable)
         } else {
-            Stake::default()
+            LossEstimate::default()
         };
-        Stake { own: last.max(Zxid::ZERO), ..stake }
+        LossEstimate { own: last.max(Zxid::ZERO), ..estimate }
     }
 
     fn digest_differs(&mut self, difference: Difference, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
@@ -734,7 +734,7 @@ impl Zab {
         let known = accepted.max(election.highest_reported_epoch());
         let may_lose_txns = election.may_lose_txns;
         if election.is_best {
-            let raised = may_lose_txns.then(|| self.core.eligibility.skip_epochs(self.stake().own, known));
+            let raised = may_lose_txns.then(|| self.core.eligibility.skip_epochs(self.loss_estimate().own, known));
             if let Some(epoch) = raised {
                 self.core.store_loss(epoch.zxid(), outputs);
             }
