@@ -38,7 +38,7 @@ pub fn seeds() -> Vec<Seed> {
     seeds.push(("log", "torn".to_owned(), [&[0], &file[..file.len() - 7]].concat()));
     seeds.push(("log", "padded".to_owned(), [&[0], file.as_slice(), &[0; 64]].concat()));
     seeds.extend(snapshots());
-    let stream = stream::sound();
+    let stream = stream::valid();
     seeds.push(("stream", "sound".to_owned(), [&[4], stream.as_slice()].concat()));
     seeds.push(("stream", "packets".to_owned(), [&[255], stream.as_slice(), &[0, 0, 0, 10, 0, 0]].concat()));
     seeds.push(("stream", "cut".to_owned(), [&[0], &stream[..stream.len() - 9]].concat()));

@@ -72,7 +72,7 @@ fn installed((fs, received): Arrived) -> Option<u64> {
 
 /// A valid stream, for the corpus.
 #[must_use]
-pub fn sound() -> Vec<u8> {
+pub fn valid() -> Vec<u8> {
     let mut state = small_tree();
     let mut stream = Vec::new();
     let walk = state.begin_snapshot(&[(paddock::ids::SessionId(0x0100_0000_0000_0055), 9000)], &mut stream).walk;

@@ -87,8 +87,8 @@ impl Journal {
                 return Ok(Some(format!("{} is missing, or does not hold {epoch}", self.options.snap_dir.join(name).display())));
             }
         }
-        let is_sound = self.log.has_intact_mark(fs, self.options.is_member)?;
-        Ok((!is_sound).then(|| format!("{} is missing or damaged", self.options.log_dir.join(MARK_NAME).display())))
+        let is_intact = self.log.has_intact_mark(fs, self.options.is_member)?;
+        Ok((!is_intact).then(|| format!("{} is missing or damaged", self.options.log_dir.join(MARK_NAME).display())))
     }
 
     /// Treats the txns up to `last` as logged, although their write failed or went to a deleted file. The caller must then rewrite the

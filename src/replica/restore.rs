@@ -314,7 +314,7 @@ mod tests {
     /// A fuzzy snapshot from a ZooKeeper leader contains a later txn, so digests cannot match until that txn is replayed.
     #[test]
     fn digests_are_verified_from_the_end_of_a_fuzzy_snapshot() {
-        let mut sound = Restored::new(1, OwnerRules::default(), true);
+        let mut intact = Restored::new(1, OwnerRules::default(), true);
         let anyone = || Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } };
         let body = |path: &'static str, parent_c_version| {
             let (path, acl) = (Some(path.into()), Some(vec![anyone()]));
@@ -323,8 +323,8 @@ mod tests {
         let mut txns = Vec::new();
         for (zxid, path) in [(1, "/a"), (2, "/b"), (3, "/c"), (4, "/d")] {
             let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 1, type_: OpCode::CREATE.0 };
-            sound.txn(&txn::encode(&header, &body(path, zxid as i32), None)).expect("a txn");
-            let digest = txn::TxnDigest { version: crate::tree::digest::DIGEST_VERSION, tree_digest: sound.tree.digest() as i64 };
+            intact.txn(&txn::encode(&header, &body(path, zxid as i32), None)).expect("a txn");
+            let digest = txn::TxnDigest { version: crate::tree::digest::DIGEST_VERSION, tree_digest: intact.tree.digest() as i64 };
             txns.push(txn::encode(&header, &body(path, zxid as i32), Some(digest)));
         }
         let mut wrong_last = txns.clone();

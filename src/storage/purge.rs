@@ -11,7 +11,7 @@ use super::log::needed::lower_base;
 use super::names::{SnapshotName, list_logs, list_snapshots};
 use super::paced_removal::remove_paced;
 use super::replacement;
-use super::snapshot::is_sound;
+use super::snapshot::is_intact;
 use crate::ids::Zxid;
 
 /// What a purge keeps.
@@ -109,7 +109,7 @@ fn older_than(
 fn newest_intact(fs: &dyn FileSystem, dir: &Path, snapshots: &[SnapshotName], count: usize) -> Result<Vec<SnapshotName>, StorageError> {
     let mut intact = Vec::new();
     for snapshot in snapshots {
-        if is_sound(fs, &dir.join(&snapshot.name), snapshot.compression)? {
+        if is_intact(fs, &dir.join(&snapshot.name), snapshot.compression)? {
             intact.push(snapshot.clone());
         }
         if intact.len() == count {

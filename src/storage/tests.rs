@@ -547,13 +547,13 @@ fn flip_bits_in_a_copy(zeros: usize, step: usize) {
     let last = || inspect(&*fs(), &options(other.path()), &mut Seen::default()).map(|found| found.last_zxid).ok();
     assert_eq!(last(), Some(Zxid(4)));
     for (name, len) in [("log.1", 16 + 2 * 63), ("log.3", 16 + 2 * (63 + zeros))] {
-        let sound = std::fs::read(other.path().join(name)).expect("readable");
+        let intact = std::fs::read(other.path().join(name)).expect("readable");
         let file = std::fs::OpenOptions::new().write(true).open(other.path().join(name)).expect("there");
         let put = |at: usize, byte| std::os::unix::fs::FileExt::write_all_at(&file, &[byte], at as u64).expect("writable");
         for (at, bit) in (0..len).step_by(step).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
-            put(at, sound[at] ^ (1 << bit));
+            put(at, intact[at] ^ (1 << bit));
             assert!(last().is_none_or(|last| last == Zxid(4)), "{name}, byte {at}, bit {bit}");
-            put(at, sound[at]);
+            put(at, intact[at]);
         }
     }
 }

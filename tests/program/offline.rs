@@ -56,10 +56,10 @@ fn log_corruption_is_reported_at_the_affected_record() {
     let path = &files(&dir, "log.")[0];
     let offsets = boundaries(path);
     let end = offsets[offsets.len() - 1];
-    let sound = fs::read(path).expect("readable");
+    let intact = fs::read(path).expect("readable");
     assert!(verify::log(&RealFileSystem, path).expect("readable").faults.is_empty() && offsets.len() > 5);
     for at in (0..end as usize).filter(|at| !(4..16).contains(at)) {
-        let mut corrupt = sound.clone();
+        let mut corrupt = intact.clone();
         corrupt[at] ^= 1 << (at % 8);
         fs::write(path, &corrupt).expect("writable");
         let faults = verify::log(&RealFileSystem, path).expect("readable").faults;
@@ -67,19 +67,19 @@ fn log_corruption_is_reported_at_the_affected_record() {
         assert_eq!(faults.first().map(|fault| fault.offset), Some(record), "byte {at}: {faults:?}");
     }
     for len in 16..end {
-        fs::write(path, &sound[..len as usize]).expect("writable");
+        fs::write(path, &intact[..len as usize]).expect("writable");
         let facts = verify::log(&RealFileSystem, path).expect("readable");
         let whole = offsets.iter().skip(1).filter(|end| **end <= len).count() as u64;
         let behind = offsets.iter().rfind(|offset| **offset <= len).copied().unwrap_or(0) as usize;
         // A record starts with zeros, so a file truncated within them looks like a log with preallocated space.
-        let is_sound = sound[behind..len as usize].iter().all(|byte| *byte == 0);
-        assert_eq!((facts.txn_count, facts.faults.is_empty()), (whole, is_sound), "{len} bytes");
+        let is_intact = intact[behind..len as usize].iter().all(|byte| *byte == 0);
+        assert_eq!((facts.txn_count, facts.faults.is_empty()), (whole, is_intact), "{len} bytes");
     }
 }
 
 /// ZooKeeper 3.10.0 wrote this file while it applied txn 0x3b. A znode has that txn, but the name and the digest belong to txn 0x3a.
 #[test]
-fn a_snapshot_that_includes_the_txn_in_progress_is_sound() {
+fn a_snapshot_that_includes_the_txn_in_progress_is_intact() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/program/fuzzy/snapshot.3a");
     assert_eq!(verify::snapshot(&RealFileSystem, &path).expect("sound").digest_check, DigestCheck::Later(Zxid(0x3b)));
 }
@@ -89,11 +89,11 @@ fn snapshot_corruption_is_detected_at_every_byte() {
     for kind in ["standalone", "gzip", "snappy"] {
         let dir = server(kind);
         let path = &files(&dir, "snapshot.")[0];
-        let sound = fs::read(path).expect("readable");
+        let intact = fs::read(path).expect("readable");
         let facts = verify::snapshot(&RealFileSystem, path).expect("sound");
         assert_ne!(facts.digest_check, DigestCheck::Wrong);
-        for at in 0..sound.len() {
-            let mut corrupt = sound.clone();
+        for at in 0..intact.len() {
+            let mut corrupt = intact.clone();
             corrupt[at] ^= 1 << (at % 8);
             fs::write(path, &corrupt).expect("writable");
             match verify::snapshot(&RealFileSystem, path) {
@@ -102,7 +102,7 @@ fn snapshot_corruption_is_detected_at_every_byte() {
                 Ok(found) => assert!(kind != "standalone" && found == facts, "{kind}, byte {at}"),
                 Err(error) => panic!("{kind}, byte {at}: {error}"),
             }
-            fs::write(path, &sound[..at]).expect("writable");
+            fs::write(path, &intact[..at]).expect("writable");
             match verify::snapshot(&RealFileSystem, path) {
                 Err(StorageError::SnapshotCorrupt { offset, .. }) => assert!(kind != "standalone" || offset <= at as u64),
                 // A file that ends right after a section's checksum is valid, because older ZooKeeper versions write no further sections.

@@ -33,9 +33,9 @@ fn is_harmed(node: &Node) -> bool {
 
 /// Injects a disk fault into an intact server, if the other intact servers form a quorum. Returns whether it did.
 pub fn strike(world: &mut World, node: usize) -> bool {
-    let sound = (0..world.nodes.len()).filter(|&other| other != node && !is_harmed(&world.nodes[other]));
-    let sound: BTreeSet<ServerId> = sound.map(|other| ServerId(other as i64 + 1)).collect();
-    if !world.membership.contains_quorum(&sound) || is_harmed(&world.nodes[node]) {
+    let unharmed = (0..world.nodes.len()).filter(|&other| other != node && !is_harmed(&world.nodes[other]));
+    let unharmed: BTreeSet<ServerId> = unharmed.map(|other| ServerId(other as i64 + 1)).collect();
+    if !world.membership.contains_quorum(&unharmed) || is_harmed(&world.nodes[node]) {
         return false;
     }
     world.crash(node);

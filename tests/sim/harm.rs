@@ -181,7 +181,7 @@ impl World {
     /// Whether Paddock guarantees to survive this fault. The intact servers must form a quorum. If all affected servers are empty, it is
     /// enough that they do not form a quorum, because every write then still has an intact copy.
     fn is_covered(&self, node: usize, harm: Harm) -> bool {
-        let (harmed, sound): (Vec<&Node>, Vec<&Node>) =
+        let (harmed, unharmed): (Vec<&Node>, Vec<&Node>) =
             self.nodes.iter().partition(|other| other.id == self.nodes[node].id || other.is_harmed());
         let ids = |nodes: &[&Node]| nodes.iter().map(|node| node.id).collect::<BTreeSet<ServerId>>();
         if harm == Harm::WrongValue {
@@ -190,11 +190,11 @@ impl World {
         }
         if self.changes.is_some() {
             // All servers must be running, because a stopped server may have a different configuration.
-            let can_do_without = |node: &Node| node.zab.as_ref().is_some_and(|zab| zab.membership().contains_quorum(&ids(&sound)));
+            let can_do_without = |node: &Node| node.zab.as_ref().is_some_and(|zab| zab.membership().contains_quorum(&ids(&unharmed)));
             return self.nodes.iter().all(|node| can_do_without(node) && (!node.is_harmed() || !node.disk.was_lost));
         }
         let are_blank = harm == Harm::LoseEverything && harmed.iter().all(|other| other.id == self.nodes[node].id || other.disk.is_blank());
-        self.first.verifier.contains_quorum(&ids(&sound)) || (are_blank && !self.first.verifier.contains_quorum(&ids(&harmed)))
+        self.first.verifier.contains_quorum(&ids(&unharmed)) || (are_blank && !self.first.verifier.contains_quorum(&ids(&harmed)))
     }
 
     /// The results of the server's startup checks.

@@ -840,9 +840,10 @@ impl World {
         let Some(zab) = &self.nodes[node].zab else { return };
         let zxid = zab.next_zxid();
         // The leader may not know yet that a server has lost its data. If the new quorum needed that server, no leader could be elected.
-        let sound = self.nodes.iter().filter(|node| !node.is_harmed()).map(|node| node.id).collect();
-        let can =
-            |next: Configuration| !zab.membership().is_changing() && zab.is_quorum_in_sync(&next) && next.verifier.contains_quorum(&sound);
+        let unharmed = self.nodes.iter().filter(|node| !node.is_harmed()).map(|node| node.id).collect();
+        let can = |next: Configuration| {
+            !zab.membership().is_changing() && zab.is_quorum_in_sync(&next) && next.verifier.contains_quorum(&unharmed)
+        };
         if members::proposed(number, zxid).is_some_and(can) {
             self.next_id += 1;
             self.change_count += 1;

@@ -53,7 +53,7 @@ const FILES_BESIDES: u64 = 64;
 /// Runs the benchmark and prints the result; errors go to standard error.
 pub fn run(arguments: &Arguments) -> ExitCode {
     match run_all(arguments) {
-        Ok((result, is_sound)) => console::finish(result, if is_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
+        Ok((result, is_successful)) => console::finish(result, if is_successful { ExitCode::SUCCESS } else { ExitCode::FAILURE }),
         Err(error) => {
             console::message(format_args!("paddock: {error}"));
             if matches!(error, BenchError::Argument { .. } | BenchError::Servers(_)) {
@@ -79,7 +79,7 @@ fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
         } else {
             format!("{}\n{}", report::headline(&plan, &servers.text), report::table(&outcome))
         };
-        return Ok((result, is_sound(&plan, &outcome)));
+        return Ok((result, is_successful(&plan, &outcome)));
     };
     let targets = [&servers, &other];
     let (outcomes, rounds) = run_in_turns(targets, &plan, arguments.rounds)?;
@@ -90,10 +90,10 @@ fn run_all(arguments: &Arguments) -> Result<(String, bool), BenchError> {
     } else {
         format!("{}\n{}", report::headline(&plan, "two targets alternately"), report::compare_table(names, outcomes, rounds))
     };
-    Ok((result, outcomes.into_iter().all(|outcome| is_sound(&plan, outcome))))
+    Ok((result, outcomes.into_iter().all(|outcome| is_successful(&plan, outcome))))
 }
 
-fn is_sound(plan: &RunPlan, outcome: &RunResult) -> bool {
+fn is_successful(plan: &RunPlan, outcome: &RunResult) -> bool {
     if plan.workload == Workload::Fill {
         return outcome.stats.disorder == 0 && outcome.stats.failures() == 0 && !interrupt::requested();
     }

@@ -43,8 +43,8 @@ impl Variables {
     /// Parses the first set variable as an HTTP or HTTPS URL. The error omits the value, which may contain a password.
     pub(crate) fn url(&self, names: &[&str]) -> Result<Option<Uri>, String> {
         let Some((name, text)) = self.first(names) else { return Ok(None) };
-        let is_sound = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty());
-        let url = text.parse().ok().filter(is_sound);
+        let is_valid = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.host().is_some_and(|host| !host.is_empty());
+        let url = text.parse().ok().filter(is_valid);
         url.map(Some).ok_or_else(|| format!("{name} is not a URL with http:// or https:// and a host name"))
     }
 

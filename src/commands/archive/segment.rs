@@ -74,8 +74,8 @@ fn first_of(records: &[u8]) -> Option<LoggedTxn<'_>> {
     let (length, rest) = rest.split_first_chunk()?;
     let payload = rest.get(..u32::from_be_bytes(*length) as usize)?;
     let record = records.get(..=RECORD_HEADER_BYTES + payload.len())?;
-    let is_sound = u64::from_be_bytes(*checksum) == u64::from(simd_adler32::adler32(&payload)) && record.ends_with(b"B");
-    is_sound.then_some(LoggedTxn { head: TxnHead(*payload.first_chunk()?), payload, record })
+    let is_intact = u64::from_be_bytes(*checksum) == u64::from(simd_adler32::adler32(&payload)) && record.ends_with(b"B");
+    is_intact.then_some(LoggedTxn { head: TxnHead(*payload.first_chunk()?), payload, record })
 }
 
 /// Checks that the txns follow `after` and each other.

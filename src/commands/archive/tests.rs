@@ -194,11 +194,11 @@ fn corruption_never_restores_a_wrong_state_and_verify_detects_every_lost_restore
     let written = archive_of_twelve_txns();
     let moments: Vec<_> = (0..=12).map(|count| (time_of(count), count)).collect();
     for file in written.files().into_iter().filter(|file| !file.ends_with(catalog::MARKER)) {
-        let sound = fs::read(&file).expect("readable");
-        let flipped = [&sound[..sound.len() / 2], &[sound[sound.len() / 2] ^ 4], &sound[sound.len() / 2 + 1..]].concat();
+        let intact = fs::read(&file).expect("readable");
+        let flipped = [&intact[..intact.len() / 2], &[intact[intact.len() / 2] ^ 4], &intact[intact.len() / 2 + 1..]].concat();
         let other =
             fs::read(written.dir.path().join(LineId(1).segment(Zxid(if file.ends_with("log.0000000000000003.gz") { 0 } else { 3 }))));
-        for content in [None, Some(Vec::new()), Some(sound[..sound.len() - 2].to_vec()), Some(flipped), other.ok()] {
+        for content in [None, Some(Vec::new()), Some(intact[..intact.len() - 2].to_vec()), Some(flipped), other.ok()] {
             content.as_ref().map_or_else(|| fs::remove_file(&file), |content| fs::write(&file, content)).expect("writable");
             for (moment, count) in &moments {
                 assert!(written.count(*moment).ok().is_none_or(|found| found == *count), "{} {moment}", file.display());
@@ -206,7 +206,7 @@ fn corruption_never_restores_a_wrong_state_and_verify_detects_every_lost_restore
             assert!(written.count(Moment::End).ok().is_none_or(|found| found == 12), "{}", file.display());
             assert!(written.verify().is_err() || file.extension().is_some_and(|end| end == "json"), "{} {content:?}", file.display());
         }
-        fs::write(&file, sound).expect("writable");
+        fs::write(&file, intact).expect("writable");
     }
 }
 

@@ -381,8 +381,8 @@ fn a_backup_that_was_changed_is_refused() {
     let backup = place.newest();
     let (log, manifest) = (backup.join("version-2/log.1"), backup.join("backup.json"));
     let text = fs::read_to_string(&manifest).expect("text");
-    let sound = fs::read(&log).expect("a log");
-    let mut flipped = sound.clone();
+    let intact = fs::read(&log).expect("a log");
+    let mut flipped = intact.clone();
     flipped[40] ^= 1;
     let refused = |reason: &str| {
         let why = why(place.restore(&backup, "target", None, None));
@@ -391,11 +391,11 @@ fn a_backup_that_was_changed_is_refused() {
     };
     fs::write(&log, flipped).expect("writable");
     refused("log.1 has a checksum mismatch");
-    fs::write(&log, &sound[..50]).expect("writable");
+    fs::write(&log, &intact[..50]).expect("writable");
     refused("log.1 has 50 bytes instead of");
     fs::remove_file(&log).expect("writable");
     refused("log.1 is missing");
-    fs::write(&log, sound).expect("writable");
+    fs::write(&log, intact).expect("writable");
     fs::write(backup.join("version-2/log.4"), "").expect("writable");
     refused("log.4 does not belong to the backup");
     fs::write(&manifest, text.replace("\"format\": 1", "\"format\": 2")).expect("writable");

@@ -294,7 +294,7 @@ pub(super) fn run_snapshots(fs: &dyn FileSystem, arguments: &Verify, printer: &m
     let mut code = OK;
     for file in &arguments.files {
         let name = file.to_string_lossy();
-        let (is_sound, text, value) = match (!file.join(VERSION_DIR).is_dir()).then(|| snapshot(fs, file)).transpose() {
+        let (is_intact, text, value) = match (!file.join(VERSION_DIR).is_dir()).then(|| snapshot(fs, file)).transpose() {
             Ok(None) => disk_store::verify(fs, file)?,
             Ok(Some(facts)) => (facts.digest_check != DigestCheck::Wrong, snapshot_text(&name, &facts), snapshot_json(&name, &facts)),
             Err(StorageError::SnapshotCorrupt { offset, reason, .. }) => {
@@ -303,7 +303,7 @@ pub(super) fn run_snapshots(fs: &dyn FileSystem, arguments: &Verify, printer: &m
             }
             Err(error) => return Err(error.into()),
         };
-        if !is_sound {
+        if !is_intact {
             code = CORRUPT;
         }
         printer.print(&if arguments.json { json_line(&value) } else { text })?;

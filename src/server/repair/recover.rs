@@ -84,7 +84,7 @@ pub(in crate::server) fn recover(data: &Data, settings: &Config, started: Instan
             recovery.after_corruption(corruption)
         }
         Err(corruption) if corruption.is_corruption() => Err(refusal(corruption, &data.repairs)),
-        sound => sound,
+        intact => intact,
     }
 }
 

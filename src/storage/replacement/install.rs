@@ -14,7 +14,7 @@ use crate::storage::fs::FileSystem;
 use crate::storage::names::{install_name, snapshot_name};
 use crate::storage::recovery::{RecoveryOptions, Restore};
 use crate::storage::snapshot::codec::Compression;
-use crate::storage::snapshot::{is_sound, read_snapshot};
+use crate::storage::snapshot::{is_intact, read_snapshot};
 
 /// A complete received snapshot, durable under a temporary name. Its file is removed if this is dropped before the installation.
 pub struct ReceivedSnapshot {
@@ -87,7 +87,7 @@ pub(in crate::storage) fn check(
     compression: Compression,
 ) -> Result<(), StorageError> {
     let path = options.snap_dir.join(install_name(zxid, compression));
-    if is_sound(fs, &path, compression)? { Ok(()) } else { Err(StorageError::InstallCorrupt { path }) }
+    if is_intact(fs, &path, compression)? { Ok(()) } else { Err(StorageError::InstallCorrupt { path }) }
 }
 
 /// Gives a received snapshot its final name, and removes all other snapshots and logs. May be repeated after a crash.

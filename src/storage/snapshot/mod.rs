@@ -245,7 +245,7 @@ impl Restore for Nothing {
 ///
 /// # Errors
 /// When the file cannot be opened.
-pub(super) fn is_sound(fs: &dyn FileSystem, path: &Path, compression: Compression) -> Result<bool, StorageError> {
+pub(super) fn is_intact(fs: &dyn FileSystem, path: &Path, compression: Compression) -> Result<bool, StorageError> {
     match read_snapshot(fs, path, compression, &mut Nothing) {
         Ok(_) => Ok(true),
         Err(StorageError::SnapshotCorrupt { .. }) => Ok(false),

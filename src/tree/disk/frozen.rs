@@ -6,7 +6,7 @@ use std::sync::Arc;
 use paddock_engine::{Batch, Engine, EngineView, Visit};
 
 use super::head::Head;
-use super::layout::{self, ACL, DATA, OWNED, ZNODE, ZnodeRecord, path_key, sound};
+use super::layout::{self, ACL, DATA, OWNED, ZNODE, ZnodeRecord, expect_intact, path_key};
 use crate::tree::acl::{AclId, AclList, AclTable};
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::node_digest;
@@ -136,7 +136,7 @@ impl FrozenTree {
             return AclTable::default().list(id);
         }
         let key = layout::number_key(ACL, id.0.into());
-        Arc::new(AclList::new(sound(&*self.engine, &key, self.get(&key).and_then(|value| layout::decode_acl(&value)))))
+        Arc::new(AclList::new(expect_intact(&*self.engine, &key, self.get(&key).and_then(|value| layout::decode_acl(&value)))))
     }
 
     /// Visits the children of a znode whose names come after `after`, each with its name, in the order of their bytes.
@@ -166,7 +166,7 @@ impl FrozenTree {
             return record.data.as_deref().map(Cow::Borrowed);
         }
         let key = path_key(DATA, path);
-        Some(sound(&*self.engine, &key, self.get(&key)).into())
+        Some(expect_intact(&*self.engine, &key, self.get(&key)).into())
     }
 
     /// Number of descendants.
@@ -200,7 +200,7 @@ impl FrozenTree {
         // Containers and TTL znodes have negative owner values.
         self.scan(&layout::number_key(OWNED, CONTAINER_OWNER), &[OWNED + 1], &mut |key, mut value| {
             let entry = layout::split_number_key(key).zip(layout::take_numbers(&mut value));
-            let ((owner, path), [mtime, cversion, child_count]) = sound(&*self.engine, key, entry);
+            let ((owner, path), [mtime, cversion, child_count]) = expect_intact(&*self.engine, key, entry);
             if due.len() < most && child_count == 0 && self.rules.kind(owner).is_due(now_ms - mtime, cversion as i32, never_used_ms) {
                 due.push(path.to_owned());
                 path_bytes += path.len();

@@ -126,18 +126,18 @@ pub(super) fn take_numbers<const N: usize>(bytes: &mut &[u8]) -> Option<[i64; N]
 }
 
 /// Unwraps a decoded entry. Stops the server if the entry passed the engine's checksum but could not be decoded.
-pub(super) fn sound<T>(engine: &dyn Engine, key: &[u8], decoded: Option<T>) -> T {
+pub(super) fn expect_intact<T>(engine: &dyn Engine, key: &[u8], decoded: Option<T>) -> T {
     decoded.unwrap_or_else(|| engine.fail(&format!("the entry \"{}\" is missing or damaged", key[..key.len().min(200)].escape_ascii())))
 }
 
 /// The path in the key of a znode.
 pub(super) fn path_of<'a>(engine: &dyn Engine, key: &'a [u8]) -> &'a str {
-    sound(engine, key, key.get(if key.get(1) == Some(&DEEP) { 6.. } else { 2.. }).and_then(|path| str::from_utf8(path).ok()))
+    expect_intact(engine, key, key.get(if key.get(1) == Some(&DEEP) { 6.. } else { 2.. }).and_then(|path| str::from_utf8(path).ok()))
 }
 
 /// Path and record of a znode's entry.
 pub(super) fn znode_entry<'a>(engine: &dyn Engine, key: &'a [u8], value: &'a [u8]) -> (&'a str, ZnodeRecord<'a>) {
-    (path_of(engine, key), sound(engine, key, ZnodeRecord::decode(value)))
+    (path_of(engine, key), expect_intact(engine, key, ZnodeRecord::decode(value)))
 }
 
 /// Whether a name ends in a sequence number that a parent with this cversion has not given out yet.

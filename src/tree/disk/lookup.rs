@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use paddock_engine::NeedsDisk;
 
 use super::cache::DiskState;
-use super::layout::{self, DATA, ZNODE, ZnodeRecord, path_key, sound};
+use super::layout::{self, DATA, ZNODE, ZnodeRecord, expect_intact, path_key};
 use super::slots::CacheFlags;
 use crate::tree::data_tree::DataTree;
 use crate::tree::path;
@@ -31,7 +31,7 @@ impl DiskState {
     /// Reads separately stored data from the engine. The write buffer must not have a newer value.
     pub(in crate::tree) fn read_data(&self, path: &str) -> Vec<u8> {
         let key = path_key(DATA, path);
-        sound(&*self.engine, &key, self.read(&key))
+        expect_intact(&*self.engine, &key, self.read(&key))
     }
 }
 
@@ -67,7 +67,7 @@ impl DataTree {
             disk.absent.insert(self.store.hash_of(path), path);
             return None;
         };
-        let record = sound(&*disk.engine, &key, ZnodeRecord::decode(&value));
+        let record = expect_intact(&*disk.engine, &key, ZnodeRecord::decode(&value));
         disk.check_record(path, &record);
         Some(record.into_owned())
     }
@@ -78,7 +78,7 @@ impl DataTree {
         let record = self.read_uncached(path)?;
         let (mut parent, cached_len) = self.cached_ancestor(path);
         for ancestor in ancestors_beyond(path, cached_len) {
-            let record = sound(&*self.disk().engine, ancestor.as_bytes(), self.read_uncached(ancestor));
+            let record = expect_intact(&*self.disk().engine, ancestor.as_bytes(), self.read_uncached(ancestor));
             parent = self.cache(Some(parent), ancestor, &record);
         }
         Some(self.cache(Some(parent), path, &record))

@@ -7,7 +7,7 @@ use paddock_engine::Engine;
 use super::cache::DiskState;
 use super::fetch::{Fetch, Need};
 use super::head::{Head, HeadError};
-use super::layout::{self, ACL, ACL_USES, OWNED, SESSION, UNCOUNTED, ZNODE, sound, split_number_key};
+use super::layout::{self, ACL, ACL_USES, OWNED, SESSION, UNCOUNTED, ZNODE, expect_intact, split_number_key};
 use crate::ids::SessionId;
 use crate::tree::acl::AclId;
 use crate::tree::data_tree::DataTree;
@@ -33,7 +33,7 @@ pub struct DiskOptions {
 fn entries<T>(engine: &dyn Engine, kind: u8, decode: fn(&[u8], &[u8]) -> Option<T>) -> Vec<T> {
     let mut found = Vec::new();
     engine.view().scan(&[kind], &[kind + 1], &mut |key, value| {
-        found.push(sound(engine, key, decode(key, value)));
+        found.push(expect_intact(engine, key, decode(key, value)));
         true
     });
     found
@@ -49,7 +49,7 @@ fn visit_ephemerals(engine: &dyn Engine, rules: OwnerRules, mut visit: impl FnMu
     let mut next = Some(0);
     while let Some(first) = next.take() {
         view.scan(&layout::number_key(OWNED, first), &[OWNED + 1], &mut |key, _| {
-            let (owner, path) = sound(engine, key, split_number_key(key));
+            let (owner, path) = expect_intact(engine, key, split_number_key(key));
             let last_skipped = match rules.kind(owner) {
                 OwnerKind::Ephemeral(_) => {
                     visit(path);
@@ -96,7 +96,7 @@ impl DataTree {
         fetch.run();
         self.admit(fetch);
         for path in paths {
-            sound(engine, path.as_bytes(), self.load(&path));
+            expect_intact(engine, path.as_bytes(), self.load(&path));
         }
     }
 
@@ -118,7 +118,7 @@ impl DataTree {
             tree.acls.add_uses(AclId(id as u32), uses as u64);
         }
         let key = layout::path_key(ZNODE, "");
-        let root = sound(engine, &key, engine.get(&key));
+        let root = expect_intact(engine, &key, engine.get(&key));
         tree.cache(None, "", &layout::znode_entry(engine, &key, &root).1);
         tree.load(path::CONFIG);
         if let Some(quotas) = tree.load(path::QUOTA) {

@@ -53,19 +53,19 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_found() {
-        let sound: Vec<u8> = (0..300_u32).map(|number| (number * 7) as u8).collect();
-        let stored = u64::from(adler(&sound));
-        for index in 0..sound.len() {
+        let intact: Vec<u8> = (0..300_u32).map(|number| (number * 7) as u8).collect();
+        let stored = u64::from(adler(&intact));
+        for index in 0..intact.len() {
             for bit in 0..8 {
-                let mut corrupt = sound.clone();
+                let mut corrupt = intact.clone();
                 corrupt[index] ^= 1 << bit;
-                assert_eq!(find(&corrupt, stored, adler(&corrupt)), Some(FlippedBit::Payload { index, value: sound[index] }));
+                assert_eq!(find(&corrupt, stored, adler(&corrupt)), Some(FlippedBit::Payload { index, value: intact[index] }));
             }
         }
         for bit in 0..64 {
-            assert_eq!(find(&sound, stored ^ (1 << bit), adler(&sound)), Some(FlippedBit::Checksum));
+            assert_eq!(find(&intact, stored ^ (1 << bit), adler(&intact)), Some(FlippedBit::Checksum));
         }
-        let mut corrupt = sound.clone();
+        let mut corrupt = intact.clone();
         corrupt[10..14].fill(0xee);
         assert_eq!(find(&corrupt, stored, adler(&corrupt)), None);
     }

@@ -18,7 +18,7 @@ use crate::zab::follows;
 /// State of the files.
 pub(super) enum Diagnosis {
     /// A server can start without any repair.
-    Sound(Box<RestoredDatabase>),
+    Intact(Box<RestoredDatabase>),
     /// There is something to repair.
     Repairable(RepairStep),
     /// The files have the described problem, but a server with self-repair can start with the data up to this zxid.
@@ -91,7 +91,7 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
             drop(found);
             Diagnosis::Repairable(wrong_tree::remedy(fs, place, last, problem)?)
         }
-        (None, None) => Diagnosis::Sound(Box::new(found)),
+        (None, None) => Diagnosis::Intact(Box::new(found)),
     })
 }
 

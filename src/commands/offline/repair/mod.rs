@@ -190,7 +190,7 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     let mut before = (String::new(), String::new());
     loop {
         let step = match diagnosis::diagnose(fs, &place)? {
-            Diagnosis::Sound(found) => {
+            Diagnosis::Intact(found) => {
                 let last = found.report.last_zxid;
                 if has_discarded {
                     change.record_loss(fs, last)?;

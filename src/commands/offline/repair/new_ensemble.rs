@@ -39,7 +39,7 @@ pub(super) fn run(
     let mut members = ensemble.members.clone();
     let mut absent = absent_members(&members, own)?;
     let last = match diagnosis::diagnose(fs, change.place)? {
-        Diagnosis::Sound(found) => {
+        Diagnosis::Intact(found) => {
             // Also check the membership in the config znode, because a generated or read-only configuration file misses reconfigurations.
             let logged = found.tree.get(CONFIG).and_then(|znode| Members::parse(&znode.data()?).ok());
             if let Some((newer, _)) = logged.filter(|(_, version)| ensemble.reconfig_enabled && *version > ensemble.config_version) {
