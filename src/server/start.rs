@@ -23,7 +23,7 @@ use super::disk::{background_sync, full, volumes};
 use super::ensemble::drain::drain;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::{self, ReceivedSnapshots};
-use super::ensemble::{ConfigFiles, Ensemble, vitals, waiting};
+use super::ensemble::{ConfigFiles, Ensemble, local_health, waiting};
 use super::error::StartError;
 use super::event_writer::EventWriter;
 use super::node::Node;
@@ -342,7 +342,7 @@ async fn serve(
     if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {
         let sasl = credentials.peer_sasl(node);
         join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum(), sasl, fetcher.clone()).await?;
-        vitals::start(Arc::clone(node), join::timing(settings).report_interval_ms)?;
+        local_health::start(Arc::clone(node), join::timing(settings).report_interval_ms)?;
         waiting::start(Arc::clone(node), settings.storage.data_dir.clone())?;
     }
     tokio::spawn(super::ensemble::election_lock::follow_role(Arc::clone(node), data.directories.snap_dir().to_path_buf()));

@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::health::Vitals;
+use super::health::LocalHealth;
 use super::wire::message::Signal;
 use super::wire::notification::Notification;
 use super::wire::packet::{Packet, SessionPacket};
@@ -123,7 +123,7 @@ pub enum Input {
     /// `Reason::HandedOver`, and refusal as `FailoverEvent::TransferRefused`. On a learner, the request may also go unanswered.
     TransferLeader(Option<ServerId>),
     /// New health measurements of this server.
-    Vitals(Vitals),
+    LocalHealth(LocalHealth),
     /// The server will stop soon, so leadership must not be transferred to it.
     Leaving,
     /// The server is stopping. It stops leading or following at once, so that its peers need not wait for a timeout.

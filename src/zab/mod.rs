@@ -16,8 +16,8 @@
 //! * Packets of one link arrive in order, each at most once. When a link breaks, packets in flight are lost. The driver closes a link whose
 //!   queue of unsent bytes exceeds its limit.
 //! * When [`Zab::accepted_copy`] returns a zxid, the driver truncates the corrupt data files at that zxid and restarts the server.
-//! * The driver reports [`Input::Vitals`] every `Timing::report_interval_ms`, and [`Input::LinkBusy`]. Without `Vitals`, health checks are
-//!   off.
+//! * The driver reports [`Input::LocalHealth`] every `Timing::report_interval_ms`, and [`Input::LinkBusy`]. Without `LocalHealth`, health
+//!   checks are off.
 //! * On the election port, the driver may drop older notifications, but must deliver the newest one to each connected peer. A
 //!   notification must not overtake a signal for which `Message::precedes_vote` is true.
 
@@ -50,7 +50,7 @@ pub use core::{Recovered, Settings};
 pub use disk_op::{AdoptedEpoch, Discarded, DiskOp, KeepReason};
 pub(crate) use eligibility::data_loss;
 pub use eligibility::{LossEstimate, ReadableCopy, RecoveryCause, RestoreRecord, StartFindings};
-pub use health::Vitals;
+pub use health::LocalHealth;
 pub use health::placement::Placement;
 pub use health::report::{EnsembleHealth, HealthFault, MemberHealth};
 pub use history::{History, HistoryLimits, follows};

@@ -69,7 +69,7 @@ pub enum Event {
     },
     Tick,
     /// Each server measures its health.
-    Vitals,
+    LocalHealth,
     Disk {
         node: usize,
         run: u64,
@@ -294,7 +294,7 @@ impl World {
         world.reads_disk_percent = 100;
         world.forces_snapshot = false;
         world.is_mixed = false;
-        world.at(0, Event::Vitals);
+        world.at(0, Event::LocalHealth);
         world
     }
 
@@ -379,7 +379,7 @@ impl World {
                     self.turn(node, vec![Input::Zab(zab::Input::Tick)]);
                 }
                 Event::Disk { node, run } if self.nodes[node].run == run => self.disk_done(node),
-                Event::Vitals => self.measure_health(),
+                Event::LocalHealth => self.measure_health(),
                 Event::Late { node, connection, sent } => self.receive(node, connection, sent),
                 Event::Execute { node, connection } => self.execute(node, connection),
                 Event::Tick => {
@@ -534,10 +534,11 @@ impl World {
     fn measure_health(&mut self) {
         for node in 0..self.nodes.len() {
             let disk_wait_ms = self.stalled_disks.get(&node).map_or(0, |since| self.now - since);
-            let vitals = zab::Vitals { disk_wait_ms, synced_ago_ms: Some(disk_wait_ms), is_log_backlogged: false, cpu_wait_ms: Some(0) };
-            self.zab_later(node, zab::Input::Vitals(vitals));
+            let local_health =
+                zab::LocalHealth { disk_wait_ms, synced_ago_ms: Some(disk_wait_ms), is_log_backlogged: false, cpu_wait_ms: Some(0) };
+            self.zab_later(node, zab::Input::LocalHealth(local_health));
         }
-        self.at(self.now + self.timing.report_interval_ms, Event::Vitals);
+        self.at(self.now + self.timing.report_interval_ms, Event::LocalHealth);
     }
 
     pub fn heal(&mut self) {

@@ -1,7 +1,7 @@
 //! Simulates gray failures (hung disks, CPU throttling and selective packet loss), and the health measurements that reveal them to Zab.
 
 use paddock::ids::ServerId;
-use paddock::zab::{Input, Placement, Vitals};
+use paddock::zab::{Input, LocalHealth, Placement};
 
 use super::{Event, World};
 
@@ -44,10 +44,10 @@ impl World {
         self.hosts = vec![Host::default(); self.nodes.len()];
     }
 
-    pub(super) fn start_vitals(&mut self, node: usize) {
+    pub(super) fn start_local_health(&mut self, node: usize) {
         if !self.hosts.is_empty() && !self.nodes[node].is_java {
             (self.hosts[node].report_at, self.hosts[node].owes_write) = (self.now, false);
-            self.after(0, Event::Vitals { node, run: self.nodes[node].run, planned: self.now });
+            self.after(0, Event::LocalHealth { node, run: self.nodes[node].run, planned: self.now });
         }
     }
 
@@ -66,11 +66,12 @@ impl World {
         }
         let planned =
             host.report_at.min(if disk_wait_ms >= report_interval_ms / 2 { now + report_interval_ms / 10 } else { i64::MAX }).max(now + 1);
-        let vitals = Vitals { disk_wait_ms, synced_ago_ms: host.synced_at.map(|at| now - at), is_log_backlogged: false, cpu_wait_ms };
+        let local_health =
+            LocalHealth { disk_wait_ms, synced_ago_ms: host.synced_at.map(|at| now - at), is_log_backlogged: false, cpu_wait_ms };
         let placement = Placement { priority: host.priority.unwrap_or(1), is_on: !host.keeps_lead };
         self.nodes[node].zab.iter_mut().for_each(|zab| zab.set_placement(placement));
-        self.at(planned, Event::Vitals { node, run: self.nodes[node].run, planned });
-        self.input(node, Input::Vitals(vitals));
+        self.at(planned, Event::LocalHealth { node, run: self.nodes[node].run, planned });
+        self.input(node, Input::LocalHealth(local_health));
     }
 
     pub(super) fn note_disk_call(&mut self, node: usize) {

@@ -83,7 +83,7 @@ pub enum Event {
         node: usize,
         run: u64,
     },
-    Vitals {
+    LocalHealth {
         node: usize,
         run: u64,
         planned: i64,
@@ -291,7 +291,7 @@ impl World {
                     self.disk_done(node);
                 }
             }
-            Event::Vitals { node, run, planned } => {
+            Event::LocalHealth { node, run, planned } => {
                 if self.is_run(node, run) {
                     self.measure(node, planned);
                 }
@@ -330,7 +330,7 @@ impl World {
                 Some(*node)
             }
             Event::Stream { stream, end } => Some(self.network.streams[*stream].ends[*end].node),
-            Event::Mail { to: node, .. } | Event::Vitals { node, .. } => Some(*node),
+            Event::Mail { to: node, .. } | Event::LocalHealth { node, .. } => Some(*node),
             Event::Connect { learner, leader, .. } => {
                 let both = [*learner, *leader];
                 both.into_iter().find(|&node| self.nodes[node].stopped_until.is_some())
@@ -401,7 +401,7 @@ impl World {
         let tree = trees::Tree::of(&disk);
         *old = Node { zab: Some(zab), run, state, disk, file, keeps_file, tree, ..Node::new(old.id, old.is_java, old.rate) };
         self.execute(node, outputs);
-        self.start_vitals(node);
+        self.start_local_health(node);
         // Every running server connects, and sends its last vote again.
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
             self.repeat_mail(peer, node);

@@ -12,13 +12,13 @@ pub(super) mod findings;
 pub(crate) mod join;
 pub(super) mod leader_transfer;
 mod learner_snapshot;
+pub(super) mod local_health;
 mod log_keeper;
 mod members;
 mod metrics;
 pub(crate) mod received_snapshots;
 mod server_lines;
 mod status;
-pub(super) mod vitals;
 pub(crate) mod waiting;
 mod wake;
 

@@ -3,7 +3,7 @@
 //! A check may only make a leader step down or delay a vote. Peers see that as a crash or a slow server, so a wrong decision costs time but
 //! never data. A check acts only if the other voters form a quorum without this server and do not have the same fault.
 //!
-//! Servers exchange health reports every `Timing::report_interval_ms`. The checks are off until the first [`Vitals`] arrive.
+//! Servers exchange health reports every `Timing::report_interval_ms`. The checks are off until the first [`LocalHealth`] arrive.
 
 mod contact;
 mod failures;
@@ -31,7 +31,7 @@ const CPU_WAITS_KEPT: usize = 15;
 
 /// Health measurements of the local server, taken by a thread that never blocks on the disk or the network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Vitals {
+pub struct LocalHealth {
     /// How long the current transaction log operation has been blocked on the disk, or 0.
     pub disk_wait_ms: i64,
     /// The time since the last completed fsync began.
@@ -58,8 +58,8 @@ struct HealthStatus {
 pub(super) struct Health {
     pub(super) is_on: bool,
     pub(super) placement: Placement,
-    vitals: Vitals,
-    vitals_ms: i64,
+    local_health: LocalHealth,
+    local_health_ms: i64,
     /// When a disk operation was last seen to take longer than the health report interval (one second).
     slow_disk_ms: Option<i64>,
     cpu_waits_ms: VecDeque<i64>,
@@ -120,15 +120,15 @@ fn short(ms: i64) -> u16 {
 
 impl Core {
     /// Records new measurements. Once per second, also sends a health report to every member and reopens silent election connections.
-    pub(super) fn note_vitals(&mut self, vitals: Vitals, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
+    pub(super) fn note_local_health(&mut self, local_health: LocalHealth, has_epoch: bool, now_ms: i64, outputs: &mut Vec<Output>) {
         let health = &mut self.health;
         health.is_on = true;
-        health.vitals = vitals;
-        health.vitals_ms = now_ms;
-        if vitals.disk_wait_ms >= self.timing.report_interval_ms {
+        health.local_health = local_health;
+        health.local_health_ms = now_ms;
+        if local_health.disk_wait_ms >= self.timing.report_interval_ms {
             health.slow_disk_ms = Some(now_ms);
         }
-        let Some(cpu_wait_ms) = vitals.cpu_wait_ms else { return self.tell_changes(has_epoch, now_ms, outputs) };
+        let Some(cpu_wait_ms) = local_health.cpu_wait_ms else { return self.tell_changes(has_epoch, now_ms, outputs) };
         if health.cpu_waits_ms.len() == CPU_WAITS_KEPT {
             health.cpu_waits_ms.pop_front();
         }
@@ -154,7 +154,7 @@ impl Core {
     fn status(&self, has_epoch: bool, now_ms: i64) -> HealthStatus {
         let has_vote = self.is_participant() && self.eligibility.recovery_cause().is_none() && !self.digest_vote.is_open();
         let would_vote = has_vote && !self.is_leaving && self.vote_delay.deadline_ms(DelayReason::Unhealthy).is_none();
-        let stalled_intervals = (self.health.vitals.disk_wait_ms / self.timing.report_interval_ms).min(2);
+        let stalled_intervals = (self.health.local_health.disk_wait_ms / self.timing.report_interval_ms).min(2);
         HealthStatus { would_vote, has_epoch, stalled_intervals, ready_count: self.ready_voters(now_ms).len() }
     }
 
@@ -213,8 +213,8 @@ impl Core {
             // Without a round-trip time, this server is neither reported as distant nor replaced by leader placement.
             quorum_round_trip_ms: self.quorum_round_trip_ms(now_ms).filter(|_| !health.is_synchronizing_learner).map(short),
             cpu_wait_ms: short(health.cpu_wait_ms()),
-            disk_wait_ms: short(health.vitals.disk_wait_ms),
-            synced_ago_ms: health.vitals.synced_ago_ms.map(|ago_ms| short(ago_ms + now_ms - health.vitals_ms)),
+            disk_wait_ms: short(health.local_health.disk_wait_ms),
+            synced_ago_ms: health.local_health.synced_ago_ms.map(|ago_ms| short(ago_ms + now_ms - health.local_health_ms)),
             priority: health.placement.priority,
             would_vote: health.told.would_vote,
             has_slow_disk: health
@@ -291,9 +291,9 @@ impl Core {
     /// If the local disk has stalled for `limit_ms`, returns the voters with fast disks that have completed an fsync since the stall began.
     /// Returns `None` if those voters cannot replace this server, for example because all servers share one disk.
     pub(super) fn healthy_disk_voters(&self, limit_ms: i64, now_ms: i64) -> Option<BTreeSet<ServerId>> {
-        let wait_ms = Some(self.health.vitals.disk_wait_ms).filter(|wait_ms| *wait_ms >= limit_ms)?;
+        let wait_ms = Some(self.health.local_health.disk_wait_ms).filter(|wait_ms| *wait_ms >= limit_ms)?;
         let ready = self.ready_voters(now_ms);
-        let stalled_ms = self.health.vitals_ms - wait_ms;
+        let stalled_ms = self.health.local_health_ms - wait_ms;
         let quick =
             self.heard_members(now_ms).filter(|(_, contact, report)| !report.has_slow_disk && contact.synced_ms() > Some(stalled_ms));
         let voters = quick.map(|(sid, ..)| sid).filter(|sid| ready.contains(sid)).collect();
@@ -307,6 +307,6 @@ impl Core {
     }
 
     pub(super) fn is_log_backlogged(&self) -> bool {
-        self.health.vitals.is_log_backlogged
+        self.health.local_health.is_log_backlogged
     }
 }

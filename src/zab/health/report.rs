@@ -61,7 +61,7 @@ impl Core {
             let reported_ms = health_report.quorum_round_trip_ms.map(i64::from);
             let member = MemberHealth {
                 id,
-                disk_wait_ms: if id == self.own { self.health.vitals.disk_wait_ms } else { health_report.disk_wait_ms.into() },
+                disk_wait_ms: if id == self.own { self.health.local_health.disk_wait_ms } else { health_report.disk_wait_ms.into() },
                 cpu_wait_ms: health_report.cpu_wait_ms.into(),
                 quorum_round_trip_ms: if id == self.own { self.quorum_round_trip_ms(now_ms) } else { reported_ms },
                 round_trip_ms,

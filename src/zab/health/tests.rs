@@ -23,7 +23,12 @@ fn hear(core: &mut Core, from: i64, report: HealthReport, epoch: i64, now_ms: i6
 fn a_disk_stall_is_reported_in_whole_intervals_and_the_last_fsync_keeps_aging() {
     let mut core = server();
     for (disk_wait_ms, reports) in [(999, 0), (1000, 1), (2000, 2), (9000, 2)] {
-        core.note_vitals(Vitals { disk_wait_ms, synced_ago_ms: Some(70), ..Vitals::default() }, false, 5000, &mut Vec::new());
+        core.note_local_health(
+            LocalHealth { disk_wait_ms, synced_ago_ms: Some(70), ..LocalHealth::default() },
+            false,
+            5000,
+            &mut Vec::new(),
+        );
         assert_eq!(core.health.told.stalled_intervals, reports);
     }
     assert_eq!(core.own_report(5300).synced_ago_ms, Some(370));

@@ -6,7 +6,7 @@
 use super::{Zab, ZabRole};
 use crate::ids::{Epoch, ServerId};
 use crate::zab::core::Core;
-use crate::zab::health::Vitals;
+use crate::zab::health::LocalHealth;
 use crate::zab::health::placement::Placement;
 use crate::zab::health::report::{EnsembleHealth, HealthFault};
 use crate::zab::leader::LeaderPhase;
@@ -50,17 +50,17 @@ impl Zab {
     }
 
     #[cold]
-    pub(super) fn measured(&mut self, vitals: Vitals, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    pub(super) fn measured(&mut self, local_health: LocalHealth, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         if self.core.is_standalone {
             return Ok(());
         }
         self.core.health.is_synchronizing_learner =
             matches!(&self.role, ZabRole::Leading(leader) if leader.learners.values().any(LearnerHandler::is_synchronizing));
-        self.core.note_vitals(vitals, self.has_epoch(), now_ms, outputs);
+        self.core.note_local_health(local_health, self.has_epoch(), now_ms, outputs);
         match &mut self.role {
             ZabRole::Leading(leader) => {
                 leader.now_ms = now_ms;
-                return leader.check_health(vitals.cpu_wait_ms.is_some(), &mut self.core, outputs);
+                return leader.check_health(local_health.cpu_wait_ms.is_some(), &mut self.core, outputs);
             }
             ZabRole::Learning(learner) if learner.is_serving() => self.core.health.failures.reset_backoff(),
             // Stop connecting to a leader whose health reports have ceased. If that leader resigned, this server would not hear of it, and

@@ -92,7 +92,7 @@ impl Zab {
             Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
             Input::AcceptLoss if self.core.eligibility.accept_loss() => self.vote_changed(now_ms),
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
-            Input::Vitals(vitals) => self.measured(vitals, now_ms, outputs),
+            Input::LocalHealth(local_health) => self.measured(local_health, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),
         };
         if let Err(reason) = result {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::replica::Input;
 use crate::server::node::{LOG_QUEUE_BYTES_MAX, Node};
-use crate::zab::{self, Vitals};
+use crate::zab::{self, LocalHealth};
 
 /// A file call that blocks for this long is logged as a stall.
 const STALL_MS: i64 = 3000;
@@ -73,7 +73,7 @@ fn run(node: &Node, report_interval_ms: i64) {
         cpu.samples_ms.push((now_ms - wake_at_ms).max(0));
         let cpu_wait_ms = (now_ms.max(wake_at_ms) >= report_at_ms).then(|| cpu.take());
         let synced_ago_ms = node.disk.synced_ms().map(|synced_ms| (now_ms - synced_ms).max(0));
-        node.submit(vec![Input::Zab(zab::Input::Vitals(Vitals { disk_wait_ms, synced_ago_ms, is_log_backlogged, cpu_wait_ms }))]);
+        node.submit(vec![Input::Zab(zab::Input::LocalHealth(LocalHealth { disk_wait_ms, synced_ago_ms, is_log_backlogged, cpu_wait_ms }))]);
         let now_ms = clock.now_ms();
         if cpu_wait_ms.is_some() {
             // Add jitter to the planned time, so that samples do not always hit the same phase of periodic CPU throttling.
