@@ -74,6 +74,6 @@ pub use wire::message::{Message, Route, Signal};
 pub use wire::notification::{CONFIG_BYTES_MAX, NOTIFICATION_VERSION, Notification, NotificationError, ServerState, Vote};
 pub use wire::packet::{Introduction, PROTOCOL_VERSION, Packet, PacketError, SessionPacket, SessionPacketKind, packet_length};
 pub use wire::payloads::{
-    DataReport, Difference, Lineage, MoveCause, Objection, RecoveryClaim, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
+    DataReport, Difference, DigestRejection, Lineage, MoveCause, RecoveryClaim, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
 };
 pub use zab::{DurableState, Zab};

@@ -27,18 +27,18 @@ impl Leader {
             return Ok(());
         }
         let mut groups: BTreeMap<u64, TreeGroup> = BTreeMap::new();
-        for (sid, objection) in voters().filter_map(|(sid, handler)| Some((sid, handler.objection?))) {
-            let group = groups.entry(objection.digest.value).or_default();
+        for (sid, rejection) in voters().filter_map(|(sid, handler)| Some((sid, handler.rejection?))) {
+            let group = groups.entry(rejection.digest.value).or_default();
             group.members.insert(sid);
             let may_lead = core.membership.committed().verifier.weight(sid) != 0;
-            group.best = group.best.max(may_lead.then_some((!objection.is_suspect, sid)));
+            group.best = group.best.max(may_lead.then_some((!rejection.is_suspect, sid)));
         }
         if groups.is_empty() {
             self.count = DigestCount::NotNeeded;
             return Ok(());
         }
         let agreeing = 1 + voters().filter(|(_, handler)| handler.has_adopted()).count();
-        let is_pending = |handler: &LearnerHandler| handler.counts && !handler.has_adopted() && handler.objection.is_none();
+        let is_pending = |handler: &LearnerHandler| handler.counts && !handler.has_adopted() && handler.rejection.is_none();
         let has_answered = |handler: &&LearnerHandler| handler.stage >= Stage::Promised && !is_pending(handler);
         let answered: BTreeSet<ServerId> = self.learners.values().filter(has_answered).filter_map(|handler| handler.sid).collect();
         let are_all_heard = core.membership.participants().iter().all(|sid| *sid == core.own || answered.contains(sid));

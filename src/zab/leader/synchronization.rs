@@ -57,7 +57,7 @@ impl LearnerMaster for Leader {
     fn holds_back(&self, link: LinkId, core: &Core) -> bool {
         let Some(handler) = self.learners.get(&link).filter(|_| !self.is_established()) else { return false };
         let is_voter = handler.sid.is_some_and(|sid| core.membership.is_participant(sid));
-        (is_voter && !handler.counts) || (handler.objection.is_some() && !(handler.counts && self.count == DigestCount::Won))
+        (is_voter && !handler.counts) || (handler.rejection.is_some() && !(handler.counts && self.count == DigestCount::Won))
     }
 
     /// The snapshot replaces everything that the learner once acknowledged, so a quorum must first confirm that this server still leads.

@@ -6,7 +6,7 @@ use crate::zab::core::Core;
 use crate::zab::eligibility::{Mismatch, TreeState};
 use crate::zab::output::{Output, SyncMode};
 use crate::zab::wire::message::Message;
-use crate::zab::wire::payloads::{Difference, Objection};
+use crate::zab::wire::payloads::{Difference, DigestRejection};
 
 impl Learner {
     /// Handles a mismatch between the local digest and the digest of a txn or of the leader's tree.
@@ -28,7 +28,7 @@ impl Learner {
         if self.phase >= LearnerPhase::Adopted {
             return Mismatch::Leaves;
         }
-        self.objection.get_or_insert(Objection { digest: difference.own, is_suspect: core.digest_vote.is_suspect });
+        self.rejection.get_or_insert(DigestRejection { digest: difference.own, is_suspect: core.digest_vote.is_suspect });
         Mismatch::Stays
     }
 

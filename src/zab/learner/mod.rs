@@ -38,7 +38,7 @@ use super::wire::message::{Message, Route};
 use super::wire::notification::{Notification, ServerState};
 use super::wire::packet::{Packet, SessionPacket, SessionPacketKind};
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::wire::payloads::{MoveCause, Objection, TreeDigest};
+use crate::zab::wire::payloads::{DigestRejection, MoveCause, TreeDigest};
 use ping_answers::PingAnswers;
 use suspicion::LeaderMonitor;
 
@@ -100,7 +100,7 @@ pub(super) struct Learner {
     /// The tree digest that the leader reported.
     pub(super) leader_tree: Option<TreeDigest>,
     /// The digest mismatch to report in reply to NEWLEADER, if the local tree differs from the leader's.
-    pub(super) objection: Option<Objection>,
+    pub(super) rejection: Option<DigestRejection>,
     /// The leader has confirmed that it has this server's last txn.
     pub(super) shares_end: bool,
     pub(super) epoch: Epoch,

@@ -48,7 +48,7 @@ impl Learner {
         self.heard_ms = self.now_ms;
         self.mode = SyncMode::Snap;
         self.phase = LearnerPhase::Replacing { snap: None };
-        self.objection = None;
+        self.rejection = None;
         self.leader_tree = None;
         self.detect_rollback(zxid, core);
         self.keep_files(core, outputs);
@@ -202,9 +202,9 @@ impl Learner {
         core.eligibility.restore();
         core.has_seen_rollback = false;
         core.has_lost_commits = false;
-        if let Some(objection) = self.objection {
+        if let Some(rejection) = self.rejection {
             self.phase = LearnerPhase::Objecting;
-            return self.send(Message::Objects(objection).packet(self.epoch), outputs);
+            return self.send(Message::RejectsDigest(rejection).packet(self.epoch), outputs);
         }
         self.phase = LearnerPhase::Adopted;
         self.send(Packet::Ack { zxid: self.epoch.zxid() }, outputs);

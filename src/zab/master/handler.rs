@@ -29,7 +29,7 @@ use crate::zab::reconfiguration::inform_and_activate;
 use crate::zab::timing::Timing;
 use crate::zab::wire::message::Message;
 use crate::zab::wire::packet::{Introduction, Packet, SessionPacket, SessionPacketKind};
-use crate::zab::wire::payloads::{Objection, TreeDigest};
+use crate::zab::wire::payloads::{DigestRejection, TreeDigest};
 
 /// A learner's progress through discovery and synchronization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ pub(in crate::zab) struct LearnerHandler {
     /// on this connection, and have no newer history than the leader.
     pub(in crate::zab) counts: bool,
     /// The digest mismatch with which the learner answered NEWLEADER, if any.
-    pub(in crate::zab) objection: Option<Objection>,
+    pub(in crate::zab) rejection: Option<DigestRejection>,
     /// The learner is holding client connections open, which a snapshot would close.
     pub(in crate::zab) keeps_connections: bool,
     /// The learner is a voter whose history a restore or repair has replaced or truncated.

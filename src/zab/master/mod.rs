@@ -153,8 +153,8 @@ pub(super) trait LearnerMaster {
                 }
             }
             (Message::Diverged { .. }, Some(_)) => self.refuse(link, core, outputs),
-            (Message::Objects(objection), Some(handler)) if handler.stage == Stage::Syncing => {
-                handler.objection = Some(objection);
+            (Message::RejectsDigest(rejection), Some(handler)) if handler.stage == Stage::Syncing => {
+                handler.rejection = Some(rejection);
                 handler.stage = Stage::Waiting;
                 self.synchronize(link, core, outputs);
             }
@@ -210,7 +210,7 @@ pub(super) trait LearnerMaster {
         let now_ms = self.now_ms();
         let Some(handler) = self.learners().get_mut(&link) else { return };
         handler.advanced_ms = now_ms;
-        if handler.objection.take().is_some() {
+        if handler.rejection.take().is_some() {
             // An established leader may already have sent proposals on this link, so the learner must reconnect for its snapshot.
             return if is_established { self.close(link, CloseReason::OtherPast, outputs) } else { self.snapshot(link, core, outputs) };
         }

@@ -12,7 +12,7 @@ use super::health_report::HealthReport;
 use super::packet::Packet;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::wire::payloads::{
-    DataReport, Difference, Lineage, MoveCause, Objection, RecoveryClaim, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
+    DataReport, Difference, DigestRejection, Lineage, MoveCause, RecoveryClaim, RestoreClaim, TransferRefusal, TreeDigest, TreeMemoryLimit,
 };
 
 /// Identifies a Paddock-specific message. On the quorum port it is the packet type. On the election port it fills a vote's server state
@@ -148,7 +148,7 @@ pub enum Message {
     /// A learner with a digest mismatch requests that comparison.
     CountRequest,
     /// The learner's answer to NEWLEADER: it has stored the new epoch, but its tree digest differs from the leader's.
-    Objects(Objection),
+    RejectsDigest(DigestRejection),
     /// The sender's health report. The signal's epoch is the sender's `currentEpoch`.
     HealthReport { report: HealthReport, sent_ms: i64 },
     /// The sender has stepped down as the leader and released its lease.
@@ -242,7 +242,7 @@ impl Message {
             (24, Route::FromLeader) => Self::Counts,
             (24, _) => Self::CountRequest,
             (25, Route::ElectionPort) => Self::NewerVoter { restore: digest, voter: ServerId(stamp) },
-            (25 | 26, _) => Self::Objects(Objection { digest, is_suspect: code == 26 }),
+            (25 | 26, _) => Self::RejectsDigest(DigestRejection { digest, is_suspect: code == 26 }),
             (27, _) => Self::HealthReport { report: HealthReport::decode(value, zxid.0), sent_ms: stamp },
             (28, _) => Self::Resigns,
             (29, _) => Self::Check { is_large: value != 0, sent_ms: stamp },
@@ -293,7 +293,7 @@ impl Message {
             }
             Self::SoleVoter { round } => number(23, round, 0),
             Self::Counts | Self::CountRequest => number(24, 0, 0),
-            Self::Objects(objection) => digest(25 + i32::from(objection.is_suspect), 0, objection.digest),
+            Self::RejectsDigest(rejection) => digest(25 + i32::from(rejection.is_suspect), 0, rejection.digest),
             Self::HealthReport { report, sent_ms } => {
                 let [value, times] = report.encode();
                 fields(27, sent_ms, value, Zxid(times))

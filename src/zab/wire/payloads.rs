@@ -22,7 +22,7 @@ pub struct Difference {
 
 /// A learner's reply to NEWLEADER if its tree digest differs from the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Objection {
+pub struct DigestRejection {
     /// The learner's digest.
     pub digest: TreeDigest,
     /// The learner's tree also contradicts the digest in its own log.
