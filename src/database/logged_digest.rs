@@ -37,7 +37,7 @@ pub(crate) fn older_right_snapshot(
         };
         Restore::snapshot_loaded(&mut state, snapshot.zxid, sections);
         LogTail { fs, options, base: snapshot.zxid }.replay(&mut state).is_ok_and(|(report, _)| report.last_zxid == last)
-            && state.differs_at().is_none()
+            && state.mismatch_at().is_none()
             && logged_digest(fs, &options.log_dir, last).is_none_or(|digest| state.finish().0.has_digest(digest, true))
     };
     let snapshots = list_snapshots(fs, &options.snap_dir)?;
@@ -46,12 +46,12 @@ pub(crate) fn older_right_snapshot(
 }
 
 impl RestoredDatabase {
-    /// If no txn was replayed, compares the tree with the digest of the last logged txn, and sets `differs_at` on a mismatch.
+    /// If no txn was replayed, compares the tree with the digest of the last logged txn, and sets `mismatch_at` on a mismatch.
     pub(crate) fn compared_with_log(mut self, fs: &dyn FileSystem, options: &RecoveryOptions) -> Self {
         let last = self.report.last_zxid;
         let is_unchecked = self.report.txn_count == 0 && self.tree.digest_enabled();
         if is_unchecked && logged_digest(fs, &options.log_dir, last).is_some_and(|digest| !self.tree.agrees_offline(digest)) {
-            self.differs_at = Some(last);
+            self.mismatch_at = Some(last);
         }
         self
     }

@@ -31,7 +31,7 @@ pub struct RestoredDatabase {
     /// How often a digest on disk did not match the tree.
     pub digest_mismatches: u64,
     /// The zxid of the last digest comparison, if that comparison failed.
-    pub differs_at: Option<Zxid>,
+    pub mismatch_at: Option<Zxid>,
     /// The newest txns of the log, within [`DatabaseSettings::kept`].
     pub recent: Vec<(Zxid, Bytes)>,
     /// The configuration before the log's last reconfiguration. It must be committed, or its successor could not have been proposed.
@@ -53,10 +53,10 @@ impl RestoredDatabase {
     /// Fails if the tree contradicts a digest that this server computed itself. A digest logged by ZooKeeper or by an ensemble member may
     /// come from a faulty leader, so such a mismatch is not fatal.
     pub(crate) fn check_digest(&self, fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
-        let Some(zxid) = self.differs_at.filter(|_| !options.is_member) else { return Ok(()) };
+        let Some(zxid) = self.mismatch_at.filter(|_| !options.is_member) else { return Ok(()) };
         let was_member = options.log_dir.join(storage::WITNESS_NAME).exists();
         let is_own = !was_member && storage::last_marked(fs, &options.log_dir)? >= Some(zxid);
-        if is_own { Err(StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid }) } else { Ok(()) }
+        if is_own { Err(StorageError::DigestMismatch { dir: options.snap_dir.clone(), zxid }) } else { Ok(()) }
     }
 }
 
@@ -167,9 +167,9 @@ impl WithRecent {
     pub(super) fn finish(self, report: RecoveryReport) -> RestoredDatabase {
         let digest_mismatches = self.state.digest_mismatches();
         let succeeded = self.state.succeeded().cloned();
-        let differs_at = self.state.differs_at();
+        let mismatch_at = self.state.mismatch_at();
         let (tree, sessions) = self.state.finish();
-        RestoredDatabase { tree, sessions, report, digest_mismatches, differs_at, recent: self.recent.into(), succeeded }
+        RestoredDatabase { tree, sessions, report, digest_mismatches, mismatch_at, recent: self.recent.into(), succeeded }
     }
 
     fn keep(&mut self, zxid: Zxid, payload: &[u8]) {

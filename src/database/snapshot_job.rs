@@ -106,7 +106,7 @@ pub(crate) fn write_tree(
     while has_more {
         has_more = tree.continue_snapshot(&start.walk, settings.slice_bytes, &mut slice) == Walked::More;
         if start.walk.fault().is_some() {
-            return Err(StorageError::DigestDiffers { dir: dir.to_path_buf(), zxid: start.zxid });
+            return Err(StorageError::DigestMismatch { dir: dir.to_path_buf(), zxid: start.zxid });
         }
         writer.write(&slice)?;
         slice.clear();

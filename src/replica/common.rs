@@ -28,7 +28,7 @@ pub(super) struct Common {
     /// The paths of the writes that exceeded a quota in the current batch of inputs.
     pub(super) over_quota: Vec<String>,
     /// The latest txn after which the tree's digest differed from the leader's. `None` once the digests match again.
-    pub(super) differs_since: Option<Zxid>,
+    pub(super) mismatch_since: Option<Zxid>,
     /// Whether clients have ever changed the tree.
     pub(super) has_data: bool,
 }
@@ -46,7 +46,7 @@ impl Common {
             last_client: LastClient::default(),
             last_sync: SyncId(0),
             over_quota: Vec::new(),
-            differs_since: None,
+            mismatch_since: None,
             has_data: false,
             settings,
         }

@@ -161,7 +161,7 @@ impl Replica {
             self.common.zab.replace_configuration(configuration::of_tree(&tree));
         }
         self.common.put_config(&mut tree, now);
-        self.common.differs_since = None;
+        self.common.mismatch_since = None;
         self.common.note_loaded(&tree);
         *self.shared.tree.write() = tree;
     }

@@ -27,7 +27,7 @@ pub struct Restored {
     /// The zxid and digest stored in the snapshot. The tree must have this digest once the log is replayed up to this zxid.
     snapshot_digest: Option<(Zxid, u64)>,
     digest_mismatches: u64,
-    differs_at: Option<Zxid>,
+    mismatch_at: Option<Zxid>,
     has_reported_charset: bool,
     succeeded: Option<Configuration>,
     watch_replay: Option<ReplayLimits>,
@@ -50,7 +50,7 @@ impl Restored {
             sessions: BTreeMap::new(),
             snapshot_digest: None,
             digest_mismatches: 0,
-            differs_at: None,
+            mismatch_at: None,
             has_reported_charset: false,
             succeeded: None,
             watch_replay: None,
@@ -153,7 +153,7 @@ impl Restored {
     /// Records the result of a digest comparison. A mismatch recurs at every later txn, so only the first in a series is logged.
     fn compared(&mut self, expected: u64, is_same: bool) {
         let zxid = self.tree.last_zxid();
-        if !is_same && self.differs_at.is_none() {
+        if !is_same && self.mismatch_at.is_none() {
             tracing::error!(%zxid, expected, got = self.tree.digest(), "digest mismatch in replay");
         }
         if let Some(charset) = self.tree.charset_of(expected).filter(|_| !self.has_reported_charset) {
@@ -161,7 +161,7 @@ impl Restored {
             tracing::warn!(%zxid, charset, "the data is intact, but ZooKeeper computed its digest in another character set than UTF-8");
         }
         self.digest_mismatches += u64::from(!is_same);
-        self.differs_at = (!is_same).then_some(zxid);
+        self.mismatch_at = (!is_same).then_some(zxid);
     }
 
     pub(crate) fn prefetch<'a, 'b>(&self, paths: impl Iterator<Item = &'a str>, txns: impl Iterator<Item = &'b [u8]>) {
@@ -225,8 +225,8 @@ impl Restored {
     /// The zxid of the last digest comparison, if that comparison failed. An earlier mismatch alone does not mean that the tree is corrupt:
     /// the wrong value has since been overwritten, or the digest came from a faulty leader.
     #[must_use]
-    pub fn differs_at(&self) -> Option<Zxid> {
-        self.differs_at
+    pub fn mismatch_at(&self) -> Option<Zxid> {
+        self.mismatch_at
     }
 
     /// Returns the recovered tree and sessions. Ephemerals of unknown sessions are kept, to be removed by a txn once the server serves, so

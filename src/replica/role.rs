@@ -69,7 +69,7 @@ impl Replica {
         };
         self.end_sessions_after_loss(now);
         self.close_orphans(now);
-        if state == ServerState::Leading && self.common.differs_since.is_some() {
+        if state == ServerState::Leading && self.common.mismatch_since.is_some() {
             // The digest in the last txn differs from this new leader's tree, so a restart would report corruption. Startup judges the tree
             // by the last digest in the log, so append an empty txn with the correct digest.
             self.write_empty_txn(now);

@@ -162,7 +162,7 @@ fn assemble(
         let history = join::history_reader(&data.fs, &data.directories, settings);
         Ensemble::new(history, snapshots.clone(), &settings.ensemble, runtime.clone())
     });
-    let is_tree_suspect = database.differs_at.is_some();
+    let is_tree_suspect = database.mismatch_at.is_some();
     let node = new_node(settings, &data, seed, database, member.map(|member| (member, findings)), records, ensemble)?;
     if is_tree_suspect {
         node.stats.count_digest_mismatch();

@@ -351,7 +351,7 @@ pub enum StorageError {
          `paddock repair`, or restore a backup; or, if this server is one of an ensemble whose other members are healthy, {}",
         FETCH
     )]
-    DigestDiffers {
+    DigestMismatch {
         /// The directory of the snapshots.
         dir: PathBuf,
         /// The last transaction whose digest was compared.
@@ -447,7 +447,7 @@ impl StorageError {
             | Self::EpochMissing { .. }
             | Self::EpochsContradict { .. }
             | Self::StoreCorrupt { .. }
-            | Self::DigestDiffers { .. }
+            | Self::DigestMismatch { .. }
             | Self::RepairUnfinished { .. } => true,
             Self::SnapshotAborted { .. }
             | Self::MissingDirectory { .. }

@@ -73,7 +73,7 @@ pub enum KeepReason {
     /// The files are corrupt, and may be the only copy of acknowledged writes.
     Corrupt,
     /// The tree's digest differs from the leader's.
-    Differs,
+    DigestMismatch,
     /// The files are intact, but belong to another history.
     Diverged,
 }

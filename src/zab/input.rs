@@ -115,7 +115,7 @@ pub enum Input {
         from: Option<LinkId>,
     },
     /// The digest of the local tree differs from the leader's digest.
-    DigestDiffers(Difference),
+    DigestMismatch(Difference),
     /// An operator accepts data loss (`repair --give-up`), so the reachable voter with the most data leads without waiting for absent
     /// voters. If this server's history has diverged from the ensemble's, this input abandons the local history instead.
     AcceptLoss,

@@ -336,7 +336,7 @@ pub enum Output {
     FromLeader(SessionPacket),
     /// Answer this `sync` request. Since it arrived, a quorum has confirmed this leader, and all earlier proposals are delivered.
     SyncConfirmed(SyncId),
-    /// The leader's tree digest after the txns delivered so far. If the local digest differs, answer with `Input::DigestDiffers`.
+    /// The leader's tree digest after the txns delivered so far. If the local digest differs, answer with `Input::DigestMismatch`.
     LeaderDigest(TreeDigest),
     /// The membership has changed. The replica layer handles this output first, and then passes it on to the server layer.
     Configuration(ConfigurationChange),

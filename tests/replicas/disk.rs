@@ -102,7 +102,7 @@ impl Disk {
             payload[LAST_BYTE_OF_TIME] ^= u8::from(index == last);
             restored.txn(&payload).expect("a txn");
         }
-        assert_eq!(restored.differs_at(), Some(self.history[last].0), "a start finds a wrong value");
+        assert_eq!(restored.mismatch_at(), Some(self.history[last].0), "a start finds a wrong value");
         self.discard_corrupt_files(seed);
     }
 

@@ -28,7 +28,7 @@ pub fn falsified_at(tree: &DataTree) -> i64 {
 
 fn is_harmed(node: &Node) -> bool {
     let cause = node.replica.as_ref().and_then(|replica| replica.ordering().recovery_cause());
-    node.disk.is_harmed() || cause.is_some_and(|cause| cause != RecoveryCause::Differs)
+    node.disk.is_harmed() || cause.is_some_and(|cause| cause != RecoveryCause::DigestMismatch)
 }
 
 /// Injects a disk fault into an intact server, if the other intact servers form a quorum. Returns whether it did.

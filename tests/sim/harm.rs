@@ -56,7 +56,7 @@ impl Node {
         self.disk.is_blank()
             || self.disk.is_lost
             || self.disk.is_corrupt
-            || self.recovery_cause().is_some_and(|cause| cause != RecoveryCause::Differs)
+            || self.recovery_cause().is_some_and(|cause| cause != RecoveryCause::DigestMismatch)
     }
 }
 

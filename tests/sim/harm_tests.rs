@@ -561,7 +561,7 @@ fn a_tied_digest_vote_waits_for_the_third_member() {
             world.pass(3000);
             assert!(world.is_serving() && world.has_one_tree(), "{}", world.describe());
             assert_eq!(world.nodes[0].tree.wrong_by, wrong_by);
-            assert_eq!(world.nodes[if wrong_by == 0 { leader } else { other }].disk.kept, [KeepReason::Differs]);
+            assert_eq!(world.nodes[if wrong_by == 0 { leader } else { other }].disk.kept, [KeepReason::DigestMismatch]);
         });
     }
 }

@@ -97,7 +97,7 @@ impl World {
         }
         for compared in std::mem::take(&mut self.nodes[node].tree.compared) {
             match compared {
-                Some(difference) => self.input(node, Input::DigestDiffers(difference)),
+                Some(difference) => self.input(node, Input::DigestMismatch(difference)),
                 None => self.nodes[node].zab.iter_mut().for_each(|zab| zab.digest_agrees()),
             }
         }

@@ -41,7 +41,7 @@ impl Default for SnapshotSections {
 pub(crate) struct LoadedState {
     tree: DataTree,
     sessions: Vec<(SessionId, i32)>,
-    differs_at: Option<Zxid>,
+    mismatch_at: Option<Zxid>,
     /// The directory of a temporary store. Declared after `tree`, so that the engine is closed before its files are removed.
     scratch: Option<ScratchDirectory>,
 }
@@ -75,11 +75,11 @@ pub(crate) fn load(options: &RecoveryOptions) -> Result<LoadedState, StorageErro
 pub(crate) fn load_with(options: &RecoveryOptions, compares_digest: bool) -> Result<LoadedState, StorageError> {
     let found = database::inspect_either(&RealFileSystem, options, &DatabaseSettings::for_tools(options.trust_empty), Extent::All)?;
     let found = found.compared_with_log(&RealFileSystem, options);
-    if let Some(zxid) = found.differs_at.filter(|_| compares_digest) {
-        return Err(StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid });
+    if let Some(zxid) = found.mismatch_at.filter(|_| compares_digest) {
+        return Err(StorageError::DigestMismatch { dir: options.snap_dir.clone(), zxid });
     }
     let RestoredDatabase { tree, sessions, .. } = found;
-    Ok(LoadedState { tree, sessions, differs_at: None, scratch: None })
+    Ok(LoadedState { tree, sessions, mismatch_at: None, scratch: None })
 }
 
 /// Reads the state of a backup's files after the last txn up to `limit`, or at their end. Fails if its digest is wrong.
@@ -88,20 +88,20 @@ pub(crate) fn replay(options: &RecoveryOptions, limit: Option<Zxid>, workspace: 
         Some(limit) => Ok(storage::rebuild(&RealFileSystem, options, limit, target).map(drop)?),
         None => Ok(storage::inspect(&RealFileSystem, options, target).map(drop)?),
     })?;
-    Ok(state.checked().map_err(|zxid| StorageError::DigestDiffers { dir: options.snap_dir.clone(), zxid })?)
+    Ok(state.checked().map_err(|zxid| StorageError::DigestMismatch { dir: options.snap_dir.clone(), zxid })?)
 }
 
 impl LoadedState {
     /// Completes the state after its snapshot and txns were applied.
     pub(crate) fn new(target: Restored, scratch: Option<ScratchDirectory>) -> Self {
-        let differs_at = target.differs_at();
+        let mismatch_at = target.mismatch_at();
         let (tree, sessions) = target.finish();
-        Self { tree, sessions, differs_at, scratch }
+        Self { tree, sessions, mismatch_at, scratch }
     }
 
     /// On a digest mismatch, returns the zxid of the mismatch as the error.
     pub(crate) fn checked(self) -> Result<Self, Zxid> {
-        self.differs_at.map_or(Ok(self), Err)
+        self.mismatch_at.map_or(Ok(self), Err)
     }
 
     /// Loads a snapshot without a log. The state's zxid is the last one that the snapshot records, or `begun` if it records none. Also
@@ -113,7 +113,7 @@ impl LoadedState {
             target.snapshot_loaded(sections.last_zxid.unwrap_or(begun).max(begun), sections);
             Ok(())
         })?;
-        let differs = state.differs_at.is_some();
+        let differs = state.mismatch_at.is_some();
         Ok((state, differs))
     }
 

@@ -100,7 +100,7 @@ pub(super) fn verify(fs: &dyn FileSystem, data_dir: &Path) -> Result<(bool, Stri
         || StorageError::store(&store, "it is outdated or missing, or this binary cannot read it", "The snapshots and the log are intact");
     let verified = found.tree.freeze().ok_or_else(outdated)?.verify();
     let found = found.compared_with_log(fs, &options);
-    let wrong = found.differs_at.map(|zxid| format!("its digest differs from that of transaction {zxid} in the log"));
+    let wrong = found.mismatch_at.map(|zxid| format!("its digest differs from that of transaction {zxid} in the log"));
     Ok(match verified.and_then(|head| wrong.map_or(Ok(head), Err)) {
         Ok(head) => {
             let zxid = head.zxid.to_string();

@@ -117,7 +117,7 @@ impl<'a> StoreLoad<'a> {
 /// Writes the write buffer to the engine if it is large. This runs before each txn, so the last txn stays out of the store and every
 /// startup verifies its digest. A tree with a digest mismatch is never written, because it would corrupt an intact store.
 fn limit_layer(state: &mut Restored) {
-    let is_intact = state.differs_at().is_none();
+    let is_intact = state.mismatch_at().is_none();
     let tree = state.tree_mut();
     if is_intact && tree.has_large_uncommitted_layer() && tree.engine().is_some_and(|engine| engine.is_writable()) {
         write_through(tree);

@@ -297,7 +297,7 @@ impl StoreDir {
                  version-2/paddock.store";
             return Err(StorageError::store_corrupt(&self.settings.dir, &problem, advice));
         }
-        match found.differs_at {
+        match found.mismatch_at {
             // Zxids cannot reveal that the last txns of an epoch are missing, and the store may hold their only copy.
             Some(zxid) if link.anchor.is_some() && self.generations()?.contains(&link.generation) => {
                 Err(self.mismatch(&format!("{reason}; snapshots and log produce a tree that does not match the digest of {zxid}")))

@@ -41,11 +41,11 @@ impl Common {
             return;
         }
         if tree.agrees_with(digest.tree_digest as u64) {
-            if self.differs_since.take().is_some() {
+            if self.mismatch_since.take().is_some() {
                 self.zab.digest_agrees();
             }
         } else {
-            let is_first = self.differs_since.is_none_or(|since| since.epoch() < tree.last_zxid().epoch());
+            let is_first = self.mismatch_since.is_none_or(|since| since.epoch() < tree.last_zxid().epoch());
             self.report_digest(tree, digest.tree_digest as u64, is_first, now, effects);
         }
     }
@@ -60,17 +60,17 @@ impl Common {
     #[cold]
     fn report_digest(&mut self, tree: &DataTree, expected: u64, is_first: bool, now: Now, effects: &mut impl Effects) {
         let own = TreeDigest { zxid: tree.last_zxid(), value: tree.digest() };
-        self.differs_since = Some(own.zxid);
+        self.mismatch_since = Some(own.zxid);
         if is_first {
             effects.digest_mismatch(own.zxid, expected, own.value);
         }
         if effects.heeds_digests() {
-            self.handle_zab(zab::Input::DigestDiffers(Difference { own, leader: expected }), now);
+            self.handle_zab(zab::Input::DigestMismatch(Difference { own, leader: expected }), now);
         }
     }
 
     /// Whether a digest mismatch has just invalidated the tree. The server is about to stop serving, and must send no further replies.
     pub(in crate::replica) fn is_tree_rejected(&self) -> bool {
-        self.differs_since.is_some() && !self.zab.has_state()
+        self.mismatch_since.is_some() && !self.zab.has_state()
     }
 }

@@ -193,7 +193,7 @@ impl LogThread {
         self.journal.keep_files(match reason {
             KeepReason::Unconfirmed => Keeping::Unconfirmed,
             KeepReason::Superseded => Keeping::Superseded,
-            KeepReason::Corrupt | KeepReason::Differs | KeepReason::Diverged => Keeping::OnlyCopy,
+            KeepReason::Corrupt | KeepReason::DigestMismatch | KeepReason::Diverged => Keeping::OnlyCopy,
         });
         let snap_dir = self.snapshots.directories.snap_dir();
         match discarded {

@@ -60,7 +60,7 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
         }
         RecoveryCause::Lost => ("lost", "it has no database".to_owned()),
         RecoveryCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", estimate.own)),
-        RecoveryCause::Differs => {
+        RecoveryCause::DigestMismatch => {
             let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);
             let text = format!(
                 "this member does not serve: the digest of its tree differs. The members compare their trees as soon as a quorum runs, and \

@@ -153,7 +153,7 @@ impl Repairs {
     /// Records a repair in which the leader's snapshot replaces the data. After a digest mismatch, exits instead if self-repair is off or
     /// has run too often. For corrupt files, startup has already made those checks.
     pub(super) fn replace_data(&self, reason: KeepReason) {
-        if reason == KeepReason::Differs {
+        if reason == KeepReason::DigestMismatch {
             let corruption = "the digest of the tree differs from that of the other members";
             if !self.may_restart.load(SeqCst) {
                 end(&format_args!(

@@ -142,7 +142,7 @@ impl Recovery<'_> {
             tracing::warn!(damage = %corruption, "this server was declared new, and has no readable data");
             return self.accept_readable_part(&readable);
         }
-        if matches!(corruption, StorageError::DigestDiffers { .. }) && self.drop_wrong_snapshots(last)? {
+        if matches!(corruption, StorageError::DigestMismatch { .. }) && self.drop_wrong_snapshots(last)? {
             return self.read(StoreStart::Usual);
         }
         if may_wait(self.settings) {
@@ -151,7 +151,7 @@ impl Recovery<'_> {
         }
         let needs_operator = matches!(
             corruption,
-            StorageError::DigestDiffers { .. }
+            StorageError::DigestMismatch { .. }
                 | StorageError::SnapshotNoTree { .. }
                 | StorageError::RepairUnfinished { .. }
                 | StorageError::InstallCorrupt { .. }
@@ -245,7 +245,7 @@ impl Recovery<'_> {
         let member = join::recovered(fs.as_ref(), directories, &mut database, emptiness)?;
         let records = files.start_member(join::is_only_voter(settings))?;
         let findings = StartFindings {
-            is_tree_suspect: database.differs_at.is_some(),
+            is_tree_suspect: database.mismatch_at.is_some(),
             origin: database::origin(fs.as_ref(), directories.log_dir(), database_settings),
             sole_in: records.ran_alone.filter(|alone| alone.was_voter).map(|alone| alone.epoch),
             ..self.findings()?
@@ -286,7 +286,7 @@ fn clock_epoch() -> Epoch {
 
 fn report_recovery(database: &RestoredDatabase, directories: &Directories, started: Instant) {
     let report = &database.report;
-    if let Some(zxid) = database.differs_at {
+    if let Some(zxid) = database.mismatch_at {
         tracing::error!(%zxid, "digest mismatch: the tree differs from the digest in the log, which may be the wrong one");
     } else if database.digest_mismatches > 0 {
         let count = database.digest_mismatches;

@@ -53,7 +53,7 @@ pub enum RecoveryCause {
     /// The server's files are corrupt or truncated.
     Corrupt,
     /// The server's tree digest differs from the leader's. The server may still vote, because its log is intact.
-    Differs,
+    DigestMismatch,
     /// The server's history has diverged from the ensemble's.
     Diverged,
 }

@@ -81,7 +81,7 @@ impl Learner {
 
     /// Keeps the old data files when a snapshot replaces them, unless they are intact and the leader has confirmed their last txn.
     pub(in crate::zab) fn keep_files(&self, core: &Core, outputs: &mut Vec<Output>) {
-        let reason = core.eligibility.reason_to_keep(self.shares_end).or(core.digest_vote.is_open().then_some(KeepReason::Differs));
+        let reason = core.eligibility.reason_to_keep(self.shares_end).or(core.digest_vote.is_open().then_some(KeepReason::DigestMismatch));
         let is_unconfirmed = !self.shares_end && core.own_end() > Zxid::ZERO;
         // A leader that has logged many txns since a recovery can no longer tell which of this server's txns the recovery discarded.
         let has_missed_recovery = may_be_discarded(Zxid::ZERO, core.current_epoch, self.epoch) && core.unused_restore().is_none();

@@ -10,7 +10,7 @@ use crate::zab::wire::payloads::{Difference, DigestRejection};
 
 impl Learner {
     /// Handles a mismatch between the local digest and the digest of a txn or of the leader's tree.
-    pub(in crate::zab) fn differs(&mut self, difference: Difference, core: &mut Core, outputs: &mut Vec<Output>) -> Mismatch {
+    pub(in crate::zab) fn handle_mismatch(&mut self, difference: Difference, core: &mut Core, outputs: &mut Vec<Output>) -> Mismatch {
         // Txns received during synchronization carry the digests of earlier leaders, which say nothing about this leader's tree.
         let is_of_leader = self
             .leader_tree
@@ -35,7 +35,7 @@ impl Learner {
     /// Reports the mismatch to all voters, so that the next leader compares all digests.
     fn tell_voters(&self, difference: Difference, core: &Core, outputs: &mut Vec<Output>) {
         let voters = core.membership.participants().into_iter().filter(|&to| to != core.own);
-        outputs.extend(voters.map(|to| Message::Differs(difference).output(to, self.epoch)));
+        outputs.extend(voters.map(|to| Message::DigestMismatch(difference).output(to, self.epoch)));
     }
 
     /// Handles a digest mismatch under a leader that cannot compare the voters' digests. ZooKeeper sometimes sends a wrong digest

@@ -124,7 +124,7 @@ pub enum Message {
     /// A pending member reports that its restore would discard the later txns of `voter`.
     NewerVoter { restore: TreeDigest, voter: ServerId },
     /// The sender's digest differs from its leader's.
-    Differs(Difference),
+    DigestMismatch(Difference),
     /// A server's memory limit for the tree, or `None` if it has no limit.
     TreeMemoryLimit(ServerId, Option<TreeMemoryLimit>),
     /// A learner announces that it supports leadership transfers, and whether it would accept one.
@@ -225,7 +225,7 @@ impl Message {
             (8, Route::FromLeader) => Self::LeaderTree(digest),
             (8, Route::FromLearner) => Self::UnusedRestore(digest),
             (8, Route::ElectionPort) => Self::Restored(RestoreClaim { data: digest, epoch, started_ms: start_time(stamp) }),
-            (9, _) => Self::Differs(Difference { own: digest, leader: stamp as u64 }),
+            (9, _) => Self::DigestMismatch(Difference { own: digest, leader: stamp as u64 }),
             (11, _) => Self::Willing(value != 0),
             (12, _) => Self::Transfer(Some(ServerId(value))),
             (13, _) => Self::Transfer(None),
@@ -279,7 +279,7 @@ impl Message {
                 SignalFields { epoch, ..digest(8, started_ms.unwrap_or(NOT_STARTED), data) }
             }
             Self::NewerVoter { restore, voter } => digest(25, voter.0, restore),
-            Self::Differs(Difference { own, leader }) => digest(9, leader as i64, own),
+            Self::DigestMismatch(Difference { own, leader }) => digest(9, leader as i64, own),
             Self::Willing(is_willing) => number(11, 0, is_willing.into()),
             Self::Transfer(Some(successor)) => number(12, 0, successor.0),
             Self::Transfer(None) => number(13, 0, 0),

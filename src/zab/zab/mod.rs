@@ -89,7 +89,7 @@ impl Zab {
                 self.core.greet_with_report(peer, now_ms, outputs);
                 Ok(())
             }
-            Input::DigestDiffers(own) => self.digest_differs(own, now_ms, outputs),
+            Input::DigestMismatch(own) => self.note_digest_mismatch(own, now_ms, outputs),
             Input::AcceptLoss if self.core.eligibility.accept_loss() => self.vote_changed(now_ms),
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
             Input::LocalHealth(local_health) => self.measured(local_health, now_ms, outputs),
@@ -402,11 +402,15 @@ impl Zab {
         LossEstimate { own: last.max(Zxid::ZERO), ..estimate }
     }
 
-    fn digest_differs(&mut self, difference: Difference, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    fn note_digest_mismatch(&mut self, difference: Difference, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         match &mut self.role {
             ZabRole::Learning(learner) => {
                 learner.now_ms = now_ms;
-                if learner.differs(difference, &mut self.core, outputs) == Mismatch::Leaves { Err(Reason::UnreliableData) } else { Ok(()) }
+                if learner.handle_mismatch(difference, &mut self.core, outputs) == Mismatch::Leaves {
+                    Err(Reason::UnreliableData)
+                } else {
+                    Ok(())
+                }
             }
             // The leader's tree does not match the digest in a txn that the leader itself proposed, so the tree may be corrupt.
             ZabRole::Leading(leader) if !self.core.is_standalone && difference.own.zxid.epoch() == leader.epoch => {
@@ -427,7 +431,7 @@ impl Zab {
             Message::NewerVoter { restore, voter } if self.core.unused_restore() == Some(restore) && voter != self.core.own => {
                 self.review_newer_voters(Some(voter), now_ms, outputs);
             }
-            Message::Differs(_) => self.core.digest_vote.note_report(),
+            Message::DigestMismatch(_) => self.core.digest_vote.note_report(),
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
             Message::Holds { report: DataReport { claim: recovery_claim, .. }, .. } if recovery_claim.has_accepted_loss => {
@@ -534,13 +538,19 @@ impl Zab {
     #[cold]
     fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
         use Message::{
-            Check, Checked, Differs, Diverged, HealthReport, Holds, Loss, NewerVoter, Resigns, Restored, SoleVoter, WasStandalone,
+            Check, Checked, DigestMismatch, Diverged, HealthReport, Holds, Loss, NewerVoter, Resigns, Restored, SoleVoter, WasStandalone,
         };
         if let HealthReport { .. } | Resigns | Check { .. } | Checked { .. } = message {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
-        if let Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | NewerVoter { .. } | Diverged { .. } | Differs(_) =
-            message
+        if let Holds { .. }
+        | SoleVoter { .. }
+        | WasStandalone
+        | Loss(_)
+        | Restored(_)
+        | NewerVoter { .. }
+        | Diverged { .. }
+        | DigestMismatch(_) = message
         {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
         }

@@ -57,7 +57,7 @@ impl Core {
 
     /// Why this server cannot rely on its data. `None` if the data is intact.
     pub(super) fn recovery_cause(&self) -> Option<RecoveryCause> {
-        self.eligibility.recovery_cause().or(self.digest_vote.is_open().then_some(RecoveryCause::Differs))
+        self.eligibility.recovery_cause().or(self.digest_vote.is_open().then_some(RecoveryCause::DigestMismatch))
     }
 
     pub(super) fn is_only_voter(&self) -> bool {

@@ -66,7 +66,7 @@ pub(super) enum BatchError {
     },
     /// A znode exists and differs.
     #[error("{path} exists and has {what}")]
-    Differs {
+    Mismatch {
         /// The znode's full path.
         path: String,
         /// A description of the difference.
@@ -284,7 +284,7 @@ impl Destination {
             Comparison::There { data, acl } => match self.existing {
                 Existing::Refuse => {
                     let what = found.difference().unwrap_or_default();
-                    return Err(BatchError::Differs { path: self.full(&record.path), what });
+                    return Err(BatchError::Mismatch { path: self.full(&record.path), what });
                 }
                 Existing::Keep => tally.kept += 1,
                 Existing::Overwrite => {

@@ -58,7 +58,7 @@ fn load(directories: &DataPaths, needed: Zxid) -> Result<LoadedState> {
                 let last = state.summary().last;
                 (format!("the files end with transaction {last}, but the running server has reached {needed}: check its disk"), ATTEMPTS)
             }
-            Err(error @ StorageError::DigestDiffers { .. }) => (error.to_string(), SAME_FAILURES),
+            Err(error @ StorageError::DigestMismatch { .. }) => (error.to_string(), SAME_FAILURES),
             Err(error) => (format!("the source cannot be read, and no server could start with it: {error}"), SAME_FAILURES),
         };
         let repeated = 1 + failures.iter().rev().take_while(|before| **before == failure).count();

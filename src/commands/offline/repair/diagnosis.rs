@@ -84,7 +84,7 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
         return Ok(corrupt_store(fs, place, last, format!("the disk store is corrupt: {reason}. {remedy}")));
     }
     let wrong =
-        found.differs_at.map(|zxid| format!("digest mismatch: the tree's digest differs from the one stored with transaction {zxid}"));
+        found.mismatch_at.map(|zxid| format!("digest mismatch: the tree's digest differs from the one stored with transaction {zxid}"));
     Ok(match (left_to_repair(fs, place, &found)?, wrong) {
         (Some(step), wrong) => Diagnosis::Repairable(RepairStep { is_optional: step.is_optional && wrong.is_none(), ..step }),
         (None, Some(problem)) => {

@@ -35,7 +35,7 @@ pub(super) fn without_store(fs: &dyn FileSystem, place: &DataDirectories, last: 
         return None;
     }
     let found: RestoredDatabase = database::inspect(fs, options, &place.settings, fastrand::u64(..)).ok()?.compared_with_log(fs, options);
-    (found.differs_at.is_none() && found.report.last_zxid >= last.max(link.durable)).then(|| RepairStep {
+    (found.mismatch_at.is_none() && found.report.last_zxid >= last.max(link.durable)).then(|| RepairStep {
         problem: problem.to_owned(),
         remedy: "the disk store is moved away; the next start rebuilds it from the snapshot and the log".to_owned(),
         loss: None,

@@ -70,7 +70,7 @@ fn recovery() -> Vec<Golden> {
         (Message::UnusedRestore(DIGEST), &[FromLearner], 8, [7, 0, -1, 5]),
         (restored(None), &[ElectionPort], 8, [4, -1, -1, 5]),
         (restored(Some(0)), &[ElectionPort], 8, [4, 0, -1, 5]),
-        (Message::Differs(Difference { own: DIGEST, leader: 11 }), ROUTES, 9, [7, 11, -1, 5]),
+        (Message::DigestMismatch(Difference { own: DIGEST, leader: 11 }), ROUTES, 9, [7, 11, -1, 5]),
         (holds(false), ROUTES, 21, [4, 6, 9, -2]),
         (holds(true), ROUTES, 22, [4, 6, 9, -2]),
         (Message::SoleVoter { round: 6 }, ROUTES, 23, [7, 6, 0, 0]),
