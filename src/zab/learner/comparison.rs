@@ -54,7 +54,7 @@ impl Learner {
                 core.store_loss(record, outputs);
             }
             Message::Lineage(lineage) if self.phase == LearnerPhase::Promised => core.lineage = Some((self.epoch, lineage)),
-            Message::Counts => self.leader_counts = true,
+            Message::SupportsDigestVote => self.leader_supports_digest_vote = true,
             Message::LeaderTree(digest) => {
                 self.leader_tree = Some(digest);
                 if digest.zxid == core.history.delivered() {

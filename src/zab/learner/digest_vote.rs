@@ -21,7 +21,7 @@ impl Learner {
         if is_of_leader && !matches!(core.digest_vote.state, TreeState::Tolerated { .. }) {
             self.tell_voters(difference, core, outputs);
         }
-        if !self.leader_counts {
+        if !self.leader_supports_digest_vote {
             return self.tolerate(is_of_leader, core);
         }
         core.digest_vote.state = TreeState::Open(Some(self.epoch));
@@ -62,7 +62,7 @@ impl Learner {
     /// mismatch is also reported on the election port, but that report could arrive too late.
     pub(in crate::zab) fn request_digest_vote(&self, core: &Core, outputs: &mut Vec<Output>) {
         if self.is_paddock && core.digest_vote.is_open() {
-            self.send(Message::CountRequest.packet(self.epoch), outputs);
+            self.send(Message::DigestVoteRequest.packet(self.epoch), outputs);
         }
     }
 
@@ -75,7 +75,7 @@ impl Learner {
     /// Called at UPTODATE. Clears a digest mismatch if the leader compares the voters' digests, and otherwise tolerates the mismatch.
     pub(in crate::zab) fn close_digest_vote(&self, core: &mut Core) {
         match core.digest_vote.state {
-            _ if self.leader_counts => core.digest_vote.close(),
+            _ if self.leader_supports_digest_vote => core.digest_vote.close(),
             TreeState::Open(epoch) => core.digest_vote.state = TreeState::Tolerated { since_ms: None, has_left: epoch.is_some() },
             TreeState::Agreed | TreeState::Tolerated { .. } => {}
         }

@@ -96,7 +96,7 @@ pub(super) struct Learner {
     /// That quorum has reported no data loss, so this server's loss record ends once it has synchronized.
     pub(super) withdraws_loss: bool,
     /// Whether the leader can resolve a digest mismatch by finding the most common digest among the voters.
-    pub(super) leader_counts: bool,
+    pub(super) leader_supports_digest_vote: bool,
     /// The tree digest that the leader reported.
     pub(super) leader_tree: Option<TreeDigest>,
     /// The digest mismatch to report in reply to NEWLEADER, if the local tree differs from the leader's.

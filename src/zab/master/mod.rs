@@ -140,7 +140,7 @@ pub(super) trait LearnerMaster {
             }
             (Message::Ends { floor, fingerprint }, Some(handler)) => handler.end = Some((floor, fingerprint)),
             (Message::UnusedRestore(restore), Some(handler)) => handler.restore = Some(restore),
-            (Message::CountRequest, Some(_)) => core.digest_vote.note_report(),
+            (Message::DigestVoteRequest, Some(_)) => core.digest_vote.note_report(),
             (Message::KeepsConnections, Some(handler)) => handler.keeps_connections = true,
             (Message::TreeMemoryLimit(server, tree_limit), Some(handler)) => core.tree_limit_from_learner(handler, server, tree_limit),
             (Message::Progress { is_loading }, Some(handler)) => {
@@ -479,7 +479,7 @@ fn feed(handler: &mut LearnerHandler, after: Zxid, epoch: Epoch, now_ms: i64, co
         handler.send(Packet::Commit { zxid: handler.sent }, outputs);
     }
     if core.digest_vote.applied.is_some() {
-        handler.signal(Message::Counts, epoch, outputs);
+        handler.signal(Message::SupportsDigestVote, epoch, outputs);
     }
     tell_digest(handler, epoch, core, outputs);
     if let Some(since) = core.move_records.since(epoch) {

@@ -144,9 +144,9 @@ pub enum Message {
     /// The sender reports, in this election round, that no other voter has ever had its history.
     SoleVoter { round: i64 },
     /// The leader resolves digest mismatches by comparing all voters' digests.
-    Counts,
+    SupportsDigestVote,
     /// A learner with a digest mismatch requests that comparison.
-    CountRequest,
+    DigestVoteRequest,
     /// The learner's answer to NEWLEADER: it has stored the new epoch, but its tree digest differs from the leader's.
     RejectsDigest(DigestRejection),
     /// The sender's health report. The signal's epoch is the sender's `currentEpoch`.
@@ -239,8 +239,8 @@ impl Message {
                 Self::Holds { report: DataReport { claim, current_epoch: epoch }, round: stamp }
             }
             (23, _) => Self::SoleVoter { round: stamp },
-            (24, Route::FromLeader) => Self::Counts,
-            (24, _) => Self::CountRequest,
+            (24, Route::FromLeader) => Self::SupportsDigestVote,
+            (24, _) => Self::DigestVoteRequest,
             (25, Route::ElectionPort) => Self::NewerVoter { restore: digest, voter: ServerId(stamp) },
             (25 | 26, _) => Self::RejectsDigest(DigestRejection { digest, is_suspect: code == 26 }),
             (27, _) => Self::HealthReport { report: HealthReport::decode(value, zxid.0), sent_ms: stamp },
@@ -292,7 +292,7 @@ impl Message {
                 SignalFields { epoch: current_epoch, ..fields(21 + i32::from(has_accepted_loss), round, hidden.0, last) }
             }
             Self::SoleVoter { round } => number(23, round, 0),
-            Self::Counts | Self::CountRequest => number(24, 0, 0),
+            Self::SupportsDigestVote | Self::DigestVoteRequest => number(24, 0, 0),
             Self::RejectsDigest(rejection) => digest(25 + i32::from(rejection.is_suspect), 0, rejection.digest),
             Self::HealthReport { report, sent_ms } => {
                 let [value, times] = report.encode();
