@@ -33,7 +33,7 @@ pub use store::dir::StoreSettings;
 pub(crate) use store::dir::{Generation, failure_advice, generation_number, note_corruption};
 pub use store::engines::Engines;
 pub(crate) use store::engines::RealEngines;
-pub(crate) use store::inspect::{Extent, REPLAY_THREADS, TOOL_CACHE_BYTES, end_of_best_copy, inspect_either};
+pub(crate) use store::inspect::{Extent, REPLAY_THREADS, TOOL_CACHE_BYTES, end_of_most_recent_replica, inspect_either};
 pub(crate) use store::load::write_through;
 pub(crate) use store::read_ahead::{read_ahead, run_in_parts};
 pub use store::start::StoreStart;

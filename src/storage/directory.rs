@@ -314,7 +314,7 @@ pub(crate) const KEEPS_HISTORY: &str = "keep the history";
 
 /// A file in `dataDir` that holds a zxid. It tells the next startup that this server's data, up to that zxid, was compared with the other
 /// servers' data and chosen as the most recent copy.
-pub(crate) const ACCEPTED_COPY_NAME: &str = inventory::BEST_COPY;
+pub(crate) const ACCEPTED_COPY_NAME: &str = inventory::MOST_RECENT_REPLICA;
 
 pub(crate) fn note_accepted_copy(fs: &dyn FileSystem, data_dir: &Path, last: Zxid) -> Result<(), StorageError> {
     whole_file::write(fs, &data_dir.join(ACCEPTED_COPY_NAME), format!("{:x}\n", last.0).as_bytes())

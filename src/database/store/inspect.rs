@@ -75,7 +75,7 @@ pub(crate) fn inspect_either(
 
 /// Returns the zxid from which the server would continue if its disk store does not match its other files, or `None` if recovery needs
 /// manual intervention.
-pub(crate) fn end_of_best_copy(options: &RecoveryOptions, settings: &DatabaseSettings) -> Option<Zxid> {
+pub(crate) fn end_of_most_recent_replica(options: &RecoveryOptions, settings: &DatabaseSettings) -> Option<Zxid> {
     let link = StoreLink::in_use(&RealFileSystem, &options.snap_dir).ok()??;
     let store = for_reading(options, settings, link.store_dir(&options.snap_dir)).ok()?;
     let survey = Salvage::of_store(store).survey().ok()?.survey;

@@ -51,7 +51,7 @@ table! {
     "paddock.ignore-nearby*", [DataDir], Lasting, [RestoreKeeps], HARMLESS, "Disables the search for misplaced data";
     WAITING = "paddock.waiting", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "Why the server waits";
     WAITING_LOSS = "paddock.waiting-loss", [DataDir], Lasting, [RestoreDeletes], IGNORED, "What a forced recovery would lose";
-    BEST_COPY = "paddock.best-copy", [DataDir], Lasting, [RestoreDeletes], IGNORED, "Allows one start from corrupt files";
+    MOST_RECENT_REPLICA = "paddock.best-copy", [DataDir], Lasting, [RestoreDeletes], IGNORED, "Allows one start from corrupt files";
     ACCEPT_LOSS = "paddock.accept-loss", [DataDir], Lasting, [RestoreDeletes], "Also discards diverged data", "Forces a recovery";
     "paddock.findings", [DataDir], Lasting, [RestoreDeletes], HARMLESS, "[Findings](docs/operating/troubleshooting.md#findings)";
     REPAIRS = "paddock.repairs", [DataDir], Lasting, [RestoreKeeps], IGNORED, "Times of recent repairs";

@@ -13,7 +13,8 @@
 //!             └── a quorum follows a leader, and that leader says that it leads ────────────────┘
 //! ```
 //! A server that may have lost data is not eligible to vote, and normally only joins an existing leader (the lower path). If all other
-//! voters are LOOKING, no better history can appear, so the server supports the voter with the most data (`eligibility/best_copy.rs`).
+//! voters are LOOKING, no better history can appear, so the server supports the voter with the most data
+//! (`eligibility/most_recent_replica.rs`).
 
 mod matching;
 mod newer_voter;

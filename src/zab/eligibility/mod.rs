@@ -2,23 +2,24 @@
 //!
 //! Zab is safe because the quorum that committed a txn intersects the quorum of every later leader. That fails if the shared server has
 //! lost the txn. A server that may have lost data must therefore follow only a leader that has a quorum without that server, or has the
-//! newest data of all voters (`best_copy.rs`). A digest mismatch leaves a server eligible, because its log is intact (`digest_vote.rs`).
+//! newest data of all voters (`most_recent_replica.rs`). A digest mismatch leaves a server eligible, because its log is intact
+//! (`digest_vote.rs`).
 
-mod best_copy;
 pub(crate) mod data_loss;
 mod digest_vote;
 mod discarded;
 #[cfg(test)]
 mod model_tests;
+mod most_recent_replica;
 mod restore;
 #[cfg(test)]
 mod restore_model_tests;
 
 use std::collections::BTreeSet;
 
-pub use best_copy::ReadableCopy;
-pub(super) use best_copy::{Candidacy, Winner, has_restored_quorum, judge, outranks};
 pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch, TreeState};
+pub use most_recent_replica::ReadableCopy;
+pub(super) use most_recent_replica::{Candidacy, Winner, has_restored_quorum, judge, outranks};
 pub use restore::RestoreRecord;
 
 use super::core::Recovered;

@@ -6,7 +6,7 @@ use super::bits::{self, FlippedBit};
 use super::{DataDirectories, wrong_tree};
 use crate::commands::offline::failure::ToolError;
 use crate::commands::offline::verify;
-use crate::database::{RestoredDatabase, end_of_best_copy};
+use crate::database::{RestoredDatabase, end_of_most_recent_replica};
 use crate::ids::Zxid;
 use crate::proto::txn::Txn;
 use crate::storage::directory::check_log_dir;
@@ -199,9 +199,8 @@ fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) ->
             aside(path, format!("the file is moved away; the server continues from {reached}"), Some(loss))
         }
         StorageError::StoreCorrupt { .. } => Ok(match corrupt_store(fs, place, Zxid::ZERO, problem.clone()) {
-            hopeless @ Diagnosis::Hopeless(_) => {
-                end_of_best_copy(&place.options, &place.settings).map_or(hopeless, |last| Diagnosis::Salvageable(problem.clone(), last))
-            }
+            hopeless @ Diagnosis::Hopeless(_) => end_of_most_recent_replica(&place.options, &place.settings)
+                .map_or(hopeless, |last| Diagnosis::Salvageable(problem.clone(), last)),
             diagnosis => diagnosis,
         }),
         StorageError::InstallCorrupt { path } => {
@@ -263,7 +262,7 @@ fn unreadable_after(
     last: Zxid,
     problem: String,
 ) -> Result<Diagnosis, ToolError> {
-    Ok(match end_of_best_copy(&place.options, &place.settings).filter(|end| *end > last) {
+    Ok(match end_of_most_recent_replica(&place.options, &place.settings).filter(|end| *end > last) {
         Some(end) => Diagnosis::Salvageable(problem, end),
         None => Diagnosis::Repairable(cut(fs, place, path, offset, last, problem)?),
     })
