@@ -26,7 +26,7 @@ use crate::tree::disk::Fetch;
 
 /// During a write stall of the storage engine, new writes wait once the unwritten changes exceed this many bytes. The limit is small
 /// because these changes are later written while the tree lock is held.
-pub const BRAKED_LAYER_BYTES_MAX: u64 = 1 << 20;
+pub const THROTTLED_LAYER_BYTES_MAX: u64 = 1 << 20;
 /// Number of fetch threads per [`Priority`]. [`FetchPace`] decides how many of the low-priority threads work concurrently.
 const THREADS: usize = 8;
 /// A fetch is split across threads only if each thread gets at least this many paths.
@@ -56,9 +56,9 @@ pub struct FetchStats {
     /// Replies that were read from the disk while they were sent.
     pub streamed_replies: Counter,
     /// Number of write stalls, during which the storage engine refuses writes.
-    pub brakes: Counter,
+    pub throttles: Counter,
     /// Total duration of the write stalls, in milliseconds.
-    pub braked_ms: Counter,
+    pub throttled_ms: Counter,
 }
 
 /// Selects the pool of fetch threads that runs a job.
@@ -254,19 +254,19 @@ impl Fetcher {
     /// Retries writing the buffered changes during a write stall of the storage engine. `counted` is the time up to which the current stall
     /// has been added to the metrics, or `None` if there is no stall.
     fn retry_write(&self, counted: &mut Option<Instant>) {
-        if !self.shared.tree.read().is_braked() {
+        if !self.shared.tree.read().is_throttled() {
             *counted = None;
             return self.is_layer_full.store(false, Relaxed);
         }
         let counted = counted.get_or_insert_with(|| {
-            self.stats.brakes.inc();
+            self.stats.throttles.inc();
             Instant::now()
         });
         let ms = counted.elapsed().as_millis() as u64;
-        self.stats.braked_ms.add(ms);
+        self.stats.throttled_ms.add(ms);
         *counted += Duration::from_millis(ms);
         let mut tree = self.shared.tree.write();
-        let is_full = !tree.write_layer() && tree.disk_figures().is_some_and(|figures| figures.layer_bytes > BRAKED_LAYER_BYTES_MAX);
+        let is_full = !tree.write_layer() && tree.disk_figures().is_some_and(|figures| figures.layer_bytes > THROTTLED_LAYER_BYTES_MAX);
         self.is_layer_full.store(is_full, Relaxed);
     }
 }

@@ -20,7 +20,7 @@ pub use clients::{
     ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, ForeignWrites, IdleConnections, Inbox, Limits,
     Namespaces, NetSettings, ServerStats, Tenants, ThrottleSettings, TurnWaker, namespace,
 };
-pub use fetcher::{BRAKED_LAYER_BYTES_MAX, FetchStats, Fetcher, Priority};
+pub use fetcher::{FetchStats, Fetcher, Priority, THROTTLED_LAYER_BYTES_MAX};
 pub use listener::{Listener, ReservedPort, reserve};
 pub use tls::Incoming;
 pub use uptime::Uptime;

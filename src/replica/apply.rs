@@ -80,7 +80,7 @@ impl Replica {
             leading.overlay.applied(tree.last_zxid(), tree.digest());
         }
         self.common.note_applied(&tree);
-        if !tree.is_braked() {
+        if !tree.is_throttled() {
             tree.write_layer();
         }
         effects.batch_ended();

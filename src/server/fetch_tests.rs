@@ -21,7 +21,7 @@ use crate::admin::{FourLetterWords, Word};
 use crate::config::Config;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::net::peers::{FetchingInbox, PeerInbox, QueueingInbox};
-use crate::net::{BRAKED_LAYER_BYTES_MAX, Connection, Context, Fetcher, IdleConnections, NetSettings};
+use crate::net::{Connection, Context, Fetcher, IdleConnections, NetSettings, THROTTLED_LAYER_BYTES_MAX};
 use crate::proto::op_code::OpCode;
 use crate::proto::records::client::{self as records, GetDataRequest, MultiHeader};
 use crate::proto::records::data::{Acl, Id};
@@ -177,7 +177,7 @@ impl DiskNode {
     fn fill_layer(&self) {
         let mut client = self.client(30_000);
         self.engine.inner.set_refusing(true);
-        let data = vec![7; BRAKED_LAYER_BYTES_MAX as usize * 2 / 3];
+        let data = vec![7; THROTTLED_LAYER_BYTES_MAX as usize * 2 / 3];
         ["/hot/a", "/hot/b"].into_iter().for_each(|path| _ = client.call(create(path, &data, 0)));
         until(|| self.context.fetcher.as_ref().is_some_and(|fetcher| fetcher.is_layer_full()));
     }
@@ -403,7 +403,7 @@ fn a_full_write_buffer_blocks_writes_but_not_reads() {
     ["/hot", "/cold/0"].into_iter().for_each(|path| assert_eq!(data(&reader.call(read(OpCode::GET_DATA, path))), path.as_bytes()));
     server.engine.inner.set_refusing(false);
     writer.reply(2);
-    assert_eq!((server.figures().layer_bytes, server.node.stats.fetches.brakes.value()), (0, 1));
+    assert_eq!((server.figures().layer_bytes, server.node.stats.fetches.throttles.value()), (0, 1));
 }
 
 #[test]

@@ -460,7 +460,7 @@ impl Server {
         if job.step()? {
             self.snapshot = Some(job);
         } else if let Some(store) = &self.store {
-            while self.shared.tree.read().is_braked() {
+            while self.shared.tree.read().is_throttled() {
                 self.shared.tree.write().write_layer();
             }
             store.finish_snapshot(job)?;

@@ -127,7 +127,7 @@ fn limit_layer(state: &mut Restored) {
 /// Writes the tree's write buffer, blocking until the engine accepts it. Use this only for a tree that is not yet serving clients.
 pub(crate) fn write_through(tree: &mut DataTree) {
     tree.set_committed(true);
-    while tree.is_braked() {
+    while tree.is_throttled() {
         tree.engine().into_iter().for_each(|engine| engine.flush());
         std::thread::yield_now();
         tree.write_layer();

@@ -33,8 +33,8 @@ pub(in crate::server) fn view(node: &Node) -> Option<StoreView<'_>> {
         ("store_evictions_total", "Znodes that left the cache.", tree.evictions),
         ("store_waits_total", "Reads of the disk while the tree was locked.", tree.waits),
         ("store_streamed_replies_total", "Replies that were read from the disk while they were sent.", fetches.streamed_replies.value()),
-        ("store_brakes_total", "Pauses of writes for a flush or a compaction.", fetches.brakes.value()),
-        ("store_braked_ms_total", "Duration of those pauses.", fetches.braked_ms.value()),
+        ("store_brakes_total", "Pauses of writes for a flush or a compaction.", fetches.throttles.value()),
+        ("store_braked_ms_total", "Duration of those pauses.", fetches.throttled_ms.value()),
     ];
     Some(StoreView { values, fetch_times: &fetches.time })
 }

@@ -42,7 +42,7 @@ pub(in crate::tree) struct DiskState {
     /// The head record that was last written to the engine.
     pub(super) written: Head,
     pub(super) is_committed: bool,
-    pub(super) is_braked: bool,
+    pub(super) is_throttled: bool,
     pub(in crate::tree) znodes: u64,
     pub(in crate::tree) data_size: u64,
     /// Paths with a quota whose usage is still to be counted.
@@ -113,7 +113,7 @@ impl DiskState {
             ranks: Ranks::default(),
             written: head,
             is_committed: false,
-            is_braked: false,
+            is_throttled: false,
             znodes: head.znodes,
             data_size: head.data_size,
             uncounted: BTreeSet::new(),

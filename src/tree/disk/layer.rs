@@ -237,7 +237,7 @@ impl DataTree {
     pub fn set_committed(&mut self, is_committed: bool) {
         if let Some(disk) = &mut self.disk {
             disk.is_committed = is_committed;
-            disk.is_braked = false;
+            disk.is_throttled = false;
             self.write_layer();
         }
     }
@@ -270,14 +270,14 @@ impl DataTree {
 
     /// Whether the engine is throttling writes and rejected the last batch. The caller must retry soon, and delay new writes until then.
     #[must_use]
-    pub fn is_braked(&self) -> bool {
-        self.disk.as_ref().is_some_and(|disk| disk.is_braked)
+    pub fn is_throttled(&self) -> bool {
+        self.disk.as_ref().is_some_and(|disk| disk.is_throttled)
     }
 
     /// The size of the buffered changes if the storage engine refused to write them, and otherwise 0.
     #[must_use]
     pub fn refused_bytes(&self) -> usize {
-        self.disk.as_ref().filter(|disk| disk.is_braked).map_or(0, |disk| disk.layer.bytes)
+        self.disk.as_ref().filter(|disk| disk.is_throttled).map_or(0, |disk| disk.layer.bytes)
     }
 
     /// Writes the buffered changes to the storage engine as one batch if they are committed, without waiting. Returns false if the engine
@@ -296,7 +296,7 @@ impl DataTree {
         self.put_layer(&mut batch);
         let (disk, store) = self.disk_and_slab();
         let is_written = disk.engine.try_write(&batch);
-        disk.is_braked = !is_written && disk.is_committed;
+        disk.is_throttled = !is_written && disk.is_committed;
         if is_written {
             disk.written = head;
             disk.forget_layer(store);

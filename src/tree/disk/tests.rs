@@ -351,7 +351,7 @@ fn an_uncommitted_write_buffer_is_written_only_when_large() {
     stores.apply(1, create("/b", 500_000));
     stores.model.set_refusing(true);
     assert!(stores.disk.write_layer() && !stores.disk.write_uncommitted_layer());
-    assert!(!stores.disk.is_braked(), "nobody offers it again without a look at the log");
+    assert!(!stores.disk.is_throttled(), "nobody offers it again without a look at the log");
     stores.model.set_refusing(false);
     assert!(stores.disk.write_uncommitted_layer() && written(&stores) == Zxid(3) && !stores.disk.is_committed());
     stores.reopen();
