@@ -6,6 +6,8 @@
 mod agent_layers;
 #[path = "tidy/reading.rs"]
 mod reading;
+#[path = "tidy/vocabulary.rs"]
+mod vocabulary;
 
 use std::collections::BTreeMap;
 use std::fs;
