@@ -30,6 +30,6 @@ mod template;
 mod tools;
 
 pub use commands::{Arguments, run};
-pub use session::reader::Znodes;
+pub use session::reader::{SessionError, Znodes};
 pub use session::renewals::Renewals;
 pub use tools::Tool;

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use paddock_agent::{Renewals, Znodes};
+use paddock_agent::{Renewals, SessionError, Znodes};
 use paddock_web::Error;
 use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
 use super::steps;
 use super::tree_reader::TreeReader;
-use crate::client::session::SessionError;
 use crate::proto::error_code::ErrorCode;
 use crate::proto::path;
 use crate::proto::records::data::Stat;
