@@ -15,20 +15,20 @@ use paddock::tree::data_tree::DataTree;
 use paddock::tree::stat::OwnerRules;
 
 /// Bytes of data of each znode.
-pub const DATA: [u8; 100] = [b'x'; 100];
+pub(crate) const DATA: [u8; 100] = [b'x'; 100];
 /// Znodes in one parent znode.
 const KEYS_PER_PARENT: u64 = 1_000;
 /// Seed of the hash tables.
-pub const SEED: u64 = 7;
+pub(crate) const SEED: u64 = 7;
 const TIME_MS: i64 = 1_700_000_000_000;
 
 /// The path of znode `number`.
-pub fn path(number: u64) -> String {
+pub(crate) fn path(number: u64) -> String {
     format!("/f{}/k{number}", number / KEYS_PER_PARENT)
 }
 
 /// Maps `step` to a pseudorandom index in `0..count`.
-pub fn scattered(step: u64, count: u64) -> u64 {
+pub(crate) fn scattered(step: u64, count: u64) -> u64 {
     step.wrapping_mul(0x9e37_79b9_7f4a_7c15) % count
 }
 
@@ -41,7 +41,7 @@ fn header(op: OpCode, zxid: i64) -> TxnHeader {
 }
 
 /// The payload of a create txn.
-pub fn create_txn(path: &str, zxid: i64) -> Vec<u8> {
+pub(crate) fn create_txn(path: &str, zxid: i64) -> Vec<u8> {
     let body = CreateTxn {
         path: Some(Cow::Borrowed(path)),
         data: Some(Cow::Borrowed(&DATA)),
@@ -53,13 +53,13 @@ pub fn create_txn(path: &str, zxid: i64) -> Vec<u8> {
 }
 
 /// The payload of a setData txn.
-pub fn set_txn(path: &str, zxid: i64) -> Vec<u8> {
+pub(crate) fn set_txn(path: &str, zxid: i64) -> Vec<u8> {
     let body = SetDataTxn { path: Some(Cow::Borrowed(path)), data: Some(Cow::Borrowed(&DATA)), version: 1 };
     txn::encode(&header(OpCode::SET_DATA, zxid), &Body::SetData(body), None)
 }
 
 /// The payloads that make `count` znodes in their parent znodes, with zxids from 1 on.
-pub fn txns(count: u64) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn txns(count: u64) -> impl Iterator<Item = Vec<u8>> {
     let paths = (0..count).flat_map(|number| {
         let parent = number.is_multiple_of(KEYS_PER_PARENT).then(|| format!("/f{}", number / KEYS_PER_PARENT));
         parent.into_iter().chain([path(number)])
@@ -68,18 +68,18 @@ pub fn txns(count: u64) -> impl Iterator<Item = Vec<u8>> {
 }
 
 /// Applies a payload.
-pub fn apply(tree: &mut DataTree, payload: &[u8]) {
+pub(crate) fn apply(tree: &mut DataTree, payload: &[u8]) {
     let txn = Txn::decode(payload).expect("the product encoded it");
     tree.apply(&txn, &mut ());
 }
 
 /// A tree with only the system znodes.
-pub fn empty_tree() -> DataTree {
+pub(crate) fn empty_tree() -> DataTree {
     DataTree::new(SEED, OwnerRules::default(), true)
 }
 
 /// A tree of `count` znodes.
-pub fn tree(count: u64) -> DataTree {
+pub(crate) fn tree(count: u64) -> DataTree {
     let mut tree = empty_tree();
     for payload in txns(count) {
         apply(&mut tree, &payload);
@@ -89,22 +89,22 @@ pub fn tree(count: u64) -> DataTree {
 }
 
 /// The body of a getData or exists request.
-pub fn get_request(path: &str) -> Vec<u8> {
+pub(crate) fn get_request(path: &str) -> Vec<u8> {
     GetDataRequest { path: Some(Cow::Borrowed(path)), watch: false }.to_vec()
 }
 
 /// The body of a create request.
-pub fn create_request(path: &str) -> Vec<u8> {
+pub(crate) fn create_request(path: &str) -> Vec<u8> {
     CreateRequest { path: Some(Cow::Borrowed(path)), data: Some(Cow::Borrowed(&DATA)), acl: Some(anyone()), flags: 0 }.to_vec()
 }
 
 /// The body of a setData request.
-pub fn set_request(path: &str) -> Vec<u8> {
+pub(crate) fn set_request(path: &str) -> Vec<u8> {
     SetDataRequest { path: Some(Cow::Borrowed(path)), data: Some(Cow::Borrowed(&DATA)), version: -1 }.to_vec()
 }
 
 /// The body of a multi of setData.
-pub fn multi_request(paths: &[String]) -> Vec<u8> {
+pub(crate) fn multi_request(paths: &[String]) -> Vec<u8> {
     let mut out = Vec::new();
     for path in paths {
         MultiHeader { type_: OpCode::SET_DATA.0, done: false, err: -1 }.encode(&mut out);

@@ -31,19 +31,19 @@ pub trait FourLetterWords: Send + Sync {
 }
 
 /// Answers from a view of the server, within a whitelist.
-pub struct CommandResponder<V> {
+pub(crate) struct CommandResponder<V> {
     view: Arc<V>,
     whitelist: Mutex<Whitelist>,
 }
 
 impl<V: ServerView> CommandResponder<V> {
     /// The view may be shared with other interfaces for operators.
-    pub fn new(view: Arc<V>, whitelist: Whitelist) -> Self {
+    pub(crate) fn new(view: Arc<V>, whitelist: Whitelist) -> Self {
         Self { view, whitelist: Mutex::new(whitelist) }
     }
 
     /// Replaces the whitelist.
-    pub fn set_whitelist(&self, whitelist: Whitelist) {
+    pub(crate) fn set_whitelist(&self, whitelist: Whitelist) {
         *self.whitelist.lock() = whitelist;
     }
 }
@@ -69,7 +69,7 @@ pub(crate) fn lock_large_list(word: Word) -> Option<MutexGuard<'static, ()>> {
 ///
 /// `trace_mask` holds the eight bytes that follow `stmk`. Without them, `stmk` has no effect and an empty response.
 #[must_use]
-pub fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_mask: Option<[u8; 8]>) -> Vec<u8> {
+pub(crate) fn answer(word: Word, view: &dyn ServerView, whitelist: &Whitelist, trace_mask: Option<[u8; 8]>) -> Vec<u8> {
     if !whitelist.allows(word) {
         return format!("{} is not executed because it is not in the whitelist.\n", word.name()).into_bytes();
     }

@@ -9,27 +9,27 @@ use procfs::{Current, Meminfo};
 
 /// The entries that `envi` prints after the version, in order. The JVM keys have placeholder values, because tools expect them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Environment {
+pub(crate) struct Environment {
     entries: Vec<(&'static str, String)>,
 }
 
 impl Environment {
     /// An environment of these entries.
     #[must_use]
-    pub fn new(entries: Vec<(&'static str, String)>) -> Self {
+    pub(crate) fn new(entries: Vec<(&'static str, String)>) -> Self {
         Self { entries }
     }
 
     /// Names and values.
     #[must_use]
-    pub fn entries(&self) -> &[(&'static str, String)] {
+    pub(crate) fn entries(&self) -> &[(&'static str, String)] {
         &self.entries
     }
 
     /// The environment of this process (`org.apache.zookeeper.Environment.list`). In `os.memory.*`, `free` is the system's available
     /// memory, `max` is its total memory, and `total` is this process's resident memory.
     #[must_use]
-    pub fn of_process() -> Self {
+    pub(crate) fn of_process() -> Self {
         let system = rustix::system::uname();
         let text = |value: &std::ffi::CStr| value.to_string_lossy().into_owned();
         let mebibytes = |bytes: Option<u64>| format!("{}MB", bytes.unwrap_or(0) >> 20);

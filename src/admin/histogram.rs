@@ -12,7 +12,7 @@ const BOUNDS_US: [u64; 19] = [
 /// Counts of durations by bucket, and their sum.
 #[derive(Default, Debug)]
 #[repr(align(64))]
-pub struct Histogram {
+pub(crate) struct Histogram {
     /// The last bucket has no bound.
     buckets: [AtomicU64; BOUNDS_US.len() + 1],
     sum_ns: AtomicU64,
@@ -20,7 +20,7 @@ pub struct Histogram {
 
 impl Histogram {
     /// Adds one duration.
-    pub fn record(&self, took: Duration) {
+    pub(crate) fn record(&self, took: Duration) {
         let ns = took.as_nanos() as u64;
         self.buckets[BOUNDS_US.partition_point(|bound| bound * 1000 < ns)].fetch_add(1, Relaxed);
         self.sum_ns.fetch_add(ns, Relaxed);
@@ -28,12 +28,12 @@ impl Histogram {
 
     /// Number and sum of all durations.
     #[must_use]
-    pub fn totals(&self) -> (u64, Duration) {
+    pub(crate) fn totals(&self) -> (u64, Duration) {
         (self.buckets.iter().map(|bucket| bucket.load(Relaxed)).sum(), Duration::from_nanos(self.sum_ns.load(Relaxed)))
     }
 
     /// Each bound in seconds, with the number of durations up to it. The last bound is infinite.
-    pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
+    pub(crate) fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
         let bounds = BOUNDS_US.iter().map(|&us| us as f64 / 1e6).chain([f64::INFINITY]);
         bounds.zip(self.buckets.iter().scan(0, |count, bucket| {
             *count += bucket.load(Relaxed);

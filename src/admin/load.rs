@@ -15,7 +15,7 @@ use crate::proto::op_code::OpCode;
 use crate::tree::acl::Identity;
 
 /// Seconds for which samples are kept.
-pub const SECONDS_KEPT: u32 = 60;
+pub(crate) const SECONDS_KEPT: u32 = 60;
 /// Memory for the samples of one second: about a thousand with short paths.
 const SECOND_BYTES_MAX: usize = 96 << 10;
 /// The target memory use per second. It is below the limit, so that a steady load rarely reaches the limit.
@@ -25,7 +25,7 @@ const LIGHT_COST_MAX: f32 = 400.0;
 /// The minimum sampling period above `LIGHT_COST_MAX`. A sample takes about 600 instructions, a third of a read.
 const BUSY_PERIOD_MIN: f32 = 32.0;
 /// Bytes that are kept of a path, and of an identity.
-pub const TEXT_BYTES_MAX: usize = 256;
+pub(crate) const TEXT_BYTES_MAX: usize = 256;
 /// A connection picks up the current sampling period after at most this many cost units, even if it takes no sample.
 const COUNTDOWN_MAX: u32 = 256;
 /// Length, header, type and state come before the path of an event.
@@ -35,7 +35,7 @@ const MULTI_PATH_OFFSET: usize = 9;
 
 /// One connection's countdown to its next sample.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sampler {
+pub(crate) struct Sampler {
     /// The request cost that may still pass before [`Load::record`] must be called.
     left: u32,
     /// The cost units between the end of `left` and the next sample.
@@ -48,7 +48,7 @@ impl Sampler {
     /// Counts work of this cost. If true, the caller passes it to [`Load::record`].
     #[inline]
     #[must_use]
-    pub fn is_due(&mut self, cost: u32) -> bool {
+    pub(crate) fn is_due(&mut self, cost: u32) -> bool {
         let Some(left) = self.left.checked_sub(cost) else { return true };
         self.left = left;
         false
@@ -64,7 +64,7 @@ impl Sampler {
 
 /// What a client has made the server do.
 #[derive(Clone, Copy, Debug)]
-pub enum Work<'a> {
+pub(crate) enum Work<'a> {
     /// A request with its body, which may be malformed.
     Request(OpCode, &'a [u8]),
     /// The frame of a watch event that the client gets.
@@ -97,7 +97,7 @@ impl<'a> Work<'a> {
 
 /// The client that caused the work.
 #[derive(Clone, Copy, Debug)]
-pub struct Client<'a> {
+pub(crate) struct Client<'a> {
     /// [`SessionId::NONE`] until the client has a session.
     pub session: SessionId,
     /// The client's IP address.
@@ -121,7 +121,7 @@ pub(crate) type SharedOutcome = Arc<OnceLock<SampleOutcome>>;
 
 /// One request or event.
 #[derive(Debug)]
-pub struct Sample {
+pub(crate) struct Sample {
     /// The path followed by the client's identity, in one allocation. `path_bytes` is the boundary.
     text: Box<str>,
     path_bytes: u16,
@@ -167,13 +167,13 @@ impl Sample {
 
     /// The path, or an empty string if there is none. A result longer than [`TEXT_BYTES_MAX`] may be truncated.
     #[must_use]
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         &self.text[..self.path_bytes.into()]
     }
 
     /// The client's first authenticated identity as `SCHEME:ID`, or an empty string. A `digest` id must not be shown to users.
     #[must_use]
-    pub fn login(&self) -> &str {
+    pub(crate) fn login(&self) -> &str {
         &self.text[self.path_bytes.into()..]
     }
 
@@ -247,11 +247,11 @@ impl Seconds {
 
 /// The samples of one server.
 #[derive(Debug, Default)]
-pub struct Load(Mutex<Seconds>);
+pub(crate) struct Load(Mutex<Seconds>);
 
 impl Load {
     /// Records work for which [`Sampler::is_due`] returned true. `bytes` counts request and reply. The caller may hold any lock.
-    pub fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
+    pub(crate) fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
         self.record_with_outcome(sampler, (work, None), cost, bytes, client, now_ms);
     }
 
@@ -282,7 +282,7 @@ impl Load {
 
     /// The samples of the last `count` whole seconds.
     #[must_use]
-    pub fn last_seconds(&self, count: u32, now_ms: i64) -> Vec<Arc<[Sample]>> {
+    pub(crate) fn last_seconds(&self, count: u32, now_ms: i64) -> Vec<Arc<[Sample]>> {
         let mut seconds = self.0.lock();
         seconds.advance(now_ms);
         let recent = seconds.past.iter().filter(|(past, _)| seconds.second - past <= count.into());

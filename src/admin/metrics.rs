@@ -342,7 +342,7 @@ registry! {
 
 impl NewerCounters {
     /// Counts answered requests.
-    pub fn count_operation(&self, op: OpCode, count: u64) {
+    pub(crate) fn count_operation(&self, op: OpCode, count: u64) {
         let counter = match op {
             OpCode::ADD_WATCH => &self.op_count_add_watch,
             OpCode::CHECK => &self.op_count_check,
@@ -400,7 +400,7 @@ registry! {
 
 /// Metrics that exist once per first component of a path.
 #[derive(Default, Debug)]
-pub struct NamespaceMetrics {
+pub(crate) struct NamespaceMetrics {
     /// Writes refused or over the limit of a quota.
     pub quota_exceeded_error: Labelled<Counter>,
     /// Bytes read: path and data of each read.
@@ -418,7 +418,7 @@ impl NamespaceMetrics {
 
 /// Gauges of ZooKeeper that are counted, not read from the server. `srst` leaves them, as in Java.
 #[derive(Default, Debug)]
-pub struct Gauges {
+pub(crate) struct Gauges {
     /// TLS handshakes in progress.
     pub outstanding_tls_handshake: Gauge,
     /// Connections without a client certificate that came from this machine.
@@ -433,7 +433,7 @@ pub struct Gauges {
 
 /// Durations, recorded only if [`Metrics::is_exported`].
 #[derive(Default, Debug)]
-pub struct Histograms {
+pub(crate) struct Histograms {
     /// Write and fdatasync of a batch of txns.
     pub fsync: Histogram,
     /// Application of a batch of txns, with the wait for the tree's lock.
@@ -453,7 +453,7 @@ pub(super) struct CertificateMetrics {
 
 /// All metrics of one server.
 #[derive(Default, Debug)]
-pub struct Metrics {
+pub(crate) struct Metrics {
     /// Counters.
     pub counters: Counters,
     /// Summaries with average, minimum, maximum, count and sum.
@@ -481,31 +481,31 @@ pub struct Metrics {
 impl Metrics {
     /// Whether the server has a Prometheus page. Values that only this page shows are not recorded otherwise.
     #[must_use]
-    pub fn is_exported(&self) -> bool {
+    pub(crate) fn is_exported(&self) -> bool {
         self.is_exported.load(Relaxed)
     }
 
     /// Begins to record the values that only the Prometheus page shows.
-    pub fn set_exported(&self) {
+    pub(crate) fn set_exported(&self) {
         self.is_exported.store(true, Relaxed);
     }
 
     /// Sets the time at which the first certificate of a store expires, in seconds since 1970.
-    pub fn set_certificate_expiry(&self, store: &str, not_after: i64) {
+    pub(crate) fn set_certificate_expiry(&self, store: &str, not_after: i64) {
         if let Some(store) = self.certificates.of(store) {
             *store.not_after.lock() = Some(not_after);
         }
     }
 
     /// Counts an attempt to load the changed files of a store.
-    pub fn record_certificate_reload(&self, store: &str, is_success: bool) {
+    pub(crate) fn record_certificate_reload(&self, store: &str, is_success: bool) {
         let Some(store) = self.certificates.of(store) else { return };
         store.failing.set(i64::from(!is_success));
         if is_success { store.reloads.inc() } else { store.failures.inc() }
     }
 
     /// Counts a write that exceeded the quota of a namespace.
-    pub fn record_quota_exceeded(&self, namespace: &str) {
+    pub(crate) fn record_quota_exceeded(&self, namespace: &str) {
         match self.namespaces.quota_exceeded_error.of(namespace) {
             Some(counter) => counter.inc(),
             None => self.own.paddock_metric_labels_refused.inc(),
@@ -513,7 +513,7 @@ impl Metrics {
     }
 
     /// Sets counters and summaries back to 0, as `srst` does; labels stay.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.counters.all().iter().for_each(|(_, metric)| metric.reset());
         self.newer.all().iter().for_each(|(_, metric)| metric.reset());
         self.own.all().iter().for_each(|(_, metric)| metric.reset());

@@ -24,7 +24,7 @@ pub(crate) fn write_mntr(out: &mut String, view: &dyn ServerView) -> fmt::Result
 
 /// Names and values of the command `monitor`: those of `mntr`, without `zk_`.
 #[must_use]
-pub fn monitor_values(view: &dyn ServerView) -> Vec<(String, Value)> {
+pub(crate) fn monitor_values(view: &dyn ServerView) -> Vec<(String, Value)> {
     let Entries { texts, numbers } = Entries::of(view);
     let numbers = numbers.into_iter().filter(|(name, _)| name != gauges::FOLLOWERS).map(|(name, number)| match number {
         Number::Integer(value) => (name, value.into()),

@@ -39,7 +39,7 @@ pub(crate) fn page(view: &dyn ServerView, window: &QuantileWindow, prefix: &str,
 
 /// Implements the `name[]` query parameter: keeps only the samples with these names, and their HELP and TYPE lines.
 #[must_use]
-pub fn select(page: &str, names: &[&str]) -> String {
+pub(crate) fn select(page: &str, names: &[&str]) -> String {
     let names: BTreeSet<&str> = names.iter().copied().collect();
     let mut selected = String::new();
     let mut comments = String::new();

@@ -13,16 +13,16 @@ const STEPS: usize = 5;
 
 /// Distributions of all summaries at the latest steps, by name and label.
 #[derive(Default, Debug)]
-pub struct QuantileWindow {
+pub(crate) struct QuantileWindow {
     steps: VecDeque<BTreeMap<(&'static str, Box<str>), Distribution>>,
 }
 
 impl QuantileWindow {
     /// Time between two calls of [`Self::advance`].
-    pub const STEP: Duration = Duration::from_secs(120);
+    pub(crate) const STEP: Duration = Duration::from_secs(120);
 
     /// Moves the window by one step.
-    pub fn advance(&mut self, metrics: &Metrics) {
+    pub(crate) fn advance(&mut self, metrics: &Metrics) {
         let mut step = BTreeMap::new();
         for (name, summary) in metrics.summaries.all() {
             step.insert((name, Box::default()), summary.distribution());

@@ -16,7 +16,7 @@ const TRACE_MASK_DEFAULT: i64 = 306;
 
 /// The last, smallest and largest of some sizes in bytes; -1 before the first (`BufferStats`).
 #[derive(Debug, SmartDefault)]
-pub struct SizeStats {
+pub(crate) struct SizeStats {
     #[default((-1).into())]
     last: AtomicI64,
     #[default((-1).into())]
@@ -27,7 +27,7 @@ pub struct SizeStats {
 
 impl SizeStats {
     /// Adds one size. Two threads that add the very first sizes at once may lose the smaller one, which the next one corrects.
-    pub fn record(&self, size_bytes: usize) {
+    pub(crate) fn record(&self, size_bytes: usize) {
         let size = size_bytes as i64;
         self.last.store(size, Relaxed);
         let min = self.min.load(Relaxed);
@@ -40,7 +40,7 @@ impl SizeStats {
     }
 
     /// Records a batch of sizes, given its last, smallest and largest size.
-    pub fn record_all(&self, last: usize, min: usize, max: usize) {
+    pub(crate) fn record_all(&self, last: usize, min: usize, max: usize) {
         self.record(min);
         self.record(max);
         self.last.store(last as i64, Relaxed);
@@ -48,12 +48,12 @@ impl SizeStats {
 
     /// The last, smallest and largest.
     #[must_use]
-    pub fn values(&self) -> (i64, i64, i64) {
+    pub(crate) fn values(&self) -> (i64, i64, i64) {
         (self.last.load(Relaxed), self.min.load(Relaxed), self.max.load(Relaxed))
     }
 
     /// Forgets all sizes.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.last.store(-1, Relaxed);
         self.min.store(-1, Relaxed);
         self.max.store(-1, Relaxed);
@@ -63,7 +63,7 @@ impl SizeStats {
 /// Statistics of the server that `srvr` shows and `srst` resets (`ServerStats`). A four-letter word counts as one packet received and one
 /// sent.
 #[derive(Debug, SmartDefault)]
-pub struct ResettableStats {
+pub(crate) struct ResettableStats {
     /// Packets read from clients.
     pub packets_received: Counter,
     /// Packets written to clients, notifications included.
@@ -79,7 +79,7 @@ pub struct ResettableStats {
 
 impl ResettableStats {
     /// Resets everything but the trace mask.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.packets_received.reset();
         self.packets_sent.reset();
         self.request_latency.reset();
@@ -89,7 +89,7 @@ impl ResettableStats {
 
 /// Statistics of one connection (`ServerCnxn`). Not shared: its owner updates it and makes views of it.
 #[derive(Clone, Debug)]
-pub struct ConnectionStats {
+pub(crate) struct ConnectionStats {
     /// Packets received since the last `crst`.
     pub received: u64,
     /// Packets sent since the last `crst`.
@@ -108,7 +108,7 @@ pub struct ConnectionStats {
 
 /// A reply that was just made, for the statistics of its connection. Times are on the server's monotonic clock.
 #[derive(Clone, Copy, Debug)]
-pub struct Reply {
+pub(crate) struct Reply {
     /// The request's xid. A negative xid, such as a ping's, does not update the connection's last xid.
     pub xid: i32,
     /// zxid in the reply's header.
@@ -124,7 +124,7 @@ pub struct Reply {
 impl ConnectionStats {
     /// Statistics of a connection accepted at a time in milliseconds since 1970. Java has null and zeros until the first reply.
     #[must_use]
-    pub fn new(established_epoch_ms: i64) -> Self {
+    pub(crate) fn new(established_epoch_ms: i64) -> Self {
         Self {
             received: 0,
             sent: 0,
@@ -142,7 +142,7 @@ impl ConnectionStats {
     }
 
     /// Records a sent reply and its latency.
-    pub fn replied(&mut self, reply: Reply) {
+    pub(crate) fn replied(&mut self, reply: Reply) {
         self.sent += 1;
         if reply.xid >= 0 {
             self.last_cxid = reply.xid.into();
@@ -159,14 +159,14 @@ impl ConnectionStats {
     }
 
     /// Resets everything except the connection time, as `crst` does. The last operation becomes `NA`, and its xid and zxid become -1.
-    pub fn reset(&mut self) {
+    pub(crate) fn reset(&mut self) {
         let fresh = Self::new(self.established_epoch_ms);
         *self = Self { last_operation: "NA", last_cxid: -1, last_zxid: Zxid(-1), ..fresh };
     }
 
     /// The connection as the words show it. `session` is its id and timeout in milliseconds, `None` before the handshake.
     #[must_use]
-    pub fn view(&self, address: SocketAddr, interest_ops: u32, queued: u64, session: Option<(SessionId, i32)>) -> ConnectionView {
+    pub(crate) fn view(&self, address: SocketAddr, interest_ops: u32, queued: u64, session: Option<(SessionId, i32)>) -> ConnectionView {
         let session = session.map(|(session_id, timeout_ms)| self.session_view(session_id, timeout_ms));
         ConnectionView { is_secure: false, address, interest_ops, queued, received: self.received, sent: self.sent, session }
     }

@@ -15,56 +15,56 @@ use super::format::average;
 /// other down.
 #[derive(Default, Debug)]
 #[repr(align(64))]
-pub struct Counter(AtomicU64);
+pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
     /// Adds one.
-    pub fn inc(&self) {
+    pub(crate) fn inc(&self) {
         self.add(1);
     }
 
     /// Adds `amount`.
-    pub fn add(&self, amount: u64) {
+    pub(crate) fn add(&self, amount: u64) {
         self.0.fetch_add(amount, Relaxed);
     }
 
     /// The sum since the last reset.
     #[must_use]
-    pub fn value(&self) -> u64 {
+    pub(crate) fn value(&self) -> u64 {
         self.0.load(Relaxed)
     }
 
     /// Sets the sum back to 0.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.0.store(0, Relaxed);
     }
 }
 
 /// A number that may go up and down.
 #[derive(Default, Debug)]
-pub struct Gauge(AtomicI64);
+pub(crate) struct Gauge(AtomicI64);
 
 impl Gauge {
     /// Adds `amount`, which may be negative.
-    pub fn add(&self, amount: i64) {
+    pub(crate) fn add(&self, amount: i64) {
         self.0.fetch_add(amount, Relaxed);
     }
 
     /// Replaces the value.
-    pub fn set(&self, value: i64) {
+    pub(crate) fn set(&self, value: i64) {
         self.0.store(value, Relaxed);
     }
 
     /// The current value.
     #[must_use]
-    pub fn value(&self) -> i64 {
+    pub(crate) fn value(&self) -> i64 {
         self.0.load(Relaxed)
     }
 }
 
 /// The printed values of a summary.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Values {
+pub(crate) struct Values {
     /// Mean, rounded half up to four decimals; 0 without values.
     pub average: f64,
     /// Smallest value; 0 without values.
@@ -79,7 +79,7 @@ pub struct Values {
 
 /// Values collected by one thread, to be merged into a shared summary in one go.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, SmartDefault)]
-pub struct Batch {
+pub(crate) struct Batch {
     #[default(i64::MAX)]
     min: i64,
     #[default(i64::MIN)]
@@ -90,7 +90,7 @@ pub struct Batch {
 
 impl Batch {
     /// Adds one value.
-    pub fn record(&mut self, value: i64) {
+    pub(crate) fn record(&mut self, value: i64) {
         self.min = self.min.min(value);
         self.max = self.max.max(value);
         self.count += 1;
@@ -99,26 +99,26 @@ impl Batch {
 
     /// Adds the same value `count` times.
     #[must_use]
-    pub fn repeated(value: i64, count: u64) -> Self {
+    pub(crate) fn repeated(value: i64, count: u64) -> Self {
         if count == 0 { Self::default() } else { Self { min: value, max: value, count, sum: value.wrapping_mul(count as i64) } }
     }
 
     /// Are there no values?
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     /// How many values.
     #[must_use]
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.count
     }
 }
 
 /// One thread's values, run-length encoded because latencies in milliseconds often repeat. A single run does not allocate.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Runs {
+pub(crate) struct Runs {
     /// The current run: the value and its count.
     last: (i64, u64),
     before: Vec<(i64, u64)>,
@@ -126,7 +126,7 @@ pub struct Runs {
 
 impl Runs {
     /// Adds a value.
-    pub fn record(&mut self, value: i64) {
+    pub(crate) fn record(&mut self, value: i64) {
         if self.last.1 > 0 && self.last.0 != value {
             self.before.push(self.last);
             self.last.1 = 0;
@@ -135,7 +135,7 @@ impl Runs {
     }
 
     /// The runs: each value with its count.
-    pub fn all(&self) -> impl Iterator<Item = (i64, u64)> + '_ {
+    pub(crate) fn all(&self) -> impl Iterator<Item = (i64, u64)> + '_ {
         self.before.iter().copied().chain((self.last.1 > 0).then_some(self.last))
     }
 }
@@ -143,7 +143,7 @@ impl Runs {
 /// Average, minimum, maximum, count and sum of values (`AvgMinMaxCounter`).
 #[derive(Debug, SmartDefault)]
 #[repr(align(64))]
-pub struct Summary {
+pub(crate) struct Summary {
     #[default(i64::MAX.into())]
     min: AtomicI64,
     #[default(i64::MIN.into())]
@@ -156,7 +156,7 @@ pub struct Summary {
 
 impl Summary {
     /// Adds one value.
-    pub fn record(&self, value: i64) {
+    pub(crate) fn record(&self, value: i64) {
         self.widen(value, value);
         self.count.fetch_add(1, Relaxed);
         self.sum.fetch_add(value, Relaxed);
@@ -164,7 +164,7 @@ impl Summary {
     }
 
     /// Adds a batch to the quantile buckets only. A batch does not store its individual values, so each is counted as the batch's mean.
-    pub fn record_distribution(&self, batch: &Batch) {
+    pub(crate) fn record_distribution(&self, batch: &Batch) {
         if let Some(mean) = batch.sum.checked_div(batch.count as i64) {
             self.buckets.get_or_init(new_buckets)[bucket_of(mean)].fetch_add(batch.count, Relaxed);
         }
@@ -172,12 +172,12 @@ impl Summary {
 
     /// The distribution of the values since the last reset.
     #[must_use]
-    pub fn distribution(&self) -> Distribution {
+    pub(crate) fn distribution(&self) -> Distribution {
         self.buckets.get().map_or_else(Distribution::default, |buckets| Distribution::of(buckets, self.max.load(Relaxed)))
     }
 
     /// Adds all values of a batch, but not to the distribution.
-    pub fn record_batch(&self, batch: &Batch) {
+    pub(crate) fn record_batch(&self, batch: &Batch) {
         if batch.is_empty() {
             return;
         }
@@ -198,7 +198,7 @@ impl Summary {
 
     /// The current values.
     #[must_use]
-    pub fn values(&self) -> Values {
+    pub(crate) fn values(&self) -> Values {
         let min = self.min.load(Relaxed);
         let max = self.max.load(Relaxed);
         let count = self.count.load(Relaxed);
@@ -213,7 +213,7 @@ impl Summary {
     }
 
     /// Forgets all values.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.min.store(i64::MAX, Relaxed);
         self.max.store(i64::MIN, Relaxed);
         self.count.store(0, Relaxed);
@@ -233,7 +233,7 @@ const BUCKETS: usize = EXACT as usize + PER_DOUBLING * DOUBLINGS;
 /// A summary that also knows percentiles (`AvgMinMaxPercentileCounter`). ZooKeeper keeps a random sample of 4,096 values; this keeps
 /// every value in buckets, exact below 64.
 #[derive(Debug, SmartDefault)]
-pub struct PercentileSummary {
+pub(crate) struct PercentileSummary {
     basic: Summary,
     #[default(new_buckets())]
     buckets: Box<[AtomicU64]>,
@@ -241,7 +241,7 @@ pub struct PercentileSummary {
 
 /// The percentiles that `mntr` prints, rounded to whole numbers.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Percentiles {
+pub(crate) struct Percentiles {
     /// Median.
     pub p50: i64,
     /// The 95th percentile.
@@ -254,31 +254,31 @@ pub struct Percentiles {
 
 impl PercentileSummary {
     /// Adds one value; a negative one counts as 0 in the percentiles.
-    pub fn record(&self, value: i64) {
+    pub(crate) fn record(&self, value: i64) {
         self.record_many(value, 1);
     }
 
     /// Adds the same value `count` times.
-    pub fn record_many(&self, value: i64, count: u64) {
+    pub(crate) fn record_many(&self, value: i64, count: u64) {
         self.basic.record_batch(&Batch::repeated(value, count));
         self.buckets[bucket_of(value)].fetch_add(count, Relaxed);
     }
 
     /// Average, minimum, maximum, count and sum.
     #[must_use]
-    pub fn values(&self) -> Values {
+    pub(crate) fn values(&self) -> Values {
         self.basic.values()
     }
 
     /// The distribution of the values since the last reset.
     #[must_use]
-    pub fn distribution(&self) -> Distribution {
+    pub(crate) fn distribution(&self) -> Distribution {
         Distribution::of(&self.buckets, self.basic.max.load(Relaxed))
     }
 
     /// The percentiles of all values since the last reset; 0 without values.
     #[must_use]
-    pub fn percentiles(&self) -> Percentiles {
+    pub(crate) fn percentiles(&self) -> Percentiles {
         let counts: Vec<u64> = self.buckets.iter().map(|bucket| bucket.load(Relaxed)).collect();
         let total = counts.iter().sum();
         let max = self.values().max;
@@ -287,7 +287,7 @@ impl PercentileSummary {
     }
 
     /// Forgets all values.
-    pub fn reset(&self) {
+    pub(crate) fn reset(&self) {
         self.basic.reset();
         self.buckets.iter().for_each(|bucket| bucket.store(0, Relaxed));
     }
@@ -295,7 +295,7 @@ impl PercentileSummary {
 
 /// A copy of a summary's buckets. The difference between two copies gives the quantiles for that interval.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Distribution {
+pub(crate) struct Distribution {
     /// Buckets that are not empty, ascending, with their counts.
     counts: Vec<(usize, u64)>,
     /// No value is above this.
@@ -310,7 +310,7 @@ impl Distribution {
 
     /// The values that came after an earlier copy; all of them if a count has fallen, as after a reset.
     #[must_use]
-    pub fn since(&self, before: &Self) -> Self {
+    pub(crate) fn since(&self, before: &Self) -> Self {
         let mut recent = self.clone();
         for (bucket, count) in &before.counts {
             match recent.counts.binary_search_by_key(bucket, |&(bucket, _)| bucket) {
@@ -324,7 +324,7 @@ impl Distribution {
 
     /// The smallest value that this share of all values does not exceed; `None` without values.
     #[must_use]
-    pub fn quantile(&self, share: f64) -> Option<i64> {
+    pub(crate) fn quantile(&self, share: f64) -> Option<i64> {
         let total: u64 = self.counts.iter().map(|(_, count)| count).sum();
         let rank = (share * total as f64).ceil() as u64;
         let mut seen = 0;
@@ -391,14 +391,14 @@ fn nth(counts: &[u64], n: u64) -> u64 {
 }
 
 /// A longer label is refused.
-pub const LABEL_BYTES_MAX: usize = 256;
+pub(crate) const LABEL_BYTES_MAX: usize = 256;
 
 /// How many labels a labelled metric keeps. Labels are path components that clients choose, so there must be a limit.
-pub const LABELS_MAX: usize = 1000;
+pub(crate) const LABELS_MAX: usize = 1000;
 
 /// One metric per label, e.g. per first component of a path.
 #[derive(Debug)]
-pub struct Labelled<T> {
+pub(crate) struct Labelled<T> {
     by_label: RwLock<BTreeMap<Box<str>, Arc<T>>>,
 }
 
@@ -412,7 +412,7 @@ impl<T: Default> Labelled<T> {
     /// The metric of a label, made when it is new. `None` when there are [`LABELS_MAX`] others already, or it has more than
     /// [`LABEL_BYTES_MAX`] bytes.
     #[must_use]
-    pub fn of(&self, label: &str) -> Option<Arc<T>> {
+    pub(crate) fn of(&self, label: &str) -> Option<Arc<T>> {
         if label.len() > LABEL_BYTES_MAX {
             return None;
         }
@@ -428,7 +428,7 @@ impl<T: Default> Labelled<T> {
 
     /// All labels with their metrics, by label.
     #[must_use]
-    pub fn all(&self) -> Vec<(Box<str>, Arc<T>)> {
+    pub(crate) fn all(&self) -> Vec<(Box<str>, Arc<T>)> {
         self.by_label.read().iter().map(|(label, metric)| (label.clone(), Arc::clone(metric))).collect()
     }
 }

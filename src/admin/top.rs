@@ -14,13 +14,13 @@ use crate::proto::op_code::OpCode;
 use crate::request::auth::{AuthRules, digest_id};
 
 /// The measures of load. The first is the default sort key. Servers exchange them by position.
-pub const MEASURES: [&str; 6] = ["cost", "requests", "bytes", "events", "errors", "growth"];
+pub(crate) const MEASURES: [&str; 6] = ["cost", "requests", "bytes", "events", "errors", "growth"];
 /// The table of error codes, which is added when rows are sorted by errors.
 pub(crate) const ERROR_TABLE: &str = "error";
 /// The keys by which load is summed, and `size` for the largest subtrees.
-pub const TABLES: [&str; 7] = ["subtree", "path", "identity", "address", "session", "operation", "size"];
+pub(crate) const TABLES: [&str; 7] = ["subtree", "path", "identity", "address", "session", "operation", "size"];
 /// The maximum number of rows in a table.
-pub const LIMIT_MAX: usize = 100;
+pub(crate) const LIMIT_MAX: usize = 100;
 /// The size limit for one server's rows across all tables. The rows share a connection with the server's heartbeats.
 const ROWS_BYTES_MAX: usize = 32 << 10;
 const DEPTH_MAX: usize = 16;
@@ -30,7 +30,7 @@ type Sums = [f64; MEASURES.len()];
 
 /// The parameters of a `top` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Query {
+pub(crate) struct Query {
     /// Some of [`TABLES`].
     pub tables: Vec<&'static str>,
     /// The index of the sort key in [`MEASURES`].
@@ -53,7 +53,7 @@ impl Query {
     ///
     /// # Errors
     /// The parameter that is wrong, and what it must be.
-    pub fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
+    pub(crate) fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
         let tables = TABLES.to_vec();
         let path = String::new();
         let mut query = Self { tables, sort: 0, limit: 10, seconds: 10, path, depth: 1, session: None, identity: None, address: None };
@@ -93,19 +93,19 @@ impl Query {
 
     /// The name of the measure that orders the rows.
     #[must_use]
-    pub fn sort(&self) -> &'static str {
+    pub(crate) fn sort(&self) -> &'static str {
         MEASURES[self.sort]
     }
 
     /// Whether the query has no session, identity or address filter.
     #[must_use]
-    pub fn is_for_all_clients(&self) -> bool {
+    pub(crate) fn is_for_all_clients(&self) -> bool {
         self.session.is_none() && self.identity.is_none() && self.address.is_none()
     }
 
     /// Returns the subtree under which `path` is reported, or `None` if `path` is outside the queried path.
     #[must_use]
-    pub fn subtree_of<'a>(&self, path: &'a str) -> Option<&'a str> {
+    pub(crate) fn subtree_of<'a>(&self, path: &'a str) -> Option<&'a str> {
         let below = path.strip_prefix(&self.path).filter(|below| below.is_empty() || below.starts_with('/'))?;
         Some(below.match_indices('/').nth(self.depth).map_or(path, |(end, _)| &path[..self.path.len() + end]))
     }
@@ -186,7 +186,7 @@ fn amounts_of(samples: &[(&Sample, Arc<str>)]) -> Vec<Sums> {
 /// Summarizes one server's samples. `total` holds the sums, and each table holds its top rows as `[KEY, SUMS]`. A session's row also has
 /// its address and identity. Rows beyond the query's limit are included, because a key may rank high only across all servers.
 #[must_use]
-pub fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) -> Value {
+pub(crate) fn summarize(seconds: &[Arc<[Sample]>], query: &Query, rules: &AuthRules) -> Value {
     let samples = chosen(seconds, query, rules);
     let mut total = Sums::default();
     let mut key = String::new();
@@ -275,7 +275,7 @@ pub(crate) fn merge(parts: &[(i64, Value)], query: &Query, visible: &mut dyn FnM
 
 /// Formats indented JSON that is safe on a terminal. serde alone escapes only ASCII control characters.
 #[must_use]
-pub fn printable_json(value: &Value) -> String {
+pub(crate) fn printable_json(value: &Value) -> String {
     crate::console::characters::json_escaped(&format!("{value:#}\n"), true)
 }
 

@@ -14,7 +14,7 @@ use crate::tree::watch::{ReplayCounts, WatchQuota};
 
 /// One application, as this member sees it.
 #[derive(Clone, Debug)]
-pub struct TenantView {
+pub(crate) struct TenantView {
     /// The name in the tenant's configuration keys. An automatic tenant is named `/COMPONENT`, `(sessions)` or `(other)`.
     pub name: String,
     /// Requests since the start.
@@ -33,7 +33,7 @@ pub struct TenantView {
 
 /// Role of this server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Mode {
+pub(crate) enum Mode {
     /// Alone, without an ensemble.
     Standalone,
     /// Leading an ensemble.
@@ -49,7 +49,7 @@ pub enum Mode {
 impl Mode {
     /// The name that `srvr` and `mntr` print (`ServerStats.Provider.getState`).
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Standalone => "standalone",
             Self::Leader => "leader",
@@ -62,7 +62,7 @@ impl Mode {
 
 /// The state of a member that neither serves nor votes, because its data may be incomplete or wrong.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WaitingView {
+pub(crate) struct WaitingView {
     /// One of [`Self::REASONS`].
     pub reason: &'static str,
     /// A description of why the member is waiting, and for which servers.
@@ -71,12 +71,12 @@ pub struct WaitingView {
 
 impl WaitingView {
     /// The values of the label `reason`.
-    pub const REASONS: [&'static str; 5] = ["empty", "lost", "damaged", "differs", "other_history"];
+    pub(crate) const REASONS: [&'static str; 5] = ["empty", "lost", "damaged", "differs", "other_history"];
 }
 
 /// The health of a member, and of the others as it sees them. Times are ms.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HealthView {
+pub(crate) struct HealthView {
     /// The median CPU scheduling delay.
     pub cpu_wait_ms: i64,
     /// The round-trip time from this member to its nearest quorum, if known.
@@ -98,17 +98,17 @@ pub struct HealthView {
 impl HealthView {
     /// Returns the member findings, followed by the link findings.
     #[must_use]
-    pub fn into_findings(self) -> Vec<String> {
+    pub(crate) fn into_findings(self) -> Vec<String> {
         [self.member_findings, self.link_findings].concat()
     }
 
     /// The values of the label `cause`.
-    pub const CAUSES: [&'static str; 3] = ["disk", "cpu", "distance"];
+    pub(crate) const CAUSES: [&'static str; 3] = ["disk", "cpu", "distance"];
 }
 
 /// The links to another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerView {
+pub(crate) struct PeerView {
     /// The peer's server id.
     pub id: i64,
     /// The round-trip time to the peer, or `None` if the peer sends no health reports.
@@ -121,7 +121,7 @@ pub struct PeerView {
 
 /// Numbers about the tree.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct TreeStats {
+pub(crate) struct TreeStats {
     /// Nodes, the server's own included (5 in an empty tree).
     pub node_count: u64,
     /// Bytes of all paths and data.
@@ -136,7 +136,7 @@ pub struct TreeStats {
 
 /// A connection, as `stat` and `cons` show it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ConnectionView {
+pub(crate) struct ConnectionView {
     /// Whether it came through `secureClientPort`.
     pub is_secure: bool,
     /// The client's address.
@@ -156,7 +156,7 @@ pub struct ConnectionView {
 
 /// The part of a connection that exists once it has a session.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ConnectionSessionView {
+pub(crate) struct ConnectionSessionView {
     /// The session.
     pub session_id: SessionId,
     /// Name of the last operation answered (`CREA`, `PING`, …); `null` before the first, `NA` after a reset.
@@ -183,7 +183,7 @@ pub struct ConnectionSessionView {
 
 /// Totals of the data watches. Child and persistent-only watches are not in any of the `wch` words.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct WatchSummary {
+pub(crate) struct WatchSummary {
     /// Connections with at least one data watch.
     pub connection_count: u64,
     /// Paths with at least one data watch.
@@ -194,7 +194,7 @@ pub struct WatchSummary {
 
 /// Sessions, or connections, that expire together.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ExpiryBucket<T> {
+pub(crate) struct ExpiryBucket<T> {
     /// When they expire, in milliseconds since 1970.
     pub expires_epoch_ms: i64,
     /// The sessions or connections in this bucket.
@@ -203,7 +203,7 @@ pub struct ExpiryBucket<T> {
 
 /// The sessions, as `dump` shows them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SessionsView {
+pub(crate) struct SessionsView {
     /// The local sessions by expiry, soonest first. `None` if this server does not use local sessions.
     pub local: Option<Vec<ExpiryBucket<SessionId>>>,
     /// The global sessions.
@@ -212,7 +212,7 @@ pub struct SessionsView {
 
 /// The sessions that the ensemble knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum GlobalSessionsView {
+pub(crate) enum GlobalSessionsView {
     /// By expiry, soonest first: on a leader, and on a standalone server.
     ByExpiry(Vec<ExpiryBucket<SessionId>>),
     /// By id, each with its timeout in ms. Used on servers that do not expire global sessions.
@@ -221,7 +221,7 @@ pub enum GlobalSessionsView {
 
 /// A connection, as `dump` shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ConnectionExpiryView {
+pub(crate) struct ConnectionExpiryView {
     /// The client's address.
     pub address: SocketAddr,
     /// [`SessionId::NONE`] before the handshake.
@@ -230,7 +230,7 @@ pub struct ConnectionExpiryView {
 
 /// The configuration as `conf` shows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ConfView {
+pub(crate) struct ConfView {
     /// Port for plain connections; -1 without.
     pub client_port: i32,
     /// Port for TLS connections; -1 without.
@@ -257,7 +257,7 @@ pub struct ConfView {
 
 /// Bytes of all files in the two directories. Both are the whole size when the directories are the same.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct DirectorySizes {
+pub(crate) struct DirectorySizes {
     /// The directory of the snapshots.
     pub data_dir_bytes: u64,
     /// The directory of the logs.
@@ -267,7 +267,7 @@ pub struct DirectorySizes {
 /// The quota of a namespace, i.e. of everything below the first component of a path. Where both a soft and a hard limit are set
 /// the hard one counts; limits of several quotas in one namespace are added up (`QuotaMetricsUtils`).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct QuotaView {
+pub(crate) struct QuotaView {
     /// The first component of the path.
     pub namespace: String,
     /// Nodes allowed; -1: not limited.
@@ -282,7 +282,7 @@ pub struct QuotaView {
 
 /// Sessions that this server tracks.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct SessionCounts {
+pub(crate) struct SessionCounts {
     /// Sessions that are replicated through the transaction log.
     pub global: u64,
     /// Sessions that only this server knows.
@@ -291,7 +291,7 @@ pub struct SessionCounts {
 
 /// Sizes in bytes of what a leader proposed; -1 before the first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ProposalSizes {
+pub(crate) struct ProposalSizes {
     /// The last proposal.
     pub last: i64,
     /// The smallest.
@@ -302,7 +302,7 @@ pub struct ProposalSizes {
 
 /// A leader's view of its learners.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeadershipView {
+pub(crate) struct LeadershipView {
     /// Connected learners, observers among them.
     pub learners: u64,
     /// Synchronized voting followers.
@@ -319,7 +319,7 @@ pub struct LeadershipView {
 
 /// A learner, as its leader or observer master sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LearnerView {
+pub(crate) struct LearnerView {
     /// The learner's server id.
     pub id: i64,
     /// Whether the learner is an observer.
@@ -340,7 +340,7 @@ pub struct LearnerView {
 
 /// A queue of the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct QueueView {
+pub(crate) struct QueueView {
     /// The queue's name, which ends with the unit of `length` and `limit`.
     pub name: &'static str,
     /// Current length.
@@ -351,7 +351,7 @@ pub struct QueueView {
 
 /// A member's view of its ensemble.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct EnsembleView {
+pub(crate) struct EnsembleView {
     /// Role and phase (`QuorumPeer.getDetailedState`).
     pub peer_state: &'static str,
     /// How many servers vote.
@@ -367,7 +367,7 @@ pub struct EnsembleView {
 }
 
 /// Metrics of a disk store.
-pub struct StoreView<'a> {
+pub(crate) struct StoreView<'a> {
     /// Each metric's name without the `paddock_` prefix, its description and its value.
     pub values: Vec<(&'static str, &'static str, u64)>,
     /// Durations of fetches.
@@ -376,7 +376,7 @@ pub struct StoreView<'a> {
 
 /// Read access to a running server. Each method returns a copy and takes its locks itself, so values of different methods may be of
 /// different moments.
-pub trait ServerView {
+pub(crate) trait ServerView {
     /// The version string, without the `Zookeeper version:` prefix.
     fn version(&self) -> String {
         full_version()

@@ -78,13 +78,13 @@ words! {
 impl Word {
     /// The number of argument bytes that follow the word.
     #[must_use]
-    pub fn argument_bytes(self) -> usize {
+    pub(crate) fn argument_bytes(self) -> usize {
         if self == Self::Stmk { 8 } else { 0 }
     }
 
     /// Whether the word may produce a long answer, or wait for the disk or the replica.
     #[must_use]
-    pub fn may_take_long(self) -> bool {
+    pub(crate) fn may_take_long(self) -> bool {
         self.queue_index() > 0 || matches!(self, Self::Conf | Self::Dirs | Self::Hlth | Self::Mntr)
     }
 

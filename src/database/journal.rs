@@ -360,7 +360,7 @@ impl Journal {
 
     /// An empty state.
     #[must_use]
-    pub fn empty_state(&self) -> State {
+    pub(crate) fn empty_state(&self) -> State {
         self.settings.empty_state(self.seed).finish()
     }
 

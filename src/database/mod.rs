@@ -19,7 +19,8 @@ mod snapshot_job;
 mod store;
 mod upload;
 
-pub use journal::{Journal, Truncated, Written};
+pub(crate) use journal::Written;
+pub use journal::{Journal, Truncated};
 pub(crate) use journal_mend::{FilesFault, Promised};
 pub(crate) use landmarks::{Landmarks, origin};
 pub(crate) use logged_digest::{logged_digest, older_right_snapshot};

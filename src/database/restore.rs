@@ -31,17 +31,17 @@ pub struct RestoredDatabase {
     /// How often a digest on disk did not match the tree.
     pub digest_mismatches: u64,
     /// The zxid of the last digest comparison, if that comparison failed.
-    pub mismatch_at: Option<Zxid>,
+    pub(crate) mismatch_at: Option<Zxid>,
     /// The newest txns of the log, within [`DatabaseSettings::kept`].
     pub recent: Vec<(Zxid, Bytes)>,
     /// The configuration before the log's last reconfiguration. It must be committed, or its successor could not have been proposed.
-    pub succeeded: Option<Configuration>,
+    pub(crate) succeeded: Option<Configuration>,
 }
 
 impl RestoredDatabase {
     /// Whether the disk held neither a snapshot nor a txn.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.report.snapshot.is_none() && self.report.last_zxid == Zxid::ZERO
     }
 

@@ -53,7 +53,7 @@ impl SnapshotJob {
 
     /// The zxid of the last txn in the snapshot.
     #[must_use]
-    pub fn zxid(&self) -> Zxid {
+    pub(crate) fn zxid(&self) -> Zxid {
         self.zxid
     }
 

@@ -17,7 +17,7 @@ const SCANNED_BYTES_MAX: usize = 32 << 20;
 
 /// Selects the content and format of a page.
 #[derive(Clone, Debug)]
-pub struct Selection {
+pub(crate) struct Selection {
     /// The root of the subtree.
     pub path: String,
     /// The maximum number of txns.
@@ -27,7 +27,7 @@ pub struct Selection {
 }
 
 /// One page of the change feed.
-pub struct FeedPage {
+pub(crate) struct FeedPage {
     /// A log file, or JSON objects with commas between them.
     pub body: Vec<u8>,
     /// The number of new txns in `body`.
@@ -38,7 +38,7 @@ pub struct FeedPage {
 
 /// Why there is no page.
 #[derive(PartialEq, Eq, Debug)]
-pub enum FeedError {
+pub(crate) enum FeedError {
     /// The txns after the requested zxid are missing from the log. The log resumes after the zxid given here.
     Gone(Zxid),
     /// The log cannot be read.
@@ -55,7 +55,7 @@ impl From<StorageError> for FeedError {
 ///
 /// # Errors
 /// Fails if the first txn is missing or the log cannot be read. If a later txn is missing, the page ends before it.
-pub fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<FeedPage, FeedError> {
+pub(crate) fn page(log: &mut LogScanner, selection: &Selection, after: Zxid, applied: Zxid) -> Result<FeedPage, FeedError> {
     let mut body = if selection.is_raw { log_header().to_vec() } else { Vec::new() };
     let mut count = 0;
     let mut scanned = 0;
@@ -107,7 +107,7 @@ fn to_json(payload: &[u8], root: &str) -> Result<Option<Value>, String> {
 ///
 /// # Errors
 /// Fails if the log cannot be read, or may be missing a txn from that time on.
-pub fn find_time(log: &mut LogScanner, since_ms: i64, applied: Zxid) -> Result<Zxid, FeedError> {
+pub(crate) fn find_time(log: &mut LogScanner, since_ms: i64, applied: Zxid) -> Result<Zxid, FeedError> {
     let after = starts_before(log, since_ms)?.last().map_or(Zxid::ZERO, |start| start.after);
     match log.scan(after, &mut |zxid, payload| zxid <= applied && txn_time_ms(payload) < since_ms)? {
         (last, ScanEnd::Gap) if last < applied => Err(gone(log, last, applied)),

@@ -10,19 +10,19 @@
 mod change;
 mod deletions;
 pub(crate) mod documents;
-pub mod feed;
+pub(crate) mod feed;
 mod moment;
 pub(crate) mod records;
 pub(crate) mod removed;
-pub mod report;
+pub(crate) mod report;
 mod source;
 mod subtree;
 #[cfg(test)]
 mod tests;
 pub(crate) mod time_search;
 mod undo_check;
-pub mod writers;
+pub(crate) mod writers;
 
-pub use moment::{Moment, parse_time, parse_zxid};
-pub use source::{Files, HistorySource, ReplayVisitor, TxnVisitor};
-pub use subtree::{Subtree, SubtreeZnode};
+pub(crate) use moment::{Moment, parse_time, parse_zxid};
+pub(crate) use source::{Files, HistorySource, ReplayVisitor, TxnVisitor};
+pub(crate) use subtree::{Subtree, SubtreeZnode};

@@ -7,7 +7,7 @@ use crate::times;
 
 /// A point in the transaction history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Moment {
+pub(crate) enum Moment {
     /// The end of the history.
     End,
     /// Just after this txn.
@@ -21,7 +21,7 @@ pub enum Moment {
 impl Moment {
     /// Whether a txn comes after the moment. Callers must also exclude all txns after the first such txn, whatever their timestamps.
     #[must_use]
-    pub fn excludes(self, zxid: Zxid, time_ms: i64) -> bool {
+    pub(crate) fn excludes(self, zxid: Zxid, time_ms: i64) -> bool {
         match self {
             Self::End => false,
             Self::Zxid(last) => zxid > last,
@@ -46,7 +46,7 @@ impl fmt::Display for Moment {
 ///
 /// # Errors
 /// Returns a message that lists the accepted formats.
-pub fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
+pub(crate) fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
     let number = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(hex) => i64::from_str_radix(hex, 16).ok().filter(|_| !hex.starts_with(['+', '-'])),
         None => text.parse().ok(),
@@ -58,7 +58,7 @@ pub fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
 ///
 /// # Errors
 /// Returns a message that lists the accepted formats.
-pub fn parse_time(text: &str, now_ms: i64) -> Result<(i64, i64), &'static str> {
+pub(crate) fn parse_time(text: &str, now_ms: i64) -> Result<(i64, i64), &'static str> {
     times::Times::local().read(text, now_ms)
 }
 

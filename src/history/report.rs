@@ -23,7 +23,7 @@ const LOOKBACK_MS: i64 = 600_000;
 
 /// What a report is about.
 #[derive(Clone, Debug)]
-pub struct ReportQuery {
+pub(crate) struct ReportQuery {
     /// The znode.
     pub path: String,
     /// Whether the changes below it are listed too.

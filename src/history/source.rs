@@ -12,13 +12,13 @@ use crate::storage::{
 use crate::times::Times;
 
 /// A callback that receives an encoded txn, and returns whether to continue.
-pub type TxnVisitor<'a> = dyn FnMut(&[u8]) -> Result<bool, String> + 'a;
+pub(crate) type TxnVisitor<'a> = dyn FnMut(&[u8]) -> Result<bool, String> + 'a;
 
 /// Receives each txn of a replay, and `None` at each gap. The state after a gap does not follow from the txns before it.
-pub type ReplayVisitor<'a> = dyn FnMut(Option<&[u8]>) + 'a;
+pub(crate) type ReplayVisitor<'a> = dyn FnMut(Option<&[u8]>) + 'a;
 
 /// A source of snapshots and the txns that follow them. Errors are complete user messages that say what is available and what to do.
-pub trait HistorySource {
+pub(crate) trait HistorySource {
     /// Rebuilds the state at `moment` in `target`, and returns the zxid of the last txn that it includes.
     ///
     /// # Errors
@@ -50,7 +50,7 @@ pub trait HistorySource {
 }
 
 /// The files of a server, running or not, or of a backup.
-pub struct Files {
+pub(crate) struct Files {
     snap_dir: PathBuf,
     log: LogScanner,
     /// Txns after this zxid are ignored.
@@ -72,7 +72,7 @@ pub(super) fn starts_before(log: &LogScanner, time_ms: i64) -> Result<Vec<LogSta
 impl Files {
     /// Creates a source that reads these two `version-2` directories.
     #[must_use]
-    pub fn new(snap_dir: &Path, log_dir: &Path) -> Self {
+    pub(crate) fn new(snap_dir: &Path, log_dir: &Path) -> Self {
         let log = LogScanner::new(Arc::new(RealFileSystem), snap_dir, log_dir);
         Self { snap_dir: snap_dir.to_path_buf(), log, last: Zxid(i64::MAX), replay_bytes: 1 << 30 }
     }

@@ -28,7 +28,7 @@ type SharedAcl = Arc<[Acl<'static>]>;
 
 /// The reconstructed state of one znode.
 #[derive(Clone, PartialEq, Debug)]
-pub struct SubtreeZnode {
+pub(crate) struct SubtreeZnode {
     /// The data, or `None` for null data.
     pub data: Option<Vec<u8>>,
     /// Its ACL.
@@ -55,7 +55,7 @@ enum Scope {
 }
 
 /// A selected part of the tree, rebuilt from a history.
-pub struct Subtree {
+pub(crate) struct Subtree {
     scope: Scope,
     znodes: BTreeMap<String, SubtreeZnode>,
     /// The ACLs of the snapshot that is being read.
@@ -78,7 +78,7 @@ fn entry(perms: i32, scheme: Option<String>, id: Option<String>) -> Acl<'static>
 impl Subtree {
     /// Tracks `root` and its descendants. Rebuilding fails if they need more than `bytes_max` of memory.
     #[must_use]
-    pub fn below(root: &str, bytes_max: usize) -> Self {
+    pub(crate) fn below(root: &str, bytes_max: usize) -> Self {
         Self::new(Scope::Below(root.to_owned()), bytes_max)
     }
 
@@ -104,7 +104,7 @@ impl Subtree {
 
     /// The znodes by their paths, parents first.
     #[must_use]
-    pub fn into_znodes(self) -> BTreeMap<String, SubtreeZnode> {
+    pub(crate) fn into_znodes(self) -> BTreeMap<String, SubtreeZnode> {
         self.znodes
     }
 
@@ -124,7 +124,7 @@ impl Subtree {
 
     /// Whether the subtree is exactly the state after `last`, which must be the last txn applied.
     #[must_use]
-    pub fn is_exact(&self, last: Zxid) -> bool {
+    pub(crate) fn is_exact(&self, last: Zxid) -> bool {
         (self.is_whole || matches!(self.scope, Scope::Paths(_))) && self.snapshot_end <= last
     }
 

@@ -13,9 +13,9 @@ use crate::console::guarded;
 use crate::storage::inventory;
 
 /// The name of the current file. Rotated files have the suffixes `.1`, `.2` and so on.
-pub const FILE_NAME: &str = inventory::WRITERS;
+pub(crate) const FILE_NAME: &str = inventory::WRITERS;
 /// The number of rotated files to keep.
-pub const BACKUPS: u32 = 3;
+pub(crate) const BACKUPS: u32 = 3;
 /// The maximum number of sessions in one query.
 const SESSIONS_MAX: usize = 100;
 /// The maximum size of one server's response, which must fit in a frame between members.

@@ -26,7 +26,7 @@ use crate::tree::disk::Fetch;
 
 /// During a write stall of the storage engine, new writes wait once the unwritten changes exceed this many bytes. The limit is small
 /// because these changes are later written while the tree lock is held.
-pub const THROTTLED_LAYER_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const THROTTLED_LAYER_BYTES_MAX: u64 = 1 << 20;
 /// Number of fetch threads per [`Priority`]. [`FetchPace`] decides how many of the low-priority threads work concurrently.
 const THREADS: usize = 8;
 /// A fetch is split across threads only if each thread gets at least this many paths.
@@ -44,7 +44,7 @@ const FUTILE_ROUNDS_MAX: u8 = 3;
 
 /// Metrics for the disk store's cache misses and write stalls.
 #[derive(Debug, Default)]
-pub struct FetchStats {
+pub(crate) struct FetchStats {
     /// Requests of clients that needed no fetch.
     pub hits: Counter,
     /// Requests of clients that waited for a fetch.
@@ -63,7 +63,7 @@ pub struct FetchStats {
 
 /// Selects the pool of fetch threads that runs a job.
 #[derive(Clone, Copy, Debug)]
-pub enum Priority {
+pub(crate) enum Priority {
     /// For client reads, and for the background sweep of container and TTL znodes.
     Low,
     /// For writes and txns, which must not pause while the processors are busy.
@@ -152,7 +152,7 @@ impl DiskJob for FetchJob {
 }
 
 /// The fetch threads and the cache thread. They end when this is dropped.
-pub struct Fetcher {
+pub(crate) struct Fetcher {
     pub(super) shared: Arc<Shared>,
     stats: Arc<FetchStats>,
     /// One job queue per [`Priority`].
@@ -166,7 +166,7 @@ impl Fetcher {
     ///
     /// # Errors
     /// When a thread cannot be started.
-    pub fn start(shared: &Arc<Shared>, stats: &Arc<FetchStats>) -> io::Result<Option<Arc<Self>>> {
+    pub(crate) fn start(shared: &Arc<Shared>, stats: &Arc<FetchStats>) -> io::Result<Option<Arc<Self>>> {
         if shared.tree.read().engine().is_none() {
             return Ok(None);
         }
@@ -206,7 +206,7 @@ impl Fetcher {
     }
 
     /// Whether writes must wait, because the storage engine is stalled and the buffer of unwritten changes is full.
-    pub fn is_layer_full(&self) -> bool {
+    pub(crate) fn is_layer_full(&self) -> bool {
         self.is_layer_full.load(Relaxed)
     }
 
@@ -237,7 +237,7 @@ impl Fetcher {
     }
 
     /// Fetches the znodes that `needs` reports as missing, until all are cached or further fetches make no progress.
-    pub async fn load(&self, priority: Priority, needs: &(dyn Fn(&DataTree, &mut Fetch) + Sync)) {
+    pub(crate) async fn load(&self, priority: Priority, needs: &(dyn Fn(&DataTree, &mut Fetch) + Sync)) {
         let mut rounds = Rounds::default();
         loop {
             let mut missing = Fetch::default();

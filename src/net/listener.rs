@@ -74,7 +74,7 @@ impl Listener {
     ///
     /// # Errors
     /// When the socket cannot be deregistered from the runtime.
-    pub fn into_std(self) -> io::Result<std::net::TcpListener> {
+    pub(crate) fn into_std(self) -> io::Result<std::net::TcpListener> {
         self.socket.into_std()
     }
 

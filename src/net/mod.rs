@@ -16,11 +16,12 @@ mod tls;
 mod uptime;
 
 pub(crate) use clients::Reading;
-pub use clients::{
-    ClientTls, Connection, ConnectionTable, Context, Direction, Done, DropSettings, ForeignWrites, IdleConnections, Inbox, Limits,
-    Namespaces, NetSettings, ServerStats, Tenants, ThrottleSettings, TurnWaker, namespace,
-};
-pub use fetcher::{FetchStats, Fetcher, Priority, THROTTLED_LAYER_BYTES_MAX};
-pub use listener::{Listener, ReservedPort, reserve};
+pub use clients::{ClientTls, Connection, ConnectionTable, Context, Done, Inbox, NetSettings, ServerStats};
+pub(crate) use clients::{Direction, DropSettings, ForeignWrites, IdleConnections, Namespaces, ThrottleSettings, TurnWaker, namespace};
+#[cfg(test)]
+pub(crate) use fetcher::THROTTLED_LAYER_BYTES_MAX;
+pub(crate) use fetcher::{Fetcher, Priority};
+pub use listener::reserve;
+pub(crate) use listener::{Listener, ReservedPort};
 pub use tls::Incoming;
 pub use uptime::Uptime;

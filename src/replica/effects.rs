@@ -44,7 +44,8 @@ pub enum CloseCause {
 
 impl CloseCause {
     /// The metric label of each variant, indexed by its discriminant.
-    pub const NAMES: [&str; 7] = ["no_leader", "state_replaced", "session_moved", "session_ended", "uncertain", "lease_lapsed", "not_kept"];
+    pub(crate) const NAMES: [&str; 7] =
+        ["no_leader", "state_replaced", "session_moved", "session_ended", "uncertain", "lease_lapsed", "not_kept"];
 }
 
 /// Executes a replica's effects. Calls come in the order that clients must observe: a watch event precedes any reply that reflects its txn.

@@ -32,5 +32,5 @@ pub use effects::{CloseCause, Effects, View};
 pub use input::{Input, Now, Request};
 pub use replica::{Replica, ReplicaSettings};
 pub use restore::Restored;
-pub use session_packets::forwarded_request;
+pub(crate) use session_packets::forwarded_request;
 pub use shared::Shared;

@@ -167,7 +167,7 @@ impl Replica {
     }
 
     /// Changes the limit on new sessions, and whether quotas refuse writes.
-    pub fn set_limits(&mut self, sessions_max: usize, enforce_quota: bool) {
+    pub(crate) fn set_limits(&mut self, sessions_max: usize, enforce_quota: bool) {
         self.common.settings.sessions_max = sessions_max;
         self.common.settings.rules.enforce_quota = enforce_quota;
     }
@@ -193,7 +193,7 @@ impl Replica {
     }
 
     /// Sets this server's memory limit for the tree. The other servers are informed after the next input.
-    pub fn set_tree_limit(&mut self, tree_limit: Option<crate::zab::TreeMemoryLimit>) {
+    pub(crate) fn set_tree_limit(&mut self, tree_limit: Option<crate::zab::TreeMemoryLimit>) {
         self.common.zab.set_tree_limit(tree_limit);
     }
 
@@ -215,12 +215,12 @@ impl Replica {
     /// Returns the server with the lowest memory limit for the tree, and that limit in bytes. Considers this server and the voters that
     /// keep their tree on disk (if `on_disk`) or in memory (otherwise).
     #[must_use]
-    pub fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+    pub(crate) fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
         self.common.zab.lowest_tree_limit(on_disk)
     }
 
     /// Changes the timeouts with which Zab detects failures, starting with the next input.
-    pub fn set_timing(&mut self, timing: Timing) {
+    pub(crate) fn set_timing(&mut self, timing: Timing) {
         self.common.zab.set_timing(timing);
     }
 
@@ -230,18 +230,18 @@ impl Replica {
     }
 
     /// Changes the settings for automatic leadership transfers.
-    pub fn set_placement(&mut self, placement: crate::zab::Placement) {
+    pub(crate) fn set_placement(&mut self, placement: crate::zab::Placement) {
         self.common.zab.set_placement(placement);
     }
 
     /// Limits how many learners may synchronize at once by SNAP and by DIFF. An observer beyond a limit is disconnected, and retries.
-    pub fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
+    pub(crate) fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
         self.common.zab.limit_syncs(snap_syncs_max, diff_syncs_max);
     }
 
     /// Makes this observer try `master` as its next observer master, and returns the current quorum connection for the caller to close.
     /// Returns `None` if `master` cannot serve this observer.
-    pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
+    pub(crate) fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
         self.common.zab.prefer_master(master)
     }
 
@@ -251,7 +251,7 @@ impl Replica {
     }
 
     /// Returns the quorum connection to a learner of this leader, or to an observer of this follower.
-    pub fn learner_link(&mut self, learner: ServerId) -> Option<LinkId> {
+    pub(crate) fn learner_link(&mut self, learner: ServerId) -> Option<LinkId> {
         self.common.zab.learner_link(learner)
     }
 
@@ -259,13 +259,13 @@ impl Replica {
     ///
     /// # Errors
     /// A message for the operator if this server cannot restore a snapshot now.
-    pub fn restore_point(&self) -> Result<RestorePoint, &'static str> {
+    pub(crate) fn restore_point(&self) -> Result<RestorePoint, &'static str> {
         self.common.zab.restore_point()
     }
 
     /// Switches to a restored tree, ends all sessions, and returns the old tree. The new tree must be durable and all clients disconnected.
     /// An ensemble leader steps down ([`Zab::restored`]). `accepted` is the new accepted epoch, or `None` when standalone.
-    pub fn restored(&mut self, tree: DataTree, accepted: Option<Epoch>, now: Now) -> DataTree {
+    pub(crate) fn restored(&mut self, tree: DataTree, accepted: Option<Epoch>, now: Now) -> DataTree {
         self.restored_with_sessions(tree, &[], accepted, now)
     }
 
@@ -299,12 +299,12 @@ impl Replica {
     }
 
     /// Returns traffic statistics for each observer that is connected to this leader or follower.
-    pub fn observer_traffic(&mut self) -> Vec<ObserverTraffic> {
+    pub(crate) fn observer_traffic(&mut self) -> Vec<ObserverTraffic> {
         self.common.zab.observer_traffic()
     }
 
     /// Resets the packet counters of all connected learners.
-    pub fn reset_observer_traffic(&mut self) {
+    pub(crate) fn reset_observer_traffic(&mut self) {
         self.common.zab.reset_observer_traffic();
     }
 
@@ -312,7 +312,7 @@ impl Replica {
 
     /// The latest time at which a quorum is known to have followed this server, in monotonic ms. `None` unless it leads an ensemble.
     #[must_use]
-    pub fn leadership_confirmed_ms(&self) -> Option<i64> {
+    pub(crate) fn leadership_confirmed_ms(&self) -> Option<i64> {
         self.common.zab.heard_of_ms().filter(|_| matches!(self.role, Role::Leading(_)))
     }
 
@@ -356,25 +356,25 @@ impl Replica {
 
     /// Counts the learners connected to this leader. The counts are zero on any other server.
     #[must_use]
-    pub fn learner_counts(&self) -> LearnerCounts {
+    pub(crate) fn learner_counts(&self) -> LearnerCounts {
         self.common.zab.learner_counts()
     }
 
     /// The progress of each learner of this leader, or of each observer of this follower.
     #[must_use]
-    pub fn learner_progress(&self) -> Vec<LearnerProgress> {
+    pub(crate) fn learner_progress(&self) -> Vec<LearnerProgress> {
         self.common.zab.learner_progress()
     }
 
     /// Bytes of the txns that are proposed and not applied.
     #[must_use]
-    pub fn uncommitted_bytes(&self) -> usize {
+    pub(crate) fn uncommitted_bytes(&self) -> usize {
         self.common.zab.uncommitted_bytes()
     }
 
     /// The leader or observer master that this observer is connected to.
     #[must_use]
-    pub fn learner_master(&self) -> Option<ServerId> {
+    pub(crate) fn learner_master(&self) -> Option<ServerId> {
         self.common.zab.learner_master()
     }
 
@@ -385,13 +385,13 @@ impl Replica {
 
     /// The observers of this follower; `None` unless it serves observers.
     #[must_use]
-    pub fn observer_counts(&self) -> Option<LearnerCounts> {
+    pub(crate) fn observer_counts(&self) -> Option<LearnerCounts> {
         self.common.zab.observer_counts()
     }
 
     /// Number of unanswered syncs.
     #[must_use]
-    pub fn pending_sync_count(&self) -> usize {
+    pub(crate) fn pending_sync_count(&self) -> usize {
         match &self.role {
             Role::Leading(leading) => leading.pending_sync_count(),
             Role::Learning(learning) => learning.unanswered.sync_count(),

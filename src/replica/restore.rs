@@ -61,7 +61,7 @@ impl Restored {
 
     /// Makes the tree retain the watch events of recent txns, so that they can be replayed to clients that reconnect.
     #[must_use]
-    pub fn keeping_events(mut self, limits: Option<ReplayLimits>) -> Self {
+    pub(crate) fn keeping_events(mut self, limits: Option<ReplayLimits>) -> Self {
         self.watch_replay = limits;
         self.tree.keep_events(limits);
         self
@@ -87,7 +87,7 @@ impl Restored {
     }
 
     /// Adds a session from the snapshot.
-    pub fn session(&mut self, id: SessionId, timeout_ms: i32) {
+    pub(crate) fn session(&mut self, id: SessionId, timeout_ms: i32) {
         self.sessions.insert(id, timeout_ms);
     }
 
@@ -212,7 +212,7 @@ impl Restored {
 
     /// The configuration before the last logged reconfig. That configuration is known to be committed, because reconfigs never overlap.
     #[must_use]
-    pub fn succeeded(&self) -> Option<&Configuration> {
+    pub(crate) fn succeeded(&self) -> Option<&Configuration> {
         self.succeeded.as_ref()
     }
 

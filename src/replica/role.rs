@@ -108,7 +108,7 @@ impl Replica {
     }
 
     /// Requests a txn that changes nothing, so that the log ends in the current epoch. The next [`Self::handle`] call sends the request.
-    pub fn write_empty_txn(&mut self, now: Now) {
+    pub(crate) fn write_empty_txn(&mut self, now: Now) {
         let unused = self.common.sessions.allocate();
         self.close_unknown(unused, now);
     }

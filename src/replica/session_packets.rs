@@ -32,7 +32,7 @@ pub(super) struct Forwarded {
 
 /// Returns the op code and body of the client request that a learner forwarded in a REQUEST packet.
 #[must_use]
-pub fn forwarded_request(packet: &SessionPacket) -> Option<(OpCode, Bytes)> {
+pub(crate) fn forwarded_request(packet: &SessionPacket) -> Option<(OpCode, Bytes)> {
     Forwarded::read(packet).map(|request| (request.op, request.body))
 }
 

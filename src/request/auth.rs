@@ -102,7 +102,7 @@ impl AuthRules {
     /// Returns the super user's name if `granted` shows an attempt to authenticate as that user with a wrong password. The server knows no
     /// other user's password, so it cannot detect other failures.
     #[must_use]
-    pub fn failed_super_user(&self, granted: &[Identity]) -> Option<&str> {
+    pub(crate) fn failed_super_user(&self, granted: &[Identity]) -> Option<&str> {
         let digest = self.super_digest.as_deref()?;
         let (user, _) = digest.split_once(':')?;
         granted.iter().any(|identity| identity.scheme == "digest" && user_name(identity) == user && identity.id != digest).then_some(user)
@@ -110,7 +110,7 @@ impl AuthRules {
 
     /// Returns a name for the identity that is safe to display. Digest credentials without a colon would expose the password as the name.
     #[must_use]
-    pub fn public_name<'a>(&self, identity: &'a Identity) -> &'a str {
+    pub(crate) fn public_name<'a>(&self, identity: &'a Identity) -> &'a str {
         let name = user_name(identity);
         if identity.scheme == "digest" && digest_id(self.digest_algorithm, name.as_bytes()) == identity.id { "" } else { name }
     }
@@ -118,14 +118,14 @@ impl AuthRules {
     /// Like [`Self::authenticate`], for a client that already has the `held` identities. An x509 auth packet only confirms the TLS
     /// certificate, and its content is ignored.
     #[must_use]
-    pub fn authenticate_holder(&self, held: &[Identity], scheme: Option<&str>, auth: Option<&[u8]>, address: IpAddr) -> Verdict {
+    pub(crate) fn authenticate_holder(&self, held: &[Identity], scheme: Option<&str>, auth: Option<&[u8]>, address: IpAddr) -> Verdict {
         let is_confirmed = scheme == Some("x509") && held.iter().any(|identity| identity.scheme == "x509");
         if is_confirmed { Verdict::Granted(Vec::new()) } else { self.authenticate(scheme, auth, address) }
     }
 
     /// The identities of a client with this verified certificate, in DER. None if the scheme is off, or the certificate lacks the name.
     #[must_use]
-    pub fn certificate_identities(&self, certificate: &[u8]) -> Vec<Identity> {
+    pub(crate) fn certificate_identities(&self, certificate: &[u8]) -> Vec<Identity> {
         let Some(rules) = &self.x509 else { return Vec::new() };
         let Some(certificate) = Certificate::parse(certificate) else { return Vec::new() };
         let first = |kind| certificate.alt_names(kind).into_iter().next();
@@ -162,7 +162,7 @@ impl AuthRules {
     ///
     /// # Errors
     /// INVALIDACL for an empty list, an invalid entry, or too many entries; MARSHALLINGERROR where ZooKeeper would dereference a null.
-    pub fn fix_up<'a>(&self, acl: Option<Vec<Acl<'a>>>, identities: &[Identity]) -> Result<Vec<Acl<'a>>, ErrorCode> {
+    pub(crate) fn fix_up<'a>(&self, acl: Option<Vec<Acl<'a>>>, identities: &[Identity]) -> Result<Vec<Acl<'a>>, ErrorCode> {
         let distinct = distinct(acl.unwrap_or_default())?;
         if let [Acl { id: Id { scheme: Some(scheme), id: Some(id) }, .. }] = &distinct[..]
             && (&**scheme, &**id) == ("world", "anyone")
@@ -267,7 +267,7 @@ fn is_valid_digest(id: &str) -> bool {
 
 /// The user name that whoAmI shows for an identity: "" for one without an authentication scheme.
 #[must_use]
-pub fn user_name(identity: &Identity) -> &str {
+pub(crate) fn user_name(identity: &Identity) -> &str {
     match identity.scheme.as_str() {
         "digest" => identity.id.split(':').next().unwrap_or_default(),
         "super" => "",

@@ -33,7 +33,7 @@ pub enum Write<'a> {
 impl Write<'_> {
     /// Whether the write creates an ephemeral, alone or in a multi. Such a write requires a global session.
     #[must_use]
-    pub fn creates_ephemeral(&self) -> bool {
+    pub(crate) fn creates_ephemeral(&self) -> bool {
         match self {
             Self::Create(OpCode::CREATE | OpCode::CREATE2, request) => is_ephemeral(request.flags),
             Self::Multi(ops) => ops.iter().any(Write::creates_ephemeral),

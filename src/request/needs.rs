@@ -25,7 +25,7 @@ pub(crate) fn cached_znode(tree: &DataTree, op: OpCode, body: &[u8]) -> Option<N
 }
 
 /// Adds to `fetch` what the request needs and the cache lacks.
-pub fn add_needs(tree: &DataTree, op: OpCode, body: &[u8], fetch: &mut Fetch) {
+pub(crate) fn add_needs(tree: &DataTree, op: OpCode, body: &[u8], fetch: &mut Fetch) {
     let reader = &mut Reader::new(body);
     let _ = match op {
         OpCode::GET_DATA => add_path(tree, Need::Data, reader, fetch),

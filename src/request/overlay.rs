@@ -21,7 +21,7 @@ use crate::tree::stat::StatFields;
 
 /// An existing znode, as the overlay or the tree has it.
 #[derive(Clone, Debug)]
-pub struct Record {
+pub(crate) struct Record {
     /// The stored stat.
     pub stat: StatFields,
     /// Number of children.
@@ -36,7 +36,7 @@ pub struct Record {
 
 /// The fields of a znode's previous state that are needed to record a change.
 #[derive(Clone, Copy, Debug)]
-pub struct Replaced {
+pub(crate) struct Replaced {
     digest: Option<u32>,
     owner: i64,
 }
@@ -127,7 +127,7 @@ pub struct Overlay {
 
 /// A savepoint for rolling back pending changes. It is valid only until a change is applied.
 #[derive(Clone, Copy)]
-pub struct Savepoint {
+pub(crate) struct Savepoint {
     change_count: usize,
     digest: u64,
 }
@@ -171,7 +171,7 @@ impl Overlay {
 
     /// The future state of a znode. Both "" and "/" are the root.
     #[must_use]
-    pub fn record(&self, tree: &DataTree, path: &str) -> Option<Record> {
+    pub(crate) fn record(&self, tree: &DataTree, path: &str) -> Option<Record> {
         let key = canonical(path);
         if !self.newest.is_empty()
             && let Some(&number) = self.newest.find(self.hash_of(key), |&number| self.paths.get(&self.change(number).path) == key)
@@ -193,7 +193,7 @@ impl Overlay {
     }
 
     /// Adds a pending change. `old` must describe the znode as [`Self::record`] returned it before this change.
-    pub fn put(&mut self, zxid: Zxid, path: &str, old: Option<Replaced>, new: Option<Record>) {
+    pub(crate) fn put(&mut self, zxid: Zxid, path: &str, old: Option<Replaced>, new: Option<Record>) {
         debug_assert!(self.last_zxid().is_none_or(|last| last <= zxid), "changes are made in zxid order");
         let key = canonical(path);
         let digest = |digest: Option<u32>| digest.map_or(0, u64::from);
@@ -298,36 +298,36 @@ impl Overlay {
 
     /// Growth of the list of an owner's znodes when everything pending is applied, bytes.
     #[must_use]
-    pub fn ephemeral_bytes_of(&self, owner: i64) -> i64 {
+    pub(crate) fn ephemeral_bytes_of(&self, owner: i64) -> i64 {
         self.listed_bytes.get(&owner).copied().unwrap_or(0)
     }
 
     /// Returns a savepoint for [`Self::take_back`].
     #[must_use]
-    pub fn mark(&self) -> Savepoint {
+    pub(crate) fn mark(&self) -> Savepoint {
         Savepoint { change_count: self.changes.len(), digest: self.digest }
     }
 
     /// Begins a multi: the changes from here on can be undone.
-    pub fn begin_multi(&mut self) {
+    pub(crate) fn begin_multi(&mut self) {
         self.undo = Some(self.mark());
         self.growth.multi_reach = None;
     }
 
     /// Keeps the changes of the multi.
-    pub fn keep_multi(&mut self) {
+    pub(crate) fn keep_multi(&mut self) {
         self.undo = None;
     }
 
     /// Undoes the changes since [`Self::begin_multi`]: the multi failed.
-    pub fn undo_multi(&mut self) {
+    pub(crate) fn undo_multi(&mut self) {
         if let Some(mark) = self.undo.take() {
             self.take_back(mark);
         }
     }
 
     /// Rolls back all changes made since `mark`.
-    pub fn take_back(&mut self, mark: Savepoint) {
+    pub(crate) fn take_back(&mut self, mark: Savepoint) {
         while self.changes.len() > mark.change_count {
             let number = self.numbers().end - 1;
             self.disown(number);
@@ -365,12 +365,12 @@ impl Overlay {
 
     /// The zxid of the newest pending change.
     #[must_use]
-    pub fn last_zxid(&self) -> Option<Zxid> {
+    pub(crate) fn last_zxid(&self) -> Option<Zxid> {
         self.changes.back().map(|change| change.zxid)
     }
 
     /// The pending changes of an owner's znodes, in their order: path, and whether the znode exists after the change.
-    pub fn changes_of(&self, owner: i64) -> impl Iterator<Item = (&str, bool)> {
+    pub(crate) fn changes_of(&self, owner: i64) -> impl Iterator<Item = (&str, bool)> {
         self.owned.range((owner, 0)..=(owner, u64::MAX)).map(|&(_, number)| {
             let change = self.change(number);
             (self.paths.get(&change.path), change.record.is_some())

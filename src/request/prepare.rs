@@ -83,7 +83,7 @@ pub struct Prepare<'a> {
 
 /// Bytes of ACLs that a request of this length may store.
 #[must_use]
-pub fn acl_bytes_max(request_bytes: usize) -> usize {
+pub(crate) fn acl_bytes_max(request_bytes: usize) -> usize {
     request_bytes.saturating_mul(ACL_BYTES_PER_REQUEST_BYTE_MAX).clamp(ACL_BYTES_PER_TXN_FREE, ACL_BYTES_PER_TXN_MAX.max(request_bytes))
 }
 
@@ -288,7 +288,7 @@ impl Prepare<'_> {
     ///
     /// # Errors
     /// When it is gone, has children, is neither container nor TTL, or was created, written or used since.
-    pub fn delete_container(&mut self, path: &str, seen: Zxid) -> Prepared<'static> {
+    pub(crate) fn delete_container(&mut self, path: &str, seen: Zxid) -> Prepared<'static> {
         let parent_path = deletable_parent(path)?;
         let node = self.existing(path)?;
         if node.child_count > 0 {
@@ -329,7 +329,7 @@ impl Prepare<'_> {
     ///
     /// # Errors
     /// When the client may not write `/zookeeper/config`.
-    pub fn configuration<'b>(&mut self, text: String) -> Prepared<'b> {
+    pub(crate) fn configuration<'b>(&mut self, text: String) -> Prepared<'b> {
         let node = self.existing(path::CONFIG)?;
         self.allowed(&node, perms::WRITE)?;
         let stat = StatFields { version: -1, mzxid: self.zxid.0, mtime: self.time_ms, ..node.stat };

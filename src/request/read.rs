@@ -40,7 +40,7 @@ type Paths<'a> = Option<Vec<Option<Cow<'a, str>>>>;
 const STAT_BYTES: usize = 6 * 8 + 5 * 4;
 
 /// Receiver of the traffic of reads, per znode.
-pub trait Traffic {
+pub(crate) trait Traffic {
     /// A read of this znode returned `bytes`: path, data or names of children, and stat.
     fn read(&mut self, path: &str, bytes: usize);
 }
@@ -162,13 +162,13 @@ impl<'a> ReadContext<'a> {
 
     /// Reports the traffic of the reads to `traffic`.
     #[must_use]
-    pub fn telling(self, traffic: &'a mut dyn Traffic) -> Self {
+    pub(crate) fn telling(self, traffic: &'a mut dyn Traffic) -> Self {
         Self { traffic: Some(traffic), ..self }
     }
 
     /// Allows a disk store read to defer slow parts of its reply, which are recorded in `gaps`. The reply buffer must be empty.
     #[must_use]
-    pub fn leaving(self, gaps: Option<&'a mut Vec<Gap>>) -> Self {
+    pub(crate) fn leaving(self, gaps: Option<&'a mut Vec<Gap>>) -> Self {
         Self { gaps, ..self }
     }
 

@@ -17,7 +17,7 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::znode::Znode;
 
 /// The highest cost at which a read still counts as quick.
-pub const QUICK_COST_MAX: usize = CHILDREN_PER_QUICK_LIST_MAX as usize;
+pub(crate) const QUICK_COST_MAX: usize = CHILDREN_PER_QUICK_LIST_MAX as usize;
 
 const LOOK_UP_COST: usize = 4;
 const COPIED_BYTES_PER_UNIT: usize = ((LONG_NAMES_KIB_PER_QUICK_LIST_MAX as usize) << 10) / QUICK_COST_MAX;
@@ -31,7 +31,7 @@ const SAMPLED_READS: usize = 16;
 
 /// Whether a read costs more than `cost_max`. The estimate itself never costs more than `cost_max`.
 #[inline]
-pub fn exceeds(tree: &DataTree, session: impl FnOnce() -> SessionId, op: OpCode, body: &[u8], cost_max: usize) -> bool {
+pub(crate) fn exceeds(tree: &DataTree, session: impl FnOnce() -> SessionId, op: OpCode, body: &[u8], cost_max: usize) -> bool {
     match op {
         // Most trees never had a long child list, and skip this extra lookup.
         OpCode::GET_CHILDREN | OpCode::GET_CHILDREN2 if tree.had_long_list() => znode_of(tree, body).is_some_and(|znode| is_long(&znode)),

@@ -10,7 +10,7 @@ use crate::tree::apply::Applied;
 
 /// The error code for the reply header. It is 0 for a failed multi, which reports an error per operation.
 #[must_use]
-pub fn header_error(applied: &Applied<'_>) -> ErrorCode {
+pub(crate) fn header_error(applied: &Applied<'_>) -> ErrorCode {
     match applied {
         Applied::Failed(error) => *error,
         _ => ErrorCode::OK,

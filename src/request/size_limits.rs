@@ -38,7 +38,7 @@ impl Readers for bool {
 
 /// Largest sizes, bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sizes {
+pub(crate) struct Sizes {
     /// A request with its header (`jute.maxbuffer`).
     pub request: usize,
     /// A txn (`jute.maxbuffer` and `jute.maxbuffer.extrasize` together).
@@ -56,7 +56,7 @@ impl Default for Sizes {
 impl Sizes {
     /// The limits of a server that reads requests and txns of these sizes.
     #[must_use]
-    pub fn new(request: usize, txn: usize) -> Self {
+    pub(crate) fn new(request: usize, txn: usize) -> Self {
         let ephemerals = txn as u64 * EPHEMERAL_BYTES_PER_SESSION_MAX as u64 / TXN_BYTES as u64;
         Self { request, txn, ephemerals: ephemerals as usize }
     }
@@ -66,9 +66,9 @@ impl Sizes {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SizeLimits {
     /// While a ZooKeeper server may be among the readers.
-    pub java: Sizes,
+    pub(crate) java: Sizes,
     /// While all readers are Paddock servers.
-    pub paddock: Sizes,
+    pub(crate) paddock: Sizes,
 }
 
 impl SizeLimits {
@@ -76,7 +76,7 @@ impl SizeLimits {
     ///
     /// # Errors
     /// The limit, if `bytes` exceeds it.
-    pub fn check(&self, bytes: usize, of: fn(&Sizes) -> usize, readers: &dyn Readers) -> Result<(), usize> {
+    pub(crate) fn check(&self, bytes: usize, of: fn(&Sizes) -> usize, readers: &dyn Readers) -> Result<(), usize> {
         let java = of(&self.java);
         let paddock = of(&self.paddock);
         if bytes <= java.min(paddock) {

@@ -17,13 +17,13 @@ const STEP_BYTES: usize = 128 << 10;
 
 /// Whether a disk store streams this znode's child list. Short lists are never streamed, because they must be in ZooKeeper's order.
 #[must_use]
-pub fn is_streamed_list(znode: &Znode<'_>) -> bool {
+pub(crate) fn is_streamed_list(znode: &Znode<'_>) -> bool {
     let count = znode.child_count();
     if znode.has_cached_children() { count > CACHED_CHILDREN_MAX } else { count >= child_order::LONG || znode.has_long_list() }
 }
 
 /// A missing part of a reply.
-pub struct Gap {
+pub(crate) struct Gap {
     /// The gap's offset in the frame, not counting earlier gaps.
     pub(super) offset: usize,
     /// The total size of this gap and all earlier gaps.
@@ -43,13 +43,13 @@ pub(super) enum GapContent {
 impl Gap {
     /// Bytes of all gaps of a reply.
     #[must_use]
-    pub fn total_bytes(gaps: &[Self]) -> u64 {
+    pub(crate) fn total_bytes(gaps: &[Self]) -> u64 {
         gaps.last().map_or(0, |last| last.total_bytes)
     }
 }
 
 /// A reply that is produced piece by piece.
-pub struct StreamedReply {
+pub(crate) struct StreamedReply {
     tree: FrozenTree,
     frame: Vec<u8>,
     /// The number of bytes of `frame` that were already emitted.
@@ -60,14 +60,14 @@ pub struct StreamedReply {
 impl StreamedReply {
     /// Creates the reply. `tree` must have been frozen while the read that produced `frame` and `gaps` still held the lock.
     #[must_use]
-    pub fn new(tree: FrozenTree, mut frame: Vec<u8>, gaps: Vec<Gap>) -> Self {
+    pub(crate) fn new(tree: FrozenTree, mut frame: Vec<u8>, gaps: Vec<Gap>) -> Self {
         let length = (frame.len() as u64 - 4 + Gap::total_bytes(&gaps)) as u32;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Self { tree, frame, position: 0, gaps: gaps.into() }
     }
 
     /// Reads the disk and appends the next bytes, perhaps none. Returns whether the reply is complete.
-    pub fn next_piece(&mut self, out: &mut Vec<u8>) -> bool {
+    pub(crate) fn next_piece(&mut self, out: &mut Vec<u8>) -> bool {
         if let Some(gap) = self.gaps.front_mut() {
             out.extend_from_slice(&self.frame[self.position..gap.offset]);
             self.position = gap.offset;

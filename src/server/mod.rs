@@ -26,7 +26,6 @@ mod testing;
 mod timers;
 
 pub(crate) use ensemble::election_lock::is_without_leader;
-pub use error::StartError;
 pub(crate) use ports::certificates::tls_options;
 pub(crate) use ports::credentials::Credentials;
 pub use process::log_filter::{WrongLevel, log_filter, reloadable};

@@ -6,7 +6,7 @@ use crate::ids::{SessionId, Zxid};
 
 /// The server that a session's client is connected to, as the leader knows it (`SessionTrackerImpl.checkSession`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Owner {
+pub(crate) enum Owner {
     /// The client has sent nothing since this leader began to lead.
     Unknown,
     /// The leader itself.
@@ -42,7 +42,7 @@ pub struct SessionCell {
 impl SessionCell {
     /// A session that is active now.
     #[must_use]
-    pub fn new(id: SessionId, timeout_ms: i32, now_ms: i64) -> Self {
+    pub(crate) fn new(id: SessionId, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             id,
             created_timeout_ms: timeout_ms,
@@ -71,18 +71,18 @@ impl SessionCell {
 
     /// The timeout with which the session was created, ms.
     #[must_use]
-    pub fn created_timeout_ms(&self) -> i32 {
+    pub(crate) fn created_timeout_ms(&self) -> i32 {
         self.created_timeout_ms
     }
 
     /// The timeout that was negotiated last, ms.
     #[must_use]
-    pub fn timeout_ms(&self) -> i32 {
+    pub(crate) fn timeout_ms(&self) -> i32 {
         self.timeout_ms.load(Ordering::Relaxed)
     }
 
     /// The client resumed the session with another timeout.
-    pub fn set_timeout_ms(&self, timeout_ms: i32) {
+    pub(crate) fn set_timeout_ms(&self, timeout_ms: i32) {
         self.timeout_ms.store(timeout_ms, Ordering::Relaxed);
     }
 
@@ -93,35 +93,35 @@ impl SessionCell {
 
     /// When the session expires unless its client is active again.
     #[must_use]
-    pub fn deadline_ms(&self) -> i64 {
+    pub(crate) fn deadline_ms(&self) -> i64 {
         self.last_touch_ms.load(Ordering::Relaxed) + i64::from(self.timeout_ms())
     }
 
     /// Records that a closeSession was proposed, so that the session's later requests are refused.
-    pub fn set_closing(&self) {
+    pub(crate) fn set_closing(&self) {
         self.closing.store(true, Ordering::Release);
     }
 
     /// Reopens the session after its proposed closeSession was lost in a leader change.
-    pub fn set_open(&self) {
+    pub(crate) fn set_open(&self) {
         self.closing.store(false, Ordering::Release);
     }
 
     /// The last activity of the client.
     #[must_use]
-    pub fn touched_ms(&self) -> i64 {
+    pub(crate) fn touched_ms(&self) -> i64 {
         self.last_touch_ms.load(Ordering::Relaxed)
     }
 
     /// Records that the client is now connected to `owner`.
-    pub fn set_owner(&self, owner: Owner) {
+    pub(crate) fn set_owner(&self, owner: Owner) {
         self.owner.store(owner.to_number(), Ordering::Relaxed);
     }
 
     /// Returns whether the client is connected to `owner`. If the owner is unknown, the first server to claim the session becomes its
     /// owner.
     #[must_use]
-    pub fn claim(&self, owner: Owner) -> bool {
+    pub(crate) fn claim(&self, owner: Owner) -> bool {
         let wanted = owner.to_number();
         match self.owner.load(Ordering::Relaxed) {
             0 => {
@@ -134,7 +134,7 @@ impl SessionCell {
 
     /// Whether the client is known to be connected to another server.
     #[must_use]
-    pub fn is_elsewhere(&self, than: Owner) -> bool {
+    pub(crate) fn is_elsewhere(&self, than: Owner) -> bool {
         let owner = self.owner.load(Ordering::Relaxed);
         owner != Owner::Unknown.to_number() && owner != than.to_number()
     }

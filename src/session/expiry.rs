@@ -9,7 +9,7 @@ use crate::ids::SessionId;
 
 /// Sessions by the end of their bucket, ms.
 #[derive(Debug)]
-pub struct ExpiryQueue {
+pub(crate) struct ExpiryQueue {
     interval_ms: i64,
     buckets: BTreeMap<i64, Vec<SessionId>>,
 }
@@ -17,29 +17,29 @@ pub struct ExpiryQueue {
 impl ExpiryQueue {
     /// A queue with buckets of `interval_ms`, the tick time.
     #[must_use]
-    pub fn new(interval_ms: i64) -> Self {
+    pub(crate) fn new(interval_ms: i64) -> Self {
         assert!(interval_ms > 0, "the tick time is positive");
         Self { interval_ms, buckets: BTreeMap::new() }
     }
 
     /// The end of the bucket that contains a time; always later than it.
     #[must_use]
-    pub fn bucket(&self, time_ms: i64) -> i64 {
+    pub(crate) fn bucket(&self, time_ms: i64) -> i64 {
         (time_ms.div_euclid(self.interval_ms) + 1) * self.interval_ms
     }
 
     /// Schedules an expiry check for the end of the bucket that contains the deadline.
-    pub fn schedule(&mut self, session: SessionId, deadline_ms: i64) {
+    pub(crate) fn schedule(&mut self, session: SessionId, deadline_ms: i64) {
         self.buckets.entry(self.bucket(deadline_ms)).or_default().push(session);
     }
 
     /// Removes all sessions.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.buckets.clear();
     }
 
     /// Removes and returns the sessions to check now.
-    pub fn due(&mut self, now_ms: i64) -> Vec<SessionId> {
+    pub(crate) fn due(&mut self, now_ms: i64) -> Vec<SessionId> {
         let later = self.buckets.split_off(&(now_ms + 1));
         std::mem::replace(&mut self.buckets, later).into_values().flatten().collect()
     }

@@ -4,6 +4,6 @@ mod cell;
 mod expiry;
 mod table;
 
-pub use cell::{Owner, SessionCell};
-pub use expiry::ExpiryQueue;
-pub use table::SessionTable;
+pub(crate) use cell::Owner;
+pub use cell::SessionCell;
+pub(crate) use table::SessionTable;

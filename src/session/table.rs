@@ -39,7 +39,7 @@ impl SessionTable {
     /// Creates an empty table. Ids are formed as in `SessionTrackerImpl.initializeNextSessionId`, but from the wall clock. Uptime repeats
     /// after a reboot, so it could produce ids that clients still hold.
     #[must_use]
-    pub fn new(server_id: u8, wall_ms: i64, tick_time_ms: i64) -> Self {
+    pub(crate) fn new(server_id: u8, wall_ms: i64, tick_time_ms: i64) -> Self {
         let seed = ((wall_ms << 24) as u64 >> 8) as i64 | i64::from(server_id) << 56;
         let next_id = SessionId(if seed == i64::MIN { seed + 1 } else { seed });
         Self {
@@ -55,7 +55,7 @@ impl SessionTable {
 
     /// Starts expiring sessions when this server becomes the leader. Each session gets a full timeout from `now_ms`, and its owner is
     /// reset.
-    pub fn start_leading(&mut self, now_ms: i64) {
+    pub(crate) fn start_leading(&mut self, now_ms: i64) {
         self.expires = true;
         self.looked_ms = Some(now_ms);
         self.expiry.clear();
@@ -68,7 +68,7 @@ impl SessionTable {
     }
 
     /// Unbinds all connections when this server stops serving, and discards session creations and closes that were only proposed.
-    pub fn stop_serving(&mut self) {
+    pub(crate) fn stop_serving(&mut self) {
         self.expires = false;
         self.forced.clear();
         self.expiry.clear();
@@ -80,7 +80,7 @@ impl SessionTable {
     }
 
     /// A fresh session id.
-    pub fn allocate(&mut self) -> SessionId {
+    pub(crate) fn allocate(&mut self) -> SessionId {
         loop {
             let id = self.next_id;
             self.next_id = SessionId(id.0.wrapping_add(1));
@@ -91,14 +91,14 @@ impl SessionTable {
     }
 
     /// Starts tracking a proposed session, with a full timeout from `now_ms`.
-    pub fn track(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) -> Arc<SessionCell> {
+    pub(crate) fn track(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) -> Arc<SessionCell> {
         let cell = Arc::new(SessionCell::new(id, timeout_ms, now_ms));
         self.adopt(&cell, None);
         cell
     }
 
     /// Takes over a session and its connection from another table, when the session's creation is proposed.
-    pub fn adopt(&mut self, cell: &Arc<SessionCell>, connection: Option<ConnectionId>) {
+    pub(crate) fn adopt(&mut self, cell: &Arc<SessionCell>, connection: Option<ConnectionId>) {
         let id = cell.id();
         let scheduled_ms = cell.deadline_ms();
         self.sessions.insert(
@@ -118,12 +118,12 @@ impl SessionTable {
     }
 
     /// Removes a session and returns it with its connection, for another table.
-    pub fn take(&mut self, id: SessionId) -> Option<(Arc<SessionCell>, Option<ConnectionId>)> {
+    pub(crate) fn take(&mut self, id: SessionId) -> Option<(Arc<SessionCell>, Option<ConnectionId>)> {
         self.sessions.remove(&id).map(|entry| (entry.cell, entry.connection))
     }
 
     /// A client resumes its session with another timeout. With a shorter one it may expire earlier than before.
-    pub fn resume(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) {
+    pub(crate) fn resume(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) {
         let Some(entry) = self.sessions.get_mut(&id) else { return };
         entry.cell.set_timeout_ms(timeout_ms);
         entry.cell.touch(now_ms);
@@ -135,7 +135,7 @@ impl SessionTable {
     }
 
     /// Records that a session's createSession was applied or loaded from disk. Adds an unknown session with a full timeout from `now_ms`.
-    pub fn created(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) {
+    pub(crate) fn created(&mut self, id: SessionId, timeout_ms: i32, now_ms: i64) {
         if !self.sessions.contains_key(&id) {
             self.track(id, timeout_ms, now_ms);
         }
@@ -143,7 +143,7 @@ impl SessionTable {
     }
 
     /// Replaces all sessions. Each new session is marked as created, and gets a full timeout from `now_ms`.
-    pub fn reload(&mut self, sessions: &[(SessionId, i32)], now_ms: i64) {
+    pub(crate) fn reload(&mut self, sessions: &[(SessionId, i32)], now_ms: i64) {
         self.clear();
         for &(session, timeout_ms) in sessions {
             self.created(session, timeout_ms, now_ms);
@@ -151,13 +151,13 @@ impl SessionTable {
     }
 
     /// Removes all sessions.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.sessions.clear();
         self.expiry.clear();
     }
 
     /// Removes a session and returns its connection.
-    pub fn remove(&mut self, id: SessionId) -> Option<ConnectionId> {
+    pub(crate) fn remove(&mut self, id: SessionId) -> Option<ConnectionId> {
         self.sessions.remove(&id).and_then(|entry| entry.connection)
     }
 
@@ -168,19 +168,19 @@ impl SessionTable {
     }
 
     /// Binds a session to a connection, or to none, and returns the previous one.
-    pub fn bind(&mut self, id: SessionId, connection: Option<ConnectionId>) -> Option<ConnectionId> {
+    pub(crate) fn bind(&mut self, id: SessionId, connection: Option<ConnectionId>) -> Option<ConnectionId> {
         self.sessions.get_mut(&id).and_then(|entry| std::mem::replace(&mut entry.connection, connection))
     }
 
     /// Notes that txn `zxid` recorded a reconnect of the session's client, to any server.
-    pub fn moved(&mut self, id: SessionId, zxid: Zxid) {
+    pub(crate) fn moved(&mut self, id: SessionId, zxid: Zxid) {
         if let Some(entry) = self.sessions.get_mut(&id) {
             entry.moved_at = entry.moved_at.max(zxid);
         }
     }
 
     /// Associates the newly bound connection with the session move at zxid `record`, or by default with the latest known move.
-    pub fn resumed_at(&mut self, id: SessionId, record: Option<Zxid>) {
+    pub(crate) fn resumed_at(&mut self, id: SessionId, record: Option<Zxid>) {
         if let Some(entry) = self.sessions.get_mut(&id) {
             entry.resumed_at = record.unwrap_or(entry.moved_at);
         }
@@ -188,25 +188,25 @@ impl SessionTable {
 
     /// Whether a move of the session is recorded after this txn.
     #[must_use]
-    pub fn has_moved_after(&self, id: SessionId, zxid: Zxid) -> bool {
+    pub(crate) fn has_moved_after(&self, id: SessionId, zxid: Zxid) -> bool {
         self.sessions.get(&id).is_some_and(|entry| entry.moved_at > zxid)
     }
 
     /// Whether the client has made a newer connection than the one to this server.
     #[must_use]
-    pub fn has_moved_on(&self, id: SessionId) -> bool {
+    pub(crate) fn has_moved_on(&self, id: SessionId) -> bool {
         self.sessions.get(&id).is_some_and(|entry| entry.moved_at > entry.resumed_at)
     }
 
     /// The connection of a session.
     #[must_use]
-    pub fn connection(&self, id: SessionId) -> Option<ConnectionId> {
+    pub(crate) fn connection(&self, id: SessionId) -> Option<ConnectionId> {
         self.sessions.get(&id).and_then(|entry| entry.connection)
     }
 
     /// Whether the session exists but is no longer bound to `connection`.
     #[must_use]
-    pub fn has_left(&self, id: SessionId, connection: ConnectionId) -> bool {
+    pub(crate) fn has_left(&self, id: SessionId, connection: ConnectionId) -> bool {
         self.sessions.get(&id).is_some_and(|entry| entry.connection != Some(connection))
     }
 
@@ -222,7 +222,7 @@ impl SessionTable {
     ///
     /// If the last check was more than two ticks ago, the server itself was paused, and client requests may be waiting unread in the
     /// sockets. In that case no session expires until the next tick.
-    pub fn expired(&mut self, now_ms: i64) -> Vec<Arc<SessionCell>> {
+    pub(crate) fn expired(&mut self, now_ms: i64) -> Vec<Arc<SessionCell>> {
         let last_ms = self.looked_ms.replace(now_ms).unwrap_or(now_ms);
         let mut expired = Vec::new();
         if now_ms - last_ms > 2 * self.tick_time_ms {
@@ -253,7 +253,7 @@ impl SessionTable {
     }
 
     /// The sessions with a higher id than `after`, each with its timeout in ms and its connection.
-    pub fn iter_after(&self, after: Option<SessionId>) -> impl Iterator<Item = (SessionId, i32, Option<ConnectionId>)> {
+    pub(crate) fn iter_after(&self, after: Option<SessionId>) -> impl Iterator<Item = (SessionId, i32, Option<ConnectionId>)> {
         let later = self.sessions.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         later.map(|(&id, entry)| (id, entry.cell.timeout_ms(), entry.connection))
     }
@@ -265,7 +265,7 @@ impl SessionTable {
     }
 
     /// The sessions that have a connection here.
-    pub fn connected(&self) -> impl Iterator<Item = &Arc<SessionCell>> {
+    pub(crate) fn connected(&self) -> impl Iterator<Item = &Arc<SessionCell>> {
         self.sessions.values().filter(|entry| entry.connection.is_some()).map(|entry| &entry.cell)
     }
 
@@ -276,13 +276,13 @@ impl SessionTable {
 
     /// Number of sessions.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.sessions.len()
     }
 
     /// Whether the table has no sessions.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 }

@@ -18,7 +18,7 @@ use super::{first_start, whole_file};
 use crate::ids::Zxid;
 
 /// The subdirectory of `dataDir` and `dataLogDir` that holds the data files, as in ZooKeeper.
-pub const VERSION_DIR: &str = inventory::VERSION;
+pub(crate) const VERSION_DIR: &str = inventory::VERSION;
 
 /// The directory in `dataDir` in which `paddock restore` prepares the new database.
 pub(crate) const RESTORE_DIR: &str = inventory::RESTORE;
@@ -148,7 +148,7 @@ impl Directories {
     ///
     /// # Errors
     /// When the disk is full.
-    pub fn check_free_space(&self, fs: &dyn FileSystem) -> Result<(), StorageError> {
+    pub(crate) fn check_free_space(&self, fs: &dyn FileSystem) -> Result<(), StorageError> {
         for dir in [&self.snap_dir, &self.log_dir] {
             let path = dir.join(format!("{TEMPORARY_PREFIX}-room{TEMPORARY_SUFFIX}"));
             let mut file = fs.create(&path).context("create", &path)?;
@@ -271,7 +271,7 @@ pub(crate) fn is_of_member(data_dir: &Path) -> bool {
 ///
 /// # Errors
 /// When the directory's lock file cannot be opened.
-pub fn is_in_use(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, StorageError> {
+pub(crate) fn is_in_use(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, StorageError> {
     let lock = data_dir.join(VERSION_DIR).join(LOCK_NAME);
     Ok(fs.exists(&lock).context("look for", &lock)? && fs.lock(&lock).context("lock", &lock)?.is_none())
 }
@@ -301,13 +301,13 @@ pub(crate) fn open_one(fs: &dyn FileSystem, dir: &Path, create: bool) -> Result<
 }
 
 /// The file that an operator creates to allow one startup with an empty database.
-pub const MARKER_NAME: &str = inventory::INITIALIZE;
+pub(crate) const MARKER_NAME: &str = inventory::INITIALIZE;
 
 /// The file in `dataDir` with which an operator forces recovery: the server stops waiting for missing voters, and may lose data.
-pub const ACCEPT_LOSS_NAME: &str = inventory::ACCEPT_LOSS;
+pub(crate) const ACCEPT_LOSS_NAME: &str = inventory::ACCEPT_LOSS;
 
 /// The file in `dataDir` in which a server explains why it is not voting and which servers it is waiting for.
-pub const WAITING_NAME: &str = inventory::WAITING;
+pub(crate) const WAITING_NAME: &str = inventory::WAITING;
 
 /// The content of [`ACCEPT_LOSS_NAME`] if the operator has not allowed the server to discard diverged data.
 pub(crate) const KEEPS_HISTORY: &str = "keep the history";
@@ -358,14 +358,14 @@ pub(crate) fn waiting_line(data_dir: &Path) -> Option<String> {
 ///
 /// # Errors
 /// When the `initialize` file cannot be removed.
-pub fn take_marker(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, StorageError> {
+pub(crate) fn take_marker(fs: &dyn FileSystem, data_dir: &Path) -> Result<bool, StorageError> {
     remove_if_there(fs, data_dir, MARKER_NAME)
 }
 
 /// The error for a missing database with `db.autocreate=false`. A standalone ZooKeeper server would start anyway. Paddock refuses, so that
 /// an unmounted disk is not mistaken for an empty database.
 #[must_use]
-pub fn no_database(snap_dir: &Path, data_dir: &Path) -> StorageError {
+pub(crate) fn no_database(snap_dir: &Path, data_dir: &Path) -> StorageError {
     StorageError::NoDatabase { path: snap_dir.to_path_buf(), marker: data_dir.join(MARKER_NAME) }
 }
 
@@ -402,7 +402,7 @@ fn sync_names(fs: &dyn FileSystem, dir: &Path, made: usize) -> Result<(), Storag
 ///
 /// # Errors
 /// When the directory cannot be read. A file that is removed meanwhile does not count.
-pub fn size_bytes(fs: &dyn FileSystem, dir: &Path) -> Result<u64, StorageError> {
+pub(crate) fn size_bytes(fs: &dyn FileSystem, dir: &Path) -> Result<u64, StorageError> {
     let names = fs.list(dir).context("list", dir)?;
     Ok(names.iter().filter_map(|name| fs.len(&dir.join(name)).ok()).sum())
 }

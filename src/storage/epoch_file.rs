@@ -12,7 +12,7 @@ use super::whole_file;
 use crate::ids::{Epoch, Zxid};
 
 /// The file with the latest epoch that this server accepted from a prospective leader. The server must reject earlier epochs.
-pub const ACCEPTED_EPOCH: &str = inventory::ACCEPTED_EPOCH;
+pub(crate) const ACCEPTED_EPOCH: &str = inventory::ACCEPTED_EPOCH;
 /// The file with the epoch of the last leader whose history this server adopted.
 pub const CURRENT_EPOCH: &str = inventory::CURRENT_EPOCH;
 

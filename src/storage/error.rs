@@ -425,7 +425,7 @@ impl StorageError {
     /// Whether data is corrupt or lost, so that an intact copy would fix the error. False for errors such as wrong paths or permissions, a
     /// full disk, or a newer format.
     #[must_use]
-    pub fn is_corruption(&self) -> bool {
+    pub(crate) fn is_corruption(&self) -> bool {
         match self {
             Self::Io { operation, source, .. } => {
                 *operation == "read" && source.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
@@ -467,7 +467,7 @@ impl StorageError {
 
     /// Whether the disk is full.
     #[must_use]
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
     }
 }

@@ -18,7 +18,7 @@ pub struct FilesLock {
 }
 
 /// Holds a [`FilesLock`] until dropped.
-pub struct FilesGuard<'a> {
+pub(crate) struct FilesGuard<'a> {
     _threads: MutexGuard<'a, ()>,
     directory: Option<DirectoryLock>,
     is_contended: bool,
@@ -27,13 +27,13 @@ pub struct FilesGuard<'a> {
 impl FilesGuard<'_> {
     /// Whether the lock excludes other processes as well as other threads. Some network file systems cannot lock directories.
     #[must_use]
-    pub fn excludes_processes(&self) -> bool {
+    pub(crate) fn excludes_processes(&self) -> bool {
         self.directory.is_some()
     }
 
     /// Whether the wait for another process timed out. That process still holds the lock, and may rely on any file.
     #[must_use]
-    pub fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         self.is_contended
     }
 }
@@ -41,7 +41,7 @@ impl FilesGuard<'_> {
 impl FilesLock {
     /// Creates the lock for the snapshot directory `snap_dir`.
     #[must_use]
-    pub fn new(fs: Arc<dyn FileSystem>, snap_dir: PathBuf) -> Self {
+    pub(crate) fn new(fs: Arc<dyn FileSystem>, snap_dir: PathBuf) -> Self {
         Self { threads: Mutex::default(), fs, snap_dir }
     }
 
@@ -50,7 +50,7 @@ impl FilesLock {
     ///
     /// # Errors
     /// When the directory cannot be opened.
-    pub fn lock(&self) -> Result<FilesGuard<'_>, StorageError> {
+    pub(crate) fn lock(&self) -> Result<FilesGuard<'_>, StorageError> {
         let threads = self.threads.lock();
         match self.fs.lock_dir(&self.snap_dir) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {

@@ -256,7 +256,7 @@ pub struct FileFacts {
 impl FileFacts {
     /// Whether this may be the file identified by `other`. Compares creation times if both are known, because inode numbers are reused.
     #[must_use]
-    pub fn may_be(&self, other: FileIdentity) -> bool {
+    pub(crate) fn may_be(&self, other: FileIdentity) -> bool {
         let pairs = [(self.identity.born_ns, other.born_ns), (self.identity.inode, other.inode)];
         pairs.iter().find(|(one, other)| *one != 0 && *other != 0).is_none_or(|(one, other)| one == other)
     }

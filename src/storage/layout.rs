@@ -24,58 +24,58 @@ use std::sync::LazyLock;
 
 use super::fs::FileIdentity;
 use crate::ids::Zxid;
-pub use crate::proto::txn::TXN_HEADER_BYTES;
+pub(crate) use crate::proto::txn::TXN_HEADER_BYTES;
 use crate::spliced::Spliced;
 
 /// First four bytes of a log file: "ZKLG".
-pub const MAGIC_LOG: u32 = 0x5a4b_4c47;
+pub(crate) const MAGIC_LOG: u32 = 0x5a4b_4c47;
 /// First four bytes of a snapshot file: "ZKSN".
-pub const MAGIC_SNAPSHOT: u32 = 0x5a4b_534e;
+pub(crate) const MAGIC_SNAPSHOT: u32 = 0x5a4b_534e;
 /// The format version in the header of log files and snapshots. No other version exists.
-pub const VERSION: u32 = 2;
+pub(crate) const VERSION: u32 = 2;
 /// The header size of a log file or snapshot.
-pub const FILE_HEADER_BYTES: usize = 16;
+pub(crate) const FILE_HEADER_BYTES: usize = 16;
 /// Bytes of a record before its payload.
-pub const RECORD_HEADER_BYTES: usize = 12;
+pub(crate) const RECORD_HEADER_BYTES: usize = 12;
 /// The size of a log record without its payload: the header and the end-of-record byte.
-pub const RECORD_OVERHEAD_BYTES: usize = RECORD_HEADER_BYTES + 1;
+pub(crate) const RECORD_OVERHEAD_BYTES: usize = RECORD_HEADER_BYTES + 1;
 /// The byte after the payload of a record: 'B'.
-pub const END_OF_RECORD: u8 = 0x42;
+pub(crate) const END_OF_RECORD: u8 = 0x42;
 /// The maximum payload size. The length field is a signed 32-bit number, and Java arrays must be slightly smaller than its maximum.
-pub const PAYLOAD_BYTES_MAX: usize = 0x7fff_ff00;
+pub(crate) const PAYLOAD_BYTES_MAX: usize = 0x7fff_ff00;
 /// Bytes of a stat (`StatPersisted`).
-pub const STAT_BYTES: usize = 60;
+pub(crate) const STAT_BYTES: usize = 60;
 /// The size of a seal: the checksum and the string "/" that end each snapshot section.
-pub const SEAL_BYTES: usize = 13;
+pub(crate) const SEAL_BYTES: usize = 13;
 /// The encoded string "/", which ends a snapshot's list of znodes and follows each checksum in the snapshot.
-pub const SLASH: [u8; 5] = [0, 0, 0, 1, b'/'];
+pub(crate) const SLASH: [u8; 5] = [0, 0, 0, 1, b'/'];
 /// The size of the optional snapshot section that holds the last applied zxid.
-pub const LAST_ZXID_BYTES: usize = 8;
+pub(crate) const LAST_ZXID_BYTES: usize = 8;
 /// The size of a slot in `paddock.synced`. Each of the file's two slots holds one synced log position.
-pub const MARK_BYTES: usize = 36;
+pub(crate) const MARK_BYTES: usize = 36;
 /// The size of one log position in `paddock.synced`, including its timestamp. Earlier releases store positions without a timestamp.
-pub const STAMPED_MARK_BYTES: usize = MARK_BYTES + 12;
+pub(crate) const STAMPED_MARK_BYTES: usize = MARK_BYTES + 12;
 /// The encoded size of [`MarkedFiles`].
-pub const MARKED_FILES_BYTES: usize = 52;
+pub(crate) const MARKED_FILES_BYTES: usize = 52;
 /// The first eight bytes of an encoded [`MarkedFiles`].
-pub const MAGIC_MARKED_FILES: [u8; 8] = *b"PDKFILES";
+pub(crate) const MAGIC_MARKED_FILES: [u8; 8] = *b"PDKFILES";
 /// The magic bytes that begin each log position stored in `paddock.synced`.
-pub const MAGIC_MARK: [u8; 8] = *b"PDKSYNC2";
+pub(crate) const MAGIC_MARK: [u8; 8] = *b"PDKSYNC2";
 /// The first eight bytes of the record which says that the log was closed when `paddock.synced` was written.
-pub const MAGIC_REST: [u8; 8] = *b"PDKREST1";
+pub(crate) const MAGIC_REST: [u8; 8] = *b"PDKREST1";
 
 /// Reads `N` bytes at `at`; `None` if they are not all there.
-pub fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
+pub(crate) fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk().copied()
 }
 
 /// Reads an `i64` at `at`; `None` if it is not all there.
-pub fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
+pub(crate) fn i64_at(bytes: &[u8], at: usize) -> Option<i64> {
     bytes_at(bytes, at).map(i64::from_be_bytes)
 }
 
 /// Reads an `i32` at `at`; `None` if it is not all there.
-pub fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
+pub(crate) fn i32_at(bytes: &[u8], at: usize) -> Option<i32> {
     bytes_at(bytes, at).map(i32::from_be_bytes)
 }
 
@@ -87,7 +87,7 @@ pub fn log_header() -> [u8; FILE_HEADER_BYTES] {
 
 /// The header of a snapshot file: dbid -1.
 #[must_use]
-pub fn snapshot_header() -> [u8; FILE_HEADER_BYTES] {
+pub(crate) fn snapshot_header() -> [u8; FILE_HEADER_BYTES] {
     file_header(MAGIC_SNAPSHOT, -1)
 }
 
@@ -101,7 +101,7 @@ fn file_header(magic: u32, dbid: i64) -> [u8; FILE_HEADER_BYTES] {
 
 /// The magic number of a file header; `None` if there are fewer than 16 bytes.
 #[must_use]
-pub fn file_magic(header: &[u8]) -> Option<u32> {
+pub(crate) fn file_magic(header: &[u8]) -> Option<u32> {
     bytes_at::<FILE_HEADER_BYTES>(header, 0)?;
     bytes_at(header, 0).map(u32::from_be_bytes)
 }
@@ -131,7 +131,7 @@ fn put_record_header(out: &mut Vec<u8>, payload: &[u8]) {
 
 /// The header of a record, unchecked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RecordHeader {
+pub(crate) struct RecordHeader {
     /// The payload's Adler-32 checksum. The upper half is zero in a valid record.
     pub checksum: u64,
     /// The payload's length in bytes, which is positive in a valid record.
@@ -141,7 +141,7 @@ pub struct RecordHeader {
 impl RecordHeader {
     /// Reads the header at the start of `bytes`; `None` if there are fewer than 12.
     #[must_use]
-    pub fn parse(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         let checksum = u64::from_be_bytes(bytes_at(bytes, 0)?);
         Some(Self { checksum, len: i32_at(bytes, 8)? })
     }
@@ -149,14 +149,14 @@ impl RecordHeader {
 
 /// The zxid in the TxnHeader at the start of a payload; `None` if the payload is too short to be one.
 #[must_use]
-pub fn payload_zxid(payload: &[u8]) -> Option<Zxid> {
+pub(crate) fn payload_zxid(payload: &[u8]) -> Option<Zxid> {
     bytes_at::<TXN_HEADER_BYTES>(payload, 0)?;
     i64_at(payload, 12).map(Zxid)
 }
 
 /// Encodes the trailer that ends a snapshot section: the checksum followed by the string "/".
 #[must_use]
-pub fn seal(checksum: u32) -> [u8; SEAL_BYTES] {
+pub(crate) fn seal(checksum: u32) -> [u8; SEAL_BYTES] {
     let mut out = [0; SEAL_BYTES];
     out[0..8].copy_from_slice(&u64::from(checksum).to_be_bytes());
     out[8..].copy_from_slice(&SLASH);
@@ -165,7 +165,7 @@ pub fn seal(checksum: u32) -> [u8; SEAL_BYTES] {
 
 /// Encodes the digest section of a snapshot.
 #[must_use]
-pub fn digest_section(zxid: Zxid, version: i32, digest: i64) -> [u8; 20] {
+pub(crate) fn digest_section(zxid: Zxid, version: i32, digest: i64) -> [u8; 20] {
     let mut out = [0; 20];
     out[0..8].copy_from_slice(&zxid.0.to_be_bytes());
     out[8..12].copy_from_slice(&version.to_be_bytes());
@@ -175,7 +175,7 @@ pub fn digest_section(zxid: Zxid, version: i32, digest: i64) -> [u8; 20] {
 
 /// The position up to which the log is known to be durable, as stored in `paddock.synced`. A later position compares as greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Mark {
+pub(crate) struct Mark {
     /// The zxid in the name of the newest log file.
     pub log: Zxid,
     /// The log file is durable up to this byte offset.
@@ -188,21 +188,21 @@ impl Mark {
     /// The synced position of a closed log that ends at `last`. It does not name the next log file, because ZooKeeper might be the one to
     /// create it.
     #[must_use]
-    pub fn end(last: Zxid) -> Self {
+    pub(crate) fn end(last: Zxid) -> Self {
         Self { log: last, offset: 0, last }
     }
 }
 
 /// Encodes a synced log position for one of the two slots in `paddock.synced`.
 #[must_use]
-pub fn mark_bytes(mark: Mark) -> [u8; MARK_BYTES] {
+pub(crate) fn mark_bytes(mark: Mark) -> [u8; MARK_BYTES] {
     slot_bytes(MAGIC_MARK, mark)
 }
 
 /// Encodes the record in `paddock.synced` which says that the log was closed at position `mark`. The record repeats the position, so that
 /// it no longer matches once an earlier release, which does not know this record, has stored a new position.
 #[must_use]
-pub fn rest_bytes(mark: Mark) -> [u8; MARK_BYTES] {
+pub(crate) fn rest_bytes(mark: Mark) -> [u8; MARK_BYTES] {
     slot_bytes(MAGIC_REST, mark)
 }
 
@@ -219,7 +219,7 @@ fn slot_bytes(magic: [u8; 8], mark: Mark) -> [u8; MARK_BYTES] {
 
 /// Decodes a log position from `paddock.synced`. Returns `None` if its length, magic number or checksum is wrong.
 #[must_use]
-pub fn parse_mark(bytes: &[u8]) -> Option<Mark> {
+pub(crate) fn parse_mark(bytes: &[u8]) -> Option<Mark> {
     let bytes: [u8; MARK_BYTES] = bytes.try_into().ok()?;
     let checksum = u32::from_be_bytes(bytes_at(&bytes, 32)?);
     if bytes[..8] != MAGIC_MARK || checksum != adler32(&bytes[..32]) {
@@ -231,7 +231,7 @@ pub fn parse_mark(bytes: &[u8]) -> Option<Mark> {
 
 /// Encodes a synced log position for `paddock.synced`, followed by the time at which it was written.
 #[must_use]
-pub fn stamped_mark_bytes(mark: Mark, written_ns: u64) -> [u8; STAMPED_MARK_BYTES] {
+pub(crate) fn stamped_mark_bytes(mark: Mark, written_ns: u64) -> [u8; STAMPED_MARK_BYTES] {
     let mut out = [0; STAMPED_MARK_BYTES];
     out[..MARK_BYTES].copy_from_slice(&mark_bytes(mark));
     out[36..44].copy_from_slice(&written_ns.to_be_bytes());
@@ -242,7 +242,7 @@ pub fn stamped_mark_bytes(mark: Mark, written_ns: u64) -> [u8; STAMPED_MARK_BYTE
 
 /// Returns when a position in `paddock.synced` was written, or `None` if the timestamp is missing or belongs to an earlier position.
 #[must_use]
-pub fn mark_stamp(bytes: &[u8]) -> Option<u64> {
+pub(crate) fn mark_stamp(bytes: &[u8]) -> Option<u64> {
     let bytes: [u8; STAMPED_MARK_BYTES] = bytes.try_into().ok()?;
     let is_whole = u32::from_be_bytes(bytes_at(&bytes, 44)?) == adler32(&bytes[..44]);
     bytes_at(&bytes, MARK_BYTES).map(u64::from_be_bytes).filter(|_| is_whole)
@@ -250,7 +250,7 @@ pub fn mark_stamp(bytes: &[u8]) -> Option<u64> {
 
 /// The inode numbers and creation times of `paddock.synced` and its log file. Recovery uses them to tell the originals from a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MarkedFiles {
+pub(crate) struct MarkedFiles {
     /// The identity of the file `paddock.synced`.
     pub mark: FileIdentity,
     /// The zxid in the log file's name.
@@ -261,7 +261,7 @@ pub struct MarkedFiles {
 
 /// Encodes the identities of `paddock.synced` and its log file.
 #[must_use]
-pub fn marked_files_bytes(files: MarkedFiles) -> [u8; MARKED_FILES_BYTES] {
+pub(crate) fn marked_files_bytes(files: MarkedFiles) -> [u8; MARKED_FILES_BYTES] {
     let mut out = [0; MARKED_FILES_BYTES];
     out[..8].copy_from_slice(&MAGIC_MARKED_FILES);
     let numbers = [files.mark.inode, files.mark.born_ns, files.log_name.0.cast_unsigned(), files.log.inode, files.log.born_ns];
@@ -275,7 +275,7 @@ pub fn marked_files_bytes(files: MarkedFiles) -> [u8; MARKED_FILES_BYTES] {
 
 /// Decodes the identities of `paddock.synced` and its log file. Returns `None` if they are missing or corrupt.
 #[must_use]
-pub fn parse_marked_files(bytes: &[u8]) -> Option<MarkedFiles> {
+pub(crate) fn parse_marked_files(bytes: &[u8]) -> Option<MarkedFiles> {
     let bytes: [u8; MARKED_FILES_BYTES] = bytes.try_into().ok()?;
     if bytes[..8] != MAGIC_MARKED_FILES || u32::from_be_bytes(bytes_at(&bytes, 48)?) != adler32(&bytes[..48]) {
         return None;
@@ -287,7 +287,7 @@ pub fn parse_marked_files(bytes: &[u8]) -> Option<MarkedFiles> {
 
 /// Adler-32 of a run of bytes, as `java.util.zip.Adler32`.
 #[must_use]
-pub fn adler32(bytes: &[u8]) -> u32 {
+pub(crate) fn adler32(bytes: &[u8]) -> u32 {
     // The constructor detects CPU features, which would take a fifth of the time for a typical txn, so clone a cached instance.
     static NEW: LazyLock<simd_adler32::Adler32> = LazyLock::new(simd_adler32::Adler32::new);
     let mut adler = NEW.clone();

@@ -10,33 +10,33 @@ use super::snapshot::codec::Compression;
 use crate::ids::Zxid;
 
 /// First part of the name of a snapshot.
-pub const SNAPSHOT_PREFIX: &str = "snapshot";
+pub(crate) const SNAPSHOT_PREFIX: &str = "snapshot";
 /// First part of the name of a log.
-pub const LOG_PREFIX: &str = "log";
+pub(crate) const LOG_PREFIX: &str = "log";
 /// First part of the name of a snapshot being written. ZooKeeper ignores it.
-pub const TEMPORARY_PREFIX: &str = inventory::NEW_SNAPSHOT;
+pub(crate) const TEMPORARY_PREFIX: &str = inventory::NEW_SNAPSHOT;
 /// Last part of the names of files being written.
-pub const TEMPORARY_SUFFIX: &str = ".tmp";
+pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 /// First part of the name of a log whose first batch is not durable yet.
-pub const TEMPORARY_LOG_PREFIX: &str = inventory::NEW_LOG;
+pub(crate) const TEMPORARY_LOG_PREFIX: &str = inventory::NEW_LOG;
 /// First part of the name of a received snapshot being installed.
-pub const INSTALL_PREFIX: &str = inventory::INSTALL;
+pub(crate) const INSTALL_PREFIX: &str = inventory::INSTALL;
 /// First part of the name of an empty file that marks a truncation: everything above the zxid in the name is being removed.
-pub const TRUNCATE_PREFIX: &str = inventory::TRUNCATE;
+pub(crate) const TRUNCATE_PREFIX: &str = inventory::TRUNCATE;
 /// The file that records the position up to which the log has been synced to disk (`log/mark.rs`).
-pub const MARK_NAME: &str = inventory::SYNCED;
+pub(crate) const MARK_NAME: &str = inventory::SYNCED;
 /// The file whose lock keeps a second server out of the directory.
-pub const LOCK_NAME: &str = inventory::LOCK;
+pub(crate) const LOCK_NAME: &str = inventory::LOCK;
 
 /// `log.<hex>`.
 #[must_use]
-pub fn log_name(zxid: Zxid) -> String {
+pub(crate) fn log_name(zxid: Zxid) -> String {
     format!("{LOG_PREFIX}.{:x}", zxid.0)
 }
 
 /// The name of a log until it has its header.
 #[must_use]
-pub fn temporary_log_name(zxid: Zxid) -> String {
+pub(crate) fn temporary_log_name(zxid: Zxid) -> String {
     format!("{TEMPORARY_LOG_PREFIX}.{:x}{TEMPORARY_SUFFIX}", zxid.0)
 }
 
@@ -51,61 +51,61 @@ pub(super) fn parse_needed_log_name(name: &str) -> Option<Zxid> {
 
 /// `snapshot.<hex>`, with the suffix of the codec.
 #[must_use]
-pub fn snapshot_name(zxid: Zxid, compression: Compression) -> String {
+pub(crate) fn snapshot_name(zxid: Zxid, compression: Compression) -> String {
     format!("{SNAPSHOT_PREFIX}.{:x}{}", zxid.0, compression.suffix())
 }
 
 /// The temporary name of a snapshot that is still being written.
 #[must_use]
-pub fn temporary_snapshot_name(zxid: Zxid) -> String {
+pub(crate) fn temporary_snapshot_name(zxid: Zxid) -> String {
     format!("{TEMPORARY_PREFIX}.{:x}{TEMPORARY_SUFFIX}", zxid.0)
 }
 
 /// The name under which a snapshot is received.
 #[must_use]
-pub fn received_snapshot_name(number: u64) -> String {
+pub(crate) fn received_snapshot_name(number: u64) -> String {
     format!("{TEMPORARY_PREFIX}-received.{number}{TEMPORARY_SUFFIX}")
 }
 
 /// The name of a received snapshot that is being installed.
 #[must_use]
-pub fn install_name(zxid: Zxid, compression: Compression) -> String {
+pub(crate) fn install_name(zxid: Zxid, compression: Compression) -> String {
     format!("{INSTALL_PREFIX}.{:x}{}", zxid.0, compression.suffix())
 }
 
 /// The name of the file that marks a truncation to this txn.
 #[must_use]
-pub fn truncate_name(to: Zxid) -> String {
+pub(crate) fn truncate_name(to: Zxid) -> String {
     format!("{TRUNCATE_PREFIX}.{:x}", to.0)
 }
 
 /// The zxid in the name `log.<hex>`; `None` for every other name, so also for `log.5.bak`, which ZooKeeper would take for log 5.
 #[must_use]
-pub fn parse_log_name(name: &str) -> Option<Zxid> {
+pub(crate) fn parse_log_name(name: &str) -> Option<Zxid> {
     parse_hex(name.strip_prefix(LOG_PREFIX)?.strip_prefix('.')?)
 }
 
 /// The zxid and the codec in the name of a snapshot; `None` for every other name, so also for `snapshot.5.tmp`.
 #[must_use]
-pub fn parse_snapshot_name(name: &str) -> Option<(Zxid, Compression)> {
+pub(crate) fn parse_snapshot_name(name: &str) -> Option<(Zxid, Compression)> {
     parse_compressed(name, SNAPSHOT_PREFIX)
 }
 
 /// The zxid and the codec in the name of a snapshot being installed.
 #[must_use]
-pub fn parse_install_name(name: &str) -> Option<(Zxid, Compression)> {
+pub(crate) fn parse_install_name(name: &str) -> Option<(Zxid, Compression)> {
     parse_compressed(name, INSTALL_PREFIX)
 }
 
 /// The zxid in the name of a file that marks a truncation.
 #[must_use]
-pub fn parse_truncate_name(name: &str) -> Option<Zxid> {
+pub(crate) fn parse_truncate_name(name: &str) -> Option<Zxid> {
     parse_hex(name.strip_prefix(TRUNCATE_PREFIX)?.strip_prefix('.')?)
 }
 
 /// The zxid in the name of a snapshot that is being written.
 #[must_use]
-pub fn parse_temporary_snapshot_name(name: &str) -> Option<Zxid> {
+pub(crate) fn parse_temporary_snapshot_name(name: &str) -> Option<Zxid> {
     parse_hex(name.strip_prefix(TEMPORARY_PREFIX)?.strip_prefix('.')?.strip_suffix(TEMPORARY_SUFFIX)?)
 }
 
@@ -134,7 +134,7 @@ pub struct SnapshotName {
     /// The zxid in the name.
     pub zxid: Zxid,
     /// How the content is compressed.
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// The whole name.
     pub name: String,
 }
@@ -156,7 +156,7 @@ pub fn list_snapshots(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<SnapshotNam
 /// Whether any snapshot, even a corrupt one, has a zxid between two consecutive log records. If so, the log has a gap there: the server
 /// received the missing txns in a snapshot, or applied them before it had logged them.
 #[must_use]
-pub fn is_bridged(snapshots: &[SnapshotName], last: Zxid, next: Zxid) -> bool {
+pub(crate) fn is_bridged(snapshots: &[SnapshotName], last: Zxid, next: Zxid) -> bool {
     snapshots.iter().any(|snapshot| last < snapshot.zxid && snapshot.zxid < next)
 }
 
@@ -164,7 +164,7 @@ pub fn is_bridged(snapshots: &[SnapshotName], last: Zxid, next: Zxid) -> bool {
 ///
 /// # Errors
 /// If the directory cannot be listed.
-pub fn list_logs(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(Zxid, String)>, StorageError> {
+pub(crate) fn list_logs(fs: &dyn FileSystem, dir: &Path) -> Result<Vec<(Zxid, String)>, StorageError> {
     let names = fs.list(dir).context("list", dir)?;
     let mut found: Vec<_> = names.into_iter().filter_map(|name| parse_log_name(&name).map(|zxid| (zxid, name))).collect();
     found.sort();

@@ -24,7 +24,7 @@ const LINK_BYTES_MAX: usize = 64 << 10;
 /// The oldest log file or snapshot that a disk store depends on. If this file is missing or different, another server has purged or
 /// replaced the history without updating the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Anchor {
+pub(crate) enum Anchor {
     /// A log file, and the CRC-32 of its first txn.
     Log(Zxid, u32),
     /// A snapshot. Used while the log contains none of the store's txns.
@@ -58,7 +58,7 @@ impl Anchor {
 
 /// The content of `paddock.store`, which ties a disk store to the snapshots and log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoreLink {
+pub(crate) struct StoreLink {
     /// A random database id, which must match the id in the store's `identity` file.
     pub database: u64,
     /// The value of `paddock.storeDir`. A path inside `dataDir` is stored as a relative path, so that it remains valid in a copy of the
@@ -108,7 +108,7 @@ impl StoreLink {
     ///
     /// # Errors
     /// When the file is unreadable, is corrupt, or has a newer format.
-    pub fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<Self>, StorageError> {
+    pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<Self>, StorageError> {
         let path = snap_dir.join(STORE_LINK_NAME);
         if !fs.exists(&path).context("look for", &path)? {
             return Ok(None);
@@ -132,7 +132,7 @@ impl StoreLink {
     ///
     /// # Errors
     /// When the file is unreadable, is corrupt, or has a newer format.
-    pub fn in_use(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<Self>, StorageError> {
+    pub(crate) fn in_use(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<Self>, StorageError> {
         Ok(Self::read(fs, snap_dir)?.filter(|link| link.anchor.is_some()))
     }
 
@@ -186,7 +186,7 @@ impl StoreLink {
 
     /// Returns the store's directory as of the last startup.
     #[must_use]
-    pub fn store_dir(&self, snap_dir: &Path) -> PathBuf {
+    pub(crate) fn store_dir(&self, snap_dir: &Path) -> PathBuf {
         snap_dir.parent().unwrap_or(snap_dir).join(&self.dir)
     }
 }

@@ -10,7 +10,7 @@ use super::inventory;
 ///
 /// # Errors
 /// Any I/O error. The file keeps its old content, unless only the final directory sync failed.
-pub fn write(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+pub(crate) fn write(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     write_with_access(fs, path, bytes, None)
 }
 
@@ -18,7 +18,7 @@ pub fn write(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> Result<(), Stora
 ///
 /// # Errors
 /// Any I/O error. The file keeps its old content, unless only the final directory sync failed.
-pub fn write_like(fs: &dyn FileSystem, path: &Path, bytes: &[u8], like: &Path) -> Result<(), StorageError> {
+pub(crate) fn write_like(fs: &dyn FileSystem, path: &Path, bytes: &[u8], like: &Path) -> Result<(), StorageError> {
     write_with_access(fs, path, bytes, Some(like))
 }
 
@@ -46,7 +46,7 @@ fn write_with_access(fs: &dyn FileSystem, path: &Path, bytes: &[u8], like: Optio
 ///
 /// # Errors
 /// When the file cannot be read, or is larger than `bytes_max`.
-pub fn read(fs: &dyn FileSystem, path: &Path, bytes_max: usize) -> Result<Vec<u8>, StorageError> {
+pub(crate) fn read(fs: &dyn FileSystem, path: &Path, bytes_max: usize) -> Result<Vec<u8>, StorageError> {
     let file = fs.open(path).context("open", path)?;
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];

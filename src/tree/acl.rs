@@ -23,13 +23,13 @@ impl AclId {
 
     /// The number in a snapshot (`ReferenceCountedACLCache`).
     #[must_use]
-    pub fn to_disk(self) -> i64 {
+    pub(crate) fn to_disk(self) -> i64 {
         if self == Self::OPEN { -1 } else { i64::from(self.0) }
     }
 
     /// The id for the number in a snapshot; `None` if it cannot be one.
     #[must_use]
-    pub fn from_disk(id: i64) -> Option<Self> {
+    pub(crate) fn from_disk(id: i64) -> Option<Self> {
         if id == -1 { Some(Self::OPEN) } else { u32::try_from(id).ok().filter(|&id| id != u32::MAX).map(Self) }
     }
 }
@@ -52,14 +52,14 @@ impl Identity {
 
     /// The identity of a client's address: every connection has one.
     #[must_use]
-    pub fn of_address(address: IpAddr) -> Self {
+    pub(crate) fn of_address(address: IpAddr) -> Self {
         Self { scheme: "ip".to_owned(), id: address_text(address) }
     }
 }
 
 /// An address as Java writes it (`InetAddress.getHostAddress`): all eight groups of IPv6, none left out.
 #[must_use]
-pub fn address_text(address: IpAddr) -> String {
+pub(crate) fn address_text(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => address.to_string(),
         IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
@@ -78,7 +78,7 @@ pub struct AclEntry {
 impl AclEntry {
     /// The entry of a record; a null text becomes the empty text.
     #[must_use]
-    pub fn from_record(record: &Acl<'_>) -> Self {
+    pub(crate) fn from_record(record: &Acl<'_>) -> Self {
         let who = Identity::new(record.id.scheme.as_deref().unwrap_or_default(), record.id.id.as_deref().unwrap_or_default());
         Self { perms: record.perms, who }
     }
@@ -92,7 +92,7 @@ impl AclEntry {
 
 /// The scheme of the identity that `letAnySaslUserDoX` gives to all SASL users. The identity matches `sasl` entries, but is left out when
 /// an `auth` entry in a new ACL is expanded.
-pub const SASL_GROUP: &str = "sasl-group";
+pub(crate) const SASL_GROUP: &str = "sasl-group";
 
 /// A whole ACL, with the permissions of `world:anyone` computed once. Long lists are checked for clients with many identities, and for each
 /// watcher of a znode, under the tree's lock: no check may compare every identity with every entry.
@@ -269,7 +269,7 @@ impl Default for AclTable {
 
 impl AclTable {
     /// The id of a list, added if it is new. Counts one use.
-    pub fn intern(&mut self, entries: Vec<AclEntry>) -> AclId {
+    pub(crate) fn intern(&mut self, entries: Vec<AclEntry>) -> AclId {
         let id = match self.by_entries.get(&entries) {
             Some(&id) => id,
             None => {
@@ -296,7 +296,7 @@ impl AclTable {
     }
 
     /// As [`Self::intern`], from records. Allocates nothing for the list that was interned last.
-    pub fn intern_records(&mut self, records: &[Acl<'_>]) -> AclId {
+    pub(crate) fn intern_records(&mut self, records: &[Acl<'_>]) -> AclId {
         let id = match self.by_id.get_mut(&self.last).filter(|interned| interned.list.is_of(records)) {
             Some(interned) => {
                 interned.use_count += 1;
@@ -310,7 +310,7 @@ impl AclTable {
 
     /// Returns the ACL for these records. Reuses the most recently interned list if it matches, and otherwise builds a new list.
     #[must_use]
-    pub fn list_of(&self, records: &[Acl<'_>]) -> Arc<AclList> {
+    pub(crate) fn list_of(&self, records: &[Acl<'_>]) -> Arc<AclList> {
         match self.by_id.get(&self.last).filter(|interned| interned.list.is_of(records)) {
             Some(interned) => Arc::clone(&interned.list),
             None => Arc::new(AclList::new(records.iter().map(AclEntry::from_record).collect())),
@@ -318,7 +318,7 @@ impl AclTable {
     }
 
     /// Adds a list under its id in a snapshot.
-    pub fn put(&mut self, id: u32, entries: Vec<AclEntry>) {
+    pub(crate) fn put(&mut self, id: u32, entries: Vec<AclEntry>) {
         // A corrupt snapshot may have an id twice.
         self.forget(id);
         self.occupancy.add(Footprint::of_acl(&entries).whole as usize);
@@ -330,7 +330,7 @@ impl AclTable {
     }
 
     /// Increments an ACL's reference count.
-    pub fn add_use(&mut self, id: AclId) {
+    pub(crate) fn add_use(&mut self, id: AclId) {
         self.add_uses(id, 1);
     }
 
@@ -354,7 +354,7 @@ impl AclTable {
     }
 
     /// Decrements a list's reference count, and removes the list at zero.
-    pub fn release(&mut self, id: AclId) {
+    pub(crate) fn release(&mut self, id: AclId) {
         let Some(interned) = self.by_id.get_mut(&id.0) else { return };
         interned.use_count = interned.use_count.saturating_sub(1);
         if interned.use_count == 0 {
@@ -396,13 +396,13 @@ impl AclTable {
 
     /// The memory that a list of [`Self::list_of`] would add to the table.
     #[must_use]
-    pub fn growth_by(&self, list: &Arc<AclList>) -> Footprint {
+    pub(crate) fn growth_by(&self, list: &Arc<AclList>) -> Footprint {
         let is_known = Arc::strong_count(list) > 1 || self.by_entries.contains_key(list.entries());
         if is_known { Footprint::default() } else { Footprint::of_acl(list.entries()) }
     }
 
     /// Removes the lists that no znode uses: a snapshot may hold some.
-    pub fn purge_unused(&mut self) {
+    pub(crate) fn purge_unused(&mut self) {
         let unused: Vec<u32> = self.by_id.iter().filter(|(_, interned)| interned.use_count == 0).map(|(&id, _)| id).collect();
         for id in unused {
             self.forget(id);
@@ -417,13 +417,13 @@ impl AclTable {
 
     /// The list of an id. An unknown id allows nothing: a corrupt snapshot must not open a znode to every client.
     #[must_use]
-    pub fn list(&self, id: AclId) -> Arc<AclList> {
+    pub(crate) fn list(&self, id: AclId) -> Arc<AclList> {
         Arc::clone(self.list_ref(id))
     }
 
     /// The list of an id, borrowed.
     #[must_use]
-    pub fn list_ref(&self, id: AclId) -> &Arc<AclList> {
+    pub(crate) fn list_ref(&self, id: AclId) -> &Arc<AclList> {
         if id == AclId::OPEN {
             return &self.open;
         }
@@ -431,12 +431,12 @@ impl AclTable {
     }
 
     /// All lists with their ids, for a snapshot.
-    pub fn iter(&self) -> impl Iterator<Item = (AclId, &Arc<AclList>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (AclId, &Arc<AclList>)> {
         self.by_id.iter().map(|(&id, interned)| (AclId(id), &interned.list))
     }
 
     /// The lists from an id on, with their ids.
-    pub fn iter_from(&self, first: u32) -> impl Iterator<Item = (u32, &Arc<AclList>)> {
+    pub(crate) fn iter_from(&self, first: u32) -> impl Iterator<Item = (u32, &Arc<AclList>)> {
         self.by_id.range(first..).map(|(&id, interned)| (id, &interned.list))
     }
 
@@ -447,13 +447,13 @@ impl AclTable {
 
     /// Number of lists.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
 
     /// Whether the table has no ACLs.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
 }

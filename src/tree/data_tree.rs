@@ -80,7 +80,7 @@ pub(super) struct Owned {
 
 /// Bytes of a path in a list of paths.
 #[must_use]
-pub fn listed_bytes(path: &str) -> usize {
+pub(crate) fn listed_bytes(path: &str) -> usize {
     size_of::<i32>() + path.len()
 }
 
@@ -98,7 +98,7 @@ pub(super) fn data_len(store: &Store, disk: Option<&DiskState>, id: NodeId) -> u
 }
 
 /// A znode that is about to be created.
-pub struct Creation<'a> {
+pub(crate) struct Creation<'a> {
     /// The whole path.
     pub path: &'a str,
     /// The data.
@@ -129,7 +129,7 @@ impl DataTree {
 
     /// A tree with only the root, to load a snapshot into.
     #[must_use]
-    pub fn bare(seed: u64, rules: OwnerRules, digest_enabled: bool) -> Self {
+    pub(crate) fn bare(seed: u64, rules: OwnerRules, digest_enabled: bool) -> Self {
         let mut tree = Self {
             store: Store::new(seed, AclId::OPEN),
             disk: None,
@@ -167,7 +167,7 @@ impl DataTree {
 
     /// Writes the text of the configuration into `/zookeeper/config`, as every member does for itself
     /// (`ZKDatabase.initConfigInZKDatabase`). `version` is that of the configuration. The znode is not part of any digest.
-    pub fn put_config(&mut self, text: &[u8], version: Zxid, time_ms: i64) {
+    pub(crate) fn put_config(&mut self, text: &[u8], version: Zxid, time_ms: i64) {
         self.ensure_config_node();
         if let Some(id) = self.store.find(path::CONFIG) {
             self.set_data(id, path::CONFIG, Some(text), -1, version, time_ms);
@@ -175,7 +175,7 @@ impl DataTree {
     }
 
     /// Adds `/zookeeper/config` where a snapshot of an old server lacks it (`ZKDatabase.initConfigInZKDatabase`).
-    pub fn ensure_config_node(&mut self) {
+    pub(crate) fn ensure_config_node(&mut self) {
         if self.store.find(path::CONFIG).is_some() || self.load(path::ZOOKEEPER).is_none() {
             return;
         }
@@ -239,7 +239,7 @@ impl DataTree {
     ///
     /// # Errors
     /// When the parent is missing or the node is there already: the snapshot is corrupt.
-    pub fn load_node(&mut self, path: &str, data: Option<&[u8]>, acl: AclId, stat: StatFields) -> Result<(), String> {
+    pub(crate) fn load_node(&mut self, path: &str, data: Option<&[u8]>, acl: AclId, stat: StatFields) -> Result<(), String> {
         self.acls.add_loaded_use(acl);
         if path.is_empty() || path == "/" {
             self.digest = self.digest.wrapping_sub(self.digest_of(ROOT));
@@ -275,7 +275,7 @@ impl DataTree {
 
     /// Sets whether the tree may contain effects of txns that are still to be applied, as a snapshot does that a server took while it
     /// applied txns.
-    pub fn set_fuzzy(&mut self, is_fuzzy: bool) {
+    pub(crate) fn set_fuzzy(&mut self, is_fuzzy: bool) {
         self.is_fuzzy = is_fuzzy;
     }
 
@@ -285,7 +285,7 @@ impl DataTree {
 
     /// Compares the tree's digest with the leader's digest for the last applied txn. A fuzzy tree always passes, and stops being fuzzy at
     /// the first match.
-    pub fn agrees_with(&mut self, digest: u64) -> bool {
+    pub(crate) fn agrees_with(&mut self, digest: u64) -> bool {
         self.agrees_after_scan(digest, false)
     }
 
@@ -480,14 +480,14 @@ impl DataTree {
     }
 
     /// Sets the last zxid to that of a snapshot.
-    pub fn set_last_zxid(&mut self, zxid: Zxid) {
+    pub(crate) fn set_last_zxid(&mut self, zxid: Zxid) {
         self.last_zxid = zxid;
         self.epoch_began = None;
         self.recent_events.iter_mut().for_each(|events| events.restart(zxid));
     }
 
     /// Keeps the events of the txns from now on, within these limits.
-    pub fn keep_events(&mut self, limits: Option<ReplayLimits>) {
+    pub(crate) fn keep_events(&mut self, limits: Option<ReplayLimits>) {
         self.recent_events = limits.map(|limits| Box::new(RecentEvents::new(limits, self.last_zxid)));
     }
 
@@ -498,7 +498,7 @@ impl DataTree {
 
     /// The events that are kept, if any are.
     #[must_use]
-    pub fn recent_events(&self) -> Option<&RecentEvents> {
+    pub(crate) fn recent_events(&self) -> Option<&RecentEvents> {
         self.recent_events.as_deref()
     }
 
@@ -511,7 +511,7 @@ impl DataTree {
     /// The stat as clients see it.
     #[must_use]
     #[inline]
-    pub fn stat(&self, id: NodeId) -> Stat {
+    pub(crate) fn stat(&self, id: NodeId) -> Stat {
         match &self.disk {
             None => self.store.visible_stat(id, self.rules),
             Some(disk) => self.store.stat(id).visible(disk.slots[id].data_len as usize, disk.slots[id].child_count, self.rules),
@@ -532,7 +532,7 @@ impl DataTree {
 
     /// Whether listing a znode's children may take long, for their number or for their names.
     #[must_use]
-    pub fn has_long_list(&self, id: NodeId) -> bool {
+    pub(crate) fn has_long_list(&self, id: NodeId) -> bool {
         match &self.disk {
             None => self.store.has_long_list(id, CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX),
             Some(disk) => is_long_list(disk.slots[id].child_count, disk.slots[id].names_bytes),
@@ -541,7 +541,7 @@ impl DataTree {
 
     /// Whether any znode may ever have had a long child list.
     #[must_use]
-    pub fn had_long_list(&self) -> bool {
+    pub(crate) fn had_long_list(&self) -> bool {
         self.disk.is_some() || self.store.had_long_list(CHILDREN_PER_QUICK_LIST_MAX, LONG_NAMES_KIB_PER_QUICK_LIST_MAX)
     }
 
@@ -564,7 +564,7 @@ impl DataTree {
 
     /// The rules for decoding a znode's `ephemeralOwner` field.
     #[must_use]
-    pub fn rules(&self) -> OwnerRules {
+    pub(crate) fn rules(&self) -> OwnerRules {
         self.rules
     }
 
@@ -579,7 +579,7 @@ impl DataTree {
 
     /// Bytes of the list of a session's ephemerals.
     #[must_use]
-    pub fn ephemeral_bytes_of(&self, session: SessionId) -> usize {
+    pub(crate) fn ephemeral_bytes_of(&self, session: SessionId) -> usize {
         self.ephemerals.get(&session.0).map_or(0, |owned| owned.listed_bytes)
     }
 
@@ -614,7 +614,7 @@ impl DataTree {
 
     /// The limits and the usage of the quota that a path falls under.
     #[must_use]
-    pub fn quota_of<'a>(&self, path: &'a str) -> Option<(&'a str, StatsTrack, StatsTrack)> {
+    pub(crate) fn quota_of<'a>(&self, path: &'a str) -> Option<(&'a str, StatsTrack, StatsTrack)> {
         let of = self.quotas.nearest(path)?;
         let track = |path: &str| self.store.find(path).and_then(|id| StatsTrack::parse(self.store.data(id)));
         Some((of, track(&quota::limits_path(of))?, track(&quota::stats_path(of))?))
@@ -638,7 +638,7 @@ impl DataTree {
     }
 
     /// The remembered digests, oldest first.
-    pub fn digest_log(&self) -> impl Iterator<Item = (Zxid, u64)> {
+    pub(crate) fn digest_log(&self) -> impl Iterator<Item = (Zxid, u64)> {
         self.digest_log.iter().copied()
     }
 
@@ -656,13 +656,13 @@ impl DataTree {
 
     /// Bytes of all paths and data as ZooKeeper counts them: the root has the path `/` too.
     #[must_use]
-    pub fn data_size(&self) -> u64 {
+    pub(crate) fn data_size(&self) -> u64 {
         self.disk.as_ref().map_or(self.store.data_size(), |disk| disk.data_size) + 1
     }
 
     /// Approximate size of a snapshot in bytes, uncompressed.
     #[must_use]
-    pub fn snapshot_bytes(&self) -> u64 {
+    pub(crate) fn snapshot_bytes(&self) -> u64 {
         self.data_size() - 1 + (self.node_count() as u64 - 1) * ZNODE_RECORD_BYTES
     }
 
@@ -673,7 +673,7 @@ impl DataTree {
     }
 
     /// The table of ACLs, to load a snapshot into.
-    pub fn acls_mut(&mut self) -> &mut AclTable {
+    pub(crate) fn acls_mut(&mut self) -> &mut AclTable {
         &mut self.acls
     }
 }

@@ -16,7 +16,7 @@ use crate::ids::SessionId;
 
 /// The per-znode overhead of the memory store in bytes, excluding name and data. It includes the 56 bytes allocated on the first change, so
 /// that a setData of the same length never counts as growth.
-pub const ZNODE_BYTES: i64 = 144;
+pub(crate) const ZNODE_BYTES: i64 = 144;
 /// The part of [`ZNODE_BYTES`] that is allocated on the first change.
 pub(crate) const CHANGED_STAT_BYTES: i64 = 56;
 /// Memory of an ACL besides its entries, and of an entry besides its texts, bytes.
@@ -27,18 +27,18 @@ const ACL_ENTRY_BYTES: usize = 200;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Footprint {
     /// In the memory store: all znodes and ACLs.
-    pub whole: i64,
+    pub(crate) whole: i64,
     /// In the disk store: what cannot leave its cache. These are ephemerals with their ancestors, the znodes of quotas, and all ACLs.
-    pub pinned: i64,
+    pub(crate) pinned: i64,
 }
 
 impl Footprint {
     /// No limit in either store.
-    pub const UNLIMITED: Self = Self { whole: i64::MAX, pinned: i64::MAX };
+    pub(crate) const UNLIMITED: Self = Self { whole: i64::MAX, pinned: i64::MAX };
 
     /// The memory of an ACL, which its znodes share. The ACL table stores each string twice.
     #[must_use]
-    pub fn of_acl(entries: &[AclEntry]) -> Self {
+    pub(crate) fn of_acl(entries: &[AclEntry]) -> Self {
         let entry_bytes = |entry: &AclEntry| ACL_ENTRY_BYTES + 2 * (entry.who.scheme.len() + entry.who.id.len());
         let bytes = (ACL_BYTES + entries.iter().map(entry_bytes).sum::<usize>()) as i64;
         Self { whole: bytes, pinned: bytes }
@@ -46,7 +46,7 @@ impl Footprint {
 
     /// Returns the size that applies to the disk store or to the memory store.
     #[must_use]
-    pub fn in_store(self, on_disk: bool) -> i64 {
+    pub(crate) fn in_store(self, on_disk: bool) -> i64 {
         if on_disk { self.pinned } else { self.whole }
     }
 }
@@ -75,7 +75,7 @@ impl Neg for Footprint {
 
 /// Memory of a pinned znode with a path or name, and data, of these lengths.
 #[must_use]
-pub fn pinned_bytes(path_len: usize, data_len: usize) -> i64 {
+pub(crate) fn pinned_bytes(path_len: usize, data_len: usize) -> i64 {
     (CACHED_ZNODE_BYTES + path_len + data_len) as i64
 }
 
@@ -90,7 +90,7 @@ pub(super) struct Pinned {
 impl DataTree {
     /// The tree's memory use. A disk store overestimates `whole`, because it knows the length of full paths rather than of names.
     #[must_use]
-    pub fn footprint(&self) -> Footprint {
+    pub(crate) fn footprint(&self) -> Footprint {
         let (znodes, payload_bytes) = match &self.disk {
             None => (self.store.len() as u64, self.store.payload_bytes()),
             Some(disk) => (disk.znodes, disk.data_size),
@@ -101,19 +101,19 @@ impl DataTree {
 
     /// The memory of a session's ephemerals.
     #[must_use]
-    pub fn ephemeral_footprint_of(&self, session: SessionId) -> i64 {
+    pub(crate) fn ephemeral_footprint_of(&self, session: SessionId) -> i64 {
         self.ephemerals.get(&session.0).map_or(0, |owned| owned.bytes)
     }
 
     /// Whether the znode itself must stay cached, regardless of its descendants.
     #[must_use]
-    pub fn is_pinned(&self, path: &str, owner: i64) -> bool {
+    pub(crate) fn is_pinned(&self, path: &str, owner: i64) -> bool {
         matches!(self.rules().kind(owner), OwnerKind::Ephemeral(_)) || is_config_or_quota(path)
     }
 
     /// Whether there is an ephemeral below a path other than the root.
     #[must_use]
-    pub fn is_above_ephemeral(&self, path: &str) -> bool {
+    pub(crate) fn is_above_ephemeral(&self, path: &str) -> bool {
         !self.pinned.ancestors.is_empty() && self.store.find(path).is_some_and(|id| self.pinned.ancestors.contains_key(&id))
     }
 

@@ -35,7 +35,7 @@ impl<'a> MemoryTree<'a> {
     }
 
     /// The children, newest first.
-    pub fn child_ids(self, id: NodeId) -> impl Iterator<Item = NodeId> + use<'a> {
+    pub(crate) fn child_ids(self, id: NodeId) -> impl Iterator<Item = NodeId> + use<'a> {
         self.0.store.children(id)
     }
 
@@ -51,13 +51,13 @@ impl<'a> MemoryTree<'a> {
 
     /// Number of descendants.
     #[must_use]
-    pub fn descendant_count(self, id: NodeId) -> usize {
+    pub(crate) fn descendant_count(self, id: NodeId) -> usize {
         if id == ROOT { self.0.descendants_of_root() } else { self.0.descendants(id).len() }
     }
 
     /// Visits the znodes from slot `from` on, each with its parent; `visit` returns the units of its work. Returns the slot for the next
     /// step, or `None` at the end.
-    pub fn scan(self, from: u32, visit: &mut dyn FnMut(NodeId, NodeId) -> usize) -> Option<u32> {
+    pub(crate) fn scan(self, from: u32, visit: &mut dyn FnMut(NodeId, NodeId) -> usize) -> Option<u32> {
         let store = &self.0.store;
         let mut units = 0;
         for id in (from..store.slot_count()).map(NodeId) {

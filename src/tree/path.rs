@@ -4,11 +4,11 @@ pub use crate::proto::path::is_valid;
 use crate::proto::path::last_slash;
 
 /// The node that holds ZooKeeper's own nodes.
-pub const ZOOKEEPER: &str = "/zookeeper";
+pub(crate) const ZOOKEEPER: &str = "/zookeeper";
 /// The node below which quotas are stored.
-pub const QUOTA: &str = "/zookeeper/quota";
+pub(crate) const QUOTA: &str = "/zookeeper/quota";
 /// The node that contains the membership of the ensemble.
-pub const CONFIG: &str = "/zookeeper/config";
+pub(crate) const CONFIG: &str = "/zookeeper/config";
 
 /// The parent of a path and the last name: the text before and after the last `/`. The root's children have the parent "".
 /// `None` when there is no `/`.
@@ -20,7 +20,7 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
 
 /// The path under which a znode is kept: "" for the root.
 #[must_use]
-pub fn canonical(path: &str) -> &str {
+pub(crate) fn canonical(path: &str) -> &str {
     if path == "/" { "" } else { path }
 }
 

@@ -7,9 +7,9 @@ use super::path;
 use crate::proto::limits::QUOTA_TEXT_BYTES_MAX;
 
 /// The node that holds the limits of a path.
-pub const LIMITS: &str = "zookeeper_limits";
+pub(crate) const LIMITS: &str = "zookeeper_limits";
 /// The node that holds the usage of a path.
-pub const STATS: &str = "zookeeper_stats";
+pub(crate) const STATS: &str = "zookeeper_stats";
 
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 const COUNT_HARD_LIMIT: &str = "countHardLimit";
@@ -23,7 +23,7 @@ pub struct StatsTrack {
 impl StatsTrack {
     /// A usage with this number of znodes and bytes.
     #[must_use]
-    pub fn usage(count: i64, bytes: i64) -> Self {
+    pub(crate) fn usage(count: i64, bytes: i64) -> Self {
         Self { values: BTreeMap::from([("count".to_owned(), count), ("bytes".to_owned(), bytes)]) }
     }
 
@@ -63,13 +63,13 @@ impl StatsTrack {
 
     /// The hard limit on the number of znodes.
     #[must_use]
-    pub fn count_hard_limit(&self) -> i64 {
+    pub(crate) fn count_hard_limit(&self) -> i64 {
         self.value(COUNT_HARD_LIMIT)
     }
 
     /// The hard limit on bytes.
     #[must_use]
-    pub fn byte_hard_limit(&self) -> i64 {
+    pub(crate) fn byte_hard_limit(&self) -> i64 {
         self.value(BYTE_HARD_LIMIT)
     }
 

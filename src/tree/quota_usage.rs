@@ -103,7 +103,7 @@ impl DataTree {
     }
 
     /// Finds all quotas and recounts them, after a snapshot was loaded and before the log is replayed (`DataTree.setupQuota`).
-    pub fn setup_quotas(&mut self) {
+    pub(crate) fn setup_quotas(&mut self) {
         for of in self.find_quotas() {
             self.quotas.add(&of);
             self.recount_quota(&of);

@@ -28,9 +28,9 @@ const SESSION: u16 = u16::MAX - 1;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplayLimits {
     /// `paddock.watchReplayBytes`.
-    pub bytes_max: usize,
+    pub(crate) bytes_max: usize,
     /// Older events are dropped, because no session survives a disconnection this long.
-    pub age_ms_max: i64,
+    pub(crate) age_ms_max: i64,
 }
 
 struct KeptEvent {
@@ -52,7 +52,7 @@ struct EventBlock {
 }
 
 /// The events of the last txns, each with the ACL that guarded it then.
-pub struct RecentEvents {
+pub(crate) struct RecentEvents {
     limits: ReplayLimits,
     /// The oldest first.
     closed: VecDeque<EventBlock>,
@@ -69,14 +69,14 @@ pub struct RecentEvents {
 
 /// The persistent watches of one request.
 #[derive(Default)]
-pub struct StandingWatches<'a> {
+pub(crate) struct StandingWatches<'a> {
     modes: BTreeMap<&'a str, u8>,
     /// The lengths of the watched paths. An event's ancestors with other lengths need no lookup.
     lengths: BTreeSet<usize>,
 }
 
 /// The events that are replayed to a reconnected client.
-pub struct ReplayedEvents<'a> {
+pub(crate) struct ReplayedEvents<'a> {
     /// In the order in which they happened.
     pub events: Vec<(Zxid, EventType, &'a str)>,
     /// False if the client may have missed events that this replay lacks.
@@ -85,14 +85,14 @@ pub struct ReplayedEvents<'a> {
 
 impl<'a> StandingWatches<'a> {
     /// Adds a watch of the mode `PERSISTENT` or `RECURSIVE`.
-    pub fn add(&mut self, path: &'a str, mode: u8) {
+    pub(crate) fn add(&mut self, path: &'a str, mode: u8) {
         *self.modes.entry(path).or_default() |= mode;
         self.lengths.insert(path.len());
     }
 
     /// Whether no watch has been added.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.modes.is_empty()
     }
 
@@ -143,7 +143,7 @@ impl EventBlock {
 impl RecentEvents {
     /// Starts recording the events of txns newer than `after`.
     #[must_use]
-    pub fn new(limits: ReplayLimits, after: Zxid) -> Self {
+    pub(crate) fn new(limits: ReplayLimits, after: Zxid) -> Self {
         let (closed, open) = Default::default();
         Self { limits, closed, closed_bytes: 0, open, kept_after: after, kept_after_ms: 0, clock_ms: 0, last_time_ms: i64::MAX }
     }
@@ -221,7 +221,7 @@ impl RecentEvents {
 
     /// The memory in use.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.closed_bytes + self.open.bytes
     }
 
@@ -232,7 +232,7 @@ impl RecentEvents {
 
     /// Whether a replay starting after `after` would examine more than `count` events.
     #[must_use]
-    pub fn has_more_behind(&self, after: Zxid, count: usize) -> bool {
+    pub(crate) fn has_more_behind(&self, after: Zxid, count: usize) -> bool {
         self.blocks_after(after).try_fold(count, |left, block| left.checked_sub(block.events.len())).is_none()
     }
 
@@ -246,7 +246,7 @@ impl RecentEvents {
     /// Returns the events newer than `after` that a client with these watches would have received if it had stayed connected.
     ///
     /// A replay never fails, because the client would only retry. If there are too many events, only the newest for each path are returned.
-    pub fn replay(&self, after: Zxid, watches: &StandingWatches<'_>, may_read: impl Fn(&AclList) -> bool) -> ReplayedEvents<'_> {
+    pub(crate) fn replay(&self, after: Zxid, watches: &StandingWatches<'_>, may_read: impl Fn(&AclList) -> bool) -> ReplayedEvents<'_> {
         let (mut events, fits) = self.newest(after, watches, &may_read, |_, _| true);
         if !fits {
             let mut seen = BTreeSet::new();

@@ -7,9 +7,9 @@ use super::digest::mismatch;
 use super::store::NodeId;
 
 /// The work budget of one step. Visiting an entry costs one unit, as do `BYTES_PER_UNIT` bytes of its text.
-pub const STEP_UNITS: usize = 8192;
+pub(crate) const STEP_UNITS: usize = 8192;
 /// Bytes of a name or path that count as one unit.
-pub const BYTES_PER_UNIT: usize = 16;
+pub(crate) const BYTES_PER_UNIT: usize = 16;
 
 impl DataTree {
     /// Compares about `bytes` of the znodes that a disk store has cached with their digests, from slot `from` on. Returns the slot for the next
@@ -17,7 +17,7 @@ impl DataTree {
     ///
     /// # Errors
     /// The znode that differs.
-    pub fn check_cached(&self, from: u32, bytes: usize) -> Result<Option<u32>, String> {
+    pub(crate) fn check_cached(&self, from: u32, bytes: usize) -> Result<Option<u32>, String> {
         let Some(disk) = &self.disk else { return Ok(None) };
         let store = &self.store;
         let mut path = Vec::new();
@@ -47,19 +47,19 @@ impl DataTree {
     }
 
     /// The parent, its parent and so on.
-    pub fn ancestors(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn ancestors(&self, id: NodeId) -> impl Iterator<Item = NodeId> {
         std::iter::successors(self.store.parent(id), |&id| self.store.parent(id))
     }
 
     /// The last name of the path.
     #[must_use]
-    pub fn name(&self, id: NodeId) -> &str {
+    pub(crate) fn name(&self, id: NodeId) -> &str {
         self.store.name(id)
     }
 
     /// The path; empty for the root.
     #[must_use]
-    pub fn path(&self, id: NodeId) -> String {
+    pub(crate) fn path(&self, id: NodeId) -> String {
         self.store.path(id)
     }
 }

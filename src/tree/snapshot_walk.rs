@@ -70,7 +70,7 @@ impl std::fmt::Debug for DiskWalk {
 impl WalkId {
     /// Appends the next znodes of a disk store's snapshot, like [`DataTree::continue_snapshot`]. The caller must not hold the tree lock.
     /// Returns `None` for the memory store.
-    pub fn continue_unlocked(&self, bytes: usize, out: &mut Vec<u8>) -> Option<Walked> {
+    pub(crate) fn continue_unlocked(&self, bytes: usize, out: &mut Vec<u8>) -> Option<Walked> {
         let mut walk = self.0.disk.as_ref()?.0.lock();
         let Some((tree, last, sum)) = &mut *walk else { return Some(Walked::Ended) };
         tree.znodes(last.take().as_deref(), &mut |path, record| {
@@ -98,7 +98,7 @@ impl WalkId {
     /// Returns the corruption that the walk has found in the memory store. If there is any, the output since the last call must be
     /// discarded.
     #[must_use]
-    pub fn fault(&self) -> Option<&str> {
+    pub(crate) fn fault(&self) -> Option<&str> {
         self.0.fault.get().map(String::as_str)
     }
 
@@ -254,7 +254,7 @@ impl DataTree {
     }
 
     /// Starts a walk that only detects corruption. Its output must be discarded, and it uses no memory for old znode states.
-    pub fn begin_check(&mut self) -> WalkId {
+    pub(crate) fn begin_check(&mut self) -> WalkId {
         self.begin_walk(true)
     }
 
@@ -320,7 +320,7 @@ impl DataTree {
 
     /// If the saved znode states of all walks exceed `bytes_max`, aborts the walk that has the most. Returns it like
     /// [`Self::end_snapshot`].
-    pub fn end_snapshot_beyond(&self, bytes_max: usize) -> Option<Frozen> {
+    pub(crate) fn end_snapshot_beyond(&self, bytes_max: usize) -> Option<Frozen> {
         let mut walks = self.walks.lock();
         let index = (0..walks.len()).max_by_key(|&index| walks[index].saved_bytes)?;
         (walks.iter().map(|frozen| frozen.saved_bytes).sum::<usize>() > bytes_max).then(|| walks.swap_remove(index))
@@ -354,7 +354,7 @@ fn encode_rest(data: Option<&[u8]>, acl: i64, stat: &StatFields, out: &mut Vec<u
 
 /// The record form of an ACL.
 #[must_use]
-pub fn acl_records(list: &AclList) -> Vec<Acl<'_>> {
+pub(crate) fn acl_records(list: &AclList) -> Vec<Acl<'_>> {
     list.entries().iter().map(acl_record).collect()
 }
 

@@ -3,11 +3,11 @@
 use crate::proto::records::data::Stat;
 
 /// The owner that marks a container (docs/protocol/files.md §4.3).
-pub const CONTAINER_OWNER: i64 = i64::MIN;
+pub(crate) const CONTAINER_OWNER: i64 = i64::MIN;
 /// The top byte that marks a TTL znode; the low 40 bits are the TTL in ms.
-pub const TTL_MASK: i64 = 0xff_u64.wrapping_shl(56) as i64;
+pub(crate) const TTL_MASK: i64 = 0xff_u64.wrapping_shl(56) as i64;
 /// The longest TTL, in ms.
-pub const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
+pub(crate) const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
 
 /// The stored fields of a stat. `cversion` is the raw one: it counts creations of children and never decreases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,7 +34,7 @@ pub struct StatFields {
 
 /// Kind of a znode, as its stored owner encodes it (`EphemeralType.get`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OwnerKind {
+pub(crate) enum OwnerKind {
     /// A persistent znode.
     None,
     /// A container.
@@ -68,7 +68,7 @@ pub struct OwnerRules {
 impl OwnerRules {
     /// Decodes a stored owner.
     #[must_use]
-    pub fn kind(self, owner: i64) -> OwnerKind {
+    pub(crate) fn kind(self, owner: i64) -> OwnerKind {
         match owner {
             0 => OwnerKind::None,
             CONTAINER_OWNER => OwnerKind::Container,
@@ -83,14 +83,14 @@ impl OwnerRules {
 
 /// Encodes a TTL as an owner (`EphemeralType.TTL.toEphemeralOwner`).
 #[must_use]
-pub fn ttl_owner(ttl_ms: i64) -> i64 {
+pub(crate) fn ttl_owner(ttl_ms: i64) -> i64 {
     TTL_MASK | ttl_ms
 }
 
 /// Whether an owner is that of a TTL znode, in either encoding. No server creates session ids of this form, not even those with the ids 128
 /// and 255.
 #[must_use]
-pub fn is_ttl_owner(owner: i64) -> bool {
+pub(crate) fn is_ttl_owner(owner: i64) -> bool {
     matches!(owner & !TTL_MS_MAX, TTL_MASK | i64::MIN) && owner != CONTAINER_OWNER
 }
 
@@ -102,13 +102,13 @@ impl StatFields {
 
     /// The stat of a znode that a txn just created.
     #[must_use]
-    pub fn created(zxid: i64, time_ms: i64, ephemeral_owner: i64) -> Self {
+    pub(crate) fn created(zxid: i64, time_ms: i64, ephemeral_owner: i64) -> Self {
         Self { czxid: zxid, mzxid: zxid, pzxid: zxid, ctime: time_ms, mtime: time_ms, ephemeral_owner, ..Self::default() }
     }
 
     /// The stat that a client sees (`DataNode.copyStat`): the visible `cversion` counts creations and deletions of children.
     #[must_use]
-    pub fn visible(&self, data_length: usize, child_count: u32, rules: OwnerRules) -> Stat {
+    pub(crate) fn visible(&self, data_length: usize, child_count: u32, rules: OwnerRules) -> Stat {
         Stat {
             czxid: self.czxid,
             mzxid: self.mzxid,

@@ -23,7 +23,7 @@ use crate::proto::records::data::Stat;
 pub struct NodeId(pub u32);
 
 /// The id of the root, which always exists.
-pub const ROOT: NodeId = NodeId(0);
+pub(crate) const ROOT: NodeId = NodeId(0);
 
 const NULL_DATA: u32 = 1 << 31;
 const IN_DIGEST: u32 = 1 << 30;
@@ -68,7 +68,7 @@ struct More {
 }
 
 /// The fields of a new znode.
-pub struct NewNode<'a> {
+pub(crate) struct NewNode<'a> {
     /// The whole path.
     pub path: &'a str,
     /// The data; null and empty are different.
@@ -82,7 +82,7 @@ pub struct NewNode<'a> {
 }
 
 /// All znodes, with an index by path.
-pub struct Store {
+pub(crate) struct Store {
     nodes: Slab<StoredZnode>,
     more: Slab<More>,
     pub(super) payloads: SizeClasses,
@@ -100,7 +100,7 @@ pub struct Store {
 impl Store {
     /// A store with only the root. `seed` keys the path hash, so that clients cannot choose colliding paths.
     #[must_use]
-    pub fn new(seed: u64, root_acl: AclId) -> Self {
+    pub(crate) fn new(seed: u64, root_acl: AclId) -> Self {
         let mut store = Self {
             nodes: Slab::new(),
             more: Slab::new(),
@@ -188,7 +188,7 @@ impl Store {
 
     /// The znode at `path`; "" and "/" name the root.
     #[must_use]
-    pub fn find(&self, path: &str) -> Option<NodeId> {
+    pub(crate) fn find(&self, path: &str) -> Option<NodeId> {
         if path.len() <= 1 {
             return (path.is_empty() || path == "/").then_some(ROOT);
         }
@@ -214,7 +214,7 @@ impl Store {
     }
 
     /// Adds a znode below `parent`. The caller has checked that the path is free.
-    pub fn insert(&mut self, parent: NodeId, new: &NewNode<'_>) -> NodeId {
+    pub(crate) fn insert(&mut self, parent: NodeId, new: &NewNode<'_>) -> NodeId {
         let name = path::split(new.path).map_or(new.path, |(_, name)| name);
         let data = new.data.unwrap_or_default();
         let mut payload = Vec::with_capacity(name.len() + data.len());
@@ -277,7 +277,7 @@ impl Store {
     }
 
     /// Removes a znode that has no children, and returns the ACL it used.
-    pub fn remove(&mut self, id: NodeId) -> AclId {
+    pub(crate) fn remove(&mut self, id: NodeId) -> AclId {
         assert!(id != ROOT && self.child_count(id) == 0, "only a childless znode other than the root is removed");
         let path_len = self.path_len(id);
         let node = self.nodes.remove(id.0);
@@ -296,7 +296,7 @@ impl Store {
     /// The stat fields that are stored; `cversion` counts creations of children.
     #[must_use]
     #[inline(always)]
-    pub fn stat(&self, id: NodeId) -> StatFields {
+    pub(crate) fn stat(&self, id: NodeId) -> StatFields {
         let node = self.node(id);
         Self::stat_of(node, self.more.get(node.more))
     }
@@ -335,7 +335,7 @@ impl Store {
 
     /// Replaces the stat fields, which were `old`.
     #[inline]
-    pub fn set_stat(&mut self, id: NodeId, old: &StatFields, new: &StatFields) {
+    pub(crate) fn set_stat(&mut self, id: NodeId, old: &StatFields, new: &StatFields) {
         let node = self.node_mut(id);
         if node.name_and_flags & IN_DIGEST != 0 {
             node.digest = digest::restated(node.digest, old, new);
@@ -386,13 +386,13 @@ impl Store {
 
     /// The data; `None` is null.
     #[must_use]
-    pub fn data(&self, id: NodeId) -> Option<&[u8]> {
+    pub(crate) fn data(&self, id: NodeId) -> Option<&[u8]> {
         let node = self.node(id);
         (node.name_and_flags & NULL_DATA == 0).then(|| &node.payload[(node.name_and_flags & NAME_LENGTH) as usize..])
     }
 
     /// Replaces data and stat fields. `path` is the znode's own, for the digest.
-    pub fn set_data(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, stat: &StatFields) {
+    pub(crate) fn set_data(&mut self, id: NodeId, path: &str, data: Option<&[u8]>, stat: &StatFields) {
         let node = self.nodes.get_mut(id.0).expect("a node id names a live node");
         let name_len = (node.name_and_flags & NAME_LENGTH) as usize;
         let bytes = data.unwrap_or_default();
@@ -417,18 +417,18 @@ impl Store {
 
     /// The interned ACL.
     #[must_use]
-    pub fn acl(&self, id: NodeId) -> AclId {
+    pub(crate) fn acl(&self, id: NodeId) -> AclId {
         self.node(id).acl
     }
 
     /// Replaces the interned ACL and returns the old one.
-    pub fn set_acl(&mut self, id: NodeId, acl: AclId) -> AclId {
+    pub(crate) fn set_acl(&mut self, id: NodeId, acl: AclId) -> AclId {
         std::mem::replace(&mut self.node_mut(id).acl, acl)
     }
 
     /// The last component of the path; empty for the root.
     #[must_use]
-    pub fn name(&self, id: NodeId) -> &str {
+    pub(crate) fn name(&self, id: NodeId) -> &str {
         std::str::from_utf8(self.node(id).name()).expect("names are stored from strings")
     }
 
@@ -439,14 +439,14 @@ impl Store {
 
     /// The parent; `None` for the root.
     #[must_use]
-    pub fn parent(&self, id: NodeId) -> Option<NodeId> {
+    pub(crate) fn parent(&self, id: NodeId) -> Option<NodeId> {
         let parent = self.node(id).parent;
         (parent != NONE).then_some(NodeId(parent))
     }
 
     /// The whole path, built by walking up; "" for the root.
     #[must_use]
-    pub fn path(&self, id: NodeId) -> String {
+    pub(crate) fn path(&self, id: NodeId) -> String {
         let mut path = Vec::new();
         self.append_path(id, &mut path);
         String::from_utf8(path).expect("names are stored from strings")
@@ -477,7 +477,7 @@ impl Store {
 
     /// The digest; `None` for a znode that is not part of the tree's.
     #[must_use]
-    pub fn digest(&self, id: NodeId) -> Option<u32> {
+    pub(crate) fn digest(&self, id: NodeId) -> Option<u32> {
         let node = self.node(id);
         (node.name_and_flags & IN_DIGEST != 0).then_some(node.digest)
     }
@@ -497,26 +497,26 @@ impl Store {
     /// Number of children.
     #[must_use]
     #[inline(always)]
-    pub fn child_count(&self, id: NodeId) -> u32 {
+    pub(crate) fn child_count(&self, id: NodeId) -> u32 {
         self.more.get(self.node(id).more).map_or(0, |more| more.child_count)
     }
 
     /// Whether the list of a znode's children is long, by their number or by their names.
     #[must_use]
     #[inline]
-    pub fn has_long_list(&self, id: NodeId, count_max: u32, long_names_kib_max: u32) -> bool {
+    pub(crate) fn has_long_list(&self, id: NodeId, count_max: u32, long_names_kib_max: u32) -> bool {
         let more = self.more.get(self.node(id).more);
         more.is_some_and(|more| more.child_count > count_max || more.long_names_kib > long_names_kib_max)
     }
 
     /// Whether any znode has ever had a child list above these limits.
     #[must_use]
-    pub fn had_long_list(&self, count_max: u32, long_names_kib_max: u32) -> bool {
+    pub(crate) fn had_long_list(&self, count_max: u32, long_names_kib_max: u32) -> bool {
         self.most_children > count_max || self.most_long_names_kib > long_names_kib_max
     }
 
     /// The children, newest first.
-    pub fn children(&self, id: NodeId) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn children(&self, id: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         let first = self.more.get(self.node(id).more).map_or(NONE, |more| more.first_child);
         let mut next = first;
         std::iter::from_fn(move || {
@@ -532,31 +532,31 @@ impl Store {
     }
 
     /// The slots that hold no znode.
-    pub fn vacant_slots(&self) -> impl Iterator<Item = NodeId> + '_ {
+    pub(crate) fn vacant_slots(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.nodes.vacant().map(NodeId)
     }
 
     /// One more than the highest slot in use.
     #[must_use]
-    pub fn slot_count(&self) -> u32 {
+    pub(crate) fn slot_count(&self) -> u32 {
         self.nodes.slot_count()
     }
 
     /// Number of znodes, the root included.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }
 
     /// Always false: the root is never removed.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.nodes.len() == 0
     }
 
     /// Bytes of all paths and data (`approximate_data_size`).
     #[must_use]
-    pub fn data_size(&self) -> u64 {
+    pub(crate) fn data_size(&self) -> u64 {
         self.data_size
     }
 

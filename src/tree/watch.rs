@@ -44,9 +44,9 @@ pub mod modes {
     /// Persistent, on a znode and all its descendants.
     pub const RECURSIVE: u8 = 8;
     /// The modes in Java's data table.
-    pub const DATA_TABLE: u8 = DATA | PERSISTENT | RECURSIVE;
+    pub(crate) const DATA_TABLE: u8 = DATA | PERSISTENT | RECURSIVE;
     /// The modes in Java's child table.
-    pub const CHILD_TABLE: u8 = CHILD | PERSISTENT;
+    pub(crate) const CHILD_TABLE: u8 = CHILD | PERSISTENT;
 }
 
 enum Watchers {
@@ -93,7 +93,7 @@ pub enum WatchAccess<'a> {
 
 impl WatchAccess<'_> {
     /// Uses the table.
-    pub fn with<R>(&mut self, act: impl FnOnce(&mut WatchTable) -> R) -> R {
+    pub(crate) fn with<R>(&mut self, act: impl FnOnce(&mut WatchTable) -> R) -> R {
         match self {
             Self::Held(table) => act(table),
             Self::Free(table) => act(&mut table.lock()),
@@ -111,7 +111,7 @@ impl WatchAccess<'_> {
 
 /// The watches of one tenant, and their limit.
 #[derive(Debug)]
-pub struct WatchQuota {
+pub(crate) struct WatchQuota {
     /// Changed only under the lock of the table.
     count: AtomicU64,
     max: AtomicU64,
@@ -126,25 +126,25 @@ impl Default for WatchQuota {
 
 impl WatchQuota {
     /// Sets the limit. Existing watches are kept even if they exceed it.
-    pub fn set_max(&self, max: Option<u32>) {
+    pub(crate) fn set_max(&self, max: Option<u32>) {
         self.max.store(max.map_or(u64::MAX, u64::from), Relaxed);
     }
 
     /// The limit.
     #[must_use]
-    pub fn max(&self) -> Option<u64> {
+    pub(crate) fn max(&self) -> Option<u64> {
         Some(self.max.load(Relaxed)).filter(|&max| max < u64::MAX)
     }
 
     /// The number of watches charged to this quota.
     #[must_use]
-    pub fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         self.count.load(Relaxed)
     }
 
     /// Watches that were refused.
     #[must_use]
-    pub fn refused(&self) -> u64 {
+    pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Relaxed)
     }
 }
@@ -180,7 +180,7 @@ struct DeadWatches {
 /// Limits on watches. A watch is a pair of connection and path, and a path counts once for each connection. The limits on all connections
 /// together do not apply to a connection with few watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WatchLimits {
+pub(crate) struct WatchLimits {
     /// Watches of all connections.
     pub watches_max: usize,
     /// The total path length of all connections' watches, in bytes.
@@ -193,7 +193,7 @@ pub struct WatchLimits {
 
 impl WatchLimits {
     /// No limits.
-    pub const NONE: Self = Self {
+    pub(crate) const NONE: Self = Self {
         watches_max: usize::MAX,
         path_bytes_max: usize::MAX,
         watches_per_connection_max: usize::MAX,
@@ -222,7 +222,7 @@ pub struct WatchTable {
     fired_count: usize,
     dead: DeadWatches,
     /// The replay counters live here because the tree's recent events are discarded when the tree is replaced.
-    pub replays: ReplayCounts,
+    pub(crate) replays: ReplayCounts,
     /// The error code for a watch that exceeds its tenant's limit.
     pub(crate) limit_error: ErrorCode,
     /// Publishes the table's memory use after each change.
@@ -240,7 +240,7 @@ pub(crate) struct WatchExcess {
 
 /// Counts the event replays to persistent watches since the server started.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct ReplayCounts {
+pub(crate) struct ReplayCounts {
     /// Events that were sent.
     pub events: u64,
     /// Replays after which the client may lack events.
@@ -323,7 +323,7 @@ impl WatchTable {
 
     /// Whether the tenant's quota allows this watch. A path that the connection already watches is always allowed.
     #[must_use]
-    pub fn admits(&mut self, watcher: Watcher, path: &str, quota: &Arc<WatchQuota>) -> bool {
+    pub(crate) fn admits(&mut self, watcher: Watcher, path: &str, quota: &Arc<WatchQuota>) -> bool {
         self.count_for(watcher, quota);
         let limit = quota.max.load(Relaxed);
         let has_capacity = quota.count() < limit || self.modes(watcher, path) != 0;
@@ -343,7 +343,7 @@ impl WatchTable {
     }
 
     /// Charges all watches of a connection to `quota`, unless they are already charged to another quota that has a limit.
-    pub fn count_for(&mut self, watcher: Watcher, quota: &Arc<WatchQuota>) {
+    pub(crate) fn count_for(&mut self, watcher: Watcher, quota: &Arc<WatchQuota>) {
         let Some(held) = self.by_watcher.get_mut(&watcher) else { return };
         if held.quota.as_ref().is_none_or(|former| former.max().is_none() && !Arc::ptr_eq(former, quota)) {
             held.release(held.ids.len());
@@ -397,13 +397,13 @@ impl WatchTable {
     }
 
     /// Sets the limits.
-    pub fn set_limits(&mut self, limits: WatchLimits) {
+    pub(crate) fn set_limits(&mut self, limits: WatchLimits) {
         self.limits = limits;
     }
 
     /// Whether a connection exceeds the per-connection limit, or exceeds its guaranteed minimum while the server-wide limit is exceeded.
     #[must_use]
-    pub fn is_beyond_limits(&self, watcher: Watcher) -> bool {
+    pub(crate) fn is_beyond_limits(&self, watcher: Watcher) -> bool {
         self.excess(watcher).is_some()
     }
 
@@ -429,7 +429,7 @@ impl WatchTable {
 
     /// Bytes of the watched paths; a path counts once for each connection.
     #[must_use]
-    pub fn path_bytes(&self) -> usize {
+    pub(crate) fn path_bytes(&self) -> usize {
         self.path_bytes
     }
 
@@ -461,12 +461,12 @@ impl WatchTable {
 
     /// The modes in which a connection watches exactly this path; 0 for none.
     #[must_use]
-    pub fn modes(&self, watcher: Watcher, path: &str) -> u8 {
+    pub(crate) fn modes(&self, watcher: Watcher, path: &str) -> u8 {
         self.find(path).and_then(|id| self.paths.get(id)).map_or(0, |watched| watched.watchers.modes(&self.crowds, watcher))
     }
 
     /// Removes modes from a watch.
-    pub fn remove(&mut self, watcher: Watcher, path: &str, removed: u8) {
+    pub(crate) fn remove(&mut self, watcher: Watcher, path: &str, removed: u8) {
         if let Some(id) = self.find(path) {
             self.remove_modes(id, watcher, removed);
             self.changed();
@@ -656,13 +656,13 @@ impl WatchTable {
 
     /// Watches of the data table.
     #[must_use]
-    pub fn data_total(&self) -> usize {
+    pub(crate) fn data_total(&self) -> usize {
         self.data_count
     }
 
     /// Paths in the data table.
     #[must_use]
-    pub fn data_path_count(&self) -> usize {
+    pub(crate) fn data_path_count(&self) -> usize {
         self.data_path_count
     }
 
@@ -686,7 +686,7 @@ impl WatchTable {
     }
 
     /// Returns the watches after a position, each with its position, path and modes. The table may change between calls.
-    pub fn iter_after(&self, after: Option<(Watcher, u32)>) -> impl Iterator<Item = ((Watcher, u32), &str, u8)> {
+    pub(crate) fn iter_after(&self, after: Option<(Watcher, u32)>) -> impl Iterator<Item = ((Watcher, u32), &str, u8)> {
         let (first_watcher, first_id) = after.map_or((0, 0), |(watcher, id)| (watcher, id + 1));
         self.by_watcher.range(first_watcher..).flat_map(move |(&watcher, held)| {
             let first = if watcher == first_watcher { first_id } else { 0 };
@@ -698,7 +698,7 @@ impl WatchTable {
     }
 
     /// The data table: each connection with the paths it watches.
-    pub fn data_watches(&self) -> impl Iterator<Item = (Watcher, Vec<&str>)> {
+    pub(crate) fn data_watches(&self) -> impl Iterator<Item = (Watcher, Vec<&str>)> {
         self.by_watcher.iter().filter_map(|(&watcher, held)| {
             let watched = held.ids.iter().filter_map(|&id| self.paths.get(id));
             let in_table = watched.filter(|watched| watched.watchers.modes(&self.crowds, watcher) & modes::DATA_TABLE != 0);

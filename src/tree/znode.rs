@@ -130,14 +130,14 @@ impl<'a> Znode<'a> {
     /// Length of the data.
     #[must_use]
     #[inline]
-    pub fn data_len(&self) -> usize {
+    pub(crate) fn data_len(&self) -> usize {
         self.field(DataTree::data_len, |record| record.data_len)
     }
 
     /// The digest; `None` if it is not part of the tree's.
     #[must_use]
     #[inline]
-    pub fn digest(&self) -> Option<u32> {
+    pub(crate) fn digest(&self) -> Option<u32> {
         self.field(DataTree::node_digest, |record| record.digest)
     }
 
@@ -161,7 +161,7 @@ impl<'a> Znode<'a> {
 
     /// The total length of the child names. A disk store has this value without reading the children.
     #[must_use]
-    pub fn names_bytes(&self) -> u64 {
+    pub(crate) fn names_bytes(&self) -> u64 {
         match self.in_memory() {
             Some((tree, id)) => tree.child_names(id).map(|name| name.len() as u64).sum(),
             None => self.field(|tree, id| tree.disk().slots[id].names_bytes, |record| record.names_bytes),
@@ -170,13 +170,13 @@ impl<'a> Znode<'a> {
 
     /// Whether listing the children may be slow, because of their number or the length of their names.
     #[must_use]
-    pub fn has_long_list(&self) -> bool {
+    pub(crate) fn has_long_list(&self) -> bool {
         self.field(DataTree::has_long_list, |record| is_long_list(record.child_count, record.names_bytes))
     }
 
     /// Whether all children are in memory.
     #[must_use]
-    pub fn has_cached_children(&self) -> bool {
+    pub(crate) fn has_cached_children(&self) -> bool {
         self.field(DataTree::has_cached_children, |record| record.child_count == 0)
     }
 
@@ -191,7 +191,7 @@ impl<'a> Znode<'a> {
 
     /// The number of descendants, if they can be counted quickly without reading the disk.
     #[must_use]
-    pub fn cached_descendant_count(&self) -> Option<usize> {
+    pub(crate) fn cached_descendant_count(&self) -> Option<usize> {
         match self.cached_id() {
             Some(ROOT) => Some(self.tree.descendants_of_root()),
             Some(id) => self.tree.cached_descendant_count(id, CHILDREN_PER_QUICK_LIST_MAX as usize),
@@ -209,7 +209,7 @@ impl<'a> Znode<'a> {
 
     /// Number of descendants.
     #[must_use]
-    pub fn descendant_count(&self) -> usize {
+    pub(crate) fn descendant_count(&self) -> usize {
         if let Some((tree, id)) = self.in_memory() {
             return tree.descendant_count(id);
         }

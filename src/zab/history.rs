@@ -56,7 +56,7 @@ struct HistoryEntry {
 
 /// The ordered txns of one server.
 #[derive(Clone, Debug, Default)]
-pub struct History {
+pub(crate) struct History {
     limits: HistoryLimits,
     entries: VecDeque<HistoryEntry>,
     /// How many entries at the front have been delivered, that is, passed on to be applied to the tree.
@@ -77,13 +77,13 @@ pub struct History {
 impl History {
     /// Creates a history that ends at `last`. All its txns count as applied to the tree, and none is held in memory.
     #[must_use]
-    pub fn new(limits: HistoryLimits, last: Zxid) -> Self {
+    pub(crate) fn new(limits: HistoryLimits, last: Zxid) -> Self {
         Self { limits, floor: last, delivered: last, last, ..Self::default() }
     }
 
     /// Builds a history of applied txns that ends at `last`. Keeps the gapless suffix of `recent`, provided that the suffix ends at `last`.
     #[must_use]
-    pub fn recovered(limits: HistoryLimits, last: Zxid, recent: impl IntoIterator<Item = (Zxid, Bytes)>) -> Self {
+    pub(crate) fn recovered(limits: HistoryLimits, last: Zxid, recent: impl IntoIterator<Item = (Zxid, Bytes)>) -> Self {
         let mut history: Option<Self> = None;
         for (zxid, payload) in recent {
             match &mut history {
@@ -98,31 +98,31 @@ impl History {
 
     /// The zxid just before the first entry in memory.
     #[must_use]
-    pub fn floor(&self) -> Zxid {
+    pub(crate) fn floor(&self) -> Zxid {
         self.floor
     }
 
     /// The zxid of the newest txn that was passed on to be applied to the tree.
     #[must_use]
-    pub fn delivered(&self) -> Zxid {
+    pub(crate) fn delivered(&self) -> Zxid {
         self.delivered
     }
 
     /// The newest txn.
     #[must_use]
-    pub fn last(&self) -> Zxid {
+    pub(crate) fn last(&self) -> Zxid {
         self.last
     }
 
     /// The number of txns that have not yet been passed on to be applied to the tree.
     #[must_use]
-    pub fn undelivered_count(&self) -> usize {
+    pub(crate) fn undelivered_count(&self) -> usize {
         self.entries.len() - self.delivered_count
     }
 
     /// The total size of the txns that have not yet been passed on to be applied to the tree.
     #[must_use]
-    pub fn undelivered_bytes(&self) -> usize {
+    pub(crate) fn undelivered_bytes(&self) -> usize {
         self.undelivered_bytes
     }
 
@@ -130,7 +130,7 @@ impl History {
     ///
     /// # Panics
     /// If the txn would leave a gap. The caller must check [`follows`] first.
-    pub fn append(&mut self, zxid: Zxid, payload: Bytes) {
+    pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes) {
         assert!(follows(self.last, zxid), "the history has no holes: {zxid} after {}", self.last);
         self.undelivered_bytes += payload.len();
         self.entries.push_back(HistoryEntry { zxid, payload });
@@ -139,12 +139,12 @@ impl History {
 
     /// The zxid of the next txn to apply to the tree.
     #[must_use]
-    pub fn next_undelivered(&self) -> Option<Zxid> {
+    pub(crate) fn next_undelivered(&self) -> Option<Zxid> {
         self.entries.get(self.delivered_count).map(|entry| entry.zxid)
     }
 
     /// Marks the oldest undelivered txn as delivered, and returns it to be applied to the tree.
-    pub fn deliver(&mut self) -> Option<(Zxid, Bytes)> {
+    pub(crate) fn deliver(&mut self) -> Option<(Zxid, Bytes)> {
         if self.limits.delivered_count_max == 0 && self.limits.delivered_bytes_max == 0 {
             // No delivered txn is retained, so the payload can be moved instead of cloned.
             let entry = self.entries.pop_front()?;
@@ -189,7 +189,7 @@ impl History {
     ///
     /// # Panics
     /// If `to` is above the last zxid of the history.
-    pub fn truncate(&mut self, to: Zxid) {
+    pub(crate) fn truncate(&mut self, to: Zxid) {
         assert!(to <= self.last, "a truncation to {to} keeps nothing above {}", self.last);
         while self.entries.back().is_some_and(|entry| entry.zxid > to) {
             let dropped = self.entries.pop_back().expect("there is a last entry");
@@ -209,13 +209,13 @@ impl History {
     }
 
     /// Discards all entries, because a snapshot at `to` has replaced the history.
-    pub fn replace(&mut self, to: Zxid) {
+    pub(crate) fn replace(&mut self, to: Zxid) {
         *self = Self::new(self.limits, to);
     }
 
     /// The newest zxid at or below `zxid`, among the in-memory entries and the zxid just before them. `None` if `zxid` is older.
     #[must_use]
-    pub fn at_or_below(&self, zxid: Zxid) -> Option<Zxid> {
+    pub(crate) fn at_or_below(&self, zxid: Zxid) -> Option<Zxid> {
         let above = self.entries.partition_point(|entry| entry.zxid <= zxid);
         match above.checked_sub(1) {
             Some(index) => Some(self.entries[index].zxid),
@@ -231,13 +231,13 @@ impl History {
 
     /// The oldest txn above `zxid` that is in memory.
     #[must_use]
-    pub fn first_above(&self, zxid: Zxid) -> Option<Zxid> {
+    pub(crate) fn first_above(&self, zxid: Zxid) -> Option<Zxid> {
         let above = self.entries.partition_point(|entry| entry.zxid <= zxid);
         self.entries.get(above).map(|entry| entry.zxid)
     }
 
     /// Iterates over the in-memory txns above `zxid`. The flag is true if the txn has been passed on to be applied to the tree.
-    pub fn above(&self, zxid: Zxid) -> impl Iterator<Item = (Zxid, Bytes, bool)> + '_ {
+    pub(crate) fn above(&self, zxid: Zxid) -> impl Iterator<Item = (Zxid, Bytes, bool)> + '_ {
         let first = self.entries.partition_point(|entry| entry.zxid <= zxid);
         (first..self.entries.len())
             .map(move |index| (self.entries[index].zxid, self.entries[index].payload.clone(), index < self.delivered_count))

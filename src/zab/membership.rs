@@ -52,7 +52,7 @@ impl Configuration {
 
     /// Returns a copy whose version is the first zxid of `epoch`, as the first leader assigns it (ZOOKEEPER-1783).
     #[must_use]
-    pub fn stamped(&self, epoch: Epoch) -> Self {
+    pub(crate) fn stamped(&self, epoch: Epoch) -> Self {
         const VERSION: &[u8] = b"version=";
         let version = epoch.zxid().0;
         let lines = self.text.windows(VERSION.len()).rposition(|window| window == VERSION).map_or(0, |at| at + VERSION.len());
@@ -92,7 +92,7 @@ impl Membership {
 
     /// A membership from a hand-edited server list, which overrides all reconfigurations up to `written_at`.
     #[must_use]
-    pub fn written(committed: Configuration, written_at: Zxid) -> Self {
+    pub(crate) fn written(committed: Configuration, written_at: Zxid) -> Self {
         Self { written_at, ..Self::new(committed) }
     }
 
@@ -107,14 +107,14 @@ impl Membership {
     }
 
     /// Makes the latest proposed configuration the committed one.
-    pub fn activate(&mut self) {
+    pub(crate) fn activate(&mut self) {
         if let Some((_, next)) = std::mem::take(&mut self.proposed).pop_last() {
             self.committed = next;
         }
     }
 
     /// Adopts a configuration that a peer reports as committed. Returns false unless it is newer than the local one.
-    pub fn adopt(&mut self, committed: Configuration) -> bool {
+    pub(crate) fn adopt(&mut self, committed: Configuration) -> bool {
         if committed.version <= self.committed.version {
             return false;
         }
@@ -124,31 +124,31 @@ impl Membership {
     }
 
     /// Drops the configurations that were proposed after `to`, because the log was truncated there.
-    pub fn truncate(&mut self, to: Zxid) {
+    pub(crate) fn truncate(&mut self, to: Zxid) {
         self.proposed.retain(|_, proposed| proposed.zxid().is_none_or(|zxid| zxid <= to));
     }
 
     /// Replaces the proposed configurations with `last_seen`, the latest configuration of a newly loaded history.
-    pub fn replace(&mut self, last_seen: Option<Configuration>) {
+    pub(crate) fn replace(&mut self, last_seen: Option<Configuration>) {
         self.proposed.clear();
         last_seen.into_iter().for_each(|last_seen| self.propose(last_seen));
     }
 
     /// The txn whose commit ends the current reconfiguration.
     #[must_use]
-    pub fn pending(&self) -> Option<Zxid> {
+    pub(crate) fn pending(&self) -> Option<Zxid> {
         self.proposed.last_key_value().and_then(|(_, last_seen)| last_seen.zxid())
     }
 
     /// The second latest proposed configuration. It must have been committed, or the latest could not have been proposed.
     #[must_use]
-    pub fn succeeded(&self) -> Option<&Configuration> {
+    pub(crate) fn succeeded(&self) -> Option<&Configuration> {
         self.proposed.values().rev().nth(1)
     }
 
     /// The configuration that the txn `zxid` proposed, or `None` once it is committed.
     #[must_use]
-    pub fn proposed_by(&self, zxid: Zxid) -> Option<&Configuration> {
+    pub(crate) fn proposed_by(&self, zxid: Zxid) -> Option<&Configuration> {
         self.proposed.get(&zxid.0)
     }
 
@@ -198,7 +198,7 @@ impl Membership {
     /// Whether `sid` is an observer. As in ZooKeeper, a server that is in no configuration is a non-voting follower instead, so that its
     /// ACKs count as soon as a reconfiguration adds it.
     #[must_use]
-    pub fn observes(&self, sid: ServerId) -> bool {
+    pub(crate) fn observes(&self, sid: ServerId) -> bool {
         !self.is_participant(sid) && self.committed.observers.contains(&sid)
     }
 
@@ -227,7 +227,7 @@ impl Membership {
 
     /// The highest value, such as a zxid or a time, that every server of some quorum has reached. `None` if `reached` holds no quorum.
     #[must_use]
-    pub fn reached_by_quorum<T: Copy + Ord>(&self, reached: &BTreeMap<ServerId, T>) -> Option<T> {
+    pub(crate) fn reached_by_quorum<T: Copy + Ord>(&self, reached: &BTreeMap<ServerId, T>) -> Option<T> {
         let mut values: Vec<T> = reached.values().copied().collect();
         values.sort_unstable();
         values.dedup();

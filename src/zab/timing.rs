@@ -66,13 +66,13 @@ impl Timing {
 
     /// How long a new leader waits for absent voters when it compares all voters' tree digests after a mismatch, ms.
     #[must_use]
-    pub fn count_limit_ms(&self) -> i64 {
+    pub(crate) fn count_limit_ms(&self) -> i64 {
         self.sync_limit_ms().min(self.init_limit_ms() / 2)
     }
 
     /// The time after which a blocked disk counts as failed: syncLimit, but at least ten seconds, which a busy disk may need.
     #[must_use]
-    pub fn stall_limit_ms(&self) -> i64 {
+    pub(crate) fn stall_limit_ms(&self) -> i64 {
         self.sync_limit_ms().max(10 * self.report_interval_ms)
     }
 
@@ -88,7 +88,7 @@ impl Timing {
 
     /// The time between two PINGs of a leader, ms.
     #[must_use]
-    pub fn ping_interval_ms(&self) -> i64 {
+    pub(crate) fn ping_interval_ms(&self) -> i64 {
         (self.tick_ms / 2).max(1)
     }
 }

@@ -15,7 +15,7 @@ use paddock::net::peers::{
 };
 use paddock::storage::Received;
 use paddock::zab::{Input, Introduction, LinkId, NOTIFICATION_VERSION, NetworkOp, Notification, Packet, ServerState, Vote};
-pub use paddock_test_ports::free_port;
+pub(crate) use paddock_test_ports::free_port;
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,13 +27,13 @@ use tokio::time::timeout;
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// Waits for a future that must complete.
-pub async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     timeout(LIMIT, future).await.unwrap_or_else(|_| panic!("{what}: waited for {LIMIT:?}"))
 }
 
 /// Inbox that keeps all inputs.
 #[derive(Default)]
-pub struct Inbox {
+pub(crate) struct Inbox {
     inputs: Mutex<Vec<Input>>,
     news: Notify,
     pub is_full: AtomicBool,
@@ -69,7 +69,7 @@ impl PeerInbox for Inbox {
 
 impl Inbox {
     /// Waits until `find` returns a value for the inputs so far.
-    pub async fn until<T>(&self, what: &str, mut find: impl FnMut(&[Input]) -> Option<T>) -> T {
+    pub(crate) async fn until<T>(&self, what: &str, mut find: impl FnMut(&[Input]) -> Option<T>) -> T {
         let result = timeout(LIMIT, async {
             loop {
                 let mut news = std::pin::pin!(self.news.notified());
@@ -84,22 +84,22 @@ impl Inbox {
     }
 
     /// Waits for an input.
-    pub async fn expect(&self, input: Input) {
+    pub(crate) async fn expect(&self, input: Input) {
         self.until(&format!("{input:?}"), |inputs| inputs.contains(&input).then_some(())).await;
     }
 
     /// Takes all inputs.
-    pub fn clear(&self) -> Vec<Input> {
+    pub(crate) fn clear(&self) -> Vec<Input> {
         std::mem::take(&mut self.inputs.lock())
     }
 
-    pub fn all(&self) -> Vec<Input> {
+    pub(crate) fn all(&self) -> Vec<Input> {
         self.inputs.lock().clone()
     }
 }
 
 /// Receives a snapshot of known length, and rejects it if its first byte is `BAD`.
-pub struct Sink {
+pub(crate) struct Sink {
     pub length: usize,
     got: Vec<u8>,
     shelf: Arc<Shelf>,
@@ -107,7 +107,7 @@ pub struct Sink {
 
 /// Records the outcome of snapshot transfers.
 #[derive(Default)]
-pub struct Shelf {
+pub(crate) struct Shelf {
     /// The contents of the complete snapshots.
     pub complete: Mutex<Vec<Vec<u8>>>,
     /// Whether a `Sink` has been dropped.
@@ -141,12 +141,12 @@ impl SnapshotSink for Sink {
 }
 
 /// A snapshot that begins with this byte is refused.
-pub const BAD: u8 = 0xbb;
+pub(crate) const BAD: u8 = 0xbb;
 /// A snapshot that begins with this byte does not fit on the disk.
-pub const TOO_LARGE: u8 = 0xbc;
+pub(crate) const TOO_LARGE: u8 = 0xbc;
 
 /// Creates sinks that take the counter of the snapshot's zxid as its length in bytes.
-pub struct Factory(pub Arc<Shelf>);
+pub(crate) struct Factory(pub Arc<Shelf>);
 
 impl SnapshotFactory for Factory {
     fn receive(&self, zxid: Zxid) -> io::Result<Box<dyn SnapshotSink>> {
@@ -155,7 +155,7 @@ impl SnapshotFactory for Factory {
 }
 
 /// The links of one server.
-pub struct Server {
+pub(crate) struct Server {
     pub peers: Arc<Peers>,
     pub inbox: Arc<Inbox>,
     pub shelf: Arc<Shelf>,
@@ -168,12 +168,12 @@ impl Drop for Server {
 }
 
 /// Members with these ids, each with ports of its own.
-pub fn members(sids: impl IntoIterator<Item = i64>) -> Addresses {
+pub(crate) fn members(sids: impl IntoIterator<Item = i64>) -> Addresses {
     let address = || MemberAddress { host: "127.0.0.1".to_owned(), quorum_port: free_port(), election_port: free_port() };
     sids.into_iter().map(|sid| (ServerId(sid), vec![address()])).collect::<BTreeMap<_, _>>()
 }
 
-pub fn settings(sid: i64, members: &Addresses) -> PeerSettings {
+pub(crate) fn settings(sid: i64, members: &Addresses) -> PeerSettings {
     PeerSettings {
         tls: None,
         sasl: None,
@@ -198,7 +198,7 @@ pub fn settings(sid: i64, members: &Addresses) -> PeerSettings {
     }
 }
 
-pub async fn start_with(settings: PeerSettings) -> Server {
+pub(crate) async fn start_with(settings: PeerSettings) -> Server {
     // Tests that run in parallel each hold both ends of 256 connections, which exceeds the usual soft limit.
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("any process may raise its soft limit");
@@ -207,38 +207,38 @@ pub async fn start_with(settings: PeerSettings) -> Server {
     Server { peers, inbox, shelf }
 }
 
-pub async fn start(sid: i64, members: &Addresses) -> Server {
+pub(crate) async fn start(sid: i64, members: &Addresses) -> Server {
     start_with(settings(sid, members)).await
 }
 
 impl Server {
-    pub fn notify(&self, to: i64, round: i64) {
+    pub(crate) fn notify(&self, to: i64, round: i64) {
         self.peers.carry_out(&NetworkOp::Notify { to: ServerId(to), notification: vote(round) });
     }
 
     /// Waits for a vote of this round.
-    pub async fn vote_from(&self, from: i64, round: i64) {
+    pub(crate) async fn vote_from(&self, from: i64, round: i64) {
         self.inbox.expect(Input::Notification { from: ServerId(from), notification: vote(round) }).await;
     }
 
-    pub async fn reachable(&self, sid: i64) {
+    pub(crate) async fn reachable(&self, sid: i64) {
         self.inbox.expect(Input::PeerReachable(ServerId(sid))).await;
     }
 
-    pub async fn unreachable(&self, sid: i64) {
+    pub(crate) async fn unreachable(&self, sid: i64) {
         self.inbox.expect(Input::PeerUnreachable(ServerId(sid))).await;
     }
 
-    pub fn send_to_learner(&self, link: LinkId, packet: Packet) {
+    pub(crate) fn send_to_learner(&self, link: LinkId, packet: Packet) {
         self.peers.carry_out(&NetworkOp::ToLearner(link, packet));
     }
 
-    pub fn send_to_leader(&self, packet: Packet) {
+    pub(crate) fn send_to_leader(&self, packet: Packet) {
         self.peers.carry_out(&NetworkOp::ToLeader(LINK, packet));
     }
 
     /// The link of the learner that connected last.
-    pub async fn learner(&self) -> LinkId {
+    pub(crate) async fn learner(&self) -> LinkId {
         let newest = |inputs: &[Input]| {
             inputs.iter().rev().find_map(|input| if let Input::LearnerConnected(link) = input { Some(*link) } else { None })
         };
@@ -246,7 +246,7 @@ impl Server {
     }
 
     /// Waits until this many packets came from the leader.
-    pub async fn packets_from_leader(&self, count: usize) -> Vec<Packet> {
+    pub(crate) async fn packets_from_leader(&self, count: usize) -> Vec<Packet> {
         let packets = |inputs: &[Input]| {
             let all: Vec<Packet> = inputs
                 .iter()
@@ -259,14 +259,14 @@ impl Server {
 }
 
 /// The id that the tests use for a learner's link to its leader.
-pub const LINK: LinkId = LinkId(1);
+pub(crate) const LINK: LinkId = LinkId(1);
 
 /// Connects a learner to a leader and sends its first packet.
-pub async fn join(learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
+pub(crate) async fn join(learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
     join_as(introduction(), learner, leader, leader_sid).await
 }
 
-pub async fn join_as(first: Packet, learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
+pub(crate) async fn join_as(first: Packet, learner: &Server, leader: &Server, leader_sid: i64) -> LinkId {
     // Wait for the leader's election port first. Otherwise the learner makes only one attempt, and the quorum port may not be open yet.
     learner.reachable(leader_sid).await;
     learner.peers.carry_out(&NetworkOp::ConnectLeader { link: LINK, leader: ServerId(leader_sid) });
@@ -276,7 +276,7 @@ pub async fn join_as(first: Packet, learner: &Server, leader: &Server, leader_si
     leader.learner().await
 }
 
-pub fn introduction() -> Packet {
+pub(crate) fn introduction() -> Packet {
     let info = Introduction {
         accepted_epoch: Epoch(0),
         sid: Some(ServerId(1)),
@@ -290,16 +290,16 @@ pub fn introduction() -> Packet {
 }
 
 /// The first packet of a learner that supports checksums.
-pub fn offer() -> Packet {
+pub(crate) fn offer() -> Packet {
     let Packet::FollowerInfo(info) = introduction() else { unreachable!("that of a follower") };
     Packet::FollowerInfo(Introduction { reads_checksums: true, ..info })
 }
 
-pub fn proposal(counter: u32) -> Packet {
+pub(crate) fn proposal(counter: u32) -> Packet {
     Packet::Proposal { zxid: Zxid::new(Epoch(1), counter), payload: Bytes::from(vec![counter as u8; 100]) }
 }
 
-pub fn vote(round: i64) -> Notification {
+pub(crate) fn vote(round: i64) -> Notification {
     Notification {
         state: ServerState::Looking,
         vote: Vote { leader: ServerId(2), zxid: Zxid(7), peer_epoch: Epoch(0) },
@@ -312,30 +312,30 @@ pub fn vote(round: i64) -> Notification {
 // Raw sockets.
 
 /// Raw connection of a test.
-pub struct Raw {
+pub(crate) struct Raw {
     pub stream: TcpStream,
     pub bytes: BytesMut,
 }
 
 impl Raw {
-    pub async fn connect(port: u16) -> Self {
+    pub(crate) async fn connect(port: u16) -> Self {
         let stream = soon("connecting", TcpStream::connect(("127.0.0.1", port))).await.expect("it listens");
         Self { stream, bytes: BytesMut::new() }
     }
 
     /// Connects to an election port and sends a greeting.
-    pub async fn greet(port: u16, sid: i64, own_port: u16) -> Self {
+    pub(crate) async fn greet(port: u16, sid: i64, own_port: u16) -> Self {
         let mut raw = Self::connect(port).await;
         let addresses = vec![HostPort { host: "127.0.0.1".to_owned(), port: own_port }];
         raw.write(&Greeting { sid: ServerId(sid), addresses }.encode(false)).await;
         raw
     }
 
-    pub async fn write(&mut self, bytes: &[u8]) {
+    pub(crate) async fn write(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).await.expect("the other end reads");
     }
 
-    pub async fn write_packets(&mut self, packets: &[Packet]) {
+    pub(crate) async fn write_packets(&mut self, packets: &[Packet]) {
         let mut bytes = Vec::new();
         packets.iter().for_each(|packet| packet.encode(&mut bytes));
         self.write(&bytes).await;
@@ -346,7 +346,7 @@ impl Raw {
         assert_ne!(read, 0, "an open connection");
     }
 
-    pub async fn greeting(&mut self) -> Greeting {
+    pub(crate) async fn greeting(&mut self) -> Greeting {
         loop {
             if let Some((greeting, length)) = Greeting::decode(&self.bytes).expect("a greeting") {
                 let _ = self.bytes.split_to(length);
@@ -357,13 +357,13 @@ impl Raw {
     }
 
     /// Reads until a vote of this round comes.
-    pub async fn vote(&mut self, round: i64) {
+    pub(crate) async fn vote(&mut self, round: i64) {
         while take_notifications(&mut self.bytes).newest != Some(vote(round)) {
             self.more().await;
         }
     }
 
-    pub async fn packet(&mut self) -> Packet {
+    pub(crate) async fn packet(&mut self) -> Packet {
         let mut decoder = PacketDecoder::new(1 << 20);
         decoder.give_back(std::mem::take(&mut self.bytes));
         loop {
@@ -377,16 +377,16 @@ impl Raw {
     }
 
     /// Reads until the other end closes.
-    pub async fn closed(&mut self) {
+    pub(crate) async fn closed(&mut self) {
         let mut drained = [0; 4096];
         soon("the end of a connection", async { while self.stream.read(&mut drained).await.is_ok_and(|read| read > 0) {} }).await;
     }
 }
 
-pub fn election_port(members: &Addresses, sid: i64) -> u16 {
+pub(crate) fn election_port(members: &Addresses, sid: i64) -> u16 {
     members[&ServerId(sid)][0].election_port
 }
 
-pub fn quorum_port(members: &Addresses, sid: i64) -> u16 {
+pub(crate) fn quorum_port(members: &Addresses, sid: i64) -> u16 {
     members[&ServerId(sid)][0].quorum_port
 }

@@ -57,7 +57,7 @@ async fn connections_without_a_handshake_time_out() {
 }
 
 /// Connects to a port, retrying until it is open.
-pub async fn connect_when_open(port: u16) -> Raw {
+pub(crate) async fn connect_when_open(port: u16) -> Raw {
     soon("an open port", async {
         loop {
             match tokio::net::TcpStream::connect(("127.0.0.1", port)).await {

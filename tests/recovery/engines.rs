@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use super::random::Random;
 
 /// The panic payload of an engine that cannot write. A real server would exit at that point.
-pub struct EngineFailure;
+pub(crate) struct EngineFailure;
 
 /// The engines of one process.
-pub struct SimEngines {
+pub(crate) struct SimEngines {
     fs: Arc<dyn FileSystem>,
     opened: Mutex<Vec<Arc<SimEngine>>>,
 }
@@ -31,7 +31,7 @@ struct SimEngine {
 }
 
 impl SimEngines {
-    pub fn new(fs: &Arc<dyn FileSystem>) -> Self {
+    pub(crate) fn new(fs: &Arc<dyn FileSystem>) -> Self {
         Self { fs: Arc::clone(fs), opened: Mutex::default() }
     }
 

@@ -15,7 +15,7 @@ use paddock::zab::follows;
 
 /// Hashes of a state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct State {
+pub(crate) struct State {
     /// The digest.
     pub digest: u64,
     /// A hash over every path with data, stat and ACL.
@@ -26,7 +26,7 @@ pub struct State {
 
 impl State {
     /// The state of a tree and its sessions.
-    pub fn of(tree: &DataTree, sessions: impl Iterator<Item = (SessionId, i32)>) -> Self {
+    pub(crate) fn of(tree: &DataTree, sessions: impl Iterator<Item = (SessionId, i32)>) -> Self {
         let mut hasher = DefaultHasher::new();
         hash_below(tree, "", &mut hasher);
         let mut of_sessions = DefaultHasher::new();
@@ -52,10 +52,10 @@ fn hash_below(tree: &DataTree, path: &str, hasher: &mut DefaultHasher) {
 }
 
 /// These tests enable TTL znodes.
-pub const RULES: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
+pub(crate) const RULES: OwnerRules = OwnerRules { extended_types: true, emulate_353: false };
 
 /// All txns so far, and the state after each.
-pub struct History {
+pub(crate) struct History {
     /// An empty payload is not a txn, but marks a snapshot zxid added by `stamp`.
     txns: Vec<(Zxid, Bytes)>,
     states: BTreeMap<Zxid, State>,
@@ -65,14 +65,14 @@ pub struct History {
 
 impl History {
     /// An empty history.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let tree = DataTree::new(1, RULES, true);
         let states = BTreeMap::from([(Zxid::ZERO, State::of(&tree, std::iter::empty()))]);
         Self { txns: Vec::new(), states, tree, sessions: BTreeMap::new() }
     }
 
     /// Appends a proposed txn, and records the resulting state.
-    pub fn push(&mut self, zxid: Zxid, payload: &Bytes) {
+    pub(crate) fn push(&mut self, zxid: Zxid, payload: &Bytes) {
         assert!(follows(self.last(), zxid), "{zxid} after {}", self.last());
         let txn = Txn::decode(payload).expect("our own txn");
         let session = SessionId(txn.header.client_id);
@@ -92,35 +92,35 @@ impl History {
     }
 
     /// The last txn.
-    pub fn last(&self) -> Zxid {
+    pub(crate) fn last(&self) -> Zxid {
         self.txns.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 
     /// Counts the txns after `zxid`.
-    pub fn count_above(&self, zxid: Zxid) -> u64 {
+    pub(crate) fn count_above(&self, zxid: Zxid) -> u64 {
         self.txns.iter().rev().take_while(|(other, _)| *other > zxid).count() as u64
     }
 
     /// Returns the zxids to which the history could be truncated: zero, and every zxid up to `last`.
-    pub fn ends(&self, last: Zxid) -> Vec<Zxid> {
+    pub(crate) fn ends(&self, last: Zxid) -> Vec<Zxid> {
         let zxids = self.txns.iter().map(|(zxid, _)| *zxid).take_while(|zxid| *zxid <= last);
         std::iter::once(Zxid::ZERO).chain(zxids).collect()
     }
 
     /// Whether these are the last txns up to `last`.
-    pub fn ends_with(&self, txns: &[(Zxid, Bytes)], last: Zxid) -> bool {
+    pub(crate) fn ends_with(&self, txns: &[(Zxid, Bytes)], last: Zxid) -> bool {
         let known = self.txns.iter().rev().filter(|(zxid, payload)| *zxid <= last && !payload.is_empty());
         known.take(txns.len()).eq(txns.iter().rev())
     }
 
     /// Returns the snapshot that a leader with this history would send.
-    pub fn stream(&mut self) -> Vec<u8> {
+    pub(crate) fn stream(&mut self) -> Vec<u8> {
         let sessions: Vec<(SessionId, i32)> = self.sessions.iter().map(|(&id, &timeout_ms)| (id, timeout_ms)).collect();
         stream(&mut self.tree, &sessions)
     }
 
     /// Gives the current state the zxid that begins a later epoch, as a ZooKeeper leader's snapshot does.
-    pub fn stamp(&mut self, zxid: Zxid) {
+    pub(crate) fn stamp(&mut self, zxid: Zxid) {
         assert!(zxid > self.last(), "{zxid} after {}", self.last());
         let state = self.states[&self.last()];
         self.states.insert(zxid, state);
@@ -128,12 +128,12 @@ impl History {
     }
 
     /// The state after a txn.
-    pub fn state(&self, zxid: Zxid) -> Option<State> {
+    pub(crate) fn state(&self, zxid: Zxid) -> Option<State> {
         self.states.get(&zxid).copied()
     }
 
     /// The history up to a txn.
-    pub fn up_to(&self, last: Zxid) -> Self {
+    pub(crate) fn up_to(&self, last: Zxid) -> Self {
         let mut beginning = Self::new();
         for (zxid, payload) in self.txns.iter().take_while(|(zxid, _)| *zxid <= last) {
             if payload.is_empty() { beginning.stamp(*zxid) } else { beginning.push(*zxid, payload) }
@@ -142,13 +142,13 @@ impl History {
     }
 
     /// Discards the txns after `last`, which did not survive a crash.
-    pub fn cut(&mut self, last: Zxid) {
+    pub(crate) fn cut(&mut self, last: Zxid) {
         *self = self.up_to(last);
     }
 }
 
 /// A snapshot as a leader sends it.
-pub fn stream(tree: &mut DataTree, sessions: &[(SessionId, i32)]) -> Vec<u8> {
+pub(crate) fn stream(tree: &mut DataTree, sessions: &[(SessionId, i32)]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let walk = tree.begin_snapshot(sessions, &mut bytes).walk;
     while tree.continue_snapshot(&walk, bytes.len() + 100, &mut bytes) == Walked::More {}

@@ -7,11 +7,11 @@ use paddock::proto::records::data::{Acl, Id};
 
 /// A source of random numbers.
 #[derive(Clone, Debug)]
-pub struct Random(pub u64);
+pub(crate) struct Random(pub u64);
 
 impl Random {
     /// Any number.
-    pub fn number(&mut self) -> u64 {
+    pub(crate) fn number(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -20,17 +20,17 @@ impl Random {
     }
 
     /// A number below `limit`, which is not 0.
-    pub fn below(&mut self, limit: u64) -> u64 {
+    pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.number() % limit
     }
 
     /// Returns true with a probability of 1 in `n`.
-    pub fn once_in(&mut self, n: u64) -> bool {
+    pub(crate) fn once_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }
 
     /// Picks a random element.
-    pub fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
+    pub(crate) fn one_of<T: Copy>(&mut self, all: &[T]) -> T {
         all[self.below(all.len() as u64) as usize]
     }
 }
@@ -120,7 +120,7 @@ fn multi(random: &mut Random) -> Vec<u8> {
 }
 
 /// Returns the opcode and body of a random write request.
-pub fn write(random: &mut Random) -> (OpCode, Vec<u8>) {
+pub(crate) fn write(random: &mut Random) -> (OpCode, Vec<u8>) {
     match random.below(12) {
         0 | 1 => (OpCode::MULTI, multi(random)),
         2 if random.once_in(6) => (OpCode::SET_DATA, vec![0xff; 3]),

@@ -34,7 +34,7 @@ use crate::sim_fs::SimFileSystem;
 
 /// How a server is set up.
 #[derive(Clone, Debug)]
-pub struct Setup {
+pub(crate) struct Setup {
     /// `dataLogDir`; `dataDir` is `/data`.
     pub log_dir: &'static str,
     /// Whether the server is a one-member ensemble, which begins a new epoch after each start and each election.
@@ -46,13 +46,13 @@ pub struct Setup {
 }
 
 /// `dataDir`.
-pub const DATA_DIR: &str = "/data";
+pub(crate) const DATA_DIR: &str = "/data";
 /// `paddock.storeDir`.
-pub const STORE_DIR: &str = "/store";
+pub(crate) const STORE_DIR: &str = "/store";
 
 impl Setup {
     /// A random setup, with low limits so that log rolls and snapshots are frequent.
-    pub fn random(random: &mut Random) -> Self {
+    pub(crate) fn random(random: &mut Random) -> Self {
         let log = TxnLogOptions {
             prealloc_size_bytes: random.one_of(&[0, 1000, 8192]),
             size_limit_bytes: random.one_of(&[None, Some(600), Some(1500)]),
@@ -64,7 +64,7 @@ impl Setup {
     }
 
     /// A standalone setup with the memory store and a single data directory.
-    pub fn new(log: TxnLogOptions, compression: Compression, snap_count: u64) -> Self {
+    pub(crate) fn new(log: TxnLogOptions, compression: Compression, snap_count: u64) -> Self {
         let database = DatabaseSettings {
             log,
             snap_count: Some(snap_count),
@@ -84,7 +84,7 @@ impl Setup {
     }
 
     /// Random settings of a disk store.
-    pub fn random_store(&self, random: &mut Random) -> StoreSettings {
+    pub(crate) fn random_store(&self, random: &mut Random) -> StoreSettings {
         StoreSettings {
             dir: STORE_DIR.into(),
             server: self.is_member.then_some(1),
@@ -96,7 +96,7 @@ impl Setup {
     }
 
     /// Recovers the database with the configured store.
-    pub fn restore(
+    pub(crate) fn restore(
         &self,
         fs: &Arc<dyn FileSystem>,
         directories: &Directories,
@@ -108,7 +108,13 @@ impl Setup {
     }
 
     /// The journal that continues after `last`.
-    pub fn journal(&self, fs: &Arc<dyn FileSystem>, directories: &Directories, store: Option<Arc<DiskStore>>, last: Zxid) -> Journal {
+    pub(crate) fn journal(
+        &self,
+        fs: &Arc<dyn FileSystem>,
+        directories: &Directories,
+        store: Option<Arc<DiskStore>>,
+        last: Zxid,
+    ) -> Journal {
         store.into_iter().fold(Journal::new(Arc::clone(fs), directories, &self.database, last, 1), Journal::with_store)
     }
 
@@ -116,7 +122,7 @@ impl Setup {
     ///
     /// # Errors
     /// When a real server would refuse to start.
-    pub fn recover(&self, fs: &Arc<dyn FileSystem>) -> Result<(Directories, RestoredDatabase), StorageError> {
+    pub(crate) fn recover(&self, fs: &Arc<dyn FileSystem>) -> Result<(Directories, RestoredDatabase), StorageError> {
         let directories = Directories::open(fs, Path::new(DATA_DIR), Path::new(self.log_dir), true)?;
         let (_, start) = self.restore(fs, &directories)?;
         Ok((directories, start))
@@ -128,7 +134,7 @@ impl Setup {
 ///
 /// # Errors
 /// When a real server would refuse to start.
-pub fn inspect_and_recover(setup: &Setup, sim: &SimFileSystem) -> Result<(Directories, RestoredDatabase), StorageError> {
+pub(crate) fn inspect_and_recover(setup: &Setup, sim: &SimFileSystem) -> Result<(Directories, RestoredDatabase), StorageError> {
     let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
     let options = RecoveryOptions::new(Path::new(DATA_DIR), Path::new(setup.log_dir), setup.database.trust_empty);
     // A simulated disk store cannot be inspected, because the tools use the real engine.
@@ -244,7 +250,7 @@ impl Effects for Sink<'_> {
 }
 
 /// A running server.
-pub struct Server {
+pub(crate) struct Server {
     fs: Arc<dyn FileSystem>,
     setup: Setup,
     directories: Directories,
@@ -267,7 +273,7 @@ impl Server {
     ///
     /// # Errors
     /// When a real server would refuse to start.
-    pub fn start(fs: Arc<dyn FileSystem>, setup: &Setup, now: Now) -> Result<(Self, Zxid), StorageError> {
+    pub(crate) fn start(fs: Arc<dyn FileSystem>, setup: &Setup, now: Now) -> Result<(Self, Zxid), StorageError> {
         let directories = Directories::open(&fs, Path::new(DATA_DIR), Path::new(setup.log_dir), true)?;
         let (store, start) = setup.restore(&fs, &directories)?;
         let on_disk = store.is_some();
@@ -303,7 +309,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails: the process would stop here.
-    pub fn lead(&mut self, history: &mut History) -> Result<(), StorageError> {
+    pub(crate) fn lead(&mut self, history: &mut History) -> Result<(), StorageError> {
         while self.setup.is_member && !self.replica.is_serving() {
             self.handle(vec![Input::Zab(zab::Input::Tick)], history);
             for output in std::mem::take(&mut self.outputs) {
@@ -332,7 +338,7 @@ impl Server {
     ///
     /// # Errors
     /// When the epochs cannot be read.
-    pub fn resign(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn resign(&mut self) -> Result<(), StorageError> {
         assert!(self.waiting.is_empty(), "a role begins when everything is durable");
         let sessions: Vec<(SessionId, i32)> = self.replica.sessions().iter().collect();
         self.replica = replica(self.fs.as_ref(), &self.setup, &self.directories, (&self.shared, &sessions), self.now)?;
@@ -341,19 +347,19 @@ impl Server {
     }
 
     /// The state that clients can see.
-    pub fn state(&self) -> (Zxid, State) {
+    pub(crate) fn state(&self) -> (Zxid, State) {
         let tree = self.shared.tree.read();
         (tree.last_zxid(), State::of(&tree, self.replica.sessions().iter()))
     }
 
     /// Advances the clock by `ms`, which may expire sessions.
-    pub fn pass(&mut self, ms: i64, history: &mut History) {
+    pub(crate) fn pass(&mut self, ms: i64, history: &mut History) {
         self.now = Now { wall_ms: self.now.wall_ms + ms, monotonic_ms: self.now.monotonic_ms + ms };
         self.handle(vec![Input::Tick], history);
     }
 
     /// The simulated time.
-    pub fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         self.now
     }
 
@@ -363,7 +369,7 @@ impl Server {
     }
 
     /// Submits a random input: opening or closing a session, a write, or the removal of a container.
-    pub fn client(&mut self, random: &mut Random, history: &mut History) {
+    pub(crate) fn client(&mut self, random: &mut Random, history: &mut History) {
         let connections: Vec<ConnectionId> = self.sessions.keys().copied().collect();
         let input = match random.below(20) {
             _ if connections.is_empty() => self.open(random),
@@ -394,7 +400,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails: the process would stop here.
-    pub fn log(&mut self, history: &mut History) -> Result<Option<Zxid>, StorageError> {
+    pub(crate) fn log(&mut self, history: &mut History) -> Result<Option<Zxid>, StorageError> {
         let batch = std::mem::take(&mut self.waiting);
         let Some(written) = self.journal.write(batch.iter().map(|(zxid, payload)| (*zxid, payload)), || 0)? else { return Ok(None) };
         self.handle(vec![Input::Zab(zab::Input::Persisted(written.last))], history);
@@ -406,25 +412,25 @@ impl Server {
     }
 
     /// Logs all proposed txns without committing them, as if no other server had received them.
-    pub fn log_alone(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn log_alone(&mut self) -> Result<(), StorageError> {
         let batch = std::mem::take(&mut self.waiting);
         self.journal.write(batch.iter().map(|(zxid, payload)| (*zxid, payload)), || 0).map(drop)
     }
 
     /// Commits all proposed txns without logging them, as if a quorum of other servers had logged them.
-    pub fn commit_unlogged(&mut self, history: &mut History) {
+    pub(crate) fn commit_unlogged(&mut self, history: &mut History) {
         if let Some((last, _)) = std::mem::take(&mut self.waiting).pop() {
             self.handle(vec![Input::Zab(zab::Input::Persisted(last))], history);
         }
     }
 
     /// Flushes a disk store.
-    pub fn flush(&self) -> Result<(), StorageError> {
+    pub(crate) fn flush(&self) -> Result<(), StorageError> {
         self.store.as_ref().map_or(Ok(()), |store| store.flush())
     }
 
     /// Does the work of the disk store's background threads: retries a refused write, and flushes if a flush is due.
-    pub fn tend_store(&self) -> Result<(), StorageError> {
+    pub(crate) fn tend_store(&self) -> Result<(), StorageError> {
         self.shared.tree.write().write_layer();
         if self.store.as_ref().is_some_and(|store| store.take_flush_due()) { self.flush() } else { Ok(()) }
     }
@@ -433,7 +439,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn rest(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn rest(&mut self) -> Result<(), StorageError> {
         self.journal.sync_mark()
     }
 
@@ -441,7 +447,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn begin_snapshot(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn begin_snapshot(&mut self) -> Result<(), StorageError> {
         if self.snapshot.is_none() {
             let mut head = Vec::new();
             let start = self.replica.begin_snapshot(&mut head);
@@ -455,7 +461,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails; the snapshot is dropped.
-    pub fn step_snapshot(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn step_snapshot(&mut self) -> Result<(), StorageError> {
         let Some(mut job) = self.snapshot.take() else { return Ok(()) };
         if job.step()? {
             self.snapshot = Some(job);
@@ -474,7 +480,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn finish_snapshot(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn finish_snapshot(&mut self) -> Result<(), StorageError> {
         while self.snapshot.is_some() {
             self.step_snapshot()?;
         }
@@ -485,7 +491,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn purge(&self) -> Result<usize, StorageError> {
+    pub(crate) fn purge(&self) -> Result<usize, StorageError> {
         purge(
             self.fs.as_ref(),
             self.directories.snap_dir(),
@@ -501,7 +507,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn truncate(&mut self, to: Zxid) -> Result<bool, StorageError> {
+    pub(crate) fn truncate(&mut self, to: Zxid) -> Result<bool, StorageError> {
         self.snapshot = None;
         let applied = self.shared.tree.read().last_zxid();
         Ok(!matches!(self.journal.truncate(to, applied)?, Truncated::Refused(_)))
@@ -511,7 +517,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn install(&mut self, zxid: Zxid, stream: &[u8]) -> Result<(), StorageError> {
+    pub(crate) fn install(&mut self, zxid: Zxid, stream: &[u8]) -> Result<(), StorageError> {
         self.snapshot = None;
         // A real follower has accepted the leader's epoch before it receives the snapshot.
         let last = self.shared.tree.read().last_zxid();
@@ -527,7 +533,7 @@ impl Server {
     ///
     /// # Errors
     /// When the disk fails.
-    pub fn close(mut self) -> Result<(), StorageError> {
+    pub(crate) fn close(mut self) -> Result<(), StorageError> {
         self.journal.close()?;
         self.flush()
     }
@@ -537,7 +543,7 @@ impl Server {
 ///
 /// # Errors
 /// When the disk fails.
-pub fn receive(
+pub(crate) fn receive(
     fs: &Arc<dyn FileSystem>,
     directories: &Directories,
     setup: &Setup,

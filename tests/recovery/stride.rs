@@ -4,6 +4,6 @@
 const STRIDE: usize = 7;
 
 /// The distance between the places that a sweep tries.
-pub fn stride() -> usize {
+pub(crate) fn stride() -> usize {
     std::env::var("SWEEP_STRIDE").map_or(STRIDE, |text| text.parse().expect("SWEEP_STRIDE is a number"))
 }

@@ -18,7 +18,7 @@ const LOG_HEADER_BYTES: u64 = 16;
 
 /// Statistics of the runs.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Counts {
+pub(crate) struct Counts {
     /// Workloads that were run.
     pub workloads: u64,
     /// Images that were recovered.
@@ -49,7 +49,7 @@ pub struct Counts {
 
 impl Counts {
     /// Returns the sum of both counts.
-    pub fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             workloads: self.workloads + other.workloads,
             images: self.images + other.images,
@@ -69,7 +69,7 @@ impl Counts {
 }
 
 /// A running workload.
-pub struct Workload {
+pub(crate) struct Workload {
     random: Random,
     setup: Setup,
     sim: SimFileSystem,
@@ -91,12 +91,12 @@ pub struct Workload {
 }
 
 /// The description of a lost write or another violated invariant.
-pub type Violation = String;
+pub(crate) type Violation = String;
 
 impl Workload {
     /// Creates a workload on an empty disk, which checks up to `images_per_moment` images per crash point. Even seeds simulate an ensemble
     /// member with several epochs.
-    pub fn new(seed: u64, images_per_moment: u64) -> Self {
+    pub(crate) fn new(seed: u64, images_per_moment: u64) -> Self {
         let mut random = Random(seed);
         let setup = Setup { is_member: seed.is_multiple_of(2), ..Setup::random(&mut random) };
         let sim = SimFileSystem::new();
@@ -107,7 +107,7 @@ impl Workload {
     }
 
     /// Like `new`, but with a disk store.
-    pub fn with_disk_store(seed: u64, images_per_moment: u64) -> Self {
+    pub(crate) fn with_disk_store(seed: u64, images_per_moment: u64) -> Self {
         let mut workload = Self { uses_disk_store: true, ..Self::new(seed, images_per_moment) };
         workload.setup.store = Some(workload.setup.random_store(&mut workload.random));
         workload
@@ -121,7 +121,7 @@ impl Workload {
     ///
     /// # Errors
     /// The first violation.
-    pub fn run(&mut self, steps: u64) -> Result<(), Violation> {
+    pub(crate) fn run(&mut self, steps: u64) -> Result<(), Violation> {
         let mut server = self.start(Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 })?;
         for _ in 0..steps {
             server = if self.uses_disk_store && self.random.once_in(3) { self.store_step(server) } else { self.step(server) }?;

@@ -41,7 +41,7 @@ fn archives_are_verified_and_restored() {
 }
 
 /// Since 0.4.0 an archive identifies its source by the content and the inode of `paddock-copy-id`. Unpacking has changed the inode.
-pub fn update_source_inode(archive: &Path, source: &Path) {
+pub(crate) fn update_source_inode(archive: &Path, source: &Path) {
     let id_file = source.join("data/version-2/paddock-copy-id");
     let Ok(metadata) = fs::metadata(id_file) else { return };
     for name in ["start.json", "progress.json"] {
@@ -54,7 +54,7 @@ pub fn update_source_inode(archive: &Path, source: &Path) {
 }
 
 /// Starts a server that an archiver can follow, and returns the port of its AdminServer too.
-pub fn serve_changes(dir: &Path) -> (Server, u16) {
+pub(crate) fn serve_changes(dir: &Path) -> (Server, u16) {
     let port = free_port();
     let hash = STANDARD.encode(Sha1::digest("super:secret"));
     let lines = format!("admin.serverPort={port}\nadmin.changes.enabled=true\nDigestAuthenticationProvider.superDigest=super:{hash}\n");
@@ -62,7 +62,7 @@ pub fn serve_changes(dir: &Path) -> (Server, u16) {
 }
 
 /// Starts an archiver for the archive in `dir/data`.
-pub fn start_archiver(dir: &Path, admin_port: u16, options: &[&str]) -> Daemon {
+pub(crate) fn start_archiver(dir: &Path, admin_port: u16, options: &[&str]) -> Daemon {
     let arguments = ["archive", "data", "--admin-server", &format!("127.0.0.1:{admin_port}"), "--interval", "100ms"];
     Daemon::start(dir, &[&arguments, options].concat(), &[("PADDOCK_ADMIN_AUTHORIZATION", "digest super:secret")])
 }

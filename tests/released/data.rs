@@ -19,14 +19,14 @@ const DATA_BYTES_MAX: usize = 64;
 const CLOSED_LOG_END: &[u8] = b"B\0\0\0\0\0\0\0\0\0\0\0\0";
 
 /// A session that may read every recorded znode.
-pub fn open(server: &Server) -> Session {
+pub(crate) fn open(server: &Server) -> Session {
     let host = Host { name: "127.0.0.1".to_owned(), port: server.port };
     let auth = vec![("digest".to_owned(), "reader:secret".to_owned())];
     Session::open(&[host], Options { auth, ..Options::default() }).expect("a session")
 }
 
 /// Compares every znode with the listing that clients of the release made.
-pub fn assert_znodes(session: &mut Session, listing: &Value) {
+pub(crate) fn assert_znodes(session: &mut Session, listing: &Value) {
     let recorded = listing["znodes"].as_object().expect("znodes");
     let (mut paths, mut count) = (vec!["/".to_owned()], 0);
     while let Some(path) = paths.pop() {
@@ -70,7 +70,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Tries to resume a session of a listing.
-pub fn resume(server: &Server, recorded: &Value) -> Result<Session, SessionError> {
+pub(crate) fn resume(server: &Server, recorded: &Value) -> Result<Session, SessionError> {
     let password = recorded["password"].as_str().expect("a password").as_bytes().chunks(2);
     let password = password.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hexadecimal digits"));
     let mut ticket = Ticket::new(recorded["timeout_ms"].as_i64().expect("a timeout") as i32);
@@ -81,7 +81,7 @@ pub fn resume(server: &Server, recorded: &Value) -> Result<Session, SessionError
 }
 
 /// The owners of the ephemerals can resume their sessions, with their passwords and timeouts.
-pub fn assert_sessions(server: &Server, listing: &Value) {
+pub(crate) fn assert_sessions(server: &Server, listing: &Value) {
     for recorded in listing["sessions"].as_array().expect("sessions") {
         let session = resume(server, recorded).expect("the session lives");
         assert_eq!(recorded["id"], session.id().0);

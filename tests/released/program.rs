@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub use paddock_test_ports::free_port;
+pub(crate) use paddock_test_ports::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -16,31 +16,31 @@ pub(crate) const PADDOCK: &str = env!("CARGO_BIN_EXE_paddock");
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a command to its end.
-pub fn run(arguments: &[&str]) -> Output {
+pub(crate) fn run(arguments: &[&str]) -> Output {
     run_in(Path::new("."), arguments)
 }
 
 /// Runs a command to completion in `dir`.
-pub fn run_in(dir: &Path, arguments: &[&str]) -> Output {
+pub(crate) fn run_in(dir: &Path, arguments: &[&str]) -> Output {
     Command::new(PADDOCK).args(arguments).current_dir(dir).stdin(Stdio::null()).output().expect("the binary runs")
 }
 
 /// Runs a command with `--json`, asserts that it succeeds, and parses its output.
-pub fn json_in(dir: &Path, arguments: &[&str]) -> Value {
+pub(crate) fn json_in(dir: &Path, arguments: &[&str]) -> Value {
     let output = run_in(dir, &[arguments, &["--json"]].concat());
     assert!(output.status.success(), "{arguments:?}: {output:?}");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {output:?}"))
 }
 
 /// A command that runs until it is dropped.
-pub struct Daemon {
+pub(crate) struct Daemon {
     process: Child,
     log: PathBuf,
 }
 
 impl Daemon {
     /// Starts the command in `dir`, with additional environment variables.
-    pub fn start(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
+    pub(crate) fn start(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Self {
         let log = dir.join("daemon.log");
         let output = File::create(&log).expect("the folder can be written");
         let mut command = Command::new(PADDOCK);
@@ -49,7 +49,7 @@ impl Daemon {
     }
 
     /// Polls `look` until its value satisfies `is_wanted`, and returns that value.
-    pub fn await_value(&mut self, look: impl Fn() -> Value, is_wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn await_value(&mut self, look: impl Fn() -> Value, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + 2 * START_TIMEOUT;
         loop {
             let value = look();
@@ -79,7 +79,7 @@ impl Drop for Daemon {
 }
 
 /// Status and body of the answer to an HTTP request without a body, such as `GET /`.
-pub fn http(port: u16, request: &str) -> (u64, String) {
+pub(crate) fn http(port: u16, request: &str) -> (u64, String) {
     let deadline = Instant::now() + START_TIMEOUT;
     let mut socket = loop {
         match TcpStream::connect(("127.0.0.1", port)) {
@@ -97,7 +97,7 @@ pub fn http(port: u16, request: &str) -> (u64, String) {
 }
 
 /// A server, killed when dropped.
-pub struct Server {
+pub(crate) struct Server {
     process: Child,
     /// The client port.
     pub port: u16,
@@ -106,7 +106,7 @@ pub struct Server {
 
 impl Server {
     /// Starts a server with the data directory `dir/data`, and with `lines` appended to its configuration.
-    pub fn launch(dir: &Path, lines: &str) -> Self {
+    pub(crate) fn launch(dir: &Path, lines: &str) -> Self {
         let port = free_port();
         let log = dir.join("log");
         let text = format!(
@@ -123,7 +123,7 @@ impl Server {
     }
 
     /// Like `launch`, but waits until the server serves clients.
-    pub fn start(dir: &Path, lines: &str) -> Self {
+    pub(crate) fn start(dir: &Path, lines: &str) -> Self {
         let mut server = Self::launch(dir, lines);
         await_serving(std::slice::from_mut(&mut server));
         server
@@ -134,7 +134,7 @@ impl Server {
     }
 
     /// Polls `holds` until it is true, and shows the server's log after a timeout.
-    pub fn await_condition(&self, what: &str, holds: impl Fn() -> bool) {
+    pub(crate) fn await_condition(&self, what: &str, holds: impl Fn() -> bool) {
         let deadline = Instant::now() + START_TIMEOUT;
         while !holds() {
             assert!(Instant::now() < deadline, "timed out waiting for {what}; {}", self.log());
@@ -143,7 +143,7 @@ impl Server {
     }
 
     /// Waits until the server exits without having served, and returns its log.
-    pub fn await_refusal(&mut self) -> String {
+    pub(crate) fn await_refusal(&mut self) -> String {
         let deadline = Instant::now() + START_TIMEOUT;
         while self.process.try_wait().expect("it is a child").is_none() {
             assert!(Instant::now() < deadline && !self.ask("srvr").contains("Mode: "), "the server has not refused; {}", self.log());
@@ -153,7 +153,7 @@ impl Server {
     }
 
     /// The answer to a four-letter word; empty when there is none.
-    pub fn ask(&self, word: &str) -> String {
+    pub(crate) fn ask(&self, word: &str) -> String {
         let mut answer = String::new();
         // Ignore connection errors, which callers see as a missing answer.
         let _ = TcpStream::connect(("127.0.0.1", self.port))
@@ -161,7 +161,7 @@ impl Server {
         answer
     }
 
-    pub fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 }
@@ -174,7 +174,7 @@ impl Drop for Server {
 }
 
 /// Waits until all servers serve clients. Fails immediately if a server exits, because the others may be waiting for it.
-pub fn await_serving(servers: &mut [Server]) {
+pub(crate) fn await_serving(servers: &mut [Server]) {
     let deadline = Instant::now() + START_TIMEOUT;
     while !servers.iter().all(|server| server.ask("srvr").contains("Mode: ")) {
         for server in &mut *servers {

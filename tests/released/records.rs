@@ -39,13 +39,13 @@ fn visit_below(path: &Path, mut visit: impl FnMut(&Path, &mut Entry<'_, Cursor<&
 }
 
 /// The top directory of each release.
-pub fn releases() -> Vec<PathBuf> {
+pub(crate) fn releases() -> Vec<PathBuf> {
     assert!(!ARCHIVES.is_empty(), "at least one release is recorded");
     ARCHIVES.keys().map(PathBuf::from).collect()
 }
 
 /// The file with this name, of each release whose interface is promised. Version 0.9.0 still has all interfaces of its predecessors.
-pub fn interfaces(name: &str) -> Vec<Value> {
+pub(crate) fn interfaces(name: &str) -> Vec<Value> {
     let is_promised = |version: &&String| version.split('.').map(|number| number.parse::<u32>().expect("a number")).ge([0, 9]);
     let files: Vec<Value> = ARCHIVES.keys().filter(is_promised).map(|version| read_json(Path::new(version).join(name))).collect();
     assert!(!files.is_empty(), "at least one release has recorded {name}");
@@ -53,7 +53,7 @@ pub fn interfaces(name: &str) -> Vec<Value> {
 }
 
 /// The file or directory with this name, of each release that has it.
-pub fn recorded(name: &str) -> Vec<PathBuf> {
+pub(crate) fn recorded(name: &str) -> Vec<PathBuf> {
     let mut paths: Vec<PathBuf> = releases().into_iter().map(|release| release.join(name)).collect();
     paths.retain(|path| {
         let mut exists = false;
@@ -64,19 +64,19 @@ pub fn recorded(name: &str) -> Vec<PathBuf> {
     paths
 }
 
-pub fn read_json(file: PathBuf) -> Value {
+pub(crate) fn read_json(file: PathBuf) -> Value {
     let mut text = String::new();
     visit_below(&file, |_, entry| _ = entry.read_to_string(&mut text).expect("text"));
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }
 
 /// Unpacks the content of a recorded directory into a new directory. The files get the present time.
-pub fn extract(recorded: &Path) -> TempDir {
+pub(crate) fn extract(recorded: &Path) -> TempDir {
     extract_as(recorded, "")
 }
 
 /// Unpacks a recorded data directory into the directory `data` of a new directory.
-pub fn unpack(recorded: &Path) -> TempDir {
+pub(crate) fn unpack(recorded: &Path) -> TempDir {
     extract_as(&recorded.join("data"), "data")
 }
 

@@ -24,17 +24,17 @@ fn unpack_member(member: &Path) -> TempDir {
 }
 
 /// Launches a member of an ensemble of three in each directory.
-pub fn launch(dirs: &[TempDir]) -> Vec<Server> {
+pub(crate) fn launch(dirs: &[TempDir]) -> Vec<Server> {
     launch_lazily(dirs).collect()
 }
 
 /// Like `launch`, but each member starts only when the iterator reaches it.
-pub fn launch_lazily(dirs: &[TempDir]) -> impl Iterator<Item = Server> {
+pub(crate) fn launch_lazily(dirs: &[TempDir]) -> impl Iterator<Item = Server> {
     (1..).zip(dirs).map(launcher(3))
 }
 
 /// Returns a function that launches a member with the given ID, in an ensemble of `voter_count` servers.
-pub fn launcher(voter_count: u8) -> impl Fn((u8, &TempDir)) -> Server {
+pub(crate) fn launcher(voter_count: u8) -> impl Fn((u8, &TempDir)) -> Server {
     let lines = (1..=voter_count).map(|id| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())).collect::<String>();
     move |(id, dir): (u8, &TempDir)| {
         fs::write(dir.path().join("data/myid"), format!("{id}\n")).expect("the folder can be written");
@@ -43,7 +43,7 @@ pub fn launcher(voter_count: u8) -> impl Fn((u8, &TempDir)) -> Server {
 }
 
 /// Launches the members, and waits until they serve.
-pub fn start(dirs: &[TempDir]) -> Vec<Server> {
+pub(crate) fn start(dirs: &[TempDir]) -> Vec<Server> {
     let mut servers = launch(dirs);
     await_serving(&mut servers);
     servers
@@ -95,7 +95,7 @@ fn a_lost_log_is_noticed_and_repaired_again() {
     }
 }
 
-pub fn empty_member() -> TempDir {
+pub(crate) fn empty_member() -> TempDir {
     let dir = TempDir::new().expect("a temporary folder");
     fs::create_dir(dir.path().join("data")).expect("the folder can be written");
     dir

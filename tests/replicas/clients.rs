@@ -27,7 +27,7 @@ const BEHIND_MAX_MS: i64 = TICK_MS / 2;
 const ANSWER_SYNC_LIMITS: i64 = 4;
 
 /// The reconfigurations that clients ask for, where reconfiguration is enabled.
-pub enum Reconfigs {
+pub(crate) enum Reconfigs {
     Any,
     To(String),
     None,
@@ -60,7 +60,7 @@ struct Client {
 }
 
 /// All clients, and what the checkers know.
-pub struct Clients {
+pub(crate) struct Clients {
     clients: Vec<Client>,
     of: BTreeMap<ConnectionId, usize>,
     pub session_ms: i32,
@@ -77,7 +77,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn new(seed: u64, count: usize) -> Self {
+    pub(crate) fn new(seed: u64, count: usize) -> Self {
         let clients = (0..count).map(|_| Client::default()).collect();
         Self {
             clients,
@@ -94,19 +94,19 @@ impl Clients {
     }
 
     /// Returns fresh clients that have seen no zxid, and whose connection ids and znode names do not collide with those of `self`.
-    pub fn successors(&self) -> Self {
+    pub(crate) fn successors(&self) -> Self {
         let Self { session_ms, next_slot, next_name, .. } = *self;
         Self { session_ms, next_slot, next_name, reconfigs: Reconfigs::None, ..Self::new(0, self.clients.len()) }
     }
 
     /// All replies and events, those of connections that are still open included.
-    pub fn promises(mut self) -> Promises {
+    pub(crate) fn promises(mut self) -> Promises {
         self.clients.iter_mut().for_each(|client| client.watches.end(&mut self.promises));
         self.promises
     }
 
     /// Every client without a pending request sends one.
-    pub fn act(&mut self, world: &mut World) {
+    pub(crate) fn act(&mut self, world: &mut World) {
         for index in 0..self.clients.len() {
             match (self.clients[index].connection, self.clients[index].asked.is_empty()) {
                 (None, _) => self.connect(index, world),
@@ -292,7 +292,7 @@ impl Clients {
     }
 
     /// A client gets a reply or an event.
-    pub fn told(&mut self, connection: ConnectionId, told: Told, world: &mut World) {
+    pub(crate) fn told(&mut self, connection: ConnectionId, told: Told, world: &mut World) {
         let Some(&index) = self.of.get(&connection) else { return };
         if self.clients[index].connection.is_none_or(|(_, current)| current != connection) {
             return;

@@ -13,20 +13,20 @@ use crate::requests::Read;
 use crate::world::{Event, Told, World};
 
 /// A read. It may wait for the write before it, whose xid is one less.
-pub struct Reading {
+pub(crate) struct Reading {
     pub session: SessionId,
     pub xid: i32,
     pub read: Read,
 }
 
 /// What a client sends.
-pub enum Sent {
+pub(crate) enum Sent {
     Write(Request),
     Read(Reading),
 }
 
 /// What a replica does to connections, in the order of its effects.
-pub enum Act {
+pub(crate) enum Act {
     Tell(ConnectionId, Told),
     Suspend(ConnectionId),
     Unsuspend(ConnectionId),
@@ -34,7 +34,7 @@ pub enum Act {
 }
 
 #[derive(Default)]
-pub struct Connection {
+pub(crate) struct Connection {
     /// Requests that are not executed yet.
     unread: VecDeque<Sent>,
     /// The xid of the newest write that has no reply yet.
@@ -47,22 +47,22 @@ pub struct Connection {
 }
 
 /// Reads that wait for a write, by connection and by the xid of that write.
-pub type Behind = BTreeMap<(ConnectionId, i32), Reading>;
+pub(crate) type Behind = BTreeMap<(ConnectionId, i32), Reading>;
 
 /// Answers a read, and sets its watch.
-pub fn look(tree: &DataTree, watches: WatchAccess<'_>, connection: ConnectionId, Reading { session, xid, read }: &Reading) -> Told {
+pub(crate) fn look(tree: &DataTree, watches: WatchAccess<'_>, connection: ConnectionId, Reading { session, xid, read }: &Reading) -> Told {
     let ((op, body), mut frame) = (read.encode(), Vec::new());
     ReadContext::new(tree, watches, (connection.slot, *session), &[], false).answer(*xid, op, &body, &mut frame);
     Told::Read { xid: *xid, zxid: tree.last_zxid(), frame }
 }
 
 impl World {
-    pub fn connect_client(&mut self, node: usize, connection: ConnectionId) {
+    pub(crate) fn connect_client(&mut self, node: usize, connection: ConnectionId) {
         self.nodes[node].connections.insert(connection, Connection::default());
     }
 
     /// Removes a connection and its watches. Returns false if it was already removed.
-    pub fn end(&mut self, node: usize, connection: ConnectionId) -> bool {
+    pub(crate) fn end(&mut self, node: usize, connection: ConnectionId) -> bool {
         let own = &mut self.nodes[node];
         own.behind.retain(|(of, _), _| *of != connection);
         own.shared.watches.lock().remove_watcher(connection.slot);
@@ -70,13 +70,13 @@ impl World {
     }
 
     /// For how long a connection has been suspended, ms.
-    pub fn suspended_ms(&self, node: usize, connection: ConnectionId) -> Option<i64> {
+    pub(crate) fn suspended_ms(&self, node: usize, connection: ConnectionId) -> Option<i64> {
         let own = self.nodes[node].connections.get(&connection).filter(|own| !own.is_closed)?;
         own.held.as_ref().map(|(since, _)| self.now - since)
     }
 
     /// Receives a request. Some writes bypass a suspension, as if the server had read them just before it.
-    pub fn receive(&mut self, node: usize, connection: ConnectionId, sent: Sent) {
+    pub(crate) fn receive(&mut self, node: usize, connection: ConnectionId, sent: Sent) {
         let was_read = self.random.chance(30);
         let Some(own) = self.nodes[node].connections.get_mut(&connection).filter(|own| !own.is_closed) else { return };
         match sent {
@@ -97,7 +97,7 @@ impl World {
     }
 
     /// Executes the requests of a connection, unless it is suspended or a read has to wait for the lease.
-    pub fn execute(&mut self, node: usize, connection: ConnectionId) {
+    pub(crate) fn execute(&mut self, node: usize, connection: ConnectionId) {
         loop {
             let (has_lease, shared) = (self.now <= self.nodes[node].lease_until_ms, Arc::clone(&self.nodes[node].shared));
             let Some(own) = self.nodes[node].connections.get_mut(&connection).filter(|own| own.held.is_none() && !own.is_closed) else {
@@ -117,14 +117,14 @@ impl World {
     }
 
     /// Schedules the queued requests that this turn may have unblocked.
-    pub fn wake_connections(&mut self, node: usize) {
+    pub(crate) fn wake_connections(&mut self, node: usize) {
         let waiting = self.nodes[node].connections.iter().filter(|(_, own)| own.held.is_none() && !own.unread.is_empty());
         for connection in waiting.map(|(&connection, _)| connection).collect::<Vec<_>>() {
             self.at(self.now, Event::Execute { node, connection });
         }
     }
 
-    pub fn act(&mut self, node: usize, act: Act) {
+    pub(crate) fn act(&mut self, node: usize, act: Act) {
         match act {
             Act::Tell(connection, told) => self.tell(node, connection, told),
             Act::Suspend(connection) => {
@@ -149,7 +149,7 @@ impl World {
     }
 
     /// Closes all client connections of a crashed server.
-    pub fn drop_connections(&mut self, node: usize) {
+    pub(crate) fn drop_connections(&mut self, node: usize) {
         for connection in self.nodes[node].connections.keys().copied().collect::<Vec<_>>() {
             self.tell(node, connection, Told::Closed);
             self.end(node, connection);

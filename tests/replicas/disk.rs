@@ -14,13 +14,13 @@ use paddock::zab::{HistorySlice, Input, Recovered};
 use crate::harm;
 use crate::store::Store;
 
-pub type History = Vec<(Zxid, Bytes)>;
+pub(crate) type History = Vec<(Zxid, Bytes)>;
 
 /// A prefix of the history, and the txn after which its tree was corrupted, if any.
-pub type Snapshot = (History, Option<Zxid>);
+pub(crate) type Snapshot = (History, Option<Zxid>);
 
 /// A write in the queue.
-pub enum Write {
+pub(crate) enum Write {
     Append(Zxid, Bytes),
     AcceptedEpoch(Epoch),
     CurrentEpoch(Epoch),
@@ -32,7 +32,7 @@ pub enum Write {
 }
 
 #[derive(Default)]
-pub struct Disk {
+pub(crate) struct Disk {
     pub accepted_epoch: Option<Epoch>,
     current_epoch: Option<Epoch>,
     history: History,
@@ -57,43 +57,43 @@ const BAD_SNAPSHOT: u32 = 5;
 const LAST_BYTE_OF_TIME: usize = 27;
 
 /// Result of a finished write, for the replica.
-pub struct Done {
+pub(crate) struct Done {
     pub answer: Input,
     /// The tree and sessions that replace the applied state, if any.
     pub reload: Option<(DataTree, Vec<(SessionId, i32)>)>,
 }
 
 impl Disk {
-    pub fn push(&mut self, write: Write) {
+    pub(crate) fn push(&mut self, write: Write) {
         self.queue.push_back(write);
     }
 
-    pub fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.queue.is_empty()
     }
 
-    pub fn is_harmed(&self) -> bool {
+    pub(crate) fn is_harmed(&self) -> bool {
         self.is_corrupt || (self.current_epoch <= Some(Epoch(0)) && self.end == Zxid::ZERO)
     }
 
     /// A copy of the files of a server with the memory store.
-    pub fn backup(&self) -> Self {
+    pub(crate) fn backup(&self) -> Self {
         Self { history: self.history.clone(), queue: VecDeque::new(), store: None, ..*self }
     }
 
-    pub fn wipe(&mut self, seed: u64) {
+    pub(crate) fn wipe(&mut self, seed: u64) {
         *self = Self { store: self.store.as_ref().map(|_| Store::new(seed)), ..Self::default() };
     }
 
     /// Simulates a server that detects corruption at startup, and continues with only its epoch files.
-    pub fn discard_corrupt_files(&mut self, seed: u64) {
+    pub(crate) fn discard_corrupt_files(&mut self, seed: u64) {
         let epochs = (self.accepted_epoch, self.current_epoch);
         self.wipe(seed);
         ((self.accepted_epoch, self.current_epoch), self.is_corrupt) = (epochs, true);
     }
 
     /// Corrupts the timestamp of the newest create or setData txn, bypassing its checksum. Checks that replay detects the digest mismatch.
-    pub fn rot(&mut self, seed: u64) {
+    pub(crate) fn rot(&mut self, seed: u64) {
         let is_write = |payload: &Bytes| matches!(Txn::decode(payload).expect("a txn").body, Body::SetData(_) | Body::Create(_));
         let Some(last) = self.history.iter().rposition(|(_, payload)| is_write(payload)) else { return };
         let mut restored = Restored::new(1, OwnerRules::default(), true);
@@ -107,14 +107,14 @@ impl Disk {
     }
 
     /// Corrupts the tree of a memory store that has at least one txn. Returns whether the tree is now corrupt.
-    pub fn falsify(&mut self) -> bool {
+    pub(crate) fn falsify(&mut self) -> bool {
         if self.store.is_none() && self.false_after.is_none() {
             self.false_after = self.history.last().map(|(zxid, _)| *zxid);
         }
         self.false_after.is_some()
     }
 
-    pub fn crash(&mut self) {
+    pub(crate) fn crash(&mut self) {
         if let Some(store) = &mut self.store {
             store.crash();
             // The store has committed txns that the local log lacks. A real server then writes a snapshot of the store at startup.
@@ -128,7 +128,7 @@ impl Disk {
     }
 
     /// Carries out the next write. `applied` is the end of the state in memory.
-    pub fn step(&mut self, applied: Zxid) -> Option<Done> {
+    pub(crate) fn step(&mut self, applied: Zxid) -> Option<Done> {
         let (answer, reload) = match self.queue.pop_front()? {
             Write::Append(zxid, payload) => {
                 self.history.push((zxid, payload));
@@ -183,7 +183,7 @@ impl Disk {
     }
 
     /// The state after a replay of the history.
-    pub fn state(&self) -> (DataTree, Vec<(SessionId, i32)>) {
+    pub(crate) fn state(&self) -> (DataTree, Vec<(SessionId, i32)>) {
         self.state_to(Zxid(i64::MAX))
     }
 
@@ -205,18 +205,18 @@ impl Disk {
     }
 
     /// Whether replaying the log without the injected corruption reproduces the leaders' digests.
-    pub fn has_right_digests(&self) -> bool {
+    pub(crate) fn has_right_digests(&self) -> bool {
         let mut restored = Restored::new(1, OwnerRules::default(), true);
         self.history.iter().for_each(|(_, payload)| restored.txn(payload).expect("a txn"));
         restored.digest_mismatches() == 0
     }
 
     /// Everything that is durable.
-    pub fn history(&self) -> &History {
+    pub(crate) fn history(&self) -> &History {
         &self.history
     }
 
-    pub fn recovered(&self, recent: usize) -> Recovered {
+    pub(crate) fn recovered(&self, recent: usize) -> Recovered {
         let (accepted_epoch, current_epoch, last_zxid) = (self.accepted_epoch, self.current_epoch, self.end);
         let recent = self.history[self.history.len().saturating_sub(recent)..].to_vec();
         let is_corrupt = self.is_corrupt;
@@ -225,14 +225,14 @@ impl Disk {
 
     /// The history up to an applied txn, for use as a snapshot. Includes queued appends, because a leader may apply a txn before its own
     /// disk has written it.
-    pub fn history_to(&self, zxid: Zxid) -> History {
+    pub(crate) fn history_to(&self, zxid: Zxid) -> History {
         let waiting =
             self.queue.iter().filter_map(|write| if let Write::Append(zxid, payload) = write { Some((zxid, payload)) } else { None });
         let all = self.history.iter().map(|(zxid, payload)| (zxid, payload)).chain(waiting);
         all.filter(|(other, _)| **other <= zxid).map(|(zxid, payload)| (*zxid, payload.clone())).collect()
     }
 
-    pub fn read(&self, after: Zxid, count: usize) -> Option<HistorySlice> {
+    pub(crate) fn read(&self, after: Zxid, count: usize) -> Option<HistorySlice> {
         let first = self.history.iter().position(|(zxid, _)| *zxid >= after)?;
         let begins_exactly = self.history[first].0 == after;
         let behind = self.history[first..].iter().filter(|(zxid, _)| *zxid > after);

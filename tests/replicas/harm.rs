@@ -15,14 +15,14 @@ use crate::world::{Node, World};
 const FALSIFIED: &str = "/zookeeper";
 
 /// Builds a txn that is never logged. Applying it simulates a snapshot at `zxid` with a wrong value and a self-consistent digest.
-pub fn falsification(zxid: Zxid) -> Vec<u8> {
+pub(crate) fn falsification(zxid: Zxid) -> Vec<u8> {
     let header = TxnHeader { client_id: 0, cxid: 0, zxid: zxid.0, time: 0, type_: OpCode::SET_DATA.0 };
     let body = Body::SetData(SetDataTxn { path: Some(FALSIFIED.into()), data: Some(b"wrong".as_slice().into()), version: 1 });
     txn::encode(&header, &body, None).to_vec()
 }
 
 /// The zxid at which this tree was corrupted, or 0.
-pub fn falsified_at(tree: &DataTree) -> i64 {
+pub(crate) fn falsified_at(tree: &DataTree) -> i64 {
     tree.get(FALSIFIED).expect("it is always there").stat().mzxid
 }
 
@@ -32,7 +32,7 @@ fn is_harmed(node: &Node) -> bool {
 }
 
 /// Injects a disk fault into an intact server, if the other intact servers form a quorum. Returns whether it did.
-pub fn strike(world: &mut World, node: usize) -> bool {
+pub(crate) fn strike(world: &mut World, node: usize) -> bool {
     let unharmed = (0..world.nodes.len()).filter(|&other| other != node && !is_harmed(&world.nodes[other]));
     let unharmed: BTreeSet<ServerId> = unharmed.map(|other| ServerId(other as i64 + 1)).collect();
     if !world.membership.contains_quorum(&unharmed) || is_harmed(&world.nodes[node]) {

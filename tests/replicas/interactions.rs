@@ -19,7 +19,7 @@ struct Run {
     has_load: bool,
 }
 
-pub fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
+pub(crate) fn run(seed: u64, variant: Variant, trace: bool) -> [usize; 5] {
     let world = World::with_health(seed, Variant { changes: seed % 4 < 2, ..variant }, trace);
     let mut run = Run { all: (0..world.nodes.len()).collect(), world, clients: Clients::new(seed, 4), has_load: true };
     run.clients.session_ms = 8000;

@@ -8,25 +8,25 @@ use crate::random::Random;
 use crate::requests::Part;
 
 /// The text of a membership: some servers vote, some observe.
-pub fn text(voters: &[usize], observers: &[usize]) -> String {
+pub(crate) fn text(voters: &[usize], observers: &[usize]) -> String {
     let line = |id: &usize, role| format!("server.{id}=10.0.0.{id}:2888:3888:{role};10.0.0.{id}:2181");
     let voters = voters.iter().map(|id| line(id, "participant"));
     voters.chain(observers.iter().map(|id| line(id, "observer"))).collect::<Vec<_>>().join("\n")
 }
 
 /// The first configuration: some servers vote, the later ones observe.
-pub fn first(voters: usize, count: usize) -> Configuration {
+pub(crate) fn first(voters: usize, count: usize) -> Configuration {
     let ids: Vec<usize> = (1..=count).collect();
     parse(&text(&ids[..voters], &ids[voters..]))
 }
 
-pub fn parse(text: &str) -> Configuration {
+pub(crate) fn parse(text: &str) -> Configuration {
     let (members, _) = Members::parse(text.as_bytes()).expect("a membership");
     configuration(&members, 0)
 }
 
 /// Builds a reconfig request with random voters and observers.
-pub fn change(count: usize, random: &mut Random) -> Part {
+pub(crate) fn change(count: usize, random: &mut Random) -> Part {
     let mut ids: Vec<usize> = (1..=count).collect();
     for index in (1..count).rev() {
         ids.swap(index, random.between(0, index as i64) as usize);

@@ -12,10 +12,10 @@ use paddock::tree::watch::EventType;
 use crate::requests::{CONFIG, Part};
 
 /// Precedes the sequence number in a sequential znode's name, and occurs in no other name.
-pub const SEQUENTIAL: char = 'q';
+pub(crate) const SEQUENTIAL: char = 'q';
 
 #[derive(Default)]
-pub struct Znode {
+pub(crate) struct Znode {
     /// The session of an ephemeral, or 0.
     pub owner: i64,
     pub version: i32,
@@ -25,7 +25,7 @@ pub struct Znode {
 }
 
 /// Result of one txn.
-pub struct Done {
+pub(crate) struct Done {
     /// The session and the cxid of its request.
     pub asked_by: (SessionId, i32),
     pub created: Vec<String>,
@@ -38,7 +38,7 @@ pub struct Done {
 
 impl Done {
     /// Whether the txn can be the outcome of this write. A failed write leaves only its cxid, which other connections use too.
-    pub fn fits(&self, xid: i32, parts: &[Part]) -> bool {
+    pub(crate) fn fits(&self, xid: i32, parts: &[Part]) -> bool {
         let writes = parts.iter().filter(|part| !matches!(part, Part::Check { .. }));
         let fits = |(part, (path, data)): (&Part, &(String, Option<Vec<u8>>))| match part {
             Part::Create { .. } => self.created.contains(path) && path.starts_with(part.path()),
@@ -51,7 +51,7 @@ impl Done {
     }
 }
 
-pub struct Model {
+pub(crate) struct Model {
     pub znodes: BTreeMap<String, Znode>,
     /// What happened to each path, in order.
     pub changes: BTreeMap<String, Vec<(Zxid, EventType)>>,
@@ -65,7 +65,7 @@ pub struct Model {
     pub member_changes: usize,
 }
 
-pub fn parent_of(path: &str) -> &str {
+pub(crate) fn parent_of(path: &str) -> &str {
     match path.rfind('/') {
         Some(0) | None => "/",
         Some(end) => &path[..end],
@@ -86,7 +86,7 @@ fn parts(txn: Txn<'_>) -> Vec<Body<'_>> {
 }
 
 impl Model {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let znodes = [("/".to_owned(), Znode::default())].into();
         Self {
             znodes,
@@ -99,7 +99,7 @@ impl Model {
         }
     }
 
-    pub fn apply(&mut self, zxid: Zxid, payload: &[u8]) -> Done {
+    pub(crate) fn apply(&mut self, zxid: Zxid, payload: &[u8]) -> Done {
         let txn = Txn::decode(payload).expect("a txn");
         let (session, before) = (txn.header.client_id, self.change_count);
         let asked_by = (SessionId(session), txn.header.cxid);
@@ -183,12 +183,12 @@ impl Model {
     }
 
     /// The ephemerals of a session.
-    pub fn owned_by(&self, session: i64) -> BTreeSet<String> {
+    pub(crate) fn owned_by(&self, session: i64) -> BTreeSet<String> {
         self.znodes.iter().filter(|(_, znode)| znode.owner == session && session != 0).map(|(path, _)| path.clone()).collect()
     }
 
     /// Checks that a server has exactly these znodes.
-    pub fn compare(&self, tree: &DataTree) {
+    pub(crate) fn compare(&self, tree: &DataTree) {
         if !self.members.is_empty() {
             let shown = tree.get(CONFIG).and_then(|znode| znode.data().map(Vec::from)).unwrap_or_default();
             let shown = shown.as_slice();

@@ -13,7 +13,7 @@ use crate::requests::{Found, Part, Query, Read, is_sequential};
 use crate::watches::Kind;
 
 /// A write that was answered.
-pub struct Written {
+pub(crate) struct Written {
     pub zxid: Zxid,
     pub asked_by: (SessionId, i32),
     pub parts: Vec<Part>,
@@ -22,7 +22,7 @@ pub struct Written {
 }
 
 /// A watch that fired.
-pub struct Fired {
+pub(crate) struct Fired {
     pub zxid: Zxid,
     pub event: EventType,
     pub path: String,
@@ -32,7 +32,7 @@ pub struct Fired {
 }
 
 /// A watch that did not fire as long as its connection lasted.
-pub struct Quiet {
+pub(crate) struct Quiet {
     pub path: String,
     pub kind: Kind,
     /// The zxid of the reply that set it.
@@ -42,7 +42,7 @@ pub struct Quiet {
 }
 
 #[derive(Default)]
-pub struct Promises {
+pub(crate) struct Promises {
     /// The writes that each session sent, with their xids, in order.
     pub sent: BTreeMap<SessionId, VecDeque<(i32, Vec<Part>)>>,
     pub writes: Vec<Written>,
@@ -132,7 +132,7 @@ fn take_until<T>(items: &mut Peekable<impl Iterator<Item = T>>, is_due: impl Fn(
 
 impl Promises {
     /// Checks everything against the history of all servers; returns the model of the znodes after it.
-    pub fn check(mut self, history: &History) -> Model {
+    pub(crate) fn check(mut self, history: &History) -> Model {
         self.writes.sort_by_key(|written| written.zxid);
         self.reads.sort_by_key(|(zxid, _, _)| *zxid);
         self.closed.sort();

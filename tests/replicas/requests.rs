@@ -13,12 +13,12 @@ use crate::random::Random;
 /// Znodes that all clients create, change, delete and watch.
 const SHARED: [&str; 4] = ["/w0", "/w1", "/w2", "/w3"];
 /// Shows the members of the ensemble.
-pub const CONFIG: &str = "/zookeeper/config";
+pub(crate) const CONFIG: &str = "/zookeeper/config";
 /// Length, xid, zxid and error code of a reply.
 const HEADER_BYTES: usize = 20;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Part {
+pub(crate) enum Part {
     Create {
         path: String,
         flags: i32,
@@ -41,7 +41,7 @@ pub enum Part {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Query {
+pub(crate) enum Query {
     Data,
     Exists,
     Children,
@@ -49,7 +49,7 @@ pub enum Query {
 
 /// A read, and whether it sets a watch.
 #[derive(Clone, Debug)]
-pub struct Read {
+pub(crate) struct Read {
     pub query: Query,
     pub path: String,
     pub watch: bool,
@@ -57,23 +57,23 @@ pub struct Read {
 
 /// Result of a read.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Found {
+pub(crate) enum Found {
     Nothing,
     Data(Vec<u8>, i32),
     Version(i32),
     Children(BTreeSet<String>),
 }
 
-pub fn is_ephemeral(flags: i32) -> bool {
+pub(crate) fn is_ephemeral(flags: i32) -> bool {
     flags & 1 != 0
 }
 
-pub fn is_sequential(flags: i32) -> bool {
+pub(crate) fn is_sequential(flags: i32) -> bool {
     flags & 2 != 0
 }
 
 impl Part {
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         match self {
             Self::Create { path, .. } | Self::Delete { path } | Self::Set { path, .. } | Self::Check { path, .. } => path,
             Self::Reconfig { .. } => CONFIG,
@@ -104,7 +104,7 @@ impl Part {
 }
 
 /// One part is an ordinary write, several are a multi.
-pub fn encode(parts: &[Part]) -> (OpCode, Vec<u8>) {
+pub(crate) fn encode(parts: &[Part]) -> (OpCode, Vec<u8>) {
     if let [part] = parts {
         return part.encode();
     }
@@ -123,7 +123,7 @@ fn shared(random: &mut Random) -> String {
 }
 
 /// Builds a random write. `number` must be unique, because it is used in znode names.
-pub fn write(random: &mut Random, number: u64) -> Vec<Part> {
+pub(crate) fn write(random: &mut Random, number: u64) -> Vec<Part> {
     let is_ephemeral = random.chance(30);
     let flags = i32::from(is_ephemeral);
     let kind = if is_ephemeral { 'e' } else { 'p' };
@@ -154,14 +154,14 @@ fn multi(random: &mut Random, number: u64) -> Vec<Part> {
     parts
 }
 
-pub fn read(random: &mut Random) -> Read {
+pub(crate) fn read(random: &mut Random) -> Read {
     let query = random.pick(&[Query::Data, Query::Exists, Query::Children]).expect("there are some");
     let path = if random.chance(15) { "/".into() } else { shared(random) };
     Read { query, path, watch: random.chance(60) }
 }
 
 impl Read {
-    pub fn encode(&self) -> (OpCode, Vec<u8>) {
+    pub(crate) fn encode(&self) -> (OpCode, Vec<u8>) {
         let (path, watch) = (Some(self.path.as_str().into()), self.watch);
         match self.query {
             Query::Data => (OpCode::GET_DATA, requests::GetDataRequest { path, watch }.to_vec()),
@@ -171,7 +171,7 @@ impl Read {
     }
 
     /// Decodes the frame of the reply.
-    pub fn decode(&self, frame: &[u8]) -> Found {
+    pub(crate) fn decode(&self, frame: &[u8]) -> Found {
         let (header, body) = frame.split_at(HEADER_BYTES);
         let error = i32::from_be_bytes(*header.last_chunk().expect("a header"));
         if ErrorCode(error) == ErrorCode::NO_NODE {

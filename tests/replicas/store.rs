@@ -16,7 +16,7 @@ use crate::disk::History;
 use crate::random::Random;
 use crate::requests;
 
-pub struct Store {
+pub(crate) struct Store {
     engine: Model,
     cache_bytes: usize,
     random: Random,
@@ -35,7 +35,7 @@ fn load_subtree(loader: &mut Loader, tree: &DataTree, path: &str) {
 }
 
 impl Store {
-    pub fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         let (engine, mut random) = (Model::default(), Random::new(seed));
         let mut loader = Loader::new(Arc::new(engine.clone()));
         loader.predefined();
@@ -45,17 +45,17 @@ impl Store {
     }
 
     /// The zxid of the engine's last batch.
-    pub fn zxid(&self) -> Zxid {
+    pub(crate) fn zxid(&self) -> Zxid {
         Head::read(&self.engine).expect("every batch has the head").zxid
     }
 
     /// Drops a random number of the newest unflushed batches.
-    pub fn crash(&mut self) {
+    pub(crate) fn crash(&mut self) {
         self.engine = self.engine.crashed(self.random.next());
         self.fetches.clear();
     }
 
-    pub fn install(&mut self, (tree, sessions): &State) {
+    pub(crate) fn install(&mut self, (tree, sessions): &State) {
         (self.engine, self.loaded) = (Model::default(), tree.last_zxid());
         let mut loader = Loader::new(Arc::new(self.engine.clone()));
         sessions.iter().for_each(|&(id, timeout_ms)| loader.session(id, timeout_ms));
@@ -64,7 +64,7 @@ impl Store {
     }
 
     /// Opens the engine's state, and replays the later txns up to `to` into the in-memory layer.
-    pub fn state(&self, history: &History, to: Zxid) -> State {
+    pub(crate) fn state(&self, history: &History, to: Zxid) -> State {
         let options = DiskOptions { seed: 1, rules: OwnerRules::default(), digest_enabled: true, cache_bytes: self.cache_bytes };
         let (mut tree, sessions) = DataTree::open(Arc::new(self.engine.clone()), options).expect("a sound store");
         let (mut sessions, from) = (BTreeMap::from_iter(sessions), tree.last_zxid());
@@ -81,7 +81,7 @@ impl Store {
     }
 
     /// Does what other threads do between two turns of the replica.
-    pub fn between_turns(&mut self, tree: &mut DataTree) {
+    pub(crate) fn between_turns(&mut self, tree: &mut DataTree) {
         match self.random.between(0, 199) {
             0 => self.engine.flush(),
             1..4 => self.engine.set_refusing(self.random.chance(30)),
@@ -113,7 +113,7 @@ impl Store {
     }
 
     /// Checks the engine and the tree over it against the final history. Returns the number of batches that were checked.
-    pub fn check(&self, tree: &DataTree, history: &History) -> usize {
+    pub(crate) fn check(&self, tree: &DataTree, history: &History) -> usize {
         // Skip zxids with counter 0, which mark the start of an epoch and have no txn.
         for written in self.written.iter().filter(|zxid| zxid.epoch().zxid() != **zxid) {
             assert!(

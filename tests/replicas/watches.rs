@@ -9,14 +9,14 @@ use crate::promises::{Fired, Promises, Quiet};
 use crate::requests::{Found, Query, Read};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Set by `getData` or `exists`.
     Data,
     Child,
 }
 
 impl Kind {
-    pub fn concerns(self, event: EventType) -> bool {
+    pub(crate) fn concerns(self, event: EventType) -> bool {
         match event {
             EventType::NodeDeleted => true,
             EventType::NodeChildrenChanged => self == Self::Child,
@@ -32,13 +32,13 @@ struct Waiting {
 }
 
 #[derive(Default)]
-pub struct Watches {
+pub(crate) struct Watches {
     waiting: BTreeMap<(String, Kind), Waiting>,
 }
 
 impl Watches {
     /// Records the watch that an answered read has set, if any.
-    pub fn answered(&mut self, read: &Read, found: &Found, zxid: Zxid) {
+    pub(crate) fn answered(&mut self, read: &Read, found: &Found, zxid: Zxid) {
         // A znode that is not there can only be watched by `exists`.
         if read.watch && (read.query == Query::Exists || *found != Found::Nothing) {
             let kind = if read.query == Query::Children { Kind::Child } else { Kind::Data };
@@ -47,11 +47,11 @@ impl Watches {
     }
 
     /// A reply arrived: the events of all txns that it reflects must have arrived before it.
-    pub fn seen(&mut self, zxid: Zxid) {
+    pub(crate) fn seen(&mut self, zxid: Zxid) {
         self.waiting.values_mut().for_each(|waiting| waiting.seen = zxid);
     }
 
-    pub fn fire(&mut self, zxid: Zxid, event: EventType, path: &str, promises: &mut Promises) {
+    pub(crate) fn fire(&mut self, zxid: Zxid, event: EventType, path: &str, promises: &mut Promises) {
         let mut is_awaited = false;
         for kind in [Kind::Data, Kind::Child].into_iter().filter(|kind| kind.concerns(event)) {
             let Some(Waiting { since, seen }) = self.waiting.remove(&(path.to_owned(), kind)) else { continue };
@@ -63,7 +63,7 @@ impl Watches {
     }
 
     /// Records the watches that had not fired when the connection closed.
-    pub fn end(&mut self, promises: &mut Promises) {
+    pub(crate) fn end(&mut self, promises: &mut Promises) {
         let ended = std::mem::take(&mut self.waiting).into_iter();
         promises.quiet.extend(ended.map(|((path, kind), Waiting { since, seen })| Quiet { path, kind, since, seen }));
     }

@@ -23,18 +23,18 @@ use crate::random::Random;
 use crate::store::Store;
 use crate::{harm, members};
 
-pub const TICK_MS: i64 = 100;
+pub(crate) const TICK_MS: i64 = 100;
 /// Maximum number of events in a run.
 const EVENTS_MAX: u64 = 2_000_000;
 /// Link ids on the leader's side start here, which distinguishes them from the learners' ids.
 const LEADER_LINKS: u64 = 1 << 32;
 
 /// The paths that a write created, or the error and the index of the part that failed.
-pub type Answer = Result<Vec<String>, (ErrorCode, usize)>;
+pub(crate) type Answer = Result<Vec<String>, (ErrorCode, usize)>;
 
 /// A reply or an event for a client.
 #[derive(Clone, Debug)]
-pub enum Told {
+pub(crate) enum Told {
     Opened(Arc<SessionCell>),
     Refused,
     Closed,
@@ -57,7 +57,7 @@ pub enum Told {
     },
 }
 
-pub enum Event {
+pub(crate) enum Event {
     Input {
         node: usize,
         run: u64,
@@ -191,11 +191,11 @@ impl Effects for Turn {
 }
 
 /// The znodes below the root.
-pub fn names(tree: &DataTree) -> Vec<String> {
+pub(crate) fn names(tree: &DataTree) -> Vec<String> {
     tree.get("/").expect("the root").child_names().into_iter().map(Into::into).collect()
 }
 
-pub struct Node {
+pub(crate) struct Node {
     pub replica: Option<Replica>,
     pub shared: Arc<Shared>,
     pub run: u64,
@@ -223,7 +223,7 @@ struct Link {
 
 /// What a run simulates in addition to crashes and network faults.
 #[derive(Clone, Copy)]
-pub struct Variant {
+pub(crate) struct Variant {
     /// Clients reconfigure the ensemble.
     pub changes: bool,
     /// Three servers in four have a disk store.
@@ -232,7 +232,7 @@ pub struct Variant {
     pub has_harm: bool,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub now: i64,
     pub random: Random,
     pub nodes: Vec<Node>,
@@ -279,14 +279,14 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, variant: Variant, trace: bool) -> Self {
+    pub(crate) fn new(seed: u64, variant: Variant, trace: bool) -> Self {
         let mut world = Self::stopped(seed, variant, trace);
         (0..world.nodes.len()).for_each(|node| world.start(node));
         world
     }
 
     /// Servers with health checks and the default settings, and with time limits in about the default proportions. None runs yet.
-    pub fn with_health(seed: u64, variant: Variant, trace: bool) -> Self {
+    pub(crate) fn with_health(seed: u64, variant: Variant, trace: bool) -> Self {
         let mut world = Self::stopped(seed, variant, trace);
         world.timing =
             Timing { leader_timeout_ms: 200, report_interval_ms: 200, sync_limit_ticks: 40, init_limit_ticks: 40, ..world.timing };
@@ -350,13 +350,13 @@ impl World {
         world
     }
 
-    pub fn say(&self, text: impl FnOnce() -> String) {
+    pub(crate) fn say(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:>7} {}", self.now, text());
         }
     }
 
-    pub fn at(&mut self, time: i64, event: Event) {
+    pub(crate) fn at(&mut self, time: i64, event: Event) {
         self.sequence += 1;
         self.events.insert((time.max(self.now), self.sequence), event);
     }
@@ -366,7 +366,7 @@ impl World {
     }
 
     /// Handles events up to `until`. Returns early with a client, workload or fault event, which the caller must handle.
-    pub fn run_until(&mut self, until: i64) -> Option<Event> {
+    pub(crate) fn run_until(&mut self, until: i64) -> Option<Event> {
         while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((time, _), event) = entry.remove_entry();
             self.now = time;
@@ -400,7 +400,7 @@ impl World {
 
     // Servers.
 
-    pub fn start(&mut self, node: usize) {
+    pub(crate) fn start(&mut self, node: usize) {
         if self.nodes[node].replica.is_some() {
             return;
         }
@@ -457,7 +457,7 @@ impl World {
     }
 
     /// There is a new connection between two election ports: the last notification is sent again.
-    pub fn reach(&mut self, from: usize, to: usize) {
+    pub(crate) fn reach(&mut self, from: usize, to: usize) {
         if self.nodes[from].replica.is_none() || self.nodes[to].replica.is_none() || self.cut.contains(&(from, to)) {
             return;
         }
@@ -467,7 +467,7 @@ impl World {
         }
     }
 
-    pub fn crash(&mut self, node: usize) {
+    pub(crate) fn crash(&mut self, node: usize) {
         if self.nodes[node].replica.take().is_none() {
             return;
         }
@@ -490,7 +490,7 @@ impl World {
     }
 
     /// Isolates a server, and breaks its connections.
-    pub fn isolate(&mut self, node: usize) {
+    pub(crate) fn isolate(&mut self, node: usize) {
         self.say(|| format!("{node} is cut off"));
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
             self.cut.extend([(node, peer), (peer, node)]);
@@ -502,7 +502,7 @@ impl World {
     }
 
     /// Breaks one of a server's links. The server can reconnect immediately.
-    pub fn break_a_link(&mut self, node: usize) {
+    pub(crate) fn break_a_link(&mut self, node: usize) {
         if let Some(end) = self.random.pick(&self.ends_of(node)) {
             self.say(|| format!("{node} loses a link"));
             self.break_link(end);
@@ -511,14 +511,14 @@ impl World {
     }
 
     /// Delays the next packets that a learner gets from its leader or observer master.
-    pub fn lag(&mut self, node: usize, delay_ms: i64) {
+    pub(crate) fn lag(&mut self, node: usize, delay_ms: i64) {
         for link in self.links.iter_mut().filter(|link| link.learner.0 == node) {
             link.arrivals[0] = link.arrivals[0].max(self.now + delay_ms);
         }
     }
 
     /// Isolates a server, without breaking its connections.
-    pub fn unplug(&mut self, node: usize) {
+    pub(crate) fn unplug(&mut self, node: usize) {
         self.say(|| format!("{node} is unplugged"));
         for peer in (0..self.nodes.len()).filter(|&peer| peer != node) {
             self.cut.extend([(node, peer), (peer, node)]);
@@ -526,7 +526,7 @@ impl World {
         self.unplugged.insert(node);
     }
 
-    pub fn stall_disk(&mut self, node: usize) {
+    pub(crate) fn stall_disk(&mut self, node: usize) {
         self.say(|| format!("the disk of {node} stalls"));
         self.stalled_disks.entry(node).or_insert(self.now);
     }
@@ -541,7 +541,7 @@ impl World {
         self.at(self.now + self.timing.report_interval_ms, Event::LocalHealth);
     }
 
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         std::mem::take(&mut self.stalled_disks).into_keys().for_each(|node| self.start_disk(node));
         self.unplugged.clear();
         std::mem::take(&mut self.stuck).into_iter().for_each(|event| self.at(self.now, event));
@@ -551,7 +551,7 @@ impl World {
 
     // Turns.
 
-    pub fn turn(&mut self, node: usize, inputs: Vec<Input>) {
+    pub(crate) fn turn(&mut self, node: usize, inputs: Vec<Input>) {
         let now = self.clock();
         let mut turn =
             Turn { behind: std::mem::take(&mut self.nodes[node].behind), expects_mismatch: self.has_false_tree, ..Turn::default() };
@@ -781,13 +781,13 @@ impl World {
     }
 
     /// Whether all servers serve the same state.
-    pub fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self) -> bool {
         let end = |node: &Node| node.shared.tree.read().last_zxid();
         self.nodes.iter().all(|node| node.serving.is_some() && end(node) == end(&self.nodes[0]))
     }
 
     /// Time for which a server has served a session that others have already closed, ms.
-    pub fn outlived_ms(&mut self, node: usize, session: SessionId) -> i64 {
+    pub(crate) fn outlived_ms(&mut self, node: usize, session: SessionId) -> i64 {
         let knows = |node: &Node| node.replica.as_ref().is_some_and(|replica| replica.sessions().get(session).is_some());
         let end = |node: &Node| node.shared.tree.read().last_zxid();
         let own = &self.nodes[node];
@@ -801,7 +801,7 @@ impl World {
     }
 
     /// All sessions that a server knows, with local ones, and the owners of its ephemerals.
-    pub fn sessions(&self, node: usize) -> (Vec<SessionId>, Vec<SessionId>) {
+    pub(crate) fn sessions(&self, node: usize) -> (Vec<SessionId>, Vec<SessionId>) {
         let replica = self.nodes[node].replica.as_ref().expect("it runs");
         let tables = [Some(replica.sessions()), replica.local_sessions()];
         let sessions = tables.into_iter().flatten().flat_map(|table| table.cells().map(|cell| cell.id())).collect();

@@ -22,7 +22,7 @@ const RECORD_BYTES: usize = 63;
 
 /// The costs for the one learner whose link is limited. All other links are fast.
 #[derive(Clone, Copy)]
-pub struct Costs {
+pub(crate) struct Costs {
     pub learner: usize,
     /// The time that one txn occupies the link.
     pub txn_ms: i64,
@@ -32,7 +32,7 @@ pub struct Costs {
 }
 
 #[derive(Default)]
-pub struct Bandwidth {
+pub(crate) struct Bandwidth {
     pub costs: Option<Costs>,
     /// When the learner will have loaded its snapshot, and whether its disk has hung in the middle of that.
     loaded_at: i64,

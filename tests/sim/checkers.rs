@@ -9,7 +9,7 @@ use paddock::ids::{Epoch, Zxid};
 use crate::disk::State;
 
 #[derive(Debug, Default)]
-pub struct Checkers {
+pub(crate) struct Checkers {
     /// The total order of all txns that any server has delivered.
     committed: State,
     /// The leader and zxid of each broadcast txn, by txn id.
@@ -25,17 +25,17 @@ pub struct Checkers {
 }
 
 impl Checkers {
-    pub fn committed(&self) -> &State {
+    pub(crate) fn committed(&self) -> &State {
         &self.committed
     }
 
     /// The number of committed txns up to and including the last acknowledged txn.
-    pub fn acknowledged(&self) -> usize {
+    pub(crate) fn acknowledged(&self) -> usize {
         self.acknowledged
     }
 
     /// Accepts the loss of the committed txns that none of `histories` contains. Their epochs must still never be reused.
-    pub fn forget_all_but(&mut self, histories: &[State]) {
+    pub(crate) fn forget_all_but(&mut self, histories: &[State]) {
         let shared = |history: &State| self.committed.iter().zip(history).take_while(|(committed, txn)| committed == txn).count();
         let kept = histories.iter().map(shared).max().unwrap_or(0);
         self.committed.truncate(kept);
@@ -43,7 +43,7 @@ impl Checkers {
     }
 
     /// Expects the ensemble to continue from a backup, which may be from another ensemble.
-    pub fn restore(&mut self, backup: &State) {
+    pub(crate) fn restore(&mut self, backup: &State) {
         self.committed.clone_from(backup);
         self.acknowledged = backup.len();
         self.origins.insert(backup[0]);
@@ -51,7 +51,7 @@ impl Checkers {
 
     /// A quorum has received intact older files, or has started as a new ensemble. Its disks are then identical to those of a quorum
     /// that never saw the later epochs, so no algorithm can avoid reusing them. The epochs of the remaining txns must still not repeat.
-    pub fn start_unnoticed_history(&mut self, histories: &[State]) {
+    pub(crate) fn start_unnoticed_history(&mut self, histories: &[State]) {
         self.forget_all_but(histories);
         let last_kept = self.committed.last().map(|(zxid, _)| zxid.epoch());
         self.leaders.retain(|&epoch, _| Some(epoch) <= last_kept);
@@ -59,7 +59,7 @@ impl Checkers {
     }
 
     /// Records a newly established leader, and checks its epoch and history.
-    pub fn established(&mut self, node: usize, run: u64, epoch: Epoch, state: &State, now: i64) {
+    pub(crate) fn established(&mut self, node: usize, run: u64, epoch: Epoch, state: &State, now: i64) {
         if self.newest.is_none_or(|(newest, _)| newest < epoch) {
             self.newest = Some((epoch, now));
         }
@@ -77,30 +77,30 @@ impl Checkers {
     }
 
     /// Checks that a replaced leader stops serving within `bound_ms`. Otherwise clients would mistake it for the current leader.
-    pub fn leads(&self, epoch: Epoch, now: i64, bound_ms: i64) {
+    pub(crate) fn leads(&self, epoch: Epoch, now: i64, bound_ms: i64) {
         if let Some((newest, since)) = self.newest.filter(|(newest, _)| *newest > epoch) {
             assert!(now - since <= bound_ms, "a leader of epoch {epoch} serves {} ms after epoch {newest} was established", now - since);
         }
     }
 
-    pub fn newest_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn newest_epoch(&self) -> Option<Epoch> {
         self.newest.map(|(epoch, _)| epoch)
     }
 
     /// Whether a later epoch is established.
-    pub fn is_replaced(&self, epoch: Epoch) -> bool {
+    pub(crate) fn is_replaced(&self, epoch: Epoch) -> bool {
         self.newest.is_some_and(|(newest, _)| newest > epoch)
     }
 
     /// Records a broadcast, and checks that it comes from the epoch's leader.
-    pub fn broadcast(&mut self, node: usize, run: u64, id: u64, zxid: Zxid) {
+    pub(crate) fn broadcast(&mut self, node: usize, run: u64, id: u64, zxid: Zxid) {
         assert_eq!(self.leaders.get(&zxid.epoch()), Some(&(node, run)), "only the leader of its epoch broadcasts {zxid}");
         let before = self.broadcast.insert(id, (node, zxid));
         assert_eq!(before, None, "a txn is broadcast once");
     }
 
     /// Checks a server's txns from index `from` against the total order, and appends those that are new.
-    pub fn served(&mut self, node: usize, state: &State, from: usize) {
+    pub(crate) fn served(&mut self, node: usize, state: &State, from: usize) {
         for (index, &txn) in state.iter().enumerate().skip(from) {
             match self.committed.get(index) {
                 Some(committed) => {
@@ -130,24 +130,24 @@ impl Checkers {
     }
 
     /// Whether `state` contains client data. The first txn represents a session, which must be committed before its client can write.
-    pub fn has_data(&self, state: &State) -> bool {
+    pub(crate) fn has_data(&self, state: &State) -> bool {
         state.len() > 1 && self.origins.contains(&state[0])
     }
 
     /// Records that a txn was acknowledged to its client.
-    pub fn acknowledge(&mut self, zxid: Zxid, id: u64) {
+    pub(crate) fn acknowledge(&mut self, zxid: Zxid, id: u64) {
         let index = self.committed.iter().rposition(|txn| *txn == (zxid, id));
         let index = index.expect("an acknowledged txn was delivered");
         self.acknowledged = self.acknowledged.max(index + 1);
     }
 
     /// Checks that the server that answers a `sync` has the `before` txns that were acknowledged when the `sync` arrived.
-    pub fn synced(&self, before: usize, state: &State) {
+    pub(crate) fn synced(&self, before: usize, state: &State) {
         assert!(state.len() >= before, "a sync shows everything that was acknowledged before it: {} of {before}", state.len());
     }
 
     /// Checks that a server has exactly the committed txns, once the faults have ended and the ensemble is idle.
-    pub fn at_rest(&self, node: usize, state: &State) {
+    pub(crate) fn at_rest(&self, node: usize, state: &State) {
         assert_eq!(state, &self.committed, "acknowledged writes are durable, on every server: server index {node}");
     }
 }

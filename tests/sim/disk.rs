@@ -12,7 +12,7 @@ use paddock::zab::{
 use crate::random::Random;
 
 /// What clients can see: the ids of all applied txns, each with its zxid.
-pub type State = Vec<(Zxid, u64)>;
+pub(crate) type State = Vec<(Zxid, u64)>;
 
 /// How many snapshots a purge leaves.
 const SNAPSHOTS_KEPT: usize = 2;
@@ -21,13 +21,13 @@ const SNAPSHOTS_KEPT: usize = 2;
 const LATE_EPOCHS: i64 = 1000;
 
 /// The txn id in the first eight bytes of a payload.
-pub fn id_of(payload: &Bytes) -> u64 {
+pub(crate) fn id_of(payload: &Bytes) -> u64 {
     payload.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 /// A queued disk operation.
 #[derive(Clone, Debug)]
-pub enum Write {
+pub(crate) enum Write {
     Append(Zxid, Bytes),
     AcceptedEpoch(Epoch),
     CurrentEpoch(Epoch),
@@ -64,7 +64,7 @@ enum Step {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Disk {
+pub(crate) struct Disk {
     pub accepted_epoch: Option<Epoch>,
     pub current_epoch: Option<Epoch>,
     snapshots: BTreeMap<Zxid, State>,
@@ -110,7 +110,7 @@ pub struct Disk {
 
 impl Disk {
     /// What `paddock restore` writes in place of `old`. The backup was taken `idle_epochs` elections after its last txn.
-    pub fn restored(backup: &State, old: &Self, idle_epochs: i64, now_ms: i64) -> Self {
+    pub(crate) fn restored(backup: &State, old: &Self, idle_epochs: i64, now_ms: i64) -> Self {
         let &(zxid, id) = backup.last().expect("a backup has txns");
         let current_epoch = Epoch(zxid.epoch().0 + idle_epochs);
         Self {
@@ -125,60 +125,60 @@ impl Disk {
     }
 
     /// The restore record, unless a snapshot with the same zxid but other data has replaced the restore.
-    pub fn restore_record(&self) -> Option<RestoreRecord> {
+    pub(crate) fn restore_record(&self) -> Option<RestoreRecord> {
         let has_other_data = |data: TreeDigest| self.readable().last().is_some_and(|&(zxid, id)| zxid == data.zxid && id != data.value);
         self.restore.filter(|record| !has_other_data(record.data))
     }
 
     /// Whether a leader with this disk ends all sessions in the txn after `last`.
-    pub fn has_loss_after(&self, last: Zxid) -> bool {
+    pub(crate) fn has_loss_after(&self, last: Zxid) -> bool {
         self.loss.is_some_and(|record| record == last || (record.counter() == 0 && last < record))
     }
 
-    pub fn push(&mut self, write: Write) {
+    pub(crate) fn push(&mut self, write: Write) {
         self.queue.push_back(write);
     }
 
-    pub fn keep_files(&mut self, reason: KeepReason, discarded: Option<Discarded>) {
+    pub(crate) fn keep_files(&mut self, reason: KeepReason, discarded: Option<Discarded>) {
         self.reported.extend(discarded);
         self.keeps_files = true;
         self.kept.push(reason);
     }
 
     /// Sets both epochs close to the maximum.
-    pub fn begin_late(&mut self) {
+    pub(crate) fn begin_late(&mut self) {
         let epoch = Some(Epoch(Epoch::LAST.0 - LATE_EPOCHS));
         (self.accepted_epoch, self.current_epoch) = (epoch, epoch);
     }
 
     /// Deletes the snapshots and the log, but keeps the epoch files.
-    pub fn lose(&mut self) {
+    pub(crate) fn lose(&mut self) {
         (self.snapshots, self.log, self.installing) = (BTreeMap::new(), Vec::new(), None);
         self.is_lost = self.accepted_epoch.max(self.current_epoch) > Some(Epoch(0));
         (self.was_lost, self.is_corrupt, self.hidden) = (true, false, Zxid::ZERO);
     }
 
     /// Replaces the disk with an empty one.
-    pub fn wipe(&mut self) {
+    pub(crate) fn wipe(&mut self) {
         *self = Self { was_lost: true, ..Self::default() };
     }
 
     /// Drops a random tail of the log, as an incomplete copy would. A real server detects this with the synced mark.
-    pub fn lose_end(&mut self, random: &mut Random) {
+    pub(crate) fn lose_end(&mut self, random: &mut Random) {
         self.finish_install();
         self.log.truncate(random.between(0, self.log.len() as i64) as usize);
         (self.is_corrupt, self.was_lost) = (true, true);
     }
 
     /// Makes the last `count` txns unreadable, as a corrupt record would.
-    pub fn hide(&mut self, count: usize) {
+    pub(crate) fn hide(&mut self, count: usize) {
         self.hidden = self.last_zxid();
         self.log.truncate(self.log.len() - count);
         (self.is_corrupt, self.was_lost) = (true, true);
     }
 
     /// Corrupts a log record or the epoch files.
-    pub fn rot(&mut self, random: &mut Random) {
+    pub(crate) fn rot(&mut self, random: &mut Random) {
         self.finish_install();
         if self.log.is_empty() || random.chance(40) {
             (self.accepted_epoch, self.current_epoch) = (Some(Epoch(0)), Some(Epoch(0)));
@@ -191,25 +191,25 @@ impl Disk {
     }
 
     /// The state that the readable snapshots and log contain.
-    pub fn readable(&self) -> State {
+    pub(crate) fn readable(&self) -> State {
         self.rebuild(self.last_zxid()).expect("what is durable can be read back")
     }
 
     /// The readable data that the server reports at startup, or `None` if the files are intact.
-    pub fn copy(&self, has_data: bool) -> Option<ReadableCopy> {
+    pub(crate) fn copy(&self, has_data: bool) -> Option<ReadableCopy> {
         let last = self.last_zxid();
         let payload = self.log.last().filter(|(zxid, _)| *zxid == last).map(|(_, payload)| &payload[..]);
         self.is_corrupt.then(|| ReadableCopy::new(last, payload, self.hidden, has_data).with_current_epoch(self.current_epoch))
     }
 
     /// The first txn of the history, if the log has it.
-    pub fn origin(&self) -> Option<Zxid> {
+    pub(crate) fn origin(&self) -> Option<Zxid> {
         self.log.first().map(|(zxid, _)| *zxid).filter(|first| self.readable().first().is_some_and(|(zxid, _)| zxid == first))
     }
 
     /// Adopts the readable data as the history if it was chosen as the most up-to-date replica before the restart. Returns whether it was
     /// adopted.
-    pub fn accept(&mut self) -> bool {
+    pub(crate) fn accept(&mut self) -> bool {
         let last = self.last_zxid();
         if self.accepted.take() != Some(last) {
             return false;
@@ -220,7 +220,7 @@ impl Disk {
         true
     }
 
-    pub fn finish_install(&mut self) {
+    pub(crate) fn finish_install(&mut self) {
         if self.installing.is_some() {
             self.step(Step::RemoveEverythingElse);
             self.step(Step::FinishInstall);
@@ -228,24 +228,24 @@ impl Disk {
     }
 
     /// Whether the disk looks new, because it was wiped or its server has never had a leader.
-    pub fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         !self.is_lost && !self.is_corrupt && self.current_epoch <= Some(Epoch(0)) && self.last_zxid() == Zxid::ZERO
     }
 
     /// The id of the last txn that the server would replay at startup.
-    pub fn last_replayed(&self) -> Option<u64> {
+    pub(crate) fn last_replayed(&self) -> Option<u64> {
         self.log
             .last()
             .filter(|(zxid, _)| self.installing.is_none() && Some(*zxid) > self.newest_snapshot())
             .map(|(_, payload)| id_of(payload))
     }
 
-    pub fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         !self.busy_inputs.is_empty()
     }
 
     /// Starts the next batch of consecutive appends, or a single other write. Returns false if the queue was empty.
-    pub fn begin(&mut self) -> bool {
+    pub(crate) fn begin(&mut self) -> bool {
         assert!(!self.is_busy(), "one write at a time");
         while let Some(write) = self.queue.front() {
             let is_append = matches!(write, Write::Append(..));
@@ -313,7 +313,7 @@ impl Disk {
     }
 
     /// Completes the writes in progress. Returns the inputs for Zab, and the configuration file if it was written.
-    pub fn finish(&mut self) -> (Vec<Input>, Option<Configuration>) {
+    pub(crate) fn finish(&mut self) -> (Vec<Input>, Option<Configuration>) {
         for step in std::mem::take(&mut self.busy) {
             self.step(step);
         }
@@ -363,7 +363,7 @@ impl Disk {
     }
 
     /// Simulates a power failure: a random prefix of the steps in progress takes effect, and all other writes are lost.
-    pub fn crash(&mut self, random: &mut Random) {
+    pub(crate) fn crash(&mut self, random: &mut Random) {
         let done = random.between(0, self.busy.len() as i64) as usize;
         for step in std::mem::take(&mut self.busy).into_iter().take(done) {
             self.step(step);
@@ -372,23 +372,23 @@ impl Disk {
         self.queue.clear();
     }
 
-    pub fn newest_snapshot(&self) -> Option<Zxid> {
+    pub(crate) fn newest_snapshot(&self) -> Option<Zxid> {
         self.snapshots.last_key_value().map(|(zxid, _)| *zxid)
     }
 
     /// The end of the durable history.
-    pub fn last_zxid(&self) -> Zxid {
+    pub(crate) fn last_zxid(&self) -> Zxid {
         let logged = self.log.last().map(|(zxid, _)| *zxid);
         logged.max(self.newest_snapshot()).unwrap_or(Zxid::ZERO)
     }
 
     /// Whether a txn is durable.
-    pub fn holds(&self, zxid: Zxid) -> bool {
+    pub(crate) fn holds(&self, zxid: Zxid) -> bool {
         zxid <= self.last_zxid()
     }
 
     /// Rebuilds the state at exactly `to` from a snapshot and the log. Returns `None` if a txn is missing.
-    pub fn rebuild(&self, to: Zxid) -> Option<State> {
+    pub(crate) fn rebuild(&self, to: Zxid) -> Option<State> {
         let (mut at, mut state) = match self.snapshots.range(..=to).next_back() {
             Some((zxid, state)) => (*zxid, state.clone()),
             None => (Zxid::ZERO, State::new()),
@@ -406,7 +406,7 @@ impl Disk {
     }
 
     /// Loads the disk at startup. Completes an interrupted snapshot installation, and discards a log that ends before the newest snapshot.
-    pub fn recover(&mut self, recent_count: usize) -> (Recovered, State) {
+    pub(crate) fn recover(&mut self, recent_count: usize) -> (Recovered, State) {
         self.finish_install();
         let found = Recovered { accepted_epoch: self.accepted_epoch, current_epoch: self.current_epoch, ..Recovered::default() };
         self.keeps_files = false;
@@ -421,12 +421,12 @@ impl Disk {
         (Recovered { last_zxid: self.last_zxid(), recent, is_uninitialized: self.is_lost, ..found }, self.readable())
     }
 
-    pub fn logged(&self) -> Vec<Zxid> {
+    pub(crate) fn logged(&self) -> Vec<Zxid> {
         self.log.iter().map(|(zxid, _)| *zxid).collect()
     }
 
     /// Reads up to `count` txns that follow `after` in the log.
-    pub fn read_history(&self, after: Zxid, count: usize) -> Option<HistorySlice> {
+    pub(crate) fn read_history(&self, after: Zxid, count: usize) -> Option<HistorySlice> {
         let first = self.log.iter().position(|(zxid, _)| *zxid >= after)?;
         let begins_exactly = self.log[first].0 == after;
         let txns = self.log[first..].iter().filter(|(zxid, _)| *zxid > after).take(count).cloned().collect();

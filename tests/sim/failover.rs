@@ -12,7 +12,7 @@ use crate::{faults, members};
 
 /// The fast failover state of one simulated server.
 #[derive(Default)]
-pub struct Failover {
+pub(crate) struct Failover {
     /// When the lease expires on the server's own clock, or `None` if the server needs no lease.
     lease_until_ms: Option<i64>,
     /// The lease is not checked until this time, because a crash or connection reset may have ended a grant without the leader's knowledge.
@@ -25,7 +25,7 @@ pub struct Failover {
 
 impl World {
     /// Enables fast failover on the Paddock servers, and sets each clock to one of two rates that are more than 10 % apart.
-    pub fn turn_on_failover(&mut self, leader_timeout_ms: i64) {
+    pub(crate) fn turn_on_failover(&mut self, leader_timeout_ms: i64) {
         self.timing.leader_timeout_ms = leader_timeout_ms;
         let is_mixed = self.random.chance(25);
         for node in &mut self.nodes {

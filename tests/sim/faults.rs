@@ -45,13 +45,13 @@ const ALL: [Fault; 13] = [
 
 /// The weighted mix of faults for one run.
 #[derive(Debug)]
-pub struct Faults {
+pub(crate) struct Faults {
     mixture: Vec<Fault>,
     pause_max_ms: i64,
 }
 
 impl Faults {
-    pub fn new(random: &mut Random) -> Self {
+    pub(crate) fn new(random: &mut Random) -> Self {
         let mut mixture = Vec::new();
         for fault in ALL {
             let weight = [0, 0, 1, 3][random.between(0, 3) as usize];
@@ -62,7 +62,7 @@ impl Faults {
     }
 
     /// Injects a random fault, and schedules the next one.
-    pub fn strike(&self, world: &mut World) {
+    pub(crate) fn strike(&self, world: &mut World) {
         let fault = world.random.pick(&self.mixture).expect("there is always something that goes wrong");
         world.say(|| format!("fault: {fault:?}"));
         let count = world.nodes.len();
@@ -127,7 +127,7 @@ impl Faults {
 }
 
 /// Ends all partitions and gray failures, and resends the last notification between each pair of servers.
-pub fn heal(world: &mut World) {
+pub(crate) fn heal(world: &mut World) {
     world.network.heal();
     world.cure();
     let count = world.nodes.len();

@@ -10,7 +10,7 @@ const RUNNING_PART: i64 = 10;
 
 /// A gray failure: the server is degraded, but keeps running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sickness {
+pub(crate) enum Sickness {
     HungDisk,
     /// All traffic on the server's quorum port is dropped.
     FilteredPort,
@@ -24,7 +24,7 @@ pub enum Sickness {
 
 /// The state of a server's host, which survives restarts. Times use the simulation's global clock.
 #[derive(Clone, Copy, Default)]
-pub struct Host {
+pub(crate) struct Host {
     pub priority: Option<u8>,
     pub keeps_lead: bool,
     /// When the first hanging disk call began. If the log is idle, that call is the periodic disk probe.
@@ -39,7 +39,7 @@ pub struct Host {
 
 impl World {
     /// Enables health checks on the Paddock servers from their next start.
-    pub fn turn_on_health(&mut self, report_interval_ms: i64) {
+    pub(crate) fn turn_on_health(&mut self, report_interval_ms: i64) {
         self.timing.report_interval_ms = report_interval_ms;
         self.hosts = vec![Host::default(); self.nodes.len()];
     }
@@ -104,7 +104,7 @@ impl World {
         self.repeat_mail(peer, node);
     }
 
-    pub fn infect(&mut self, node: usize, sickness: Sickness) {
+    pub(crate) fn infect(&mut self, node: usize, sickness: Sickness) {
         self.say(|| format!("{node} falls ill: {sickness:?}"));
         match sickness {
             Sickness::HungDisk => {
@@ -118,7 +118,7 @@ impl World {
     }
 
     /// Picks a random gray failure, with durations scaled to the report interval.
-    pub fn any_sickness(&mut self) -> Sickness {
+    pub(crate) fn any_sickness(&mut self) -> Sickness {
         let period_ms = self.timing.report_interval_ms / self.random.pick(&[10, 2, 1]).expect("a period");
         let distance_ms = self.random.between(0, self.timing.report_interval_ms / 5);
         let all = [
@@ -132,7 +132,7 @@ impl World {
     }
 
     /// Occasionally gives one of `nodes` a gray failure and a random leader priority.
-    pub fn infect_one_of(&mut self, nodes: &[usize]) {
+    pub(crate) fn infect_one_of(&mut self, nodes: &[usize]) {
         if !self.hosts.is_empty() && self.random.chance(30) {
             let (node, sickness) = (self.random.pick(nodes).expect("there is a server"), self.any_sickness());
             self.hosts[node].priority = Some(self.random.between(0, 2) as u8);
@@ -141,7 +141,7 @@ impl World {
     }
 
     /// Ends all gray failures.
-    pub fn cure(&mut self) {
+    pub(crate) fn cure(&mut self) {
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
             (host.hung_at, host.period_ms, self.network.distance_ms[node]) = (None, None, 0);

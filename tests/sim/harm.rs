@@ -61,12 +61,12 @@ impl Node {
 }
 
 impl World {
-    pub fn turn_on_harm(&mut self, seed: u64) {
+    pub(crate) fn turn_on_harm(&mut self, seed: u64) {
         (self.harms.is_on, self.losses) = (true, Some(Random::new(seed.rotate_left(16))));
     }
 
     /// Makes this an ensemble of three or five Paddock voters of equal weight, perhaps with an observer.
-    pub fn turn_on_common_harm(&mut self, seed: u64) {
+    pub(crate) fn turn_on_common_harm(&mut self, seed: u64) {
         let (voters, observers) = (if self.random.chance(60) { 3 } else { 5 }, usize::from(self.random.chance(20)));
         let count = voters + observers;
         self.nodes = (1..=count as i64).map(|id| Node::new(ServerId(id), false, self.random.between(950, 1050))).collect();
@@ -86,7 +86,7 @@ impl World {
     }
 
     /// Occasionally corrupts one of `nodes`, if Paddock guarantees to survive that. With `strikes_all`, it may corrupt all servers instead.
-    pub fn harm_one_of(&mut self, nodes: &[usize]) {
+    pub(crate) fn harm_one_of(&mut self, nodes: &[usize]) {
         let is_on = self.harms.is_on;
         let Some(random) = self.losses.as_mut() else { return };
         if self.harms.strikes_all && random.chance(30) && !self.nodes.iter().any(Node::is_harmed) {
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// Corrupts a healthy ensemble after all other faults have ended. Returns whether the ensemble must recover the correct tree.
-    pub fn harm_in_calm(&mut self) -> bool {
+    pub(crate) fn harm_in_calm(&mut self) -> bool {
         let voters: Vec<usize> = (0..self.first.verifier.participants().len()).collect();
         let has_java = self.nodes.iter().any(|node| node.is_java);
         match self.random.between(0, if has_java { 1 } else { 3 }) {
@@ -246,7 +246,7 @@ impl World {
 
     /// Accepts the loss of unreadable txns, the only case that needs an operator when all servers are running. Checks that a random voter
     /// reports the last such txn, and forces the recovery on that voter alone.
-    pub fn accept_loss_of_unreadable_txns(&mut self) {
+    pub(crate) fn accept_loss_of_unreadable_txns(&mut self) {
         if !self.harms.must_wait {
             return;
         }

@@ -7,7 +7,7 @@ use paddock::zab::{Introduction, Packet, SessionPacket, SessionPacketKind};
 use crate::random::Random;
 
 /// What a faulty peer knows about the server under test.
-pub struct Knowledge {
+pub(crate) struct Knowledge {
     pub epoch: Epoch,
     pub last: Zxid,
     pub delivered: Zxid,
@@ -15,12 +15,12 @@ pub struct Knowledge {
     pub sent: Vec<Packet>,
 }
 
-pub fn payload(random: &mut Random) -> Bytes {
+pub(crate) fn payload(random: &mut Random) -> Bytes {
     Bytes::copy_from_slice(&random.next().to_be_bytes())
 }
 
 impl Knowledge {
-    pub fn zxid(&self, random: &mut Random) -> Zxid {
+    pub(crate) fn zxid(&self, random: &mut Random) -> Zxid {
         let near = [self.last, self.delivered, self.epoch.zxid()][random.between(0, 2) as usize];
         match random.between(0, 9) {
             0 => Zxid([0, -1, i64::MIN, i64::MAX][random.between(0, 3) as usize]),
@@ -53,7 +53,7 @@ impl Knowledge {
     }
 
     /// Returns a random packet, or replays an earlier one.
-    pub fn packet(&self, random: &mut Random) -> Packet {
+    pub(crate) fn packet(&self, random: &mut Random) -> Packet {
         if random.chance(25)
             && let Some(index) = (self.sent.len() as i64).checked_sub(1).filter(|last| *last >= 0)
         {

@@ -298,7 +298,7 @@ impl Follower {
 }
 
 /// Runs one seed. Returns how many times the learner began to serve.
-pub fn run(seed: u64) -> usize {
+pub(crate) fn run(seed: u64) -> usize {
     let mut follower = Follower::new(seed);
     // A low rate of invalid packets reaches the later protocol phases, and a high rate tests the early phases.
     let hostile_percent = [0, 2, 10, 50][(seed % 4) as usize];

@@ -303,7 +303,7 @@ impl Leader {
 }
 
 /// Runs one seed. Returns the number of committed txns.
-pub fn run(seed: u64) -> usize {
+pub(crate) fn run(seed: u64) -> usize {
     let mut leader = Leader::new(seed);
     let hostile_percent = [2, 10, 30, 60][(seed % 4) as usize];
     (0..STEPS).for_each(|_| leader.step(hostile_percent));

@@ -16,7 +16,7 @@ const SERVERS_MAX: u64 = 12;
 /// Bytes of the payload: the number, and the zxid.
 const PAYLOAD_BYTES: usize = 16;
 
-pub const READER: ConfigurationReader = ConfigurationReader { parse, proposed_by };
+pub(crate) const READER: ConfigurationReader = ConfigurationReader { parse, proposed_by };
 
 fn bits(sids: impl Iterator<Item = u64>) -> u64 {
     sids.fold(0, |bits, sid| bits | 1 << (sid - 1))
@@ -57,13 +57,13 @@ fn proposed_by(payload: &Bytes) -> Option<Bytes> {
 }
 
 /// The initial configuration: the first servers vote, the next ones observe, and the rest are not members.
-pub fn first(voters: usize, observers: usize) -> Configuration {
+pub(crate) fn first(voters: usize, observers: usize) -> Configuration {
     let (voters, observers) = (voters as u64, observers as u64);
     configuration(bits(1..=voters), bits(voters + 1..=voters + observers), 0)
 }
 
 /// Assigns random groups and weights to the voters. A weight may be 0.
-pub fn weighted(first: Configuration, random: &mut Random) -> Configuration {
+pub(crate) fn weighted(first: Configuration, random: &mut Random) -> Configuration {
     let mut groups: BTreeMap<i64, BTreeMap<ServerId, i64>> = BTreeMap::new();
     let count = random.between(1, 3);
     for sid in first.verifier.participants() {
@@ -75,7 +75,7 @@ pub fn weighted(first: Configuration, random: &mut Random) -> Configuration {
 }
 
 /// Returns the id of a reconfig txn with random voters and observers. `counter` makes the id unique.
-pub fn number(counter: u64, count: usize, random: &mut Random) -> u64 {
+pub(crate) fn number(counter: u64, count: usize, random: &mut Random) -> u64 {
     let mut order: Vec<u64> = (1..=count as u64).collect();
     for index in (1..order.len()).rev() {
         order.swap(index, random.between(0, index as i64) as usize);
@@ -86,24 +86,24 @@ pub fn number(counter: u64, count: usize, random: &mut Random) -> u64 {
     TAG | counter << (2 * SERVERS_MAX) | lists
 }
 
-pub fn payload(number: u64, zxid: Zxid) -> Bytes {
+pub(crate) fn payload(number: u64, zxid: Zxid) -> Bytes {
     let payload = [number.to_be_bytes(), zxid.0.to_be_bytes()].concat();
     assert_eq!(payload.len(), PAYLOAD_BYTES);
     payload.into()
 }
 
 /// The configuration that a txn proposes, or `None` for an ordinary txn.
-pub fn proposed(number: u64, zxid: Zxid) -> Option<Configuration> {
+pub(crate) fn proposed(number: u64, zxid: Zxid) -> Option<Configuration> {
     lists(number).map(|(voters, observers)| configuration(voters, observers, zxid.0))
 }
 
 /// The newest configuration in a history.
-pub fn newest(state: &State) -> Option<Configuration> {
+pub(crate) fn newest(state: &State) -> Option<Configuration> {
     state.iter().rev().find_map(|&(zxid, id)| proposed(id, zxid))
 }
 
 /// The configurations that a server recovers at startup: the newest, and also its predecessor if the change is newer than the snapshot.
-pub fn recalled(state: &State, snapshot: Option<Zxid>) -> impl Iterator<Item = Configuration> {
+pub(crate) fn recalled(state: &State, snapshot: Option<Zxid>) -> impl Iterator<Item = Configuration> {
     let mut found = state.iter().rev().filter_map(|&(zxid, id)| proposed(id, zxid));
     let newest = found.next();
     let is_logged = newest.as_ref().and_then(Configuration::zxid) > snapshot;

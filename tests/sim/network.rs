@@ -13,7 +13,7 @@ const SMALL_BYTES_MAX: usize = 1400;
 const LARGE_TXN_PERIOD: u32 = 16;
 
 #[derive(Clone, Debug)]
-pub enum Message {
+pub(crate) enum Message {
     Packet(Packet),
     /// The snapshot data that follows a SNAP packet.
     Snapshot(State),
@@ -23,7 +23,7 @@ pub enum Message {
 
 /// One end of a stream: the server, its run number, and its id for the link.
 #[derive(Clone, Copy, Debug)]
-pub struct End {
+pub(crate) struct End {
     pub node: usize,
     pub run: u64,
     pub link: LinkId,
@@ -32,7 +32,7 @@ pub struct End {
 
 /// A stream. End 0 is the learner, end 1 the leader.
 #[derive(Debug)]
-pub struct Stream {
+pub(crate) struct Stream {
     pub ends: [End; 2],
     /// Messages in flight to each end, with the times at which they arrive.
     pub queues: [VecDeque<(i64, Message)>; 2],
@@ -40,7 +40,7 @@ pub struct Stream {
 
 /// The newest notification of one server to another.
 #[derive(Clone, Debug, Default)]
-pub struct Mailbox {
+pub(crate) struct Mailbox {
     /// The notification in flight, with its arrival time.
     pub due: Option<(i64, Notification)>,
     /// The last notification sent, which is resent when the servers reconnect.
@@ -48,7 +48,7 @@ pub struct Mailbox {
 }
 
 #[derive(Debug)]
-pub struct Network {
+pub(crate) struct Network {
     pub streams: Vec<Stream>,
     /// Streams with an index below this deliver nothing, even without a partition.
     pub stalled_streams: usize,
@@ -77,7 +77,7 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(count: usize, latency_max_ms: i64, late_percent: i64) -> Self {
+    pub(crate) fn new(count: usize, latency_max_ms: i64, late_percent: i64) -> Self {
         Self {
             streams: Vec::new(),
             stalled_streams: 0,
@@ -97,25 +97,25 @@ impl Network {
         }
     }
 
-    pub fn latency(&self, random: &mut Random) -> i64 {
+    pub(crate) fn latency(&self, random: &mut Random) -> i64 {
         random.between(0, self.latency_max_ms)
     }
 
-    pub fn is_cut(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.cut[from][to]
     }
 
-    pub fn distance(&self, from: usize, to: usize) -> i64 {
+    pub(crate) fn distance(&self, from: usize, to: usize) -> i64 {
         self.distance_ms[from] + self.distance_ms[to]
     }
 
     /// Whether the election link passes nothing.
-    pub fn drops_votes(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn drops_votes(&self, from: usize, to: usize) -> bool {
         self.is_cut(from, to) || self.forgotten.contains(&[from, to])
     }
 
     /// Whether the next message to this end is blocked, which also blocks all later messages.
-    pub fn blocks(&mut self, stream: usize, end: usize) -> bool {
+    pub(crate) fn blocks(&mut self, stream: usize, end: usize) -> bool {
         let Stream { ends, queues } = &self.streams[stream];
         let is_large = match queues[end].front() {
             Some((_, Message::Packet(Packet::Proposal { zxid, .. }))) => zxid.counter() % LARGE_TXN_PERIOD == 0,
@@ -129,19 +129,19 @@ impl Network {
         self.blocked.contains(&(stream, end))
     }
 
-    pub fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.cut.iter_mut().flatten().for_each(|cut| *cut = false);
     }
 
     /// Cuts every path from one of `from` to one of `to`.
-    pub fn cut_paths(&mut self, from: &[usize], to: &[usize]) {
+    pub(crate) fn cut_paths(&mut self, from: &[usize], to: &[usize]) {
         for (&from, &to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
             self.cut[from][to] = from != to;
         }
     }
 
     /// Cuts a path permanently, so that the delivery of its queued messages is not retried.
-    pub fn cut_for_good(&mut self, from: usize, to: usize) {
+    pub(crate) fn cut_for_good(&mut self, from: usize, to: usize) {
         self.cut[from][to] = true;
         for (index, stream) in self.streams.iter().enumerate() {
             self.blocked
@@ -150,7 +150,7 @@ impl Network {
     }
 
     /// Queues a message on a stream, and returns its arrival time.
-    pub fn send(&mut self, stream: usize, to_end: usize, message: Message, now: i64, random: &mut Random) -> i64 {
+    pub(crate) fn send(&mut self, stream: usize, to_end: usize, message: Message, now: i64, random: &mut Random) -> i64 {
         let [learner, leader] = self.streams[stream].ends;
         let arrival = now + random.between(0, self.latency_max_ms) + self.distance(learner.node, leader.node);
         let queue = &mut self.streams[stream].queues[to_end];

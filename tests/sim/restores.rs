@@ -19,22 +19,22 @@ enum Action {
 }
 
 /// Runs one seed. Returns the numbers of events, committed txns and reconfigurations (always 0).
-pub fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_incidents(seed, trace, true)
 }
 
 /// The same, but the operator consents to a rollback only if a restored quorum must win against an intact server.
-pub fn run_with_least_consent(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_with_least_consent(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_incidents(seed, trace, false)
 }
 
 /// A quorum is restored from an old backup without consent to a rollback, while the other servers keep running.
-pub fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_seeded(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_seeding)
 }
 
 /// Like [`run_seeded`], but only one restored member hears the voter with later txns, which is partitioned from the others or stops early.
-pub fn run_with_one_informed_member(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_with_one_informed_member(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_one_informed_member)
 }
 
@@ -57,22 +57,22 @@ fn run_seeding(seed: u64, trace: bool, play: fn(&mut World, usize, &[usize], &[S
 }
 
 /// Two voters have later txns, and only one restored member hears them. Both stop, and the operator restores only one of them.
-pub fn run_with_two_newer_voters(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_with_two_newer_voters(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_two_newer_voters)
 }
 
 /// A quorum is restored from an old backup without consent to a rollback. The remaining voter's port is open, but no vote arrives.
-pub fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_silence)
 }
 
 /// The operator forces a recovery while a restored quorum waits for a silent voter. That voter then reaches all members but one.
-pub fn run_with_a_partly_heard_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_with_a_partly_heard_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_partial_return)
 }
 
 /// The same, but the members do not tell each other of that voter, like those that run 0.8.0.
-pub fn run_with_an_unreported_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_with_an_unreported_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, |world, silent, seeded, backups| {
         world.network.drops_newer_voters = true;
         world.play_partial_return(silent, seeded, backups);
@@ -81,7 +81,7 @@ pub fn run_with_an_unreported_voter(seed: u64, trace: bool) -> (u64, usize, usiz
 
 /// All servers return to a backup, but one is restored only after the others have started. Its high epoch leaves a gap for another server,
 /// which is down at that time. Neither of the two loses a write.
-pub fn run_late_restores(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run_late_restores(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::with_survivors(seed, trace);
     world.network.keeps_order = true;
     let all: Vec<usize> = (0..world.nodes.len()).collect();

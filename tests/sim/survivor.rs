@@ -4,7 +4,7 @@
 //! operator only does what a waiting server advises.
 
 #[path = "restores.rs"]
-pub mod restores;
+pub(crate) mod restores;
 
 use paddock::ids::{Epoch, ServerId};
 use paddock::zab::{Input, RecoveryCause};
@@ -24,7 +24,7 @@ enum Disaster {
 }
 
 /// Runs one seed. Returns the numbers of events, committed txns and reconfigurations (always 0).
-pub fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
+pub(crate) fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
     let mut world = World::with_survivors(seed, trace);
     let all: Vec<usize> = (0..world.nodes.len()).collect();
     world.await_service(&all);

@@ -23,7 +23,7 @@ struct Call {
 }
 
 #[derive(Default)]
-pub struct Syncs {
+pub(crate) struct Syncs {
     /// Whether the clients of learners send syncs too.
     pub are_forwarded: bool,
     /// All calls, indexed by their `SyncId`.

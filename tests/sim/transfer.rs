@@ -11,7 +11,7 @@ const QUICK_MS: i64 = 100;
 
 impl World {
     /// Asks one of `nodes` for a leadership transfer. The successor is unspecified, a random server, or a server that does not exist.
-    pub fn transfer_somewhere(&mut self, nodes: &[usize]) {
+    pub(crate) fn transfer_somewhere(&mut self, nodes: &[usize]) {
         let asked = self.random.pick(nodes).expect("there is a server");
         let to = self.random.chance(70).then(|| ServerId(self.random.between(0, self.nodes.len() as i64)));
         if self.random.chance(20) {

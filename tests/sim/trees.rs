@@ -55,11 +55,11 @@ impl World {
         self.report_tree(node);
     }
 
-    pub fn has_one_tree(&self) -> bool {
+    pub(crate) fn has_one_tree(&self) -> bool {
         self.nodes.windows(2).all(|pair| pair[0].tree.wrong_by == pair[1].tree.wrong_by)
     }
 
-    pub fn has_only_right_trees(&self) -> bool {
+    pub(crate) fn has_only_right_trees(&self) -> bool {
         self.nodes.iter().all(|node| node.tree.wrong_by == 0)
     }
 

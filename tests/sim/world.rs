@@ -11,7 +11,7 @@ mod harm;
 #[path = "mail.rs"]
 mod mail;
 #[path = "survivor.rs"]
-pub mod survivor;
+pub(crate) mod survivor;
 #[path = "syncs.rs"]
 mod syncs;
 #[path = "trees.rs"]
@@ -41,7 +41,7 @@ const CONNECT_TIMEOUT_MS: i64 = 150;
 const EVENTS_MAX: u64 = 500_000;
 
 #[derive(Clone, Debug)]
-pub enum Event {
+pub(crate) enum Event {
     Wake {
         node: usize,
         run: u64,
@@ -93,7 +93,7 @@ pub enum Event {
 }
 
 /// One server.
-pub struct Node {
+pub(crate) struct Node {
     pub id: ServerId,
     pub zab: Option<Zab>,
     /// How many times the server has started.
@@ -128,7 +128,7 @@ pub struct Node {
     tree: trees::Tree,
 }
 
-pub struct World {
+pub(crate) struct World {
     pub now: i64,
     pub random: Random,
     events: BTreeMap<(i64, u64), Event>,
@@ -170,7 +170,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(seed: u64, changes: bool, trace: bool) -> Self {
+    pub(crate) fn new(seed: u64, changes: bool, trace: bool) -> Self {
         let mut random = Random::new(seed);
         let mut changes = changes.then(|| Random::new(!seed));
         let voters = [3, 3, 3, 5, 5, 4, 2][random.between(0, 6) as usize];
@@ -229,27 +229,27 @@ impl World {
         world
     }
 
-    pub fn init_limit_ms(&self) -> i64 {
+    pub(crate) fn init_limit_ms(&self) -> i64 {
         self.timing.init_limit_ms()
     }
 
-    pub fn at(&mut self, time: i64, event: Event) {
+    pub(crate) fn at(&mut self, time: i64, event: Event) {
         self.sequence += 1;
         self.events.insert((time.max(self.now), self.sequence), event);
     }
 
-    pub fn after(&mut self, delay: i64, event: Event) {
+    pub(crate) fn after(&mut self, delay: i64, event: Event) {
         self.at(self.now + delay, event);
     }
 
-    pub fn say(&self, text: impl FnOnce() -> String) {
+    pub(crate) fn say(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:>7} {}", self.now, text());
         }
     }
 
     /// Handles events up to `until`. Returns early with an `Event::Fault`, which the caller must handle.
-    pub fn run_until(&mut self, until: i64) -> Option<Event> {
+    pub(crate) fn run_until(&mut self, until: i64) -> Option<Event> {
         while let Some(entry) = self.events.first_entry() {
             if entry.key().0 > until {
                 break;
@@ -340,7 +340,7 @@ impl World {
     }
 
     /// Occasionally pauses one of `nodes`.
-    pub fn stop_one_of(&mut self, nodes: &[usize]) {
+    pub(crate) fn stop_one_of(&mut self, nodes: &[usize]) {
         let Some(random) = self.stops.as_mut() else { return };
         if !random.chance(20) {
             return;
@@ -360,7 +360,7 @@ impl World {
 
     // Starting and stopping servers.
 
-    pub fn restart(&mut self, node: usize) {
+    pub(crate) fn restart(&mut self, node: usize) {
         if self.nodes[node].zab.is_some() {
             return;
         }
@@ -409,7 +409,7 @@ impl World {
     }
 
     /// Simulates a new election connection, which resends the last notification.
-    pub fn repeat_mail(&mut self, from: usize, to: usize) {
+    pub(crate) fn repeat_mail(&mut self, from: usize, to: usize) {
         if self.nodes[from].zab.is_none() || self.nodes[to].zab.is_none() || self.network.is_cut(from, to) {
             return;
         }
@@ -422,7 +422,7 @@ impl World {
     }
 
     /// Simulates a power failure on one server. If `clean` is set, its peers see its connections close.
-    pub fn crash(&mut self, node: usize, clean: bool) {
+    pub(crate) fn crash(&mut self, node: usize, clean: bool) {
         if self.nodes[node].zab.take().is_none() {
             return;
         }
@@ -447,7 +447,7 @@ impl World {
     }
 
     /// Stops a server cleanly, after Zab has left its leader or learner role.
-    pub fn shut_down(&mut self, node: usize) {
+    pub(crate) fn shut_down(&mut self, node: usize) {
         if self.nodes[node].zab.is_some() {
             self.nodes[node].links.clone().into_values().for_each(|(stream, _)| self.void_grant(stream));
             self.input(node, Input::Shutdown);
@@ -457,7 +457,7 @@ impl World {
 
     // Zab's inputs and outputs.
 
-    pub fn input(&mut self, node: usize, input: Input) {
+    pub(crate) fn input(&mut self, node: usize, input: Input) {
         // The margin allows for simulated clocks that run up to 5 % slow.
         let bound_ms = (self.timing.sync_limit_ms() + self.timing.tick_ms) * 11 / 10;
         for node in self.nodes.iter().filter(|node| node.stopped_until.is_none()) {
@@ -671,7 +671,7 @@ impl World {
     }
 
     /// A server writes a snapshot of what it serves.
-    pub fn own_snapshot(&mut self, node: usize) {
+    pub(crate) fn own_snapshot(&mut self, node: usize) {
         let Some(zab) = self.nodes[node].zab.as_ref().filter(|zab| zab.is_serving()) else { return };
         let zxid = zab.last_delivered();
         self.nodes[node].disk.needed = zab.oldest_needed_zxid();
@@ -792,7 +792,7 @@ impl World {
     }
 
     /// A stream breaks in the middle: some of the messages in flight are lost, and both ends learn of it.
-    pub fn break_stream(&mut self) {
+    pub(crate) fn break_stream(&mut self) {
         let open: Vec<usize> =
             (0..self.network.streams.len()).filter(|&s| self.network.streams[s].ends.iter().all(|end| end.is_open)).collect();
         let Some(stream) = self.random.pick(&open) else { return };
@@ -872,7 +872,7 @@ impl World {
     }
 
     /// Whether all servers serve the same epoch, and have the whole history and the same configuration.
-    pub fn is_at_rest(&self) -> bool {
+    pub(crate) fn is_at_rest(&self) -> bool {
         let Some(leader) = (0..self.nodes.len()).find(|&node| self.is_leading(node)).map(|node| &self.nodes[node]) else { return false };
         let epoch = |node: &Node| node.serving.map(|(_, epoch)| epoch);
         let goes_by = |node: &Node| node.zab.as_ref().map(|zab| (zab.membership().committed().version, zab.membership().is_changing()));
@@ -888,13 +888,13 @@ impl World {
     }
 
     /// Whether a server has accepted a later epoch than the leader's. As in ZooKeeper, it can join only once an election passes that epoch.
-    pub fn is_outside(&self, node: &Node) -> bool {
+    pub(crate) fn is_outside(&self, node: &Node) -> bool {
         let epoch = self.nodes.iter().filter_map(|node| node.serving).map(|(_, epoch)| epoch).max();
         node.serving.is_none() && epoch.is_some() && node.disk.accepted_epoch > epoch
     }
 
     /// The state of each server, for a failure's message.
-    pub fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let node = |node: &Node| {
             let (logged, delivered) = node.zab.as_ref().map(|zab| (zab.last_logged(), zab.last_delivered())).unwrap_or_default();
             let version = node.zab.as_ref().map(|zab| (zab.membership().committed().version, zab.membership().is_changing()));
@@ -908,16 +908,16 @@ impl World {
         format!("{} committed\n{}", self.checkers.committed().len(), nodes.join("\n"))
     }
 
-    pub fn is_serving(&self) -> bool {
+    pub(crate) fn is_serving(&self) -> bool {
         self.nodes.iter().all(|node| node.serving.is_some())
     }
 
     /// Stops the clients: nothing new is proposed.
-    pub fn stop_workload(&mut self) {
+    pub(crate) fn stop_workload(&mut self) {
         self.events.retain(|_, event| !matches!(event, Event::Workload));
     }
 
-    pub fn is_leading(&self, node: usize) -> bool {
+    pub(crate) fn is_leading(&self, node: usize) -> bool {
         self.nodes[node].serving.is_some_and(|(state, _)| state == ServerState::Leading)
     }
 }

@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Size of a sector, which a disk writes at once.
-pub const SECTOR_BYTES: u64 = 512;
+pub(crate) const SECTOR_BYTES: u64 = 512;
 
 /// A file, independent of its names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct FileId(pub u64);
+pub(crate) struct FileId(pub u64);
 
 /// A change of the file system.
 #[derive(Clone, Debug)]
-pub enum Op {
+pub(crate) enum Op {
     /// A directory is created in its parent.
     MakeDir(PathBuf),
     /// A name refers to a file from now on; `None`: the name is removed.
@@ -72,7 +72,7 @@ struct Entry {
 
 /// A disk under a file system that guarantees no order: each unsynced change may or may not survive a power cut.
 #[derive(Clone, Default, Debug)]
-pub struct Disk {
+pub(crate) struct Disk {
     files: BTreeMap<FileId, Content>,
     entries: BTreeMap<PathBuf, Entry>,
     /// Directories, and whether their name is durable.
@@ -81,7 +81,7 @@ pub struct Disk {
 
 /// One decision about which unsynced data survives a power cut.
 #[derive(Clone, Copy, Debug)]
-pub enum Choice {
+pub(crate) enum Choice {
     /// One of several possibilities: the first is the durable one, the last the newest.
     OneOf(u64),
     /// How many leading bytes of a write to one sector survive, up to this number.
@@ -98,7 +98,7 @@ impl Choice {
     }
 
     /// A random answer, mostly the smallest or the largest.
-    pub fn at_random(self, random: &mut impl FnMut(u64) -> u64) -> u64 {
+    pub(crate) fn at_random(self, random: &mut impl FnMut(u64) -> u64) -> u64 {
         let most = self.most();
         match random(5) {
             0 | 1 => 0,
@@ -109,11 +109,11 @@ impl Choice {
 }
 
 /// Decides what survives.
-pub type Choose<'a> = &'a mut dyn FnMut(Choice) -> u64;
+pub(crate) type Choose<'a> = &'a mut dyn FnMut(Choice) -> u64;
 
 /// Content of a disk after a power cut.
 #[derive(Clone, Debug, Default)]
-pub struct Image {
+pub(crate) struct Image {
     /// Each file by its path.
     pub files: BTreeMap<PathBuf, Arc<Vec<u8>>>,
     /// The directories.
@@ -122,7 +122,7 @@ pub struct Image {
 
 impl Image {
     /// A 128-bit hash of the image.
-    pub fn fingerprint(&self) -> u128 {
+    pub(crate) fn fingerprint(&self) -> u128 {
         let half = |seed: u8| {
             let mut hasher = DefaultHasher::new();
             hasher.write_u8(seed);
@@ -140,7 +140,7 @@ impl Image {
 
 impl Disk {
     /// A disk on which all of an image is durable.
-    pub fn from_image(image: &Image) -> Self {
+    pub(crate) fn from_image(image: &Image) -> Self {
         let mut disk = Self::default();
         for (index, (path, bytes)) in image.files.iter().enumerate() {
             let id = FileId(index as u64);
@@ -152,7 +152,7 @@ impl Disk {
     }
 
     /// Records a change.
-    pub fn apply(&mut self, op: &Op) {
+    pub(crate) fn apply(&mut self, op: &Op) {
         match op {
             Op::MakeDir(path) => {
                 self.dirs.insert(path.clone(), path.parent().is_none());
@@ -194,7 +194,7 @@ impl Disk {
     }
 
     /// Builds one image. `choose` decides separately for each unsynced directory, directory entry, written sector and length change.
-    pub fn image(&self, choose: Choose<'_>) -> Image {
+    pub(crate) fn image(&self, choose: Choose<'_>) -> Image {
         let mut image = Image::default();
         for (dir, is_durable) in &self.dirs {
             let parent_survives = dir.parent().is_none_or(|parent| image.dirs.iter().any(|dir| dir == parent));
@@ -215,7 +215,7 @@ impl Disk {
     }
 
     /// The image with all changes applied, which is what a process sees after its predecessor was killed.
-    pub fn everything(&self) -> Image {
+    pub(crate) fn everything(&self) -> Image {
         self.image(&mut |choice| choice.most())
     }
 }
@@ -280,7 +280,7 @@ fn survive_write(bytes: &mut Vec<u8>, offset: u64, new: &[u8], choose: Choose<'_
 }
 
 /// Writes `new` at `offset`, filling any gap with zeros as a file does.
-pub fn write(bytes: &mut Vec<u8>, offset: u64, new: &[u8]) {
+pub(crate) fn write(bytes: &mut Vec<u8>, offset: u64, new: &[u8]) {
     let (start, end) = (offset as usize, offset as usize + new.len());
     if new.is_empty() {
         return;
@@ -293,7 +293,7 @@ pub fn write(bytes: &mut Vec<u8>, offset: u64, new: &[u8]) {
 
 /// Calls `each` with the images that a power cut could leave. Enumerates them all if there are at most about `limit`. Otherwise uses the
 /// images with none and with all of the unsynced changes, plus a random sample.
-pub fn images(disk: &Disk, limit: u64, random: &mut impl FnMut(u64) -> u64, mut each: impl FnMut(Image)) -> Enumerated {
+pub(crate) fn images(disk: &Disk, limit: u64, random: &mut impl FnMut(u64) -> u64, mut each: impl FnMut(Image)) -> Enumerated {
     for (whole_sectors, found) in [(false, Enumerated::EveryByte), (true, Enumerated::EverySector)] {
         let mut all = Vec::new();
         let mut odometer = Odometer::new(whole_sectors);
@@ -356,7 +356,7 @@ impl Odometer {
 
 /// How thoroughly `images` covered the possible images.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Enumerated {
+pub(crate) enum Enumerated {
     /// All images, with writes torn at every byte.
     EveryByte,
     /// All images, with writes torn at every sector.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// A kind of operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Opening a file, or locking one.
     Open,
     /// Reading a file, or its length, or a directory.
@@ -36,7 +36,7 @@ const NEED_SPACE: [Kind; 4] = [Kind::Create, Kind::Write, Kind::Allocate, Kind::
 
 /// A way for a change to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fault {
+pub(crate) enum Fault {
     /// The operation fails without changing anything.
     Error,
     /// A write fails after this number of bytes.
@@ -47,7 +47,7 @@ pub enum Fault {
 
 /// The faults of a file system.
 #[derive(Clone, Default, Debug)]
-pub struct Faults {
+pub(crate) struct Faults {
     /// The number of the change that fails, counted from 0, and how it fails.
     pub at_change: Option<(u64, Fault)>,
     /// An unreadable sector, given as a file and any file offset within that sector.
@@ -64,7 +64,7 @@ pub struct Faults {
 
 impl Faults {
     /// Decides whether the change `number` fails. An error includes how many bytes are written before the failure.
-    pub fn change(&self, number: u64, kind: Kind, path: &Path) -> Result<(), (u64, io::Error)> {
+    pub(crate) fn change(&self, number: u64, kind: Kind, path: &Path) -> Result<(), (u64, io::Error)> {
         if self.forbids(path) {
             return Err((0, ErrorKind::PermissionDenied.into()));
         }
@@ -79,12 +79,12 @@ impl Faults {
     }
 
     /// Whether a path may not be used.
-    pub fn forbids(&self, path: &Path) -> bool {
+    pub(crate) fn forbids(&self, path: &Path) -> bool {
         self.forbidden.as_deref() == Some(path)
     }
 
     /// Returns how many of the `n` bytes at `offset` are readable, or an error if the first byte is not.
-    pub fn readable(&self, path: &Path, offset: u64, n: u64) -> io::Result<u64> {
+    pub(crate) fn readable(&self, path: &Path, offset: u64, n: u64) -> io::Result<u64> {
         let Some((_, bad)) = self.unreadable.as_ref().filter(|(file, _)| file == path) else { return Ok(n) };
         let sector = bad / super::disk::SECTOR_BYTES * super::disk::SECTOR_BYTES;
         if offset >= sector + super::disk::SECTOR_BYTES || offset + n <= sector {
@@ -94,7 +94,7 @@ impl Faults {
     }
 
     /// How long an operation takes.
-    pub fn delay(&self, kind: Kind) -> Duration {
+    pub(crate) fn delay(&self, kind: Kind) -> Duration {
         self.delays.iter().filter(|(of, _)| *of == kind).map(|(_, delay)| *delay).sum()
     }
 }

@@ -8,6 +8,6 @@ mod disk;
 mod faults;
 mod sim;
 
-pub use disk::{Disk, Enumerated, Image, images};
-pub use faults::{Fault, Faults, Kind};
-pub use sim::SimFileSystem;
+pub(crate) use disk::{Disk, Enumerated, Image, images};
+pub(crate) use faults::{Fault, Faults, Kind};
+pub(crate) use sim::SimFileSystem;

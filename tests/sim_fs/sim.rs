@@ -29,7 +29,7 @@ struct State {
 
 /// A file system in memory. Clones share it.
 #[derive(Clone, Default)]
-pub struct SimFileSystem(Arc<Mutex<State>>);
+pub(crate) struct SimFileSystem(Arc<Mutex<State>>);
 
 struct SimFile {
     state: Arc<Mutex<State>>,
@@ -41,7 +41,7 @@ struct SimFile {
 
 impl SimFileSystem {
     /// The file system of a machine that found this image on its disk. Files get the ids that `Disk::from_image` gives them.
-    pub fn from_image(image: &Image) -> Self {
+    pub(crate) fn from_image(image: &Image) -> Self {
         let mut state = State { dirs: image.dirs.iter().cloned().collect(), ..State::default() };
         for (path, bytes) in &image.files {
             let id = state.new_file();
@@ -52,56 +52,56 @@ impl SimFileSystem {
     }
 
     /// Like `from_image`, but the files get a new identity, as if they had been copied.
-    pub fn from_copy(image: &Image) -> Self {
+    pub(crate) fn from_copy(image: &Image) -> Self {
         let copy = Self::from_image(image);
         copy.0.lock().copy_number = 1;
         copy
     }
 
     /// A disk with nothing but its root.
-    pub fn empty_image() -> Image {
+    pub(crate) fn empty_image() -> Image {
         Image { dirs: vec![PathBuf::from("/")], ..Image::default() }
     }
 
     /// An empty file system with its root.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::from_image(&Self::empty_image())
     }
 
     /// Releases all locks, as when the process is killed.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.0.lock().locks.clear();
     }
 
     /// Sets the faults from now on.
-    pub fn set_faults(&self, faults: Faults) {
+    pub(crate) fn set_faults(&self, faults: Faults) {
         self.0.lock().faults = faults;
     }
 
     /// The changes since the last call.
-    pub fn take_journal(&self) -> Vec<Op> {
+    pub(crate) fn take_journal(&self) -> Vec<Op> {
         std::mem::take(&mut self.0.lock().journal)
     }
 
     /// How many changes were tried, failed ones included.
-    pub fn change_count(&self) -> u64 {
+    pub(crate) fn change_count(&self) -> u64 {
         self.0.lock().change_count
     }
 
     /// How long all operations took.
-    pub fn elapsed(&self) -> Duration {
+    pub(crate) fn elapsed(&self) -> Duration {
         self.0.lock().elapsed
     }
 
     /// Flips the bits of `mask` in one byte, to simulate disk corruption.
-    pub fn rot(&self, path: &Path, offset: u64, mask: u8) {
+    pub(crate) fn rot(&self, path: &Path, offset: u64, mask: u8) {
         let mut state = self.0.lock();
         let id = state.names[path];
         Arc::make_mut(state.contents.get_mut(&id).expect("a named file has content"))[offset as usize] ^= mask;
     }
 
     /// All files as they are now.
-    pub fn files(&self) -> BTreeMap<PathBuf, Arc<Vec<u8>>> {
+    pub(crate) fn files(&self) -> BTreeMap<PathBuf, Arc<Vec<u8>>> {
         let state = self.0.lock();
         state.names.iter().map(|(path, id)| (path.clone(), Arc::clone(&state.contents[id]))).collect()
     }

@@ -1,7 +1,7 @@
 //! Prepares a source file for the tidy checks by removing its test modules and expanding its import paths.
 
 /// Replaces inline test modules and comment lines with empty lines. Code after a `mod tests;` declaration is kept.
-pub fn product(text: &str) -> String {
+pub(crate) fn product(text: &str) -> String {
     let mut is_in_tests = false;
     let mut previous = "";
     let mut kept = String::new();
@@ -19,7 +19,7 @@ pub fn product(text: &str) -> String {
 
 /// Returns all paths in `text`, with import groups expanded. A leading `super` is resolved to a `crate` path using `module`, which is the
 /// file's module path within its crate.
-pub fn paths(text: &str, module: &[&str]) -> Vec<String> {
+pub(crate) fn paths(text: &str, module: &[&str]) -> Vec<String> {
     let is_in_name = |c: char| c.is_alphanumeric() || c == '_';
     let mut found = Vec::new();
     // The path prefix of each open brace. Empty for a brace that does not start an import group.
@@ -59,7 +59,7 @@ fn from_the_root(path: &str, module: &[&str]) -> String {
 }
 
 /// Whether `path` is `prefix`, or names something inside it.
-pub fn is_within(path: &str, prefix: &str) -> bool {
+pub(crate) fn is_within(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 

@@ -22,7 +22,7 @@ const CREATOR: (&str, &str) = ("auth", "");
 
 /// How to reach the servers.
 #[derive(Clone)]
-pub struct Ensemble {
+pub(crate) struct Ensemble {
     /// The servers, or the placeholder of [`servers::parse_unexpanded`].
     pub hosts: Vec<Host>,
     /// The chroot, or empty.
@@ -37,12 +37,12 @@ pub struct Ensemble {
 
 impl Ensemble {
     /// Returns options that limit each call to the session timeout, for callers that retry.
-    pub fn options(&self) -> Options {
+    pub(crate) fn options(&self) -> Options {
         Options { request_timeout: self.timeout, connect_timeout: self.timeout, ..self.patient_options() }
     }
 
     /// Returns options for commands that do not retry.
-    pub fn patient_options(&self) -> Options {
+    pub(crate) fn patient_options(&self) -> Options {
         Options {
             session_timeout_ms: self.timeout.as_millis() as i32,
             connect_timeout: Duration::from_secs(6),
@@ -54,7 +54,7 @@ impl Ensemble {
     }
 
     /// Opens a session or resumes one, trying each server once in random order.
-    pub fn open(&self, ticket: Option<Ticket>, options: Options) -> Result<Session, SessionError> {
+    pub(crate) fn open(&self, ticket: Option<Ticket>, options: Options) -> Result<Session, SessionError> {
         Session::resume(&self.shuffled_hosts(), ticket.unwrap_or(Ticket::new(options.session_timeout_ms)), options)
     }
 
@@ -96,13 +96,13 @@ impl Ensemble {
     }
 
     /// Returns the ACL for new znodes. If credentials are configured, other clients get only read access.
-    pub fn acl(&self) -> Vec<Acl<'static>> {
+    pub(crate) fn acl(&self) -> Vec<Acl<'static>> {
         acl_for(&[if self.auth.is_empty() { ANYONE } else { CREATOR }])
     }
 
     /// Whether a successful `sync` confirms a quorum, which is true for Paddock but not for ZooKeeper. All configured servers must identify
     /// as Paddock, and one must be the leader. This check can take seconds, and its result is valid until the next leader change.
-    pub fn sync_is_proof(&self) -> bool {
+    pub(crate) fn sync_is_proof(&self) -> bool {
         let mut has_leader = false;
         let hosts = servers::expand(&self.hosts, Instant::now() + self.timeout).unwrap_or_default();
         hosts.iter().all(|host| {
@@ -144,7 +144,7 @@ pub(crate) fn is_auth_failure(error: &SessionError) -> bool {
 }
 
 /// Maps the expected error `code` to `Ok(None)`, and passes other errors on.
-pub fn unless<T>(code: ErrorCode, result: Result<T, SessionError>) -> Result<Option<T>, SessionError> {
+pub(crate) fn unless<T>(code: ErrorCode, result: Result<T, SessionError>) -> Result<Option<T>, SessionError> {
     match result {
         Err(SessionError::Refused { code: found, .. }) if found == code => Ok(None),
         other => other.map(Some),
@@ -152,7 +152,7 @@ pub fn unless<T>(code: ErrorCode, result: Result<T, SessionError>) -> Result<Opt
 }
 
 /// Creates a persistent znode and its parents, where they are missing.
-pub fn ensure_path(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result<(), SessionError> {
+pub(crate) fn ensure_path(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result<(), SessionError> {
     for end in path.match_indices('/').map(|(at, _)| at).skip(1).chain([path.len()]) {
         if session.exists(&path[..end], false)?.is_none() {
             unless(ErrorCode::NODE_EXISTS, session.create(&path[..end], Some(b""), acl, PERSISTENT))?;
@@ -162,7 +162,7 @@ pub fn ensure_path(session: &mut Session, path: &str, acl: &[Acl<'_>]) -> Result
 }
 
 /// Formats an error, and adds advice if an ACL denied the request.
-pub fn explain(error: &SessionError) -> String {
+pub(crate) fn explain(error: &SessionError) -> String {
     match error {
         SessionError::Refused { code: ErrorCode::NO_AUTH, .. } => {
             format!("{error}; give credentials in auth_file or [sasl], or add this host to the znode's ACL and to writers")

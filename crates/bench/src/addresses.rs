@@ -11,7 +11,7 @@ const PROBE_LIMIT: Duration = Duration::from_millis(1500);
 
 /// Removes each address that accepts no connection although another address of the same name and port does. Its share of the connections
 /// would otherwise wait for a timeout. A server that is entirely down stays in the list, because it may return during the run.
-pub fn without_dead(mut servers: Servers) -> Servers {
+pub(crate) fn without_dead(mut servers: Servers) -> Servers {
     let all: Vec<(String, SocketAddr)> = servers.names.drain(..).zip(servers.addresses.drain(..)).collect();
     for host in all.chunk_by(|one, other| one.0 == other.0 && one.1.port() == other.1.port()) {
         let accepts = |address: SocketAddr| host.len() == 1 || paddock_dial::connect_to_addresses(&[address], PROBE_LIMIT).is_ok();

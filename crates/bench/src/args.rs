@@ -60,60 +60,60 @@ Exit codes: 0 done, 1 failed (nothing to measure, or replies out of order), 2 wr
 #[command(mut_arg("session_timeout", |arg| arg.default_value("30s").value_parser(parse_duration)))]
 pub struct Arguments {
     /// The workload: get, exists, children, set, create, delete, mixed, multi, watch, sessions, failover or fill; explained below.
-    pub workload: Workload,
+    pub(crate) workload: Workload,
     /// The same as --server. Connections are spread over the servers [default: 127.0.0.1:2181, or else that port of ::1].
-    pub servers: Option<String>,
+    pub(crate) servers: Option<String>,
     /// Connections, each with its own session [default: 32; watch and sessions 1000, failover 8, fill 1].
     #[arg(short, long, value_name = "N")]
-    pub connections: Option<usize>,
+    pub(crate) connections: Option<usize>,
     /// Requests in flight on each connection; with sessions: handshakes in flight [default: 16; sessions 100, failover 1].
     #[arg(short, long, value_name = "N")]
-    pub outstanding: Option<usize>,
+    pub(crate) outstanding: Option<usize>,
     /// Bytes of data in each znode.
     #[arg(short, long, value_name = "BYTES", default_value_t = 100, value_parser = parse_size)]
-    pub size: usize,
+    pub(crate) size: usize,
     /// Number of znodes to choose from.
     #[arg(short, long, value_name = "N", default_value_t = 1000)]
-    pub keys: u64,
+    pub(crate) keys: u64,
     /// Uses the first --keys znodes that fill created below this path. Writes replace their data with random bytes. Deletes nothing.
     #[arg(long, value_name = "PATH")]
-    pub tree: Option<String>,
+    pub(crate) tree: Option<String>,
     /// Distribution of the keys: uniform, zipf (few hot ones), zipf:EXPONENT.
     #[arg(long, default_value = "uniform")]
-    pub spread: Distribution,
+    pub(crate) spread: Distribution,
     /// Length of the measurement, e.g. 500ms, 10s, 2m.
     #[arg(short, long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
-    pub duration: Duration,
+    pub(crate) duration: Duration,
     /// Stops after this many operations, or after --duration, whichever comes first.
     #[arg(short = 'n', long, value_name = "N")]
-    pub operations: Option<u64>,
+    pub(crate) operations: Option<u64>,
     /// Operations per second over all connections, evenly spaced; latency then counts from the scheduled time of an operation.
     #[arg(short, long, value_name = "N")]
-    pub rate: Option<f64>,
+    pub(crate) rate: Option<f64>,
     /// How long to run the load before the measurement begins.
     #[arg(short, long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
-    pub warm_up: Duration,
+    pub(crate) warm_up: Duration,
     /// A second ensemble to compare with. The same load runs on each ensemble alternately, and the result includes the ratio.
     #[arg(long, value_name = "SERVERS")]
-    pub compare: Option<String>,
+    pub(crate) compare: Option<String>,
     /// Number of rounds to run with --compare.
     #[arg(long, value_name = "N", default_value_t = 3, requires = "compare")]
-    pub rounds: u32,
+    pub(crate) rounds: u32,
     /// Process ids of servers on this machine: their CPU time and resident memory become part of the result.
     #[arg(long, value_name = "PID,...", value_delimiter = ',')]
-    pub pids: Vec<u32>,
+    pub(crate) pids: Vec<u32>,
     /// Random seed for choosing keys, to repeat a run exactly.
     #[arg(long, value_name = "N")]
-    pub seed: Option<u64>,
+    pub(crate) seed: Option<u64>,
     /// Prints the result as JSON.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// Prints a progress line each second to standard error, even if it is not a terminal.
     #[arg(long)]
-    pub progress: bool,
+    pub(crate) progress: bool,
     /// The connection options.
     #[command(flatten)]
-    pub session: SessionArguments,
+    pub(crate) session: SessionArguments,
 }
 
 impl Arguments {
@@ -126,7 +126,7 @@ impl Arguments {
 
 /// The arguments of one run, checked, with their defaults.
 #[derive(Clone, Debug)]
-pub struct RunPlan {
+pub(crate) struct RunPlan {
     /// The workload.
     pub workload: Workload,
     /// Connections, at least 1.
@@ -168,7 +168,7 @@ impl RunPlan {
     ///
     /// # Errors
     /// When an argument is out of range, or two arguments conflict.
-    pub fn new(arguments: &Arguments, progress: bool) -> Result<Self, BenchError> {
+    pub(crate) fn new(arguments: &Arguments, progress: bool) -> Result<Self, BenchError> {
         let workload = arguments.workload;
         let (connections, outstanding) = match workload {
             Workload::Watch => (1_000, 1),

@@ -31,7 +31,7 @@ const SASL_XID: i32 = 1;
 
 /// A request in flight.
 #[derive(Clone, Copy, Debug)]
-pub struct Sent {
+pub(crate) struct Sent {
     xid: i32,
     /// The kind of operation.
     pub kind: OperationKind,
@@ -51,7 +51,7 @@ enum SessionPhase {
 
 /// One connection of the run. The event loop calls `ready` and `sweep`; a load calls `send` in its callbacks.
 #[derive(Debug, Default)]
-pub struct LoadConnection {
+pub(crate) struct LoadConnection {
     /// The connection's index in the event loop.
     pub index: usize,
     phase: SessionPhase,
@@ -85,42 +85,42 @@ impl LoadConnection {
 
     /// Whether requests can be sent.
     #[must_use]
-    pub fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.phase == SessionPhase::Open
     }
 
     /// Number of requests in flight.
     #[must_use]
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.outstanding.len()
     }
 
     /// When the current session's connection attempt started, in ns of the run's clock.
     #[must_use]
-    pub fn begun_at(&self) -> u64 {
+    pub(crate) fn begun_at(&self) -> u64 {
         self.begun_at
     }
 
     /// Appends a request to the buffer, which is sent after the callbacks of this connection.
-    pub fn send(&mut self, request: &Request<'_>, kind: OperationKind, since: u64) {
+    pub(crate) fn send(&mut self, request: &Request<'_>, kind: OperationKind, since: u64) {
         self.send_encoded(kind, since, |xid, out| request.encode(xid, out));
     }
 
     /// Like `send`, but `encode` appends the frame with the given xid.
-    pub fn send_encoded(&mut self, kind: OperationKind, since: u64, encode: impl FnOnce(i32, &mut Vec<u8>)) {
+    pub(crate) fn send_encoded(&mut self, kind: OperationKind, since: u64, encode: impl FnOnce(i32, &mut Vec<u8>)) {
         self.xid = if self.xid == i32::MAX { 1 } else { self.xid + 1 };
         encode(self.xid, &mut self.out);
         self.outstanding.push_back(Sent { xid: self.xid, kind, since });
     }
 
     /// Ends the session: sends closeSession, after whose reply the connection stays closed.
-    pub fn close(&mut self, now: u64) {
+    pub(crate) fn close(&mut self, now: u64) {
         self.send(&Request::CloseSession, OperationKind::Close, now);
         self.phase = SessionPhase::Closing;
     }
 
     /// Prepares a new session, which opens at the next sweep or `start`.
-    pub fn reopen(&mut self, now: u64) {
+    pub(crate) fn reopen(&mut self, now: u64) {
         self.ticket = Ticket::new(self.ticket.timeout_ms);
         self.failures = 0;
         self.retry_at = now;

@@ -10,7 +10,7 @@ const EXPONENT_DEFAULT: f64 = 0.99;
 
 /// Distribution of the keys.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Distribution {
+pub(crate) enum Distribution {
     /// All keys are equally likely.
     Uniform,
     /// Key number k has a frequency of about 1/k to this power, which is above 0 and below 1.
@@ -44,7 +44,7 @@ impl fmt::Display for Distribution {
 
 /// Draws keys from `0..keys`. A zipf draw takes constant time (Gray et al., "Quickly generating billion-record synthetic databases").
 #[derive(Debug)]
-pub struct Keys {
+pub(crate) struct Keys {
     keys: u64,
     zipf: Option<Zipf>,
 }
@@ -63,7 +63,7 @@ impl Keys {
     /// # Panics
     /// When there is no key: the arguments demand at least one.
     #[must_use]
-    pub fn new(keys: u64, spread: Distribution) -> Self {
+    pub(crate) fn new(keys: u64, spread: Distribution) -> Self {
         assert!(keys > 0, "a run has at least one key");
         let zipf = match spread {
             Distribution::Zipf(exponent) if keys > 2 => Some(Zipf::new(keys, exponent)),
@@ -73,7 +73,7 @@ impl Keys {
     }
 
     /// The next key.
-    pub fn draw(&self, random: &mut Rng) -> u64 {
+    pub(crate) fn draw(&self, random: &mut Rng) -> u64 {
         match &self.zipf {
             None => random.u64(..self.keys),
             Some(zipf) => zipf.draw(random.f64(), self.keys),

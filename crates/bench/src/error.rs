@@ -9,7 +9,7 @@ use thiserror::Error;
 
 /// Why a run ends without a result.
 #[derive(Debug, Error)]
-pub enum BenchError {
+pub(crate) enum BenchError {
     /// An argument that cannot be used.
     #[error("{what}: {why}")]
     Argument {

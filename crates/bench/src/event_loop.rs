@@ -32,7 +32,7 @@ const OPENING_TIMEOUT: u64 = 10_000_000_000;
 const CLOSING_TIMEOUT: u64 = 10_000_000_000;
 
 /// Load generator of one workload: called for the events of each connection. All times are in ns of the event loop's clock.
-pub trait Load {
+pub(crate) trait Load {
     /// A session was opened or resumed.
     fn opened(&mut self, connection: &mut LoadConnection, now: u64);
     /// A reply has arrived.
@@ -47,7 +47,7 @@ pub trait Load {
 
 /// State shared by all connections.
 #[derive(Debug)]
-pub struct LoopContext {
+pub(crate) struct LoopContext {
     epoll: OwnedFd,
     base: Instant,
     addresses: Vec<SocketAddr>,
@@ -64,7 +64,7 @@ pub struct LoopContext {
 
 /// Counters that do not depend on the workload.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct ConnectionCounts {
+pub(crate) struct ConnectionCounts {
     /// Sessions opened or resumed.
     pub opened: u64,
     /// Sessions resumed.
@@ -78,7 +78,7 @@ pub struct ConnectionCounts {
 impl LoopContext {
     /// Returns the time since the event loop was created, in ns.
     #[must_use]
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.base.elapsed().as_nanos() as u64
     }
 
@@ -122,7 +122,7 @@ impl LoopContext {
 }
 
 /// All connections of a run.
-pub struct EventLoop {
+pub(crate) struct EventLoop {
     context: LoopContext,
     connections: Vec<LoadConnection>,
     events: Vec<epoll::Event>,
@@ -134,7 +134,7 @@ impl EventLoop {
     ///
     /// # Errors
     /// When the epoll instance cannot be created.
-    pub fn new(servers: &Servers, plan: &RunPlan, count: usize) -> Result<Self, BenchError> {
+    pub(crate) fn new(servers: &Servers, plan: &RunPlan, count: usize) -> Result<Self, BenchError> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC).map_err(|error| system("epoll_create")(error.into()))?;
         let context = LoopContext {
             epoll,
@@ -153,36 +153,36 @@ impl EventLoop {
 
     /// Returns the time since the event loop was created, in ns.
     #[must_use]
-    pub fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.context.now()
     }
 
     /// The counters of the connections.
     #[must_use]
-    pub fn counts(&self) -> ConnectionCounts {
+    pub(crate) fn counts(&self) -> ConnectionCounts {
         self.context.counts
     }
 
     /// The connections.
     #[must_use]
-    pub fn connections(&self) -> &[LoadConnection] {
+    pub(crate) fn connections(&self) -> &[LoadConnection] {
         &self.connections
     }
 
     /// Number of requests in flight.
     #[must_use]
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.connections.iter().map(LoadConnection::outstanding).sum()
     }
 
     /// The cause of the most recent connection failure.
     #[must_use]
-    pub fn last_failure(&self) -> &str {
+    pub(crate) fn last_failure(&self) -> &str {
         &self.context.last_failure
     }
 
     /// Lets the load send requests on a connection.
-    pub fn poke<L: Load>(&mut self, load: &mut L, index: usize, act: impl FnOnce(&mut LoadConnection, &mut L, u64)) {
+    pub(crate) fn poke<L: Load>(&mut self, load: &mut L, index: usize, act: impl FnOnce(&mut LoadConnection, &mut L, u64)) {
         let now = self.context.now();
         let connection = &mut self.connections[index];
         act(connection, load, now);
@@ -190,7 +190,7 @@ impl EventLoop {
     }
 
     /// Begins to open a new session on a closed connection.
-    pub fn open<L: Load>(&mut self, load: &mut L, index: usize) {
+    pub(crate) fn open<L: Load>(&mut self, load: &mut L, index: usize) {
         let now = self.context.now();
         self.connections[index].reopen(now);
         self.connections[index].start(&mut self.context, load, now);
@@ -200,7 +200,7 @@ impl EventLoop {
     ///
     /// # Errors
     /// When no further connection opens for a while.
-    pub fn open_all<L: Load>(&mut self, load: &mut L, at_once: usize) -> Result<(), BenchError> {
+    pub(crate) fn open_all<L: Load>(&mut self, load: &mut L, at_once: usize) -> Result<(), BenchError> {
         let mut begun = 0;
         let mut opened = 0;
         let mut since = self.now();
@@ -242,7 +242,7 @@ impl EventLoop {
     ///
     /// # Errors
     /// When `epoll_wait` fails.
-    pub fn turn<L: Load>(&mut self, load: &mut L, until: u64) -> Result<(), BenchError> {
+    pub(crate) fn turn<L: Load>(&mut self, load: &mut L, until: u64) -> Result<(), BenchError> {
         let timeout = self.timeout(until);
         self.events.clear();
         match epoll::wait(&self.context.epoll, spare_capacity(&mut self.events), Some(&timeout)) {
@@ -268,7 +268,7 @@ impl EventLoop {
     ///
     /// # Errors
     /// When `epoll_wait` fails.
-    pub fn close_all<L: Load>(&mut self, load: &mut L) -> Result<(), BenchError> {
+    pub(crate) fn close_all<L: Load>(&mut self, load: &mut L) -> Result<(), BenchError> {
         for index in 0..self.connections.len() {
             if self.connections[index].is_open() {
                 self.poke(load, index, |connection, _, now| connection.close(now));

@@ -15,7 +15,7 @@ static REQUESTED: AtomicBool = AtomicBool::new(false);
 
 /// Whether the user has interrupted the run.
 #[must_use]
-pub fn requested() -> bool {
+pub(crate) fn requested() -> bool {
     REQUESTED.load(Ordering::Relaxed)
 }
 
@@ -23,7 +23,7 @@ pub fn requested() -> bool {
 ///
 /// # Errors
 /// When the thread or the signal handlers cannot be set up.
-pub fn watch() -> io::Result<()> {
+pub(crate) fn watch() -> io::Result<()> {
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     let _inside = runtime.enter();
     let mut interrupt = signal(SignalKind::interrupt())?;

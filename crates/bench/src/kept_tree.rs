@@ -50,12 +50,12 @@ fn parent_path(root: &str, key: u64, path: &mut String) {
 }
 
 /// Writes the path of a key. Half of its name is a hash, which does not compress.
-pub fn key_path(root: &str, key: u64, path: &mut String) {
+pub(crate) fn key_path(root: &str, key: u64, path: &mut String) {
     sibling_path(root, key, key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 12, path);
 }
 
 /// Writes a path that sorts next to that of a key; 52 bits of `suffix` make it unique.
-pub fn sibling_path(root: &str, key: u64, suffix: u64, path: &mut String) {
+pub(crate) fn sibling_path(root: &str, key: u64, suffix: u64, path: &mut String) {
     parent_path(root, key, path);
     path.push('/');
     push_hex(path, key, 10);
@@ -71,7 +71,7 @@ fn push_hex(text: &mut String, number: u64, digits: u32) {
 ///
 /// # Errors
 /// When a server refuses or the connection breaks.
-pub fn create_parents(session: &mut Session, root: &str) -> Result<(), SessionError> {
+pub(crate) fn create_parents(session: &mut Session, root: &str) -> Result<(), SessionError> {
     for name in ["", PARTS, WIDE, WIDEST] {
         let path = format!("{root}{name}");
         let mut code = ErrorCode::OK;
@@ -87,7 +87,7 @@ pub fn create_parents(session: &mut Session, root: &str) -> Result<(), SessionEr
 ///
 /// # Errors
 /// When a server refuses or the connection breaks.
-pub fn count_keys(session: &mut Session, root: &str, most: u64) -> Result<u64, SessionError> {
+pub(crate) fn count_keys(session: &mut Session, root: &str, most: u64) -> Result<u64, SessionError> {
     session.sync(root)?;
     let mut present = 0;
     let mut limit = most;
@@ -107,7 +107,7 @@ pub fn count_keys(session: &mut Session, root: &str, most: u64) -> Result<u64, S
 
 /// Appends a multi that creates the first keys of `missing` and their parents, and removes those keys from `missing`. `data` is a buffer of
 /// the znode data size.
-pub fn encode_multi(root: &str, missing: &mut Range<u64>, data: &mut [u8], random: &mut Rng, xid: i32, out: &mut Vec<u8>) {
+pub(crate) fn encode_multi(root: &str, missing: &mut Range<u64>, data: &mut [u8], random: &mut Rng, xid: i32, out: &mut Vec<u8>) {
     let acl = [open_acl::entry()];
     let mut path = String::new();
     let creates = |multi: &mut Multi<'_>| {

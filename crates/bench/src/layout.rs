@@ -9,7 +9,7 @@ const KEYS_PER_PARENT: u64 = 1_000;
 
 /// Paths of the znodes of one run.
 #[derive(Clone, Debug)]
-pub struct Layout {
+pub(crate) struct Layout {
     /// The path of the root.
     pub root: String,
     /// Number of keys.
@@ -23,7 +23,7 @@ pub struct Layout {
 impl Layout {
     /// A new root below `chroot`, with a random name.
     #[must_use]
-    pub fn new(chroot: &str, plan: &RunPlan) -> Self {
+    pub(crate) fn new(chroot: &str, plan: &RunPlan) -> Self {
         let root = format!("{chroot}/paddock-bench-{:08x}", fastrand::u32(..));
         let (keys, keys_per_parent) = match plan.workload {
             Workload::Children(count) => (plan.keys * u64::from(count), u64::from(count)),
@@ -36,18 +36,18 @@ impl Layout {
 
     /// The layout of the persistent `--tree` at `root`, in which `present` of the plan's keys already exist.
     #[must_use]
-    pub fn kept(root: String, plan: &RunPlan, present: u64) -> Self {
+    pub(crate) fn kept(root: String, plan: &RunPlan, present: u64) -> Self {
         Self { root, keys: plan.keys, keys_per_parent: KEYS_PER_PARENT, kept_keys: Some(present) }
     }
 
     /// Number of parent znodes of keys.
     #[must_use]
-    pub fn parents(&self) -> u64 {
+    pub(crate) fn parents(&self) -> u64 {
         self.keys.div_ceil(self.keys_per_parent)
     }
 
     /// Writes the path of a parent znode of keys.
-    pub fn parent(&self, parent: u64, path: &mut String) {
+    pub(crate) fn parent(&self, parent: u64, path: &mut String) {
         path.clear();
         path.push_str(&self.root);
         path.push_str("/f");
@@ -55,7 +55,7 @@ impl Layout {
     }
 
     /// Writes the path of a key.
-    pub fn key(&self, key: u64, path: &mut String) {
+    pub(crate) fn key(&self, key: u64, path: &mut String) {
         if self.kept_keys.is_some() {
             return kept_tree::key_path(&self.root, key, path);
         }
@@ -65,7 +65,7 @@ impl Layout {
     }
 
     /// Writes the path of a parent for the znodes that `connection` creates.
-    pub fn created_parent(&self, connection: usize, parent: u32, path: &mut String) {
+    pub(crate) fn created_parent(&self, connection: usize, parent: u32, path: &mut String) {
         path.clear();
         path.push_str(&self.root);
         path.push_str("/c");
@@ -75,7 +75,7 @@ impl Layout {
     }
 
     /// Writes the path of a znode that connection `connection` creates.
-    pub fn made(&self, connection: usize, parent: u32, number: u32, path: &mut String) {
+    pub(crate) fn made(&self, connection: usize, parent: u32, number: u32, path: &mut String) {
         self.created_parent(connection, parent, path);
         path.push_str("/n");
         push_number(path, u64::from(number));

@@ -7,13 +7,13 @@ use super::stats::RunStats;
 use super::usage::Used;
 
 /// Client-side code: the connection broke while the operation was in flight (`KeeperException.Code.CONNECTIONLOSS`).
-pub const CONNECTION_LOSS: i32 = -4;
+pub(crate) const CONNECTION_LOSS: i32 = -4;
 /// Client-side code: no reply within the time limit of the run (`KeeperException.Code.OPERATIONTIMEOUT`).
-pub const OPERATION_TIMEOUT: i32 = -7;
+pub(crate) const OPERATION_TIMEOUT: i32 = -7;
 
 /// The name of an error code, of a server or of the client side.
 #[must_use]
-pub fn code_name(code: i32) -> &'static str {
+pub(crate) fn code_name(code: i32) -> &'static str {
     match code {
         CONNECTION_LOSS => "CONNECTION_LOSS",
         OPERATION_TIMEOUT => "OPERATION_TIMEOUT",
@@ -23,7 +23,7 @@ pub fn code_name(code: i32) -> &'static str {
 
 /// Result of one run, or of several after merging.
 #[derive(Clone, Default, Debug)]
-pub struct RunResult {
+pub(crate) struct RunResult {
     /// The counts.
     pub stats: RunStats,
     /// Length of the measurement, in seconds.
@@ -34,14 +34,14 @@ pub struct RunResult {
 
 impl RunResult {
     /// Adds the counters of the connections.
-    pub fn add_counts(&mut self, counts: ConnectionCounts) {
+    pub(crate) fn add_counts(&mut self, counts: ConnectionCounts) {
         self.stats.reconnects += counts.reconnects;
         self.stats.expired += counts.expired;
         self.stats.disorder += counts.disorder;
     }
 
     /// Makes the times of the pauses count from the beginning of the measurement.
-    pub fn shift_pauses(&mut self, measure_from: u64) {
+    pub(crate) fn shift_pauses(&mut self, measure_from: u64) {
         for (at, _) in &mut self.stats.silence.pauses {
             *at = at.saturating_sub(measure_from);
         }
@@ -49,19 +49,19 @@ impl RunResult {
 
     /// Operations per second.
     #[must_use]
-    pub fn per_second(&self) -> f64 {
+    pub(crate) fn per_second(&self) -> f64 {
         per(self.stats.operations(), self.seconds)
     }
 
     /// Operations per CPU-second of the servers, if that is known.
     #[must_use]
-    pub fn per_cpu_second(&self) -> Option<f64> {
+    pub(crate) fn per_cpu_second(&self) -> Option<f64> {
         let used = self.used.filter(|used| used.server_cpu > 0.0)?;
         Some(per(self.stats.operations(), used.server_cpu))
     }
 
     /// Adds another run of the same load.
-    pub fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.stats.merge(&other.stats);
         self.seconds += other.seconds;
         self.used = match (self.used, other.used) {
@@ -77,7 +77,7 @@ impl RunResult {
 
 /// A rate, zero when no time has passed.
 #[must_use]
-pub fn per(count: u64, seconds: f64) -> f64 {
+pub(crate) fn per(count: u64, seconds: f64) -> f64 {
     if seconds > 0.0 { count as f64 / seconds } else { 0.0 }
 }
 

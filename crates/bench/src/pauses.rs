@@ -7,7 +7,7 @@ const LISTED_MAX: usize = 100;
 
 /// The pauses between acknowledged writes, over all connections together.
 #[derive(Clone, Debug, Default)]
-pub struct Pauses {
+pub(crate) struct Pauses {
     last: Option<u64>,
     /// The longest pause, in ns.
     pub longest: u64,
@@ -17,7 +17,7 @@ pub struct Pauses {
 
 impl Pauses {
     /// Ends the current pause at `now`. Called when a write is acknowledged, and when the measurement starts or ends.
-    pub fn heard(&mut self, now: u64) {
+    pub(crate) fn heard(&mut self, now: u64) {
         let Some(last) = self.last.replace(now) else { return };
         let pause = now.saturating_sub(last);
         self.longest = self.longest.max(pause);
@@ -35,7 +35,7 @@ impl Pauses {
     }
 
     /// Adds the pauses of another run.
-    pub fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.longest = self.longest.max(other.longest);
         for pause in &other.pauses {
             self.pauses.push(*pause);

@@ -26,7 +26,7 @@ const REMOVE_PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// When no session can be established.
-pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> {
+pub(crate) fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> {
     let options = Options {
         session_timeout_ms: plan.session_timeout_ms,
         auth: plan.auth.clone(),
@@ -40,7 +40,7 @@ pub fn open(servers: &Servers, plan: &RunPlan) -> Result<Session, SessionError> 
 ///
 /// # Errors
 /// When a server refuses, the connection breaks, or keys are missing that the run does not create.
-pub fn open_tree(servers: &Servers, plan: &RunPlan, path: &str) -> Result<Layout, BenchError> {
+pub(crate) fn open_tree(servers: &Servers, plan: &RunPlan, path: &str) -> Result<Layout, BenchError> {
     let root = format!("{}{path}", servers.chroot);
     let mut session = open(servers, plan)?;
     if plan.workload == Workload::Fill {
@@ -60,7 +60,7 @@ pub fn open_tree(servers: &Servers, plan: &RunPlan, path: &str) -> Result<Layout
 ///
 /// # Errors
 /// When a server refuses or the connection breaks.
-pub fn create_root(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<Session, SessionError> {
+pub(crate) fn create_root(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<Session, SessionError> {
     let mut session = open(servers, plan)?;
     let mut code = ErrorCode::OK;
     let request = Request::Create(&layout.root, b"made by paddock bench");
@@ -73,7 +73,7 @@ pub fn create_root(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result
 ///
 /// # Errors
 /// When a server refuses, the connection breaks or the user interrupts.
-pub fn create_all(mut session: Session, plan: &RunPlan, layout: &Layout) -> Result<(), BenchError> {
+pub(crate) fn create_all(mut session: Session, plan: &RunPlan, layout: &Layout) -> Result<(), BenchError> {
     if plan.progress && layout.keys >= SLICE {
         console::message(format_args!("creating {} znodes below {}", layout.keys, layout.root));
     }
@@ -120,7 +120,7 @@ fn check(code: ErrorCode, what: impl FnOnce() -> String) -> Result<(), SessionEr
 ///
 /// # Errors
 /// When that fails.
-pub fn remove(servers: &Servers, plan: &RunPlan, root: &str) -> Result<(), SessionError> {
+pub(crate) fn remove(servers: &Servers, plan: &RunPlan, root: &str) -> Result<(), SessionError> {
     let deadline = Instant::now() + REMOVE_TIMEOUT;
     loop {
         let removed = open(servers, plan).and_then(|mut session| {

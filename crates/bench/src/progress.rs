@@ -12,7 +12,7 @@ const DIGITS: u8 = 2;
 
 /// Counts since the last line.
 #[derive(Debug)]
-pub struct ProgressLine {
+pub(crate) struct ProgressLine {
     is_on: bool,
     began: Option<u64>,
     printed: u64,
@@ -23,19 +23,19 @@ pub struct ProgressLine {
 impl ProgressLine {
     /// Creates the progress line. It prints nothing unless `is_on` is set.
     #[must_use]
-    pub fn new(is_on: bool) -> Self {
+    pub(crate) fn new(is_on: bool) -> Self {
         Self { is_on, began: None, printed: 0, latencies: latencies(DIGITS), failures: 0 }
     }
 
     /// Records an operation that took `latency` ns.
-    pub fn record(&mut self, latency: u64) {
+    pub(crate) fn record(&mut self, latency: u64) {
         if self.is_on {
             self.latencies.saturating_record(latency);
         }
     }
 
     /// Prints a line when a second has passed since the last one.
-    pub fn tick(&mut self, now: u64, stats: &RunStats) {
+    pub(crate) fn tick(&mut self, now: u64, stats: &RunStats) {
         let began = *self.began.get_or_insert(now);
         if !self.is_on || now < began + (self.printed + 1) * SECOND {
             return;

@@ -17,13 +17,13 @@ const PAUSES_MAX: usize = 10;
 
 /// Formats a duration in nanoseconds as rounded microseconds.
 #[must_use]
-pub fn micros(nanos: u64) -> String {
+pub(crate) fn micros(nanos: u64) -> String {
     if nanos < 100_000 { format!("{:.1}", nanos as f64 / 1e3) } else { format!("{}", (nanos + 500) / 1_000) }
 }
 
 /// The headline: workload, target and load.
 #[must_use]
-pub fn headline(plan: &RunPlan, target: &str) -> String {
+pub(crate) fn headline(plan: &RunPlan, target: &str) -> String {
     let mut line = format!("{} on {target}: {} connections", plan.workload, plan.connections);
     if !plan.workload.is_in_rounds() {
         let _ = write!(line, " x {} outstanding", plan.outstanding);
@@ -42,7 +42,7 @@ pub fn headline(plan: &RunPlan, target: &str) -> String {
 
 /// Formats a run's throughput and latencies as a text table.
 #[must_use]
-pub fn table(outcome: &RunResult) -> String {
+pub(crate) fn table(outcome: &RunResult) -> String {
     let mut text = format!("{:<10} {:>10} {:>11}", "", "ops/s", "count");
     for (name, _) in QUANTILES {
         let _ = write!(text, " {name:>8}");
@@ -99,7 +99,7 @@ fn footer(outcome: &RunResult, text: &mut String) {
 
 /// The result as JSON. Latencies are in µs.
 #[must_use]
-pub fn to_json(plan: &RunPlan, target: &str, outcome: &RunResult) -> Value {
+pub(crate) fn to_json(plan: &RunPlan, target: &str, outcome: &RunResult) -> Value {
     let stats = &outcome.stats;
     let rows: Map<String, Value> = stats.rows().map(|(kind, row)| (kind.name().to_owned(), row_json(row, outcome))).collect();
     let mut errors = Map::new();
@@ -167,7 +167,7 @@ fn ratios(a: &RunResult, b: &RunResult) -> Vec<(String, f64)> {
 
 /// Formats two results and their ratios as text tables.
 #[must_use]
-pub fn compare_table(targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> String {
+pub(crate) fn compare_table(targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> String {
     let mut text = String::new();
     for (name, (target, outcome)) in ["A", "B"].iter().zip(targets.iter().zip(outcomes)) {
         let _ = writeln!(text, "{name}: {target}, {rounds} rounds together\n{}", table(outcome));
@@ -181,7 +181,7 @@ pub fn compare_table(targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32)
 
 /// Two results and their ratios as JSON.
 #[must_use]
-pub fn compare_json(plan: &RunPlan, targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> Value {
+pub(crate) fn compare_json(plan: &RunPlan, targets: [&str; 2], outcomes: [&RunResult; 2], rounds: u32) -> Value {
     let ratios: Map<String, Value> = ratios(outcomes[0], outcomes[1]).into_iter().map(|(name, ratio)| (name, json!(ratio))).collect();
     json!({
         "rounds": rounds,

@@ -3,7 +3,7 @@
 
 /// When each operation is due, in ns of the run's clock.
 #[derive(Clone, Debug)]
-pub struct RateSchedule {
+pub(crate) struct RateSchedule {
     start: u64,
     per_second: f64,
     taken: u64,
@@ -12,25 +12,25 @@ pub struct RateSchedule {
 impl RateSchedule {
     /// A schedule of `per_second` operations a second; the first is due at `start`.
     #[must_use]
-    pub fn new(start: u64, per_second: f64) -> Self {
+    pub(crate) fn new(start: u64, per_second: f64) -> Self {
         Self { start, per_second, taken: 0 }
     }
 
     /// When the next operation is due.
     #[must_use]
-    pub fn next_due(&self) -> u64 {
+    pub(crate) fn next_due(&self) -> u64 {
         self.start + (self.taken as f64 * 1e9 / self.per_second) as u64
     }
 
     /// Number of operations due at `now` and not begun.
     #[must_use]
-    pub fn due_count(&self, now: u64) -> u64 {
+    pub(crate) fn due_count(&self, now: u64) -> u64 {
         let Some(since) = now.checked_sub(self.next_due()) else { return 0 };
         1 + (since as f64 * self.per_second / 1e9) as u64
     }
 
     /// Takes the next operation if it is due, and returns its scheduled time.
-    pub fn take(&mut self, now: u64) -> Option<u64> {
+    pub(crate) fn take(&mut self, now: u64) -> Option<u64> {
         let due = self.next_due();
         if due > now {
             return None;

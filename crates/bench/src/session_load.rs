@@ -29,7 +29,7 @@ struct SessionLoad {
 ///
 /// # Errors
 /// When sessions cannot be opened.
-pub fn run(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
+pub(crate) fn run(servers: &Servers, plan: &RunPlan) -> Result<RunResult, BenchError> {
     let mut load = SessionLoad { is_measured: false, stats: RunStats::default(), progress: ProgressLine::new(plan.progress) };
     let mut event_loop = EventLoop::new(servers, plan, plan.connections)?;
     let mut window = Window::new(plan, event_loop.now());

@@ -14,13 +14,13 @@ const LATENCY_MAX: u64 = 3_600_000_000_000;
 
 /// A histogram of latencies in ns that keep this many digits.
 #[must_use]
-pub fn latencies(digits: u8) -> Histogram<u64> {
+pub(crate) fn latencies(digits: u8) -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_MAX, digits).expect("an hour in ns with few digits is within the histogram's range")
 }
 
 /// The latencies of one kind of operation.
 #[derive(Clone, Debug)]
-pub struct Row {
+pub(crate) struct Row {
     /// The latencies in ns.
     pub latencies: Histogram<u64>,
     /// Time in which operations of this kind were in flight, in ns; zero where that is the whole measurement.
@@ -35,7 +35,7 @@ impl Row {
 
 /// The counts of one run, or of several after merging.
 #[derive(Clone, Debug, Default)]
-pub struct RunStats {
+pub(crate) struct RunStats {
     rows: BTreeMap<OperationKind, Row>,
     /// Number of failed operations, by kind and code.
     pub errors: BTreeMap<(OperationKind, i32), u64>,
@@ -51,17 +51,17 @@ pub struct RunStats {
 
 impl RunStats {
     /// Counts a success that took `latency` ns.
-    pub fn record(&mut self, kind: OperationKind, latency: u64) {
+    pub(crate) fn record(&mut self, kind: OperationKind, latency: u64) {
         self.row(kind).latencies.saturating_record(latency);
     }
 
     /// Counts a failure.
-    pub fn fail(&mut self, kind: OperationKind, code: i32) {
+    pub(crate) fn fail(&mut self, kind: OperationKind, code: i32) {
         *self.errors.entry((kind, code)).or_default() += 1;
     }
 
     /// Adds to the time in which operations of this kind were in flight, in ns.
-    pub fn add_active(&mut self, kind: OperationKind, time: u64) {
+    pub(crate) fn add_active(&mut self, kind: OperationKind, time: u64) {
         self.row(kind).active += time;
     }
 
@@ -70,24 +70,24 @@ impl RunStats {
     }
 
     /// The rows that are not empty, in the order of the table.
-    pub fn rows(&self) -> impl Iterator<Item = (OperationKind, &Row)> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (OperationKind, &Row)> {
         self.rows.iter().filter(|(kind, row)| **kind != OperationKind::Aside && !row.latencies.is_empty()).map(|(kind, row)| (*kind, row))
     }
 
     /// Number of successful operations. The last event of a round is one of its events and not counted again.
     #[must_use]
-    pub fn operations(&self) -> u64 {
+    pub(crate) fn operations(&self) -> u64 {
         self.rows().filter(|(kind, _)| *kind != OperationKind::Last).map(|(_, row)| row.latencies.len()).sum()
     }
 
     /// Number of failed operations.
     #[must_use]
-    pub fn failures(&self) -> u64 {
+    pub(crate) fn failures(&self) -> u64 {
         self.errors.values().sum()
     }
 
     /// Adds the counts of another run.
-    pub fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         for (kind, row) in &other.rows {
             let own = self.row(*kind);
             own.latencies.add(&row.latencies).expect("all histograms of latencies have the same bounds");

@@ -67,7 +67,7 @@ struct SteadyLoad<'a> {
 ///
 /// # Errors
 /// When the connections cannot be opened, or all are lost and none reconnects in time.
-pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResult, BenchError> {
+pub(crate) fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResult, BenchError> {
     let mut event_loop = EventLoop::new(servers, plan, plan.connections)?;
     let mut stream = SteadyLoad::new(plan, layout);
     event_loop.open_all(&mut stream, OPENING_AT_ONCE)?;

@@ -10,14 +10,14 @@ use super::error::{BenchError, system};
 
 /// CPU times at the beginning of a measurement, in seconds.
 #[derive(Clone, Copy, Debug)]
-pub struct Usage {
+pub(crate) struct Usage {
     client: f64,
     servers: f64,
 }
 
 /// Resource usage of a measurement.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct Used {
+pub(crate) struct Used {
     /// CPU time of the generator, in seconds.
     pub client_cpu: f64,
     /// CPU time of the servers, in seconds; zero when none are known.
@@ -31,7 +31,7 @@ impl Usage {
     ///
     /// # Errors
     /// When there is no such process.
-    pub fn begin(pids: &[u32]) -> Result<Self, BenchError> {
+    pub(crate) fn begin(pids: &[u32]) -> Result<Self, BenchError> {
         Ok(Self { client: own_cpu(), servers: sum(pids, cpu)? })
     }
 
@@ -39,7 +39,7 @@ impl Usage {
     ///
     /// # Errors
     /// Does not currently fail. A process that has exited counts as zero.
-    pub fn end(self, pids: &[u32]) -> Result<Used, BenchError> {
+    pub(crate) fn end(self, pids: &[u32]) -> Result<Used, BenchError> {
         let servers = sum(pids, |pid| Ok(cpu(pid).unwrap_or(0.0)))?;
         let resident = sum(pids, |pid| Ok(resident(pid).unwrap_or(0.0)))?;
         Ok(Used { client_cpu: own_cpu() - self.client, server_cpu: (servers - self.servers).max(0.0), server_resident: resident as u64 })

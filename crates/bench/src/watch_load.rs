@@ -53,7 +53,7 @@ struct WatchLoad {
 ///
 /// # Errors
 /// When the connections cannot be opened.
-pub fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResult, BenchError> {
+pub(crate) fn run(servers: &Servers, plan: &RunPlan, layout: &Layout) -> Result<RunResult, BenchError> {
     let mut path = String::new();
     layout.key(0, &mut path);
     let mut load = WatchLoad {

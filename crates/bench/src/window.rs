@@ -4,7 +4,7 @@ use super::args::RunPlan;
 
 /// The times of one run, in ns of the event loop's clock.
 #[derive(Clone, Debug)]
-pub struct Window {
+pub(crate) struct Window {
     /// Operations that began before this are warm-up and not measured.
     pub measure_from: u64,
     /// No operation begins after this.
@@ -16,31 +16,31 @@ pub struct Window {
 impl Window {
     /// The window of a run whose load begins at `now`.
     #[must_use]
-    pub fn new(plan: &RunPlan, now: u64) -> Self {
+    pub(crate) fn new(plan: &RunPlan, now: u64) -> Self {
         let measure_from = now + plan.warm_up;
         Self { measure_from, stop_at: measure_from + plan.duration, budget: plan.operations.unwrap_or(u64::MAX) }
     }
 
     /// The window of a run whose load has not begun.
     #[must_use]
-    pub fn closed() -> Self {
+    pub(crate) fn closed() -> Self {
         Self { measure_from: u64::MAX, stop_at: 0, budget: u64::MAX }
     }
 
     /// Whether an operation that began at `since` is measured.
     #[must_use]
-    pub fn counts(&self, since: u64) -> bool {
+    pub(crate) fn counts(&self, since: u64) -> bool {
         since >= self.measure_from
     }
 
     /// Whether an operation with the start time `since` may still be sent.
     #[must_use]
-    pub fn is_open(&self, since: u64) -> bool {
+    pub(crate) fn is_open(&self, since: u64) -> bool {
         since < self.stop_at
     }
 
     /// Counts an operation with the start time `since`. Closes the window if that exhausts the operation budget.
-    pub fn begin(&mut self, since: u64, now: u64) {
+    pub(crate) fn begin(&mut self, since: u64, now: u64) {
         if self.counts(since) {
             self.budget -= 1;
             if self.budget == 0 {
@@ -50,7 +50,7 @@ impl Window {
     }
 
     /// Ends the window.
-    pub fn close(&mut self, now: u64) {
+    pub(crate) fn close(&mut self, now: u64) {
         self.stop_at = self.stop_at.min(now);
     }
 }

@@ -16,7 +16,7 @@ const CHILDREN_MAX: u32 = 100_000;
 
 /// The workload of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Workload {
+pub(crate) enum Workload {
     /// getData on the keys.
     Get,
     /// exists on the keys.
@@ -46,13 +46,13 @@ pub enum Workload {
 impl Workload {
     /// Whether the workload runs in rounds instead of sending requests continuously.
     #[must_use]
-    pub fn is_in_rounds(self) -> bool {
+    pub(crate) fn is_in_rounds(self) -> bool {
         matches!(self, Self::Watch | Self::Sessions)
     }
 
     /// Whether the workload accesses the key znodes.
     #[must_use]
-    pub fn uses_keys(self) -> bool {
+    pub(crate) fn uses_keys(self) -> bool {
         !matches!(self, Self::Create | Self::Delete | Self::Watch | Self::Sessions)
     }
 }
@@ -115,7 +115,7 @@ impl fmt::Display for Workload {
 
 /// A kind of operation: one row of the result.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum OperationKind {
+pub(crate) enum OperationKind {
     /// getData.
     Get,
     /// exists.
@@ -145,7 +145,7 @@ pub enum OperationKind {
 impl OperationKind {
     /// The name in tables and in JSON.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
             Self::Exists => "exists",
@@ -164,7 +164,7 @@ impl OperationKind {
 
     /// Whether this operation modifies the tree.
     #[must_use]
-    pub fn is_write(self) -> bool {
+    pub(crate) fn is_write(self) -> bool {
         matches!(self, Self::Set | Self::Create | Self::Delete | Self::Multi)
     }
 }

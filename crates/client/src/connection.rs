@@ -18,7 +18,7 @@ const READ_TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// A connection to one server. After an error it cannot be used any more.
 #[derive(Debug)]
-pub struct Connection {
+pub(crate) struct Connection {
     socket: Socket,
     input: Vec<u8>,
     /// Bytes at the beginning of `input` that belong to frames already handled.
@@ -38,7 +38,7 @@ pub struct Connection {
 impl Connection {
     /// A connection before its handshake.
     #[must_use]
-    pub fn new(socket: Socket, frame_bytes_max: usize) -> Self {
+    pub(crate) fn new(socket: Socket, frame_bytes_max: usize) -> Self {
         Self {
             socket,
             input: Vec::new(),
@@ -55,17 +55,17 @@ impl Connection {
 
     /// The address of the server.
     #[must_use]
-    pub fn peer(&self) -> SocketAddr {
+    pub(crate) fn peer(&self) -> SocketAddr {
         self.socket.peer()
     }
 
     /// Sets the negotiated session timeout after the handshake, from which the ping interval and the read timeout follow.
-    pub fn set_session_timeout(&mut self, timeout: Duration) {
+    pub(crate) fn set_session_timeout(&mut self, timeout: Duration) {
         self.session_timeout = Some(timeout);
     }
 
     /// The xid for the next request.
-    pub fn next_xid(&mut self) -> i32 {
+    pub(crate) fn next_xid(&mut self) -> i32 {
         self.requested = next(self.requested);
         self.requested
     }
@@ -74,7 +74,7 @@ impl Connection {
     ///
     /// # Errors
     /// When the connection fails, or the frames cannot be sent before the deadline.
-    pub fn send(&mut self, frames: &[u8], deadline: Instant) -> Result<(), SessionError> {
+    pub(crate) fn send(&mut self, frames: &[u8], deadline: Instant) -> Result<(), SessionError> {
         self.socket.send(frames, deadline).map_err(|source| self.lost(source))?;
         self.sent_at = Instant::now();
         self.silent_since.get_or_insert(self.sent_at);
@@ -83,7 +83,7 @@ impl Connection {
 
     /// Waits until a reply or the handshake response can be read without blocking. Returns `false` at the deadline, after which the
     /// connection remains usable.
-    pub fn has_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<bool, SessionError> {
+    pub(crate) fn has_reply(&mut self, deadline: Instant, events: &mut Events) -> Result<bool, SessionError> {
         while let Some(frame) = self.frame(deadline)? {
             if self.session_timeout.is_none() || self.consume_ping_or_event(frame.clone(), events)?.is_some() {
                 self.used = frame.start - 4;
@@ -96,7 +96,7 @@ impl Connection {
     }
 
     /// Whether a part of a frame has arrived within this time.
-    pub fn is_receiving(&self, within: Duration) -> bool {
+    pub(crate) fn is_receiving(&self, within: Duration) -> bool {
         self.used < self.input.len() && self.heard_at.elapsed() < within
     }
 
@@ -104,7 +104,7 @@ impl Connection {
     ///
     /// # Errors
     /// When there is no answer in time.
-    pub fn handshake_response(&mut self, deadline: Instant) -> Result<Vec<u8>, SessionError> {
+    pub(crate) fn handshake_response(&mut self, deadline: Instant) -> Result<Vec<u8>, SessionError> {
         let frame = self.frame(deadline)?.ok_or_else(|| self.late())?;
         Ok(self.input[frame].to_vec())
     }
@@ -113,14 +113,20 @@ impl Connection {
     ///
     /// # Errors
     /// When the reply does not arrive in time, or has an unexpected xid.
-    pub fn reply(&mut self, deadline: Instant, events: &mut Events) -> Result<Reply<'_>, SessionError> {
+    pub(crate) fn reply(&mut self, deadline: Instant, events: &mut Events) -> Result<Reply<'_>, SessionError> {
         self.replied = next(self.replied);
         let frame = self.frame_with(self.replied, deadline, events)?.ok_or_else(|| self.late())?;
         Ok(Reply::parse(&self.input[frame]).expect("its header was read"))
     }
 
     /// Sends an auth packet, and waits for the result.
-    pub fn authenticate(&mut self, scheme: &str, credentials: &str, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
+    pub(crate) fn authenticate(
+        &mut self,
+        scheme: &str,
+        credentials: &str,
+        deadline: Instant,
+        events: &mut Events,
+    ) -> Result<(), SessionError> {
         let mut out = Vec::new();
         Request::Auth(scheme, credentials).encode(AUTH_XID, &mut out);
         match self.call_aside(&out, AUTH_XID, deadline, events)? {
@@ -130,7 +136,13 @@ impl Connection {
     }
 
     /// Sends a request with a fixed xid, and returns the code of its reply.
-    pub fn call_aside(&mut self, request: &[u8], xid: i32, deadline: Instant, events: &mut Events) -> Result<ErrorCode, SessionError> {
+    pub(crate) fn call_aside(
+        &mut self,
+        request: &[u8],
+        xid: i32,
+        deadline: Instant,
+        events: &mut Events,
+    ) -> Result<ErrorCode, SessionError> {
         self.send(request, deadline)?;
         let frame = self.frame_with(xid, deadline, events)?.ok_or_else(|| self.late())?;
         Ok(Reply::parse(&self.input[frame]).map_or(ErrorCode::MARSHALLING_ERROR, |reply| reply.err))
@@ -140,7 +152,7 @@ impl Connection {
     ///
     /// # Errors
     /// When the process has no file descriptor left.
-    pub fn handle(&self) -> io::Result<TcpStream> {
+    pub(crate) fn handle(&self) -> io::Result<TcpStream> {
         self.socket.handle()
     }
 
@@ -148,7 +160,7 @@ impl Connection {
     ///
     /// # Errors
     /// When the connection breaks.
-    pub fn collect_events(&mut self, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
+    pub(crate) fn collect_events(&mut self, deadline: Instant, events: &mut Events) -> Result<(), SessionError> {
         while events.is_empty() {
             // No request is outstanding, so any reply other than a ping or an event is a protocol error.
             let Some(frame) = self.frame(deadline)? else { break };
@@ -244,7 +256,7 @@ impl Connection {
     }
 
     /// The error for a reply that has not arrived in time.
-    pub fn late(&self) -> SessionError {
+    pub(crate) fn late(&self) -> SessionError {
         self.lost(io::Error::new(io::ErrorKind::TimedOut, "it did not answer in time"))
     }
 

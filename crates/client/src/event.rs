@@ -55,7 +55,7 @@ impl Change {
 
 /// A bounded queue of watch events.
 #[derive(Default, Debug)]
-pub struct Events {
+pub(crate) struct Events {
     queue: VecDeque<(Change, String, Zxid)>,
     path_bytes: usize,
     has_missed: bool,
@@ -70,7 +70,7 @@ impl Events {
     ///
     /// # Errors
     /// When the body is not a valid event.
-    pub fn push(&mut self, zxid: Zxid, body: &[u8]) -> Result<(), DecodeError> {
+    pub(crate) fn push(&mut self, zxid: Zxid, body: &[u8]) -> Result<(), DecodeError> {
         let event = WatcherEvent::decode(&mut Reader::new(body))?;
         let path = event.path.unwrap_or_default().into_owned();
         let change = Change::from_type(event.type_);
@@ -84,18 +84,18 @@ impl Events {
     }
 
     /// Replaces all events by `Missed`.
-    pub fn miss(&mut self) {
+    pub(crate) fn miss(&mut self) {
         *self = Self { has_missed: true, watches: std::mem::take(&mut self.watches), ..Self::default() };
     }
 
     /// Whether `pop` would return `None`.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty() && !self.has_missed
     }
 
     /// Removes and returns the oldest event, with its path relative to `chroot`.
-    pub fn pop(&mut self, chroot: &str) -> Option<Event> {
+    pub(crate) fn pop(&mut self, chroot: &str) -> Option<Event> {
         if self.has_missed {
             self.has_missed = false;
             return Some(Event::Missed);
@@ -109,7 +109,7 @@ impl Events {
 
 /// Converts a full path to a path relative to `chroot`.
 #[must_use]
-pub fn below<'a>(chroot: &str, path: &'a str) -> &'a str {
+pub(crate) fn below<'a>(chroot: &str, path: &'a str) -> &'a str {
     match path.strip_prefix(chroot) {
         Some("") => "/",
         Some(rest) if rest.starts_with('/') => rest,

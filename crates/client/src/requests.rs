@@ -56,7 +56,7 @@ impl Session {
     ///
     /// # Errors
     /// When the connection breaks.
-    pub fn children_of(&mut self, paths: &[String], watch: bool) -> Result<Vec<Result<Vec<String>, ErrorCode>>, SessionError> {
+    pub(crate) fn children_of(&mut self, paths: &[String], watch: bool) -> Result<Vec<Result<Vec<String>, ErrorCode>>, SessionError> {
         let full: Vec<String> = paths.iter().map(|path| self.full_path(path)).collect();
         let mut lists = Vec::with_capacity(paths.len());
         let encode = |number: u64, out: &mut Vec<u8>, xid| {

@@ -79,7 +79,7 @@ impl SaslArguments {
     ///
     /// # Errors
     /// As for [`Self::add_to`].
-    pub fn add_with(&self, transport: Transport, properties: &Properties) -> Result<Transport, String> {
+    pub(crate) fn add_with(&self, transport: Transport, properties: &Properties) -> Result<Transport, String> {
         Ok(transport.with_sasl(self.client(properties).map_err(|error| error.to_string())?))
     }
 
@@ -88,7 +88,7 @@ impl SaslArguments {
     ///
     /// # Errors
     /// As for [`Self::add_to`].
-    pub fn add_or_warn(
+    pub(crate) fn add_or_warn(
         &self,
         transport: Transport,
         properties: &Properties,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// The client port that is used if a host has no explicit port.
 pub const DEFAULT_PORT: u16 = 2181;
 /// Introduces a name whose DNS SRV records list the servers.
-pub const SRV_SCHEME: &str = "dns-srv://";
+pub(crate) const SRV_SCHEME: &str = "dns-srv://";
 const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A connection string that cannot be parsed or resolved.
@@ -16,9 +16,9 @@ const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 #[error("connection string {text:?}: {why}; the format is host:port,host:port/chroot")]
 pub struct BadServers {
     /// The text as given.
-    pub text: String,
+    pub(crate) text: String,
     /// What is wrong with it.
-    pub why: String,
+    pub(crate) why: String,
 }
 
 /// Name and port of one server, not resolved.

@@ -29,7 +29,7 @@ impl Socket {
     ///
     /// # Errors
     /// When `addresses` is empty, or no address accepts the connection.
-    pub fn connect(addresses: &[SocketAddr], deadline: Instant) -> io::Result<Self> {
+    pub(crate) fn connect(addresses: &[SocketAddr], deadline: Instant) -> io::Result<Self> {
         Self::over(paddock_dial::connect_to_addresses(addresses, left(deadline)?)?, "", &Transport::default())
     }
 
@@ -50,7 +50,7 @@ impl Socket {
 
     /// The address of the server.
     #[must_use]
-    pub fn peer(&self) -> SocketAddr {
+    pub(crate) fn peer(&self) -> SocketAddr {
         self.peer
     }
 
@@ -58,12 +58,12 @@ impl Socket {
     ///
     /// # Errors
     /// When the process has no file descriptor left.
-    pub fn handle(&self) -> io::Result<TcpStream> {
+    pub(crate) fn handle(&self) -> io::Result<TcpStream> {
         self.stream.tcp().try_clone()
     }
 
     /// Makes a blocked read fail shortly after `interrupted` is set, unless data arrives first.
-    pub fn end_when(&mut self, interrupted: Arc<AtomicBool>) {
+    pub(crate) fn end_when(&mut self, interrupted: Arc<AtomicBool>) {
         self.interrupted = Some(interrupted);
     }
 
@@ -71,7 +71,7 @@ impl Socket {
     ///
     /// # Errors
     /// When the handshake fails, or does not end before the deadline.
-    pub fn handshake(&mut self, deadline: Instant) -> io::Result<()> {
+    pub(crate) fn handshake(&mut self, deadline: Instant) -> io::Result<()> {
         while self.stream.is_handshaking() {
             self.flush(deadline)?;
             self.stream.tcp().set_read_timeout(Some(left(deadline)?))?;

@@ -89,7 +89,7 @@ impl TlsArguments {
     ///
     /// # Errors
     /// When a store or a property cannot be used.
-    pub fn transport_with(&self, properties: &BTreeMap<String, String>) -> Result<Transport, String> {
+    pub(crate) fn transport_with(&self, properties: &BTreeMap<String, String>) -> Result<Transport, String> {
         if !self.is_on_with(properties) {
             return Ok(Transport::default());
         }

@@ -26,7 +26,7 @@ impl Transport {
     ///
     /// # Errors
     /// When a store or an option cannot be used.
-    pub fn tls(options: &paddock_tls::Options) -> Result<Self, paddock_tls::Error> {
+    pub(crate) fn tls(options: &paddock_tls::Options) -> Result<Self, paddock_tls::Error> {
         ClientStores::load(options, &[], &[]).map(Self::watching)
     }
 
@@ -36,7 +36,7 @@ impl Transport {
 
     /// Sets the SASL credentials with which a session authenticates each connection.
     #[must_use]
-    pub fn with_sasl(self, client: Option<paddock_sasl::Client>) -> Self {
+    pub(crate) fn with_sasl(self, client: Option<paddock_sasl::Client>) -> Self {
         Self { sasl: client.map(Arc::new), ..self }
     }
 

@@ -12,7 +12,7 @@ use super::event::Change;
 use super::frames;
 
 /// The fixed xid of `setWatches` and `setWatches2` requests.
-pub const SET_WATCHES_XID: i32 = -8;
+pub(crate) const SET_WATCHES_XID: i32 = -8;
 /// The approximate size of the paths in one `setWatches` request. Servers reject requests larger than a megabyte.
 const BATCH_BYTES: usize = 128 << 10;
 
@@ -46,27 +46,27 @@ impl Kind {
 
 /// The session's registered watches, with full paths.
 #[derive(Default, Debug)]
-pub struct Watches(BTreeSet<(Kind, String)>);
+pub(crate) struct Watches(BTreeSet<(Kind, String)>);
 
 impl Watches {
     /// Adds a watch.
-    pub fn add(&mut self, kind: Kind, path: String) {
+    pub(crate) fn add(&mut self, kind: Kind, path: String) {
         self.0.insert((kind, path));
     }
 
     /// Removes the watches on a path: of one kind, or of all.
-    pub fn remove(&mut self, kind: Option<Kind>, path: &str) {
+    pub(crate) fn remove(&mut self, kind: Option<Kind>, path: &str) {
         self.0.retain(|(other, watched)| watched != path || kind.is_some_and(|kind| kind.number() != other.number()));
     }
 
     /// The kinds of watches on a path.
     #[must_use]
-    pub fn on(&self, path: &str) -> Vec<Kind> {
+    pub(crate) fn on(&self, path: &str) -> Vec<Kind> {
         self.0.iter().filter(|(_, watched)| watched == path).map(|(kind, _)| *kind).collect()
     }
 
     /// Removes the one-time watches that this event triggers.
-    pub fn end(&mut self, change: Change, path: &str) {
+    pub(crate) fn end(&mut self, change: Change, path: &str) {
         let ended: &[Kind] = match change {
             Change::Created | Change::Data => &[Kind::Data, Kind::Missing],
             Change::Children => &[Kind::Children],
@@ -82,7 +82,7 @@ impl Watches {
 
     /// Encodes the request frames that restore all watches. `seen` is the newest zxid that this session has seen.
     #[must_use]
-    pub fn requests(&self, seen: Zxid) -> Vec<Vec<u8>> {
+    pub(crate) fn requests(&self, seen: Zxid) -> Vec<Vec<u8>> {
         let mut requests = Vec::new();
         let mut watches = self.0.iter().peekable();
         while watches.peek().is_some() {

@@ -39,9 +39,9 @@ pub enum ConfigError {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Refusal {
     /// Why the server does not start. Never empty.
-    pub problems: Vec<Problem>,
+    pub(crate) problems: Vec<Problem>,
     /// Additional notices, which may explain the problems.
-    pub notices: Vec<Notice>,
+    pub(crate) notices: Vec<Notice>,
 }
 
 impl fmt::Display for Refusal {
@@ -59,11 +59,11 @@ impl fmt::Display for Refusal {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Problem {
     /// Where it was set.
-    pub origin: Origin,
+    pub(crate) origin: Origin,
     /// The key as written, or empty if the problem concerns the whole configuration.
     pub key: String,
     /// The value, as written; `None` if it may be a secret.
-    pub value: Option<String>,
+    pub(crate) value: Option<String>,
     /// What is wrong.
     pub reason: Reason,
 }

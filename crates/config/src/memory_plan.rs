@@ -56,7 +56,7 @@ pub struct MemoryPlan {
     /// `paddock.maxWatchBytes`.
     pub watch_bytes_max: u64,
     /// `paddock.watchReplayBytes`.
-    pub watch_replay_bytes: u64,
+    pub(crate) watch_replay_bytes: u64,
     /// `paddock.maxInputBytes`: the limit on all client requests that are partly received or read ahead.
     pub input_bytes_max: u64,
     /// `paddock.maxRequestBytes`: the limit on all client requests that wait for a reply.

@@ -35,10 +35,10 @@ pub struct MetricsSettings {
     pub ssl: SslSettings,
     /// `metricsProvider.ssl.need.client.auth`.
     #[default(true)]
-    pub needs_certificate: bool,
+    pub(crate) needs_certificate: bool,
     /// `metricsProvider.ssl.want.client.auth`.
     #[default(true)]
-    pub wants_certificate: bool,
+    pub(crate) wants_certificate: bool,
     /// `metricsProvider.prefix`: goes before ZooKeeper's names. Empty, or ends in `_`.
     pub prefix: String,
     /// `paddock.metrics.totalSuffix`, default false: the names of counters end in `_total`.

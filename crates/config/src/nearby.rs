@@ -30,7 +30,7 @@ const BELOW: [&str; 7] = ["data", "zookeeper", "zookeeper/data", "log", "datalog
 )]
 pub struct DataNearby {
     /// The empty directory.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// The directories with the files.
     pub dirs: Vec<PathBuf>,
 }

@@ -16,7 +16,7 @@ pub enum Level {
 
 /// Where a value came from. The variants are declared in reporting order.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Origin {
+pub(crate) enum Origin {
     /// A `-D` flag in an environment variable.
     Flag {
         /// The variable.
@@ -38,7 +38,7 @@ pub enum Origin {
 impl Origin {
     /// The place of a line in a file.
     #[must_use]
-    pub fn line(file: &Path, line: usize) -> Self {
+    pub(crate) fn line(file: &Path, line: usize) -> Self {
         Self::Line { file: file.to_owned(), line }
     }
 }
@@ -60,7 +60,7 @@ pub struct Notice {
     /// Its log level.
     pub level: Level,
     /// The location that the notice refers to.
-    pub origin: Origin,
+    pub(crate) origin: Origin,
     /// The key as written, or empty if the notice concerns the whole configuration.
     pub key: String,
     /// The remark.

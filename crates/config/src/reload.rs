@@ -13,7 +13,7 @@ use super::zoo_cfg::{Loaded, may_be_secret};
 
 /// Every setting as it is written. Some are secrets, so `Debug` shows the keys alone.
 #[derive(Clone, Default)]
-pub struct Values {
+pub(crate) struct Values {
     pub(super) texts: BTreeMap<String, String>,
 }
 

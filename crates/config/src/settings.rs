@@ -18,13 +18,13 @@ const MIN_SESSION_TICKS: i32 = 2;
 /// The default `maxSessionTimeout`, in ticks.
 const MAX_SESSION_TICKS: i32 = 20;
 /// `jute.maxbuffer` when nothing is set: 0xfffff bytes.
-pub const DEFAULT_JUTE_MAX_BUFFER_BYTES: u32 = 0xf_ffff;
+pub(crate) const DEFAULT_JUTE_MAX_BUFFER_BYTES: u32 = 0xf_ffff;
 /// The minimum effective value of `jute.maxbuffer.extrasize`.
 const MIN_JUTE_MAX_BUFFER_EXTRA_BYTES: u32 = 1024;
 /// `tickTime` when zoo.cfg does not set it (`ZooKeeperServer.DEFAULT_TICK_TIME`), in milliseconds.
-pub const DEFAULT_TICK_TIME_MS: i32 = 3000;
+pub(crate) const DEFAULT_TICK_TIME_MS: i32 = 3000;
 /// The lowest `autopurge.snapRetainCount` (`QuorumPeerConfig.MIN_SNAP_RETAIN_COUNT`).
-pub const MIN_SNAP_RETAIN_COUNT: u32 = 3;
+pub(crate) const MIN_SNAP_RETAIN_COUNT: u32 = 3;
 
 /// Settings for data directories, snapshots and the transaction log.
 #[derive(Clone, Debug, PartialEq, SmartDefault)]
@@ -144,7 +144,7 @@ pub struct SessionSettings {
     /// `minSessionTimeout` as configured; `None` (-1) follows the tick, see [`Self::min_session_timeout_ms`].
     pub configured_min_session_timeout_ms: Option<i32>,
     /// `maxSessionTimeout` as configured; `None` (-1) follows the tick, see [`Self::max_session_timeout_ms`].
-    pub configured_max_session_timeout_ms: Option<i32>,
+    pub(crate) configured_max_session_timeout_ms: Option<i32>,
 }
 
 impl SessionSettings {
@@ -171,7 +171,7 @@ pub struct LimitSettings {
     #[default(DEFAULT_JUTE_MAX_BUFFER_BYTES)]
     pub java_max_buffer_bytes: u32,
     /// `jute.maxbuffer.extrasize`, default `jute.maxbuffer`, at least 1024: how much a quorum packet may exceed `jute.maxbuffer`.
-    pub jute_max_buffer_extra_bytes: Option<u32>,
+    pub(crate) jute_max_buffer_extra_bytes: Option<u32>,
     /// `globalOutstandingLimit`, default 1000: queued requests above which clients are not read.
     #[default(1000)]
     pub global_outstanding_limit: u32,
@@ -199,11 +199,11 @@ pub struct LimitSettings {
     /// `paddock.watchReplayBytes`, default 0: the memory for replaying missed events to persistent watches after a reconnect.
     pub watch_replay_bytes: u64,
     /// `paddock.maxInputBytes`: bytes of half-received frames in total.
-    pub configured_input_bytes_max: Option<u64>,
+    pub(crate) configured_input_bytes_max: Option<u64>,
     /// `paddock.maxRequestBytes`: the total size of outstanding requests, above which the server stops reading requests.
-    pub configured_request_bytes_max: Option<u64>,
+    pub(crate) configured_request_bytes_max: Option<u64>,
     /// `paddock.maxOutputBytes`: the total size of replies and events that clients have not read yet.
-    pub configured_output_bytes_max: Option<u64>,
+    pub(crate) configured_output_bytes_max: Option<u64>,
     /// `largeRequestThreshold`, default off (`None`, 0 or less): size in bytes from which a request is large.
     pub large_request_threshold_bytes: Option<u32>,
     /// `multiRead.maxOps`, default none (also 0): the most operations in one `multiRead`.

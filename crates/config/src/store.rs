@@ -22,9 +22,9 @@ pub struct ZnodeStoreSettings {
     /// Whether `paddock.store` is `disk`; the default is `memory`.
     pub on_disk: bool,
     /// `paddock.storeDir`: see [`StorageSettings::store_dir`].
-    pub configured_dir: Option<PathBuf>,
+    pub(crate) configured_dir: Option<PathBuf>,
     /// `paddock.storeCache`: see [`Self::cache_bytes`].
-    pub configured_cache_bytes: Option<u64>,
+    pub(crate) configured_cache_bytes: Option<u64>,
     /// `paddock.storeSnapshotInterval`, default never (`None`, 0): time between two snapshot files of a disk store.
     pub snapshot_interval_ms: Option<u64>,
 }
@@ -32,7 +32,7 @@ pub struct ZnodeStoreSettings {
 impl ZnodeStoreSettings {
     /// The disk store's total memory: the configured value, or else a quarter of the process's memory limit.
     #[must_use]
-    pub fn cache_bytes(&self) -> u64 {
+    pub(crate) fn cache_bytes(&self) -> u64 {
         self.cache_bytes_within(memory::limit_bytes())
     }
 

@@ -33,7 +33,7 @@ pub struct Loaded {
     /// Notices for the operator, in line order.
     pub notices: Vec<Notice>,
     /// The values as written, which a reload compares.
-    pub values: Values,
+    pub(crate) values: Values,
 }
 
 /// The result of parsing a configuration file, which may be invalid.

@@ -83,7 +83,7 @@ pub fn parse(text: &str) -> Option<i64> {
 
 /// Like [`parse`], but returns both the first and the last millisecond of the specified period.
 #[must_use]
-pub fn parse_span(text: &str) -> Option<(i64, i64)> {
+pub(crate) fn parse_span(text: &str) -> Option<(i64, i64)> {
     let (civil, zone) = split_zone(text)?;
     let civil = civil.trim_end().replace(['T', 't'], " ").replace(',', ".");
     let forms = [("%Y-%m-%d %H:%M", 59_999), ("%Y-%m-%d %H:%M:%S", 999), ("%Y-%m-%d %H:%M:%S%.f", 0)];
@@ -95,7 +95,7 @@ pub fn parse_span(text: &str) -> Option<(i64, i64)> {
 
 /// Whether a time in the format of `parse` has an explicit zone.
 #[must_use]
-pub fn has_zone(text: &str) -> bool {
+pub(crate) fn has_zone(text: &str) -> bool {
     split_zone(text).is_some_and(|(_, zone)| !zone.is_empty())
 }
 

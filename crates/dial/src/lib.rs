@@ -68,7 +68,7 @@ pub fn connect(host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> 
 ///
 /// # Errors
 /// The first target's error, when no target accepts a connection. If its lookup failed, the message starts with "cannot resolve".
-pub fn connect_to_any(targets: &[(&str, u16)], limit: Duration) -> io::Result<(usize, TcpStream)> {
+fn connect_to_any(targets: &[(&str, u16)], limit: Duration) -> io::Result<(usize, TcpStream)> {
     connect_to_selected(targets, limit, &|_, _| ()).map(|(index, _, stream)| (index, stream))
 }
 

@@ -31,7 +31,7 @@ pub(crate) enum Content {
 impl Response {
     /// A response without a body.
     #[must_use]
-    pub fn empty(status: u16) -> Self {
+    pub(crate) fn empty(status: u16) -> Self {
         Self { status, headers: Vec::new(), content: Content::Whole(Bytes::new()) }
     }
 

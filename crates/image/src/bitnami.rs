@@ -7,9 +7,9 @@ use crate::container::Container;
 use crate::translation::{DataDirs, Demand, EXTRA, Translation};
 
 /// The configuration file. An existing file is not overwritten.
-pub const FILE: &str = "/opt/bitnami/zookeeper/conf/zoo.cfg";
+pub(crate) const FILE: &str = "/opt/bitnami/zookeeper/conf/zoo.cfg";
 /// Older versions of the image refused to start unless this was `yes` or authentication was configured.
-pub const ANONYMOUS: &str = "ALLOW_ANONYMOUS_LOGIN";
+pub(crate) const ANONYMOUS: &str = "ALLOW_ANONYMOUS_LOGIN";
 const AUTH: &str = "ZOO_ENABLE_AUTH";
 const QUORUM_AUTH: &str = "ZOO_ENABLE_QUORUM_AUTH";
 const TLS: &str = "ZOO_TLS_CLIENT_ENABLE";
@@ -113,7 +113,7 @@ const FEATURES: [(&str, Option<Demand>, Keys); 5] = [
 ];
 
 /// The class that turns the scheme `sasl` on.
-pub const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+pub(crate) const SASL_PROVIDER: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
 
 /// The variables for the two JAAS sections that the variable `switch` enables.
 struct Logins {
@@ -152,7 +152,7 @@ fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Whether the image reads this variable.
-pub fn knows(name: &str) -> bool {
+pub(crate) fn knows(name: &str) -> bool {
     (name.starts_with(ANY_KEY) && name != EXTRA) || names().any(|known| name == known || name.strip_suffix("_FILE") == Some(known))
 }
 
@@ -187,13 +187,13 @@ fn list<'a>(container: &'a Container, name: &str) -> Vec<&'a str> {
     container.get(name).unwrap_or_default().split([',', ';', ' ', '\t', '\n']).filter(|entry| !entry.is_empty()).collect()
 }
 
-pub fn dirs(container: &Container) -> DataDirs {
+pub(crate) fn dirs(container: &Container) -> DataDirs {
     let (container, _) = with_files(container);
     DataDirs::new(container.path("/bitnami/zookeeper/data"), container.get("ZOO_DATA_LOG_DIR").map(|dir| container.resolve(dir)))
 }
 
 /// The variables that request an ensemble, authentication or TLS.
-pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
+pub(crate) fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     let (container, _) = with_files(container);
     let switched = FEATURES.iter().filter(|(switch, ..)| is_on(&container, switch));
     let mut found: Vec<_> = switched.filter_map(|(switch, demand, _)| Some((*switch, (*demand)?))).collect();
@@ -204,7 +204,7 @@ pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
 }
 
 /// Translates the variables as Bitnami's scripts do. If `has_file` is set, a configuration file exists and none is generated.
-pub fn translate(container: &Container, has_file: bool) -> Result<Translation, Stop> {
+pub(crate) fn translate(container: &Container, has_file: bool) -> Result<Translation, Stop> {
     let (container, unreadable) = &with_files(container);
     let id = container.get("ZOO_SERVER_ID").unwrap_or("1");
     let mut made = Translation { id: Some(id.to_owned()), ..Translation::default() };

@@ -9,7 +9,7 @@ use crate::container::Container;
 use crate::translation::{DataDirs, Demand, EXTRA, Translation, words};
 
 /// The configuration file, which is rewritten at every start.
-pub const FILE: &str = "/etc/kafka/zookeeper.properties";
+pub(crate) const FILE: &str = "/etc/kafka/zookeeper.properties";
 /// The configuration template. Users extend or replace it to set keys that have no variable.
 const TEMPLATE: &str = "/etc/confluent/docker/zookeeper.properties.template";
 const PREFIX: &str = "ZOOKEEPER_";
@@ -89,29 +89,29 @@ fn keys() -> impl Iterator<Item = (String, String)> {
 }
 
 /// Whether the image reads this variable.
-pub fn knows(name: &str) -> bool {
+pub(crate) fn knows(name: &str) -> bool {
     name.starts_with(PREFIX)
         && ([ID, LOG_LEVEL].contains(&name) || LISTS.iter().any(|(list, _)| *list == name) || keys().any(|(known, _)| known == name))
 }
 
 /// Whether a variable has the value used in most examples. Users also copy such settings into definitions for the other images.
-pub fn is_usual(name: &str, value: &str) -> bool {
+pub(crate) fn is_usual(name: &str, value: &str) -> bool {
     [("ZOOKEEPER_CLIENT_PORT", "2181"), ("ZOOKEEPER_TICK_TIME", "2000"), (ID, "1")].contains(&(name, value))
 }
 
 /// Whether a client port is set. The image does not start without one.
-pub fn has_port(container: &Container) -> bool {
+pub(crate) fn has_port(container: &Container) -> bool {
     ["ZOOKEEPER_CLIENT_PORT", "ZOOKEEPER_SECURE_CLIENT_PORT"].iter().any(|name| container.get(name).is_some())
 }
 
-pub fn dirs(container: &Container) -> DataDirs {
+pub(crate) fn dirs(container: &Container) -> DataDirs {
     DataDirs::new(container.path("/var/lib/zookeeper/data"), Some(container.path("/var/lib/zookeeper/log")))
 }
 
 /// Fails if the data directories are empty mount points that Confluent's image left in a volume mounted above them. That image declares
 /// both as volumes, so its data is in anonymous volumes. Such mount points are recognized by their owner and mode, which differ from those
 /// that this image creates.
-pub fn check_mount_points(container: &Container) -> Result<(), Stop> {
+pub(crate) fn check_mount_points(container: &Container) -> Result<(), Stop> {
     let is_left = |dir: &PathBuf| {
         let is_foreign = |found: fs::Metadata| found.mode() & 0o002 == 0 && (found.uid() == 0 || found.mode() & 0o020 != 0);
         let is_empty = dir.read_dir().is_ok_and(|mut entries| entries.next().is_none());
@@ -131,7 +131,7 @@ pub fn check_mount_points(container: &Container) -> Result<(), Stop> {
 }
 
 /// The variables that request an ensemble or TLS.
-pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
+pub(crate) fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     let asks = |(name, demand): &(&str, Demand)| {
         container.get(name).is_some_and(|value| match demand {
             Demand::Members => value.contains(';'),
@@ -148,7 +148,7 @@ pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
 }
 
 /// Translates the log level and the JVM flags, but does not generate the configuration file.
-pub fn translate_process(container: &Container) -> Translation {
+pub(crate) fn translate_process(container: &Container) -> Translation {
     let mut made = Translation::default();
     made.set_log_level(container, LOG_LEVEL);
     let all = FLAG_VARIABLES.iter().flat_map(|name| words(container.get(name).unwrap_or_default()).map(move |word| (*name, word)));
@@ -161,7 +161,7 @@ pub fn translate_process(container: &Container) -> Translation {
 }
 
 /// Translates the variables as Confluent's scripts do.
-pub fn translate(container: &Container) -> Result<Translation, Stop> {
+pub(crate) fn translate(container: &Container) -> Result<Translation, Stop> {
     if !has_port(container) {
         return Err(Stop::configuration("set ZOOKEEPER_CLIENT_PORT or ZOOKEEPER_SECURE_CLIENT_PORT, as for Confluent's image"));
     }

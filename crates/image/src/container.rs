@@ -11,7 +11,7 @@ const OF_IMAGE: [(&str, &str); 3] = [("ZOO_INIT_LIMIT", "05"), ("ZOO_SYNC_LIMIT"
 
 /// The variables, and the file system.
 #[derive(Clone)]
-pub struct Container {
+pub(crate) struct Container {
     pub variables: BTreeMap<String, String>,
     /// `/`, except in tests.
     pub root: PathBuf,
@@ -21,12 +21,12 @@ pub struct Container {
 
 impl Container {
     /// The container of this process.
-    pub fn current() -> Self {
+    pub(crate) fn current() -> Self {
         let volumes = Process::myself().and_then(|process| process.mountinfo()).map(named_volumes).unwrap_or_default();
         Self::new(paddock_config::environment(), "/".into(), volumes)
     }
 
-    pub fn new(variables: impl IntoIterator<Item = (String, String)>, root: PathBuf, volumes: Vec<PathBuf>) -> Self {
+    pub(crate) fn new(variables: impl IntoIterator<Item = (String, String)>, root: PathBuf, volumes: Vec<PathBuf>) -> Self {
         // For a service zookeeper-client, Kubernetes sets ZOOKEEPER_CLIENT_PORT=tcp://ADDRESS:PORT in each pod of the namespace.
         let is_link = |name: &str, value: &str| name.contains("_PORT") && value.starts_with("tcp://");
         let is_of_user = |(name, value): &(String, String)| !is_link(name, value) && !OF_IMAGE.contains(&(name, value));
@@ -34,27 +34,27 @@ impl Container {
     }
 
     /// The value of a variable, which may be empty.
-    pub fn raw(&self, name: &str) -> Option<&str> {
+    pub(crate) fn raw(&self, name: &str) -> Option<&str> {
         self.variables.get(name).map(String::as_str)
     }
 
     /// A variable that is set and not empty.
-    pub fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.raw(name).filter(|value| !value.is_empty())
     }
 
     /// An absolute path of the image.
-    pub fn path(&self, path: &str) -> PathBuf {
+    pub(crate) fn path(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
     }
 
     /// Resolves a user's path against `root`. A relative path, or one already under `root`, is returned unchanged.
-    pub fn resolve(&self, path: &str) -> PathBuf {
+    pub(crate) fn resolve(&self, path: &str) -> PathBuf {
         if path.starts_with('/') && !Path::new(path).starts_with(&self.root) { self.path(path) } else { path.into() }
     }
 
     /// Whether what is written to this path of the image goes to a named volume.
-    pub fn keeps(&self, path: &Path) -> bool {
+    pub(crate) fn keeps(&self, path: &Path) -> bool {
         self.volumes.iter().any(|volume| path.starts_with(volume))
     }
 }

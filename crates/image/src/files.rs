@@ -14,12 +14,12 @@ use crate::style::Style;
 use crate::translation::Translation;
 use crate::{Stop, official};
 
-pub fn is_writable(path: &Path) -> bool {
+pub(crate) fn is_writable(path: &Path) -> bool {
     access(path, Access::WRITE_OK).is_ok()
 }
 
 /// Writes a file atomically, because the next start would keep a partially written file.
-pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
+pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
     let written = match new_file::write(path, text, mode) {
         // The file is a bind mount, so it can only be overwritten in place.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => {
@@ -31,7 +31,7 @@ pub fn write(path: &Path, text: &str, mode: u32) -> Result<(), Stop> {
 }
 
 /// The configuration that a server reads: the existing one, or the file that [`configure`] writes.
-pub fn server_file(container: &Container, plan: &Plan) -> PathBuf {
+pub(crate) fn server_file(container: &Container, plan: &Plan) -> PathBuf {
     let usual = Some(plan.style.file(container)).filter(|file| file.parent().is_some_and(is_writable));
     plan.existing.clone().or(usual).unwrap_or_else(|| volume_dir(container).join("zoo.cfg"))
 }
@@ -42,7 +42,7 @@ fn volume_dir(container: &Container) -> PathBuf {
 
 /// Writes the configuration unless it exists, and returns its path. Returns `None` if the directory is read-only and the command is not a
 /// server.
-pub fn configure(container: &Container, plan: &Plan, is_server: bool) -> Result<Option<PathBuf>, Stop> {
+pub(crate) fn configure(container: &Container, plan: &Plan, is_server: bool) -> Result<Option<PathBuf>, Stop> {
     if plan.style != Style::Official {
         forget_official_file(container);
     }
@@ -70,7 +70,7 @@ fn forget_official_file(container: &Container) {
 
 /// Writes the JAAS file, `java.env` and the configuration. The configuration is last, because the next start assumes that all files exist
 /// if it does.
-pub fn write_with_logins(file: &Path, translation: &Translation) -> Result<(), Stop> {
+pub(crate) fn write_with_logins(file: &Path, translation: &Translation) -> Result<(), Stop> {
     write_logins(file, translation)?;
     write(file, &translation.text(), 0o666)
 }

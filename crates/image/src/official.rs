@@ -32,7 +32,7 @@ const OTHERS: [(&str, &str); 6] = [
 ];
 
 /// The id of a server without `ZOO_MY_ID`.
-pub const DEFAULT_ID: &str = "1";
+pub(crate) const DEFAULT_ID: &str = "1";
 
 fn default_of(name: &str) -> Option<&'static str> {
     KEYS.iter().map(|(name, _, default)| (*name, *default)).chain(OTHERS).find(|(known, _)| *known == name).map(|(_, default)| default)
@@ -43,22 +43,22 @@ fn value<'a>(container: &'a Container, name: &str) -> &'a str {
 }
 
 /// Whether the image reads this variable.
-pub fn knows(name: &str) -> bool {
+pub(crate) fn knows(name: &str) -> bool {
     default_of(name).is_some()
 }
 
 /// Whether a variable has the image's default value, and so does not indicate a choice by the user.
-pub fn is_default(name: &str, value: &str) -> bool {
+pub(crate) fn is_default(name: &str, value: &str) -> bool {
     default_of(name) == Some(value)
 }
 
 /// The directory that one of the variables names.
-pub fn directory(container: &Container, name: &str) -> PathBuf {
+pub(crate) fn directory(container: &Container, name: &str) -> PathBuf {
     container.resolve(value(container, name))
 }
 
 /// The `zoo.cfg` that `zkServer.sh` reads, if there is one.
-pub fn existing_file(container: &Container) -> Option<PathBuf> {
+pub(crate) fn existing_file(container: &Container) -> Option<PathBuf> {
     let of_scripts = container.get("ZOOCFGDIR").map(|dir| Path::new(dir).join(container.get("ZOOCFG").unwrap_or("zoo.cfg")));
     of_scripts.into_iter().chain([directory(container, "ZOO_CONF_DIR").join("zoo.cfg")]).find(|file| file.exists())
 }
@@ -68,7 +68,7 @@ fn named_dirs(container: &Container) -> DataDirs {
 }
 
 /// Finds the data directories if the volume uses another common layout, such as `/data/data`.
-pub fn found_dirs(container: &Container) -> Option<DataDirs> {
+pub(crate) fn found_dirs(container: &Container) -> Option<DataDirs> {
     let named = named_dirs(container);
     let log = if holds_data(&named.log) { &named.data } else { &named.log };
     let directories = look_nearby(&named.data, log).err()?.dirs;
@@ -84,18 +84,18 @@ pub fn found_dirs(container: &Container) -> Option<DataDirs> {
 }
 
 /// The directories of a server without a `zoo.cfg` of its own.
-pub fn dirs(container: &Container) -> DataDirs {
+pub(crate) fn dirs(container: &Container) -> DataDirs {
     found_dirs(container).unwrap_or_else(|| named_dirs(container))
 }
 
 /// The variables that request an ensemble.
-pub fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
+pub(crate) fn demands(container: &Container) -> Vec<(&'static str, Demand)> {
     let count = words(value(container, "ZOO_SERVERS")).filter(|word| word.starts_with("server.")).count();
     Vec::from_iter((count > 1).then_some(("ZOO_SERVERS", Demand::Members)))
 }
 
 /// Translates the variables as the official image's entry point does.
-pub fn translate(container: &Container) -> Translation {
+pub(crate) fn translate(container: &Container) -> Translation {
     let mut made = Translation { id: container.get("ZOO_MY_ID").map(str::to_owned), ..Translation::default() };
     for (name, key, _) in KEYS {
         made.set(key, value(container, name));

@@ -13,11 +13,11 @@ use crate::translation::{DataDirs, Translation};
 use crate::{Stop, bitnami, confluent, official};
 
 /// The files that `zkEnv.sh` reads beside a configuration.
-pub const ENV_FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
+pub(crate) const ENV_FILES: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// The information that the container's command provides.
 #[derive(Default)]
-pub struct Request {
+pub(crate) struct Request {
     /// The style of the script that was called.
     pub style: Option<Style>,
     /// The configuration file that the command specifies. If set, no configuration is generated from the variables.
@@ -26,7 +26,7 @@ pub struct Request {
 }
 
 /// The style of a container, and the settings of its server.
-pub struct Plan {
+pub(crate) struct Plan {
     pub style: Style,
     /// The evidence that determined the style, for messages.
     pub clue: &'static str,
@@ -39,7 +39,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    pub fn new(container: &Container, request: &Request) -> Result<Self, Stop> {
+    pub(crate) fn new(container: &Container, request: &Request) -> Result<Self, Stop> {
         let (style, clue) = match (request.style, style::named(container)?) {
             (Some(style), _) => (style, "its command"),
             (None, Some(style)) => (style, STYLE_VARIABLE),
@@ -65,7 +65,7 @@ impl Plan {
     }
 
     /// Checks that the server would not miss existing data, or ignore variables that request an ensemble, authentication or TLS.
-    pub fn check(&self, container: &Container) -> Result<(), Stop> {
+    pub(crate) fn check(&self, container: &Container) -> Result<(), Stop> {
         look_nearby(&self.dirs.data, &self.dirs.log).map_err(|found| Stop::data(found.to_string()))?;
         let is_named = container.get(STYLE_VARIABLE).is_some();
         let mut values = self.values.clone();
@@ -115,7 +115,7 @@ impl Plan {
     }
 
     /// Notices to print at startup.
-    pub fn notes(&self, container: &Container) -> Vec<String> {
+    pub(crate) fn notes(&self, container: &Container) -> Vec<String> {
         let mut notes = self.translation.notes.clone();
         let is_own = |name: &str| self.style.variables(container).any(|(own, _)| own == name);
         let all = STYLES.into_iter().flat_map(|style| style.variables(container)).map(|(name, _)| name);
@@ -138,12 +138,12 @@ impl Plan {
     }
 
     /// Whether the server id variable overrides an existing `myid`, as in Confluent's image.
-    pub fn replaces_id(&self) -> bool {
+    pub(crate) fn replaces_id(&self) -> bool {
         self.style == Style::Confluent && self.translation.id.is_some()
     }
 
     /// Whether the plan uses data that was found in a different directory than the variables specify.
-    pub fn takes_found_dirs(&self, container: &Container) -> bool {
+    pub(crate) fn takes_found_dirs(&self, container: &Container) -> bool {
         self.style == Style::Official && official::found_dirs(container).is_some_and(|found| found == self.dirs)
     }
 }

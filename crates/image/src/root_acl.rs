@@ -36,12 +36,12 @@ fn marker(plan: &Plan) -> PathBuf {
 }
 
 /// Whether the ACLs have yet to be set.
-pub fn is_due(plan: &Plan) -> bool {
+pub(crate) fn is_due(plan: &Plan) -> bool {
     !plan.translation.owners.is_empty() && marker(plan).exists()
 }
 
 /// Writes the marker file if the tree is new, and sets the ACLs immediately if the server is standalone.
-pub fn prepare(plan: &Plan, program: &Path) -> Result<(), Stop> {
+pub(crate) fn prepare(plan: &Plan, program: &Path) -> Result<(), Stop> {
     if !plan.translation.owners.is_empty() && !plan.dirs.hold_data() {
         files::write(&marker(plan), "", 0o666)?;
     }
@@ -82,7 +82,7 @@ fn set_in_private(plan: &Plan, program: &Path) -> Result<(), Box<dyn std::error:
 }
 
 /// Waits until the parent process, which is the server, accepts clients, and then sets the ACLs.
-pub fn set_when_served(plan: &Plan) {
+pub(crate) fn set_when_served(plan: &Plan) {
     let port = plan.values.get("clientPort").and_then(|port| port.parse().ok()).unwrap_or(DEFAULT_PORT);
     let host = plan.values.get("clientPortAddress").map_or_else(|| Host::loopback(port), |name| Host { name: name.clone(), port });
     let parent = getppid();

@@ -12,11 +12,11 @@ use crate::translation::{DataDirs, Demand};
 use crate::{Stop, bitnami, confluent, official};
 
 /// The variable with which a user names the style.
-pub const STYLE_VARIABLE: &str = "PADDOCK_IMAGE_STYLE";
+pub(crate) const STYLE_VARIABLE: &str = "PADDOCK_IMAGE_STYLE";
 
 /// The image for which a container was written. Where the clues leave several, the first counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Style {
+pub(crate) enum Style {
     /// zookeeper
     Official,
     /// bitnami/zookeeper
@@ -25,7 +25,7 @@ pub enum Style {
     Confluent,
 }
 
-pub const STYLES: [Style; 3] = [Style::Official, Style::Bitnami, Style::Confluent];
+pub(crate) const STYLES: [Style; 3] = [Style::Official, Style::Bitnami, Style::Confluent];
 
 impl fmt::Display for Style {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -39,7 +39,7 @@ impl fmt::Display for Style {
 
 impl Style {
     /// The path of this style's configuration file.
-    pub fn file(self, container: &Container) -> PathBuf {
+    pub(crate) fn file(self, container: &Container) -> PathBuf {
         match self {
             Self::Official => official::directory(container, "ZOO_CONF_DIR").join("zoo.cfg"),
             Self::Bitnami => container.path(bitnami::FILE),
@@ -48,7 +48,7 @@ impl Style {
     }
 
     /// The configuration, if it was mounted, or written by an earlier start of the container.
-    pub fn existing_file(self, container: &Container) -> Option<PathBuf> {
+    pub(crate) fn existing_file(self, container: &Container) -> Option<PathBuf> {
         match self {
             Self::Official => official::existing_file(container),
             _ => Some(self.file(container)).filter(|file| file.exists()),
@@ -56,7 +56,7 @@ impl Style {
     }
 
     /// The data directories according to this style's variables.
-    pub fn dirs(self, container: &Container) -> DataDirs {
+    pub(crate) fn dirs(self, container: &Container) -> DataDirs {
         match self {
             Self::Official => official::dirs(container),
             Self::Bitnami => bitnami::dirs(container),
@@ -65,7 +65,7 @@ impl Style {
     }
 
     /// The variables of this style that request an ensemble, authentication or TLS.
-    pub fn demands(self, container: &Container) -> Vec<(&'static str, Demand)> {
+    pub(crate) fn demands(self, container: &Container) -> Vec<(&'static str, Demand)> {
         match self {
             Self::Official => official::demands(container),
             Self::Bitnami => bitnami::demands(container),
@@ -74,7 +74,7 @@ impl Style {
     }
 
     /// The variables of this style that the user has set.
-    pub fn variables(self, container: &Container) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn variables(self, container: &Container) -> impl Iterator<Item = (&str, &str)> {
         let knows = match self {
             Self::Official => official::knows,
             Self::Bitnami => bitnami::knows,
@@ -88,27 +88,27 @@ impl Style {
     }
 
     /// The default user id and group id of this style's image.
-    pub fn user(self) -> (u32, u32) {
+    pub(crate) fn user(self) -> (u32, u32) {
         if self == Self::Bitnami { (1001, 0) } else { (1000, 1000) }
     }
 
     /// Whether this style's data directory has snapshots or logs. The log directory is ambiguous for the official and the Bitnami style,
     /// which use the same variable for it.
-    pub fn holds_data(self, container: &Container) -> bool {
+    pub(crate) fn holds_data(self, container: &Container) -> bool {
         let dirs = self.dirs(container);
         paddock_config::holds_data(&dirs.data) || (self == Self::Confluent && dirs.hold_data())
     }
 }
 
 /// The style that `PADDOCK_IMAGE_STYLE` names.
-pub fn named(container: &Container) -> Result<Option<Style>, Stop> {
+pub(crate) fn named(container: &Container) -> Result<Option<Style>, Stop> {
     let wrong = |value: &str| Stop::configuration(format!("{STYLE_VARIABLE} must be official, bitnami or confluent, but is {value:?}"));
     container.get(STYLE_VARIABLE).map(|value| Style::from_str(value, true).map_err(|_| wrong(value))).transpose()
 }
 
 /// Detects the style, and returns it with the deciding clue. Each clue in turn narrows the candidates to those that match it best. The
 /// weakest clue applies only if the command starts a server.
-pub fn recognize(container: &Container, is_server: bool) -> Result<(Style, &'static str), Stop> {
+pub(crate) fn recognize(container: &Container, is_server: bool) -> Result<(Style, &'static str), Stop> {
     const DATA_CLUE: &str = "its data";
     // Confluent's image cannot have run without a client port variable.
     let could_run = |style| style != Style::Confluent || confluent::has_port(container);

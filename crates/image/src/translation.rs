@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use crate::container::Container;
 
 /// Extra `zoo.cfg` lines, separated by whitespace. This variable comes from the official image, but works with all styles.
-pub const EXTRA: &str = "ZOO_CFG_EXTRA";
+pub(crate) const EXTRA: &str = "ZOO_CFG_EXTRA";
 
 /// The files and variables that the scripts of an image would make.
 #[derive(Default)]
-pub struct Translation {
+pub(crate) struct Translation {
     /// The lines of `zoo.cfg`.
     pub lines: Vec<String>,
     /// The content of `myid`.
@@ -29,7 +29,7 @@ pub struct Translation {
 
 impl Translation {
     /// Sets a key, replacing its existing line if there is one.
-    pub fn set(&mut self, key: &str, value: impl std::fmt::Display) {
+    pub(crate) fn set(&mut self, key: &str, value: impl std::fmt::Display) {
         let line = format!("{key}={value}");
         match self.lines.iter_mut().find(|line| line.split_once('=').is_some_and(|(known, _)| known == key)) {
             Some(earlier) => *earlier = line,
@@ -38,12 +38,12 @@ impl Translation {
     }
 
     /// Adds each word as a line.
-    pub fn add_words(&mut self, text: &str) {
+    pub(crate) fn add_words(&mut self, text: &str) {
         self.lines.extend(words(text).map(str::to_owned));
     }
 
     /// Sets `RUST_LOG` from the Java log level in the variable `name`, unless `RUST_LOG` is already set.
-    pub fn set_log_level(&mut self, container: &Container, name: &str) {
+    pub(crate) fn set_log_level(&mut self, container: &Container, name: &str) {
         const LEVELS: [(&str, &str); 7] = [
             ("OFF", "off"),
             ("FATAL", "error"),
@@ -60,44 +60,44 @@ impl Translation {
     }
 
     /// The text of `zoo.cfg`.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.lines.iter().flat_map(|line| [line, "\n"]).collect()
     }
 
     /// The last value of each key.
-    pub fn values(&self) -> BTreeMap<String, String> {
+    pub(crate) fn values(&self) -> BTreeMap<String, String> {
         self.lines.iter().filter_map(|line| line.split_once('=')).map(|(key, value)| (key.to_owned(), value.trim().to_owned())).collect()
     }
 }
 
 /// The words of a text, as a shell splits it.
-pub fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split([' ', '\t', '\n']).filter(|word| !word.is_empty())
 }
 
 /// `dataDir` and `dataLogDir`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DataDirs {
+pub(crate) struct DataDirs {
     pub data: PathBuf,
     pub log: PathBuf,
 }
 
 impl DataDirs {
     /// An empty or missing `log` means `data`.
-    pub fn new(data: impl Into<PathBuf>, log: Option<PathBuf>) -> Self {
+    pub(crate) fn new(data: impl Into<PathBuf>, log: Option<PathBuf>) -> Self {
         let data = data.into();
         Self { log: log.filter(|log| !log.as_os_str().is_empty()).unwrap_or_else(|| data.clone()), data }
     }
 
     /// Whether either directory contains snapshots or logs.
-    pub fn hold_data(&self) -> bool {
+    pub(crate) fn hold_data(&self) -> bool {
         paddock_config::holds_data(&self.data) || paddock_config::holds_data(&self.log)
     }
 }
 
 /// A feature that a variable requests, and without which the server must not start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Demand {
+pub(crate) enum Demand {
     Members,
     Login,
     QuorumLogin,
@@ -106,7 +106,7 @@ pub enum Demand {
 }
 
 impl Demand {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Members => "an ensemble",
             Self::Login => "client authentication",
@@ -117,7 +117,7 @@ impl Demand {
     }
 
     /// Whether these settings enable the feature.
-    pub fn is_met(self, values: &BTreeMap<String, String>) -> bool {
+    pub(crate) fn is_met(self, values: &BTreeMap<String, String>) -> bool {
         let is_on = |key: &str| values.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         match self {
             Self::Members => values.contains_key("dynamicConfigFile") || values.keys().filter(|key| key.starts_with("server.")).count() > 1,

@@ -15,7 +15,7 @@ use crate::{official, say};
 /// The user and the group of the server.
 ///
 /// The official image changes the owner of its volumes. Data from another image keeps its owner, so that a rollback to that image works.
-pub fn choose(container: &Container, plan: &Plan) -> (u32, u32) {
+pub(crate) fn choose(container: &Container, plan: &Plan) -> (u32, u32) {
     let usual = plan.style.user();
     if plan.style == Style::Official && !plan.takes_found_dirs(container) {
         return usual;
@@ -34,7 +34,7 @@ fn data_in(dir: &Path) -> Option<fs::Metadata> {
 }
 
 /// Makes `user` the owner of the directories. A failure, as on NFS, is only reported, because they may be writable anyway.
-pub fn admit(container: &Container, plan: &Plan, user: u32) {
+pub(crate) fn admit(container: &Container, plan: &Plan, user: u32) {
     let report = |dir: &Path, result: io::Result<()>| {
         if let Err(error) = result {
             say(format_args!("cannot change the owner of {} to user {user}: {error}", dir.display()));

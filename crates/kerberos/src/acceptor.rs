@@ -214,7 +214,7 @@ impl Acceptor {
 
 /// Validates the names and times in a ticket and its authenticator. As in Java, transited realms are left to the KDC, and addresses are
 /// ignored.
-pub fn check(ticket: &Ticket, authenticator: &Authenticator, now: i64, clock_skew: i64) -> Result<()> {
+pub(crate) fn check(ticket: &Ticket, authenticator: &Authenticator, now: i64, clock_skew: i64) -> Result<()> {
     let client = &ticket.client;
     let here = clock::text(now);
     if authenticator.client != *client {

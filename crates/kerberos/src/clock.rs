@@ -1,10 +1,10 @@
 //! Wall-clock time in Unix seconds.
 
 use jiff::Timestamp;
-pub use paddock_tls::asn1::{date as text, now};
+pub(crate) use paddock_tls::asn1::{date as text, now};
 
 /// Returns the Unix time as seconds and the microseconds within the second.
-pub fn now_precise() -> (i64, i64) {
+pub(crate) fn now_precise() -> (i64, i64) {
     let now = Timestamp::now();
     (now.as_second(), now.subsec_microsecond().into())
 }

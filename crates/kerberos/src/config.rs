@@ -23,13 +23,13 @@ const KDC_TIMEOUT_MS_MIN: u32 = 1000;
 
 /// The timeout per attempt, and the number of attempts, for one KDC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Timeouts {
+pub(crate) struct Timeouts {
     pub each: Duration,
     pub attempts: u32,
 }
 
 #[derive(Default)]
-pub struct Config {
+pub(crate) struct Config {
     /// The file names, for messages.
     pub source: String,
     /// The path of each relation (section, subsections and key), and its value.
@@ -41,7 +41,7 @@ pub struct Config {
 
 impl Config {
     /// Loads krb5.conf and applies the JVM's realm flags. The file is optional if those flags are set.
-    pub fn of(options: &Options) -> Result<Self> {
+    pub(crate) fn of(options: &Options) -> Result<Self> {
         let path = options.krb5_conf.as_deref();
         let Some(flags) = &options.realm_flags else { return Self::load(path) };
         let config = match path {
@@ -52,7 +52,7 @@ impl Config {
     }
 
     /// Loads `path`, or else the default files. The default files may be missing, because an acceptor works without them.
-    pub fn load(path: Option<&Path>) -> Result<Self> {
+    pub(crate) fn load(path: Option<&Path>) -> Result<Self> {
         let defaults = std::env::var("KRB5_CONFIG").unwrap_or_else(|_| "/etc/krb5.conf".into());
         let mut config = Self { source: path.map_or(defaults.clone(), |path| path.display().to_string()), ..Self::default() };
         match path {
@@ -88,7 +88,7 @@ impl Config {
         paths.iter().try_for_each(|path| self.read(path))
     }
 
-    pub fn parse(&mut self, path: &Path, text: &str, include: fn(&mut Self, &Path) -> Result<()>) -> Result<()> {
+    pub(crate) fn parse(&mut self, path: &Path, text: &str, include: fn(&mut Self, &Path) -> Result<()>) -> Result<()> {
         if text.contains('\0') {
             bail!("{} is not a text file; save it as UTF-8", path.display());
         }
@@ -127,30 +127,30 @@ impl Config {
         self.relations.iter().filter(|(name, value)| name == key && !value.is_empty()).map(|(_, value)| value.as_str()).collect()
     }
 
-    pub fn libdefault(&self, key: &str) -> Option<&str> {
+    pub(crate) fn libdefault(&self, key: &str) -> Option<&str> {
         self.values(&["libdefaults", key]).first().copied()
     }
 
-    pub fn default_realm(&self) -> Option<&str> {
+    pub(crate) fn default_realm(&self) -> Option<&str> {
         self.flag_realm.as_deref().or(self.libdefault("default_realm"))
     }
 
     /// The KDCs under `[realms]`.
-    pub fn kdcs(&self, realm: &str) -> Vec<&str> {
+    pub(crate) fn kdcs(&self, realm: &str) -> Vec<&str> {
         let lines = self.values(&["realms", realm, "kdc"]);
         lines.into_iter().flat_map(|line| line.split([' ', '\t', ','])).filter(|kdc| !kdc.is_empty()).collect()
     }
 
-    pub fn flag_kdcs(&self) -> &[String] {
+    pub(crate) fn flag_kdcs(&self) -> &[String] {
         &self.flag_kdcs
     }
 
-    pub fn is_realm_of_flags(&self, realm: &str) -> bool {
+    pub(crate) fn is_realm_of_flags(&self, realm: &str) -> bool {
         !self.flag_kdcs.is_empty() && self.flag_realm.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(realm))
     }
 
     /// Whether KDCs that are not listed are looked for in DNS, as they are by default in Java and MIT Kerberos.
-    pub fn searches_dns(&self) -> bool {
+    pub(crate) fn searches_dns(&self) -> bool {
         let switch = |key| match self.libdefault(key)?.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Some(true),
             "false" | "no" | "off" | "0" => Some(false),
@@ -160,18 +160,18 @@ impl Config {
     }
 
     /// Fails if no request could ever find a KDC of the realm.
-    pub fn check_has_kdc(&self, realm: &str) -> Result<()> {
+    pub(crate) fn check_has_kdc(&self, realm: &str) -> Result<()> {
         if self.kdcs(realm).is_empty() && self.flag_kdcs.is_empty() && !self.searches_dns() { Err(self.no_kdc(realm)) } else { Ok(()) }
     }
 
-    pub fn no_kdc(&self, realm: &str) -> Error {
+    pub(crate) fn no_kdc(&self, realm: &str) -> Error {
         let dns = if self.searches_dns() { "DNS has no SRV record for a KDC" } else { "disables the DNS lookup" };
         let remedy = "check its spelling, or add kdc = HOST under [realms]";
         Error::new(format!("{} names no KDC for the realm {realm}, and {dns}; {remedy}", self.source))
     }
 
     /// As in Java, the realm's values override those in `[libdefaults]`. A value that is not a positive number is ignored.
-    pub fn timeouts(&self, realm: &str) -> Timeouts {
+    pub(crate) fn timeouts(&self, realm: &str) -> Timeouts {
         let read = |key, parse: fn(&str) -> Option<u32>| {
             let texts = [self.values(&["realms", realm, key]).first().copied(), self.libdefault(key)];
             texts.into_iter().flatten().filter_map(parse).find(|number| *number > 0)
@@ -187,13 +187,13 @@ impl Config {
     }
 
     /// Returns the realm of the longest match for `host` in `[domain_realm]`.
-    pub fn realm_of_host(&self, host: &str) -> Option<&str> {
+    pub(crate) fn realm_of_host(&self, host: &str) -> Option<&str> {
         let domains = host.match_indices('.').flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
         std::iter::once(host).chain(domains).find_map(|name| self.values(&["domain_realm", name]).first().copied())
     }
 
     /// Adds the default realm to a name that has none.
-    pub fn principal(&self, text: &str) -> Result<Principal> {
+    pub(crate) fn principal(&self, text: &str) -> Result<Principal> {
         let mut principal = Principal::parse(text)?;
         if principal.realm.is_empty() {
             let Some(realm) = self.default_realm() else {
@@ -205,14 +205,14 @@ impl Config {
     }
 
     /// Reads a duration from `[libdefaults]`, in seconds.
-    pub fn seconds(&self, key: &str, default: i64) -> Result<i64> {
+    pub(crate) fn seconds(&self, key: &str, default: i64) -> Result<i64> {
         let Some(text) = self.libdefault(key) else { return Ok(default) };
         let invalid = || Error::new(format!("{}: {key} = {text} is not a duration; write it like 300, 5m or 24h", self.source));
         parse_duration(text).map(i64::from).ok_or_else(invalid)
     }
 
     /// Returns the supported types in `permitted_enctypes`. Fails if there are none.
-    pub fn enctypes(&self) -> Result<Vec<Enctype>> {
+    pub(crate) fn enctypes(&self) -> Result<Vec<Enctype>> {
         let mut permitted = Vec::new();
         for word in self.libdefault("permitted_enctypes").unwrap_or("default").to_ascii_lowercase().split([' ', '\t', ',']) {
             let name = word.trim_start_matches(['+', '-']);
@@ -233,7 +233,7 @@ impl Config {
 
 /// Splits the value of `java.security.krb5.kdc`. Java splits it at colons, and so cannot express a port. This function treats a number as
 /// the port of the preceding host.
-pub fn split_flag(text: &str) -> Vec<String> {
+pub(crate) fn split_flag(text: &str) -> Vec<String> {
     let mut kdcs: Vec<String> = Vec::new();
     for part in text.split([':', ' ', '\t', ',']).filter(|part| !part.is_empty()) {
         match kdcs.last_mut() {

@@ -16,7 +16,7 @@ const FOR_INTEGRITY: u8 = 0x55;
 
 /// Key usage numbers: RFC 4120, section 7.5.1, and RFC 4121, section 2.
 #[derive(Clone, Copy)]
-pub enum Usage {
+pub(crate) enum Usage {
     Preauthentication = 1,
     Ticket = 2,
     AsReply = 3,
@@ -31,7 +31,7 @@ pub enum Usage {
 
 /// An encryption type, with its assigned number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Enctype {
+pub(crate) enum Enctype {
     Aes128Sha1 = 17,
     Aes256Sha1 = 18,
     Aes128Sha256 = 19,
@@ -40,9 +40,9 @@ pub enum Enctype {
 
 impl Enctype {
     /// In the order of preference of MIT Kerberos and Java.
-    pub const ALL: [Self; 4] = [Self::Aes256Sha1, Self::Aes128Sha1, Self::Aes256Sha384, Self::Aes128Sha256];
+    pub(crate) const ALL: [Self; 4] = [Self::Aes256Sha1, Self::Aes128Sha1, Self::Aes256Sha384, Self::Aes128Sha256];
 
-    pub fn from_number(number: i64) -> Result<Self> {
+    pub(crate) fn from_number(number: i64) -> Result<Self> {
         let Some(known) = Self::ALL.into_iter().find(|known| *known as i64 == number) else {
             bail!("encryption type {} is not supported; give the principal AES keys and export its keytab again", Self::label(number));
         };
@@ -50,12 +50,12 @@ impl Enctype {
     }
 
     /// Whether the encryption type `number` is DES, triple DES or RC4.
-    pub fn is_weak(number: i64) -> bool {
+    pub(crate) fn is_weak(number: i64) -> bool {
         matches!(number, 1..=3 | 16 | 23 | 24)
     }
 
     /// Formats an unsupported type for messages: its number, and its cipher if known.
-    pub fn label(number: i64) -> String {
+    pub(crate) fn label(number: i64) -> String {
         match number {
             1..=3 | 16 => format!("{number} (DES)"),
             23 | 24 => format!("{number} (RC4)"),
@@ -64,7 +64,7 @@ impl Enctype {
     }
 
     /// The full name, then the other names that krb5.conf allows.
-    pub fn names(self) -> &'static [&'static str] {
+    pub(crate) fn names(self) -> &'static [&'static str] {
         match self {
             Self::Aes128Sha1 => &["aes128-cts-hmac-sha1-96", "aes128-cts", "aes128-sha1"],
             Self::Aes256Sha1 => &["aes256-cts-hmac-sha1-96", "aes256-cts", "aes256-sha1"],
@@ -73,7 +73,7 @@ impl Enctype {
         }
     }
 
-    pub fn checksum_type(self) -> i64 {
+    pub(crate) fn checksum_type(self) -> i64 {
         match self {
             Self::Aes128Sha1 => 15,
             Self::Aes256Sha1 => 16,
@@ -82,7 +82,7 @@ impl Enctype {
         }
     }
 
-    pub fn checksum_length(self) -> usize {
+    pub(crate) fn checksum_length(self) -> usize {
         match self {
             Self::Aes128Sha1 | Self::Aes256Sha1 => 12,
             Self::Aes128Sha256 => 16,
@@ -110,13 +110,13 @@ impl Enctype {
 
 /// A key with the correct length for its type. It does not implement `Debug`, so that it cannot be logged.
 #[derive(Clone)]
-pub struct Key {
+pub(crate) struct Key {
     enctype: Enctype,
     bytes: Vec<u8>,
 }
 
 impl Key {
-    pub fn new(enctype: i64, bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn new(enctype: i64, bytes: &[u8]) -> Result<Self> {
         let enctype = Enctype::from_number(enctype)?;
         if bytes.len() != enctype.key_length() {
             bail!("a key of type {} cannot have {} bytes", enctype.names()[0], bytes.len());
@@ -124,15 +124,15 @@ impl Key {
         Ok(Self { enctype, bytes: bytes.to_vec() })
     }
 
-    pub fn random(enctype: Enctype) -> Result<Self> {
+    pub(crate) fn random(enctype: Enctype) -> Result<Self> {
         Ok(Self { enctype, bytes: random::<32>()?[..enctype.key_length()].to_vec() })
     }
 
-    pub fn enctype(&self) -> Enctype {
+    pub(crate) fn enctype(&self) -> Enctype {
         self.enctype
     }
 
-    pub fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
@@ -148,11 +148,11 @@ impl Key {
         self.enctype.hmac(&self.bytes, &input, length)
     }
 
-    pub fn checksum(&self, usage: Usage, data: &[u8]) -> Vec<u8> {
+    pub(crate) fn checksum(&self, usage: Usage, data: &[u8]) -> Vec<u8> {
         self.enctype.hmac(&self.derive(usage, FOR_CHECKSUM), data, self.enctype.checksum_length())
     }
 
-    pub fn verify(&self, usage: Usage, data: &[u8], checksum: &[u8]) -> bool {
+    pub(crate) fn verify(&self, usage: Usage, data: &[u8], checksum: &[u8]) -> bool {
         self.checksum(usage, data).ct_eq(checksum).into()
     }
 
@@ -162,11 +162,11 @@ impl Key {
         self.enctype.hmac(&self.derive(usage, FOR_INTEGRITY), data, self.enctype.checksum_length())
     }
 
-    pub fn encrypt(&self, usage: Usage, data: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn encrypt(&self, usage: Usage, data: &[u8]) -> Result<Vec<u8>> {
         Ok(self.encrypt_with(usage, &random()?, data))
     }
 
-    pub fn encrypt_with(&self, usage: Usage, confounder: &Block, data: &[u8]) -> Vec<u8> {
+    pub(crate) fn encrypt_with(&self, usage: Usage, confounder: &Block, data: &[u8]) -> Vec<u8> {
         let plaintext = [confounder, data].concat();
         let mut ciphertext = Aes::new(&self.derive(usage, FOR_ENCRYPTION)).encrypt_cts(&plaintext);
         ciphertext.extend(self.integrity_tag(usage, &plaintext, &ciphertext));
@@ -174,7 +174,7 @@ impl Key {
     }
 
     /// `None` if the data were changed, or encrypted with another key or for another usage.
-    pub fn decrypt(&self, usage: Usage, data: &[u8]) -> Option<Vec<u8>> {
+    pub(crate) fn decrypt(&self, usage: Usage, data: &[u8]) -> Option<Vec<u8>> {
         let length = data.len().checked_sub(self.enctype.checksum_length()).filter(|length| *length >= BLOCK)?;
         let (ciphertext, tag) = data.split_at(length);
         let plaintext = Aes::new(&self.derive(usage, FOR_ENCRYPTION)).decrypt_cts(ciphertext);
@@ -190,12 +190,12 @@ fn random<const N: usize>() -> Result<[u8; N]> {
 }
 
 /// A nonce or first sequence number. It has 30 bits, because some implementations read these fields as signed.
-pub fn random_number() -> Result<u32> {
+pub(crate) fn random_number() -> Result<u32> {
     Ok(u32::from_be_bytes(random()?) >> 2)
 }
 
 /// Stretches `input`, which is not empty, to one block: RFC 3961, section 5.1.
-pub fn n_fold(input: &[u8]) -> Block {
+pub(crate) fn n_fold(input: &[u8]) -> Block {
     let bits = input.len() * 8;
     let mut sum = 0u128;
     let mut word = 0u128;
@@ -220,13 +220,13 @@ fn xor(mut block: Block, other: &[u8]) -> Block {
     block
 }
 
-pub enum Aes {
+pub(crate) enum Aes {
     Bits128(Box<aes::Aes128>),
     Bits256(Box<aes::Aes256>),
 }
 
 impl Aes {
-    pub fn new(key: &[u8]) -> Self {
+    pub(crate) fn new(key: &[u8]) -> Self {
         match aes::Aes128::new_from_slice(key) {
             Ok(cipher) => Self::Bits128(Box::new(cipher)),
             Err(_) => Self::Bits256(Box::new(aes::Aes256::new_from_slice(key).expect("Key::new checks the length"))),
@@ -250,7 +250,7 @@ impl Aes {
     }
 
     /// CBC with ciphertext stealing (CS3) and a zero initialization vector, for one block or more.
-    pub fn encrypt_cts(&self, plaintext: &[u8]) -> Vec<u8> {
+    pub(crate) fn encrypt_cts(&self, plaintext: &[u8]) -> Vec<u8> {
         let mut blocks: Vec<Block> = Vec::new();
         for chunk in plaintext.chunks(BLOCK) {
             blocks.push(self.encrypt(xor(blocks.last().copied().unwrap_or_default(), chunk)));
@@ -261,7 +261,7 @@ impl Aes {
         blocks.as_flattened()[..plaintext.len()].to_vec()
     }
 
-    pub fn decrypt_cts(&self, ciphertext: &[u8]) -> Vec<u8> {
+    pub(crate) fn decrypt_cts(&self, ciphertext: &[u8]) -> Vec<u8> {
         let mut blocks: Vec<Block> = ciphertext.chunks(BLOCK).map(|chunk| xor([0; BLOCK], chunk)).collect();
         if let [.., before, last] = &mut blocks[..] {
             // The padding was zeros, so decrypting the full block reveals the bytes that were cut off.

@@ -5,32 +5,32 @@ use paddock_tls::asn1::{BIT_STRING, CONTEXT, INTEGER, OCTET_STRING, Reader, SEQU
 use crate::clock;
 
 /// The constructed tag `[APPLICATION 0]`; add `n` for `[APPLICATION n]`.
-pub const APPLICATION: u8 = 0x60;
+pub(crate) const APPLICATION: u8 = 0x60;
 const GENERALIZED_TIME: u8 = 0x18;
 const GENERAL_STRING: u8 = 0x1b;
 
 /// The fields of a sequence. Methods return `None` for a field that is absent or malformed.
 #[derive(Clone, Copy)]
-pub struct Fields<'a>(Reader<'a>);
+pub(crate) struct Fields<'a>(Reader<'a>);
 
 impl<'a> Fields<'a> {
     /// The sequence under the tag `[APPLICATION kind]`.
-    pub fn message(kind: u8, bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn message(kind: u8, bytes: &'a [u8]) -> Option<Self> {
         Reader(bytes).enter(APPLICATION + kind)?.sequence().map(Self)
     }
 
     /// The members of a sequence of sequences, up to the first that is malformed.
-    pub fn list(bytes: &'a [u8]) -> impl Iterator<Item = Self> {
+    pub(crate) fn list(bytes: &'a [u8]) -> impl Iterator<Item = Self> {
         let mut members = Reader(bytes).sequence();
         std::iter::from_fn(move || members.as_mut()?.sequence().map(Self))
     }
 
-    pub fn encoded(mut self, number: u8) -> Option<&'a [u8]> {
+    pub(crate) fn encoded(mut self, number: u8) -> Option<&'a [u8]> {
         std::iter::from_fn(|| self.0.any()).find(|field| field.tag == CONTEXT + number).map(|field| field.content)
     }
 
     /// `Some(None)` if the field is absent, `None` if `read` fails on it.
-    pub fn optional<T>(self, number: u8, read: fn(Self, u8) -> Option<T>) -> Option<Option<T>> {
+    pub(crate) fn optional<T>(self, number: u8, read: fn(Self, u8) -> Option<T>) -> Option<Option<T>> {
         if self.encoded(number).is_some() { read(self, number).map(Some) } else { Some(None) }
     }
 
@@ -38,24 +38,24 @@ impl<'a> Fields<'a> {
         Reader(self.encoded(number)?).content(tag)
     }
 
-    pub fn fields(self, number: u8) -> Option<Self> {
+    pub(crate) fn fields(self, number: u8) -> Option<Self> {
         self.content(number, SEQUENCE).map(|content| Self(Reader(content)))
     }
 
-    pub fn integer(self, number: u8) -> Option<i64> {
+    pub(crate) fn integer(self, number: u8) -> Option<i64> {
         let (first, rest) = self.content(number, INTEGER).filter(|digits| digits.len() <= 8)?.split_first()?;
         Some(rest.iter().fold(i64::from(first.cast_signed()), |sum, digit| sum << 8 | i64::from(*digit)))
     }
 
-    pub fn octets(self, number: u8) -> Option<&'a [u8]> {
+    pub(crate) fn octets(self, number: u8) -> Option<&'a [u8]> {
         self.content(number, OCTET_STRING)
     }
 
-    pub fn string(self, number: u8) -> Option<String> {
+    pub(crate) fn string(self, number: u8) -> Option<String> {
         String::from_utf8(self.content(number, GENERAL_STRING)?.to_vec()).ok()
     }
 
-    pub fn strings(self, number: u8) -> Option<Vec<String>> {
+    pub(crate) fn strings(self, number: u8) -> Option<Vec<String>> {
         let mut members = self.fields(number)?.0;
         let mut strings = Vec::new();
         while !members.is_empty() {
@@ -64,52 +64,52 @@ impl<'a> Fields<'a> {
         Some(strings)
     }
 
-    pub fn time(self, number: u8) -> Option<i64> {
+    pub(crate) fn time(self, number: u8) -> Option<i64> {
         Reader(self.encoded(number)?).time()
     }
 
-    pub fn flags(self, number: u8) -> Option<u32> {
+    pub(crate) fn flags(self, number: u8) -> Option<u32> {
         let bits = self.content(number, BIT_STRING)?.get(1..)?;
         Some(u32::from_be_bytes(std::array::from_fn(|at| bits.get(at).copied().unwrap_or(0))))
     }
 }
 
 /// The mask of a flag; ASN.1 counts from the highest bit.
-pub const fn flag(number: u32) -> u32 {
+pub(crate) const fn flag(number: u32) -> u32 {
     1 << (31 - number)
 }
 
-pub fn list(members: &[Vec<u8>]) -> Vec<u8> {
+pub(crate) fn list(members: &[Vec<u8>]) -> Vec<u8> {
     encode(SEQUENCE, &[&members.concat()])
 }
 
 /// Encodes a sequence of numbered fields, omitting those whose encoding is empty.
-pub fn sequence(fields: &[(u8, Vec<u8>)]) -> Vec<u8> {
+pub(crate) fn sequence(fields: &[(u8, Vec<u8>)]) -> Vec<u8> {
     let present = fields.iter().filter(|(_, value)| !value.is_empty());
     list(&present.map(|(number, value)| encode(CONTEXT + number, &[value])).collect::<Vec<_>>())
 }
 
-pub fn message(kind: u8, fields: &[(u8, Vec<u8>)]) -> Vec<u8> {
+pub(crate) fn message(kind: u8, fields: &[(u8, Vec<u8>)]) -> Vec<u8> {
     encode(APPLICATION + kind, &[&sequence(fields)])
 }
 
-pub fn integer(value: i64) -> Vec<u8> {
+pub(crate) fn integer(value: i64) -> Vec<u8> {
     let sign_bits = value.leading_zeros().max(value.leading_ones()) as usize;
     encode(INTEGER, &[&value.to_be_bytes()[(sign_bits - 1) / 8..]])
 }
 
-pub fn octets(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn octets(bytes: &[u8]) -> Vec<u8> {
     encode(OCTET_STRING, &[bytes])
 }
 
-pub fn string(text: &str) -> Vec<u8> {
+pub(crate) fn string(text: &str) -> Vec<u8> {
     encode(GENERAL_STRING, &[text.as_bytes()])
 }
 
-pub fn time(seconds: i64) -> Vec<u8> {
+pub(crate) fn time(seconds: i64) -> Vec<u8> {
     encode(GENERALIZED_TIME, &[clock::text(seconds).replace(['-', 'T', ':'], "").as_bytes()])
 }
 
-pub fn flags(bits: u32) -> Vec<u8> {
+pub(crate) fn flags(bits: u32) -> Vec<u8> {
     encode(BIT_STRING, &[&[0], &bits.to_be_bytes()])
 }

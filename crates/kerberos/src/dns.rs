@@ -6,7 +6,7 @@ use crate::{Error, Result};
 
 /// Returns the KDCs as `host:port`, in the order in which to try them. As in Java, `_tcp` records are used only if there are no `_udp`
 /// records.
-pub fn kdcs(resolver: &Resolver, realm: &str) -> Result<Vec<String>> {
+pub(crate) fn kdcs(resolver: &Resolver, realm: &str) -> Result<Vec<String>> {
     for protocol in ["_udp", "_tcp"] {
         let name = format!("_kerberos.{protocol}.{realm}.");
         let targets = resolver.look_up(&name).map_err(|error| {

@@ -11,7 +11,7 @@ use crate::{Error, Result};
 
 const BYTES_MAX: u64 = 16 << 20;
 
-pub fn read(what: &str, path: &Path) -> Result<Vec<u8>> {
+pub(crate) fn read(what: &str, path: &Path) -> Result<Vec<u8>> {
     let read = || {
         // Check the file type first, because opening a FIFO would block.
         let metadata = named_files::metadata(path)?;
@@ -26,7 +26,7 @@ pub fn read(what: &str, path: &Path) -> Result<Vec<u8>> {
 }
 
 /// The path in a name such as `FILE:/etc/krb5.keytab`.
-pub fn without_type(name: PathBuf) -> PathBuf {
+pub(crate) fn without_type(name: PathBuf) -> PathBuf {
     match name.to_str().and_then(|name| name.split_once(':')) {
         Some(("FILE" | "WRFILE" | "file", path)) => path.into(),
         _ => name,
@@ -34,7 +34,7 @@ pub fn without_type(name: PathBuf) -> PathBuf {
 }
 
 /// Reads the number of components, the realm and the components.
-pub fn principal(file: &mut Cursor<'_>, width: usize) -> Option<Principal> {
+pub(crate) fn principal(file: &mut Cursor<'_>, width: usize) -> Option<Principal> {
     let count = file.number(width).filter(|count| *count < 256)?;
     let mut text = || Some(String::from_utf8_lossy(file.counted(width)?).into_owned());
     Some(Principal { realm: text()?, components: (0..count).map(|_| text()).collect::<Option<_>>()? })

@@ -9,11 +9,11 @@ use crate::principal::Principal;
 use crate::{Error, ErrorKind, Result, bail, clock, transport};
 
 // ASN.1 application tags. A reply's tag is its request's tag plus one.
-pub const AS_REQ: u8 = 10;
-pub const TGS_REQ: u8 = 12;
+pub(crate) const AS_REQ: u8 = 10;
+pub(crate) const TGS_REQ: u8 = 12;
 const ENC_AS_REP_PART: u8 = 25;
 const ENC_TGS_REP_PART: u8 = 26;
-pub const KRB_ERROR: u8 = 30;
+pub(crate) const KRB_ERROR: u8 = 30;
 
 const PA_TGS_REQ: i64 = 1;
 const PA_ENC_TIMESTAMP: i64 = 2;
@@ -26,7 +26,7 @@ const RENEW: u32 = der::flag(30);
 const REALM_HOPS_MAX: usize = 8;
 
 /// Gets a ticket-granting ticket with the client's key.
-pub fn log_in(config: &Config, keytab: &Keytab, client: &Principal) -> Result<Credential> {
+pub(crate) fn log_in(config: &Config, keytab: &Keytab, client: &Principal) -> Result<Credential> {
     let keys = keytab.keys(client)?;
     let newest =
         |enctype: i64| keys.iter().find(|(version, key)| *version == keys[0].0 && key.enctype() as i64 == enctype).map(|one| one.1);
@@ -50,7 +50,7 @@ pub fn log_in(config: &Config, keytab: &Keytab, client: &Principal) -> Result<Cr
 }
 
 /// Gets a ticket for a service, which may be in another realm.
-pub fn service_ticket(config: &Config, mut tgt: Credential, service: &Principal) -> Result<Credential> {
+pub(crate) fn service_ticket(config: &Config, mut tgt: Credential, service: &Principal) -> Result<Credential> {
     for _ in 0..REALM_HOPS_MAX {
         match tgt.service.granting_realm() {
             Some(realm) if realm == service.realm => return request_from_tgs(config, &tgt, service, 0),
@@ -62,7 +62,7 @@ pub fn service_ticket(config: &Config, mut tgt: Credential, service: &Principal)
 }
 
 /// Extends a renewable ticket-granting ticket, as `kinit -R` does.
-pub fn renew(config: &Config, tgt: &Credential) -> Result<Credential> {
+pub(crate) fn renew(config: &Config, tgt: &Credential) -> Result<Credential> {
     request_from_tgs(config, tgt, &tgt.service, RENEW | RENEWABLE)
 }
 
@@ -84,7 +84,7 @@ fn malformed_reply() -> Error {
 
 /// Returns a reason if `reply` neither grants nor denies the request, so that another KDC must be tried. The error codes are from RFC 4120,
 /// section 7.5.9.
-pub fn why_no_answer(reply: &[u8]) -> Option<&'static str> {
+pub(crate) fn why_no_answer(reply: &[u8]) -> Option<&'static str> {
     match Fields::message(KRB_ERROR, reply).and_then(|error| error.integer(6)) {
         Some(29) => Some("the service is not available, Kerberos error 29"),
         // A slow KDC receives the request over both TCP and UDP, and may reject the second copy before it answers the first.
@@ -97,13 +97,13 @@ pub fn why_no_answer(reply: &[u8]) -> Option<&'static str> {
 }
 
 /// If the KDC requires preauthentication, returns the encryption types that it accepts for it.
-pub fn preauthentication_enctypes(reply: &[u8]) -> Option<Vec<i64>> {
+pub(crate) fn preauthentication_enctypes(reply: &[u8]) -> Option<Vec<i64>> {
     let error = Fields::message(KRB_ERROR, reply).filter(|error| error.integer(6) == Some(PREAUTH_REQUIRED))?;
     let methods = Fields::list(error.octets(12).unwrap_or_default()).filter(|method| method.integer(1) == Some(PA_ETYPE_INFO2));
     Some(methods.filter_map(|method| method.octets(2)).flat_map(Fields::list).filter_map(|entry| entry.integer(0)).collect())
 }
 
-pub struct Request<'a> {
+pub(crate) struct Request<'a> {
     pub kind: u8,
     pub client: &'a Principal,
     pub service: &'a Principal,
@@ -130,7 +130,7 @@ impl Request<'_> {
         transport::send(config, &self.service.realm, &der::message(self.kind, &fields))
     }
 
-    pub fn read_reply(&self, reply: &[u8], decrypt: &dyn Fn(&EncryptedData) -> Result<Vec<u8>>) -> Result<Credential> {
+    pub(crate) fn read_reply(&self, reply: &[u8], decrypt: &dyn Fn(&EncryptedData) -> Result<Vec<u8>>) -> Result<Credential> {
         if let Some(error) = Fields::message(KRB_ERROR, reply) {
             let cause = self.explain(error).ok_or_else(malformed_reply)?;
             let kind = match error.integer(6) {

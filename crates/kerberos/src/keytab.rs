@@ -15,7 +15,7 @@ use crate::messages::EncryptedData;
 use crate::principal::Principal;
 use crate::{Error, Options, Result, bail, clock};
 
-pub struct Entry {
+pub(crate) struct Entry {
     pub principal: Principal,
     pub version: u32,
     pub enctype: i64,
@@ -23,14 +23,14 @@ pub struct Entry {
     pub key: Result<Key>,
 }
 
-pub struct Keytab {
+pub(crate) struct Keytab {
     pub path: PathBuf,
     /// Highest key version first.
     pub entries: Vec<Entry>,
 }
 
 impl Keytab {
-    pub fn parse(path: &Path, bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<Self> {
         let Some(mut entries) = decode_entries(bytes).filter(|entries| !entries.is_empty()) else {
             bail!("{} is not a keytab, or is empty or truncated; export it again with kadmin's ktadd", path.display());
         };
@@ -39,7 +39,7 @@ impl Keytab {
     }
 
     /// Returns the usable keys of a principal with their versions, highest version first. Fails if there are none.
-    pub fn keys(&self, principal: &Principal) -> Result<Vec<(u32, &Key)>> {
+    pub(crate) fn keys(&self, principal: &Principal) -> Result<Vec<(u32, &Key)>> {
         let path = self.path.display();
         let own: Vec<_> = self.entries.iter().filter(|entry| entry.principal.eq_ignore_case(principal)).collect();
         let keys: Vec<_> = own.iter().filter_map(|entry| Some((entry.version, entry.key.as_ref().ok()?))).collect();
@@ -59,7 +59,7 @@ impl Keytab {
     }
 
     /// Tries every key version, because keytabs made with ktutil or ktpass often have wrong numbers.
-    pub fn decrypt(&self, principal: &Principal, usage: Usage, data: &EncryptedData) -> Result<Vec<u8>> {
+    pub(crate) fn decrypt(&self, principal: &Principal, usage: Usage, data: &EncryptedData) -> Result<Vec<u8>> {
         let path = self.path.display();
         let keys = self.keys(principal)?;
         if let Some(plaintext) = keys.iter().find_map(|(_, key)| data.decrypt(key, usage)) {
@@ -87,7 +87,7 @@ impl Keytab {
 }
 
 /// Formats `texts` as a comma-separated list for a message, and abbreviates a long list.
-pub fn distinct(texts: BTreeSet<String>) -> String {
+pub(crate) fn distinct(texts: BTreeSet<String>) -> String {
     const SHOWN_MAX: usize = 12;
     let more = if texts.len() > SHOWN_MAX { format!(" and {} more", texts.len() - SHOWN_MAX) } else { String::new() };
     texts.into_iter().take(SHOWN_MAX).collect::<Vec<_>>().join(", ") + &more
@@ -116,10 +116,10 @@ fn decode_entries(bytes: &[u8]) -> Option<Vec<Entry>> {
 type Stamp = (u64, u64, i64);
 
 /// A keytab that is read again when its file changes.
-pub struct KeytabFile(Mutex<(Option<Stamp>, Arc<Keytab>)>);
+pub(crate) struct KeytabFile(Mutex<(Option<Stamp>, Arc<Keytab>)>);
 
 impl KeytabFile {
-    pub fn open(options: &Options, config: &Config) -> Result<Self> {
+    pub(crate) fn open(options: &Options, config: &Config) -> Result<Self> {
         let name = options.keytab.clone().or_else(|| std::env::var_os("KRB5_KTNAME").map(PathBuf::from));
         let path =
             files::without_type(name.unwrap_or_else(|| config.libdefault("default_keytab_name").unwrap_or("/etc/krb5.keytab").into()));
@@ -131,7 +131,7 @@ impl KeytabFile {
     }
 
     /// Runs `work` on the current keys. While the file is missing or half written, the last keys stay in use.
-    pub fn with<T>(&self, work: impl FnOnce(&Keytab) -> Result<T>) -> Result<T> {
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&Keytab) -> Result<T>) -> Result<T> {
         let (keytab, failure) = self.current();
         match (work(&keytab), failure) {
             (Err(error), Some(failure)) => {

@@ -18,7 +18,7 @@ const POLL_SECONDS: i64 = 60;
 /// How long a TGT obtained with the keytab is reused, so that connecting to all members needs only one authentication to the KDC.
 const REUSE_SECONDS: i64 = 60;
 
-pub struct Login {
+pub(crate) struct Login {
     pub config: Config,
     pub principal: Principal,
     keytab: Option<KeytabFile>,
@@ -32,7 +32,7 @@ pub struct Login {
 }
 
 impl Login {
-    pub fn new(options: &Options) -> Result<Arc<Self>> {
+    pub(crate) fn new(options: &Options) -> Result<Arc<Self>> {
         let config = Config::of(options)?;
         let ticket_cache = options.use_ticket_cache.then(|| ticket_cache::path(options, &config));
         let principal = match (&options.principal, &ticket_cache) {
@@ -59,7 +59,7 @@ impl Login {
         Ok(login)
     }
 
-    pub fn tgt(&self) -> Result<Credential> {
+    pub(crate) fn tgt(&self) -> Result<Credential> {
         match (self.ticket_cache.as_deref().map(|path| self.cached_tgt(path)), &self.keytab) {
             (None | Some(Err(_)), Some(keytab)) => self.log_in(keytab),
             (Some(cached), _) => cached,
@@ -67,7 +67,7 @@ impl Login {
         }
     }
 
-    pub fn service_ticket(&self, service: &Principal) -> Result<Credential> {
+    pub(crate) fn service_ticket(&self, service: &Principal) -> Result<Credential> {
         // Discard the TGT after a failure, because it may be the cause.
         kdc::service_ticket(&self.config, self.tgt()?, service).inspect_err(|_| *self.recent.lock() = None)
     }

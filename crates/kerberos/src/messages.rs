@@ -5,53 +5,53 @@ use crate::crypto::{Key, Usage};
 use crate::der::{self, Fields};
 use crate::principal::Principal;
 
-pub const VERSION: i64 = 5;
+pub(crate) const VERSION: i64 = 5;
 // Application tags.
-pub const TICKET: u8 = 1;
-pub const AUTHENTICATOR: u8 = 2;
-pub const ENC_TICKET_PART: u8 = 3;
+pub(crate) const TICKET: u8 = 1;
+pub(crate) const AUTHENTICATOR: u8 = 2;
+pub(crate) const ENC_TICKET_PART: u8 = 3;
 const AP_REQ: u8 = 14;
 const AP_REP: u8 = 15;
 const ENC_AP_REP_PART: u8 = 27;
 
 const MUTUAL_REQUIRED: u32 = der::flag(2);
-pub const TICKET_INVALID: u32 = der::flag(7);
+pub(crate) const TICKET_INVALID: u32 = der::flag(7);
 
 /// A type number and bytes: the form of both keys and checksums.
-pub type Typed<'a> = (i64, &'a [u8]);
+pub(crate) type Typed<'a> = (i64, &'a [u8]);
 
-pub fn decode_typed(fields: Fields<'_>, number: u8) -> Option<Typed<'_>> {
+pub(crate) fn decode_typed(fields: Fields<'_>, number: u8) -> Option<Typed<'_>> {
     let fields = fields.fields(number)?;
     Some((fields.integer(0)?, fields.octets(1)?))
 }
 
-pub fn encode_typed((kind, bytes): Typed) -> Vec<u8> {
+pub(crate) fn encode_typed((kind, bytes): Typed) -> Vec<u8> {
     der::sequence(&[(0, der::integer(kind)), (1, der::octets(bytes))])
 }
 
-pub struct EncryptedData<'a> {
+pub(crate) struct EncryptedData<'a> {
     pub enctype: i64,
     pub key_version: Option<i64>,
     pub ciphertext: &'a [u8],
 }
 
 impl<'a> EncryptedData<'a> {
-    pub fn decode(fields: Fields<'a>) -> Option<Self> {
+    pub(crate) fn decode(fields: Fields<'a>) -> Option<Self> {
         Some(Self { enctype: fields.integer(0)?, key_version: fields.optional(1, Fields::integer)?, ciphertext: fields.octets(2)? })
     }
 
-    pub fn encode(key: &Key, usage: Usage, plaintext: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn encode(key: &Key, usage: Usage, plaintext: &[u8]) -> Result<Vec<u8>> {
         Ok(der::sequence(&[(0, der::integer(key.enctype() as i64)), (2, der::octets(&key.encrypt(usage, plaintext)?))]))
     }
 
-    pub fn decrypt(&self, key: &Key, usage: Usage) -> Option<Vec<u8>> {
+    pub(crate) fn decrypt(&self, key: &Key, usage: Usage) -> Option<Vec<u8>> {
         if self.enctype == key.enctype() as i64 { key.decrypt(usage, self.ciphertext) } else { None }
     }
 }
 
 /// A ticket, with the session key and metadata that its client holds.
 #[derive(Clone)]
-pub struct Credential {
+pub(crate) struct Credential {
     pub client: Principal,
     pub service: Principal,
     pub session_key: Key,
@@ -64,12 +64,12 @@ pub struct Credential {
 
 impl Credential {
     /// When to replace the ticket: after 80% of its lifetime, as in ZooKeeper's client.
-    pub fn refresh_time(&self) -> i64 {
+    pub(crate) fn refresh_time(&self) -> i64 {
         self.start + (self.end - self.start) * 4 / 5
     }
 }
 
-pub struct ApRequest<'a> {
+pub(crate) struct ApRequest<'a> {
     pub mutual: bool,
     pub service: Principal,
     pub ticket: EncryptedData<'a>,
@@ -77,7 +77,7 @@ pub struct ApRequest<'a> {
 }
 
 impl<'a> ApRequest<'a> {
-    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let request = Fields::message(AP_REQ, bytes)?;
         let ticket = Fields::message(TICKET, request.encoded(3)?)?;
         if (request.integer(0)?, request.integer(1)?, ticket.integer(0)?) != (VERSION, AP_REQ.into(), VERSION) {
@@ -91,7 +91,7 @@ impl<'a> ApRequest<'a> {
         })
     }
 
-    pub fn encode(credential: &Credential, usage: Usage, authenticator: &[u8]) -> Result<Vec<u8>> {
+    pub(crate) fn encode(credential: &Credential, usage: Usage, authenticator: &[u8]) -> Result<Vec<u8>> {
         let fields = [
             (0, der::integer(VERSION)),
             (1, der::integer(AP_REQ.into())),
@@ -104,7 +104,7 @@ impl<'a> ApRequest<'a> {
 }
 
 /// The decrypted part of a ticket.
-pub struct Ticket<'a> {
+pub(crate) struct Ticket<'a> {
     pub flags: u32,
     pub session_key: Typed<'a>,
     pub client: Principal,
@@ -113,7 +113,7 @@ pub struct Ticket<'a> {
 }
 
 impl<'a> Ticket<'a> {
-    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let fields = Fields::message(ENC_TICKET_PART, bytes)?;
         Some(Self {
             flags: fields.flags(0)?,
@@ -125,7 +125,7 @@ impl<'a> Ticket<'a> {
     }
 }
 
-pub struct Authenticator<'a> {
+pub(crate) struct Authenticator<'a> {
     pub client: Principal,
     pub checksum: Typed<'a>,
     pub time: i64,
@@ -135,7 +135,7 @@ pub struct Authenticator<'a> {
 }
 
 impl<'a> Authenticator<'a> {
-    pub fn decode(bytes: &'a [u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let fields = Fields::message(AUTHENTICATOR, bytes).filter(|fields| fields.integer(0) == Some(VERSION))?;
         Some(Self {
             client: Principal::decode(fields, 1)?,
@@ -148,7 +148,7 @@ impl<'a> Authenticator<'a> {
         })
     }
 
-    pub fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let fields = [
             (0, der::integer(VERSION)),
             (1, der::string(&self.client.realm)),
@@ -163,7 +163,7 @@ impl<'a> Authenticator<'a> {
     }
 
     /// Encodes the AP-REP. The server adopts the client's initial sequence number, as it does when there is no AP-REP.
-    pub fn encode_reply(&self, session_key: &Key) -> Result<Vec<u8>> {
+    pub(crate) fn encode_reply(&self, session_key: &Key) -> Result<Vec<u8>> {
         let part = [(0, der::time(self.time)), (1, der::integer(self.microseconds)), (3, der::integer(self.sequence.into()))];
         let part = EncryptedData::encode(session_key, Usage::ApReply, &der::message(ENC_AP_REP_PART, &part))?;
         Ok(der::message(AP_REP, &[(0, der::integer(VERSION)), (1, der::integer(AP_REP.into())), (2, part)]))

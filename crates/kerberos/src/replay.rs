@@ -9,7 +9,7 @@ use crate::{Result, bail, clock};
 /// A hash of a client's name. It is short, so that a map with this key has a bounded size.
 type Bucket = [u8; 2];
 
-pub struct ReplayCache {
+pub(crate) struct ReplayCache {
     /// The client's time, a hash of the encrypted authenticator, and the client.
     seen: BTreeSet<(i64, [u8; 14], Bucket)>,
     capacity: usize,
@@ -21,12 +21,12 @@ pub struct ReplayCache {
 }
 
 impl ReplayCache {
-    pub const fn new(capacity: usize) -> Self {
+    pub(crate) const fn new(capacity: usize) -> Self {
         Self { seen: BTreeSet::new(), capacity, evicted_until: BTreeMap::new(), clock_skew: 0 }
     }
 
     /// Records an authenticator that has passed all other checks.
-    pub fn insert(&mut self, client: &str, ciphertext: &[u8], time: i64, now: i64, clock_skew: i64) -> Result<()> {
+    pub(crate) fn insert(&mut self, client: &str, ciphertext: &[u8], time: i64, now: i64, clock_skew: i64) -> Result<()> {
         /// Extra retention time, in case another thread read the clock earlier than this one, or the clock is set back slightly.
         const MARGIN_SECONDS: i64 = 60;
         self.clock_skew = self.clock_skew.max(clock_skew);

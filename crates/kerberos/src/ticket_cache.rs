@@ -11,12 +11,12 @@ use crate::messages::Credential;
 use crate::principal::Principal;
 use crate::{Error, Options, Result, bail};
 
-pub fn path(options: &Options, config: &Config) -> PathBuf {
+pub(crate) fn path(options: &Options, config: &Config) -> PathBuf {
     let name = options.ticket_cache.clone().or_else(|| std::env::var_os("KRB5CCNAME").map(PathBuf::from));
     files::without_type(name.unwrap_or_else(|| default_name(config)))
 }
 
-pub fn default_name(config: &Config) -> PathBuf {
+pub(crate) fn default_name(config: &Config) -> PathBuf {
     let configured = config.libdefault("default_ccache_name").filter(|name| name.starts_with('/') || name.starts_with("FILE:"));
     let uid = rustix::process::getuid().as_raw().to_string();
     paddock_console::named_files::trust_paths_in(&format!("/tmp/krb5cc_{uid}"));
@@ -24,7 +24,7 @@ pub fn default_name(config: &Config) -> PathBuf {
 }
 
 /// Returns the cache owner's ticket-granting ticket with the latest expiry time. It may already have expired.
-pub fn read_tgt(path: &Path) -> Result<Credential> {
+pub(crate) fn read_tgt(path: &Path) -> Result<Credential> {
     let name = path.to_string_lossy();
     if let Some(("KEYRING" | "KCM" | "API" | "DIR" | "MEMORY", _)) = name.split_once(':') {
         bail!("the ticket cache {name} is not a file; set KRB5CCNAME=FILE:/some/path and run kinit");
@@ -37,7 +37,7 @@ pub fn read_tgt(path: &Path) -> Result<Credential> {
 }
 
 /// Returns the cache's owner and its usable credentials. Ignores a truncated last entry, which another program may still be writing.
-pub fn decode(bytes: &[u8]) -> Option<(Principal, Vec<Credential>)> {
+pub(crate) fn decode(bytes: &[u8]) -> Option<(Principal, Vec<Credential>)> {
     let [5, version @ (3 | 4), rest @ ..] = bytes else { return None };
     let mut file = Cursor(rest);
     if *version == 4 {

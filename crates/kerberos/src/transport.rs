@@ -28,7 +28,7 @@ const ADDRESSES_MAX: usize = 32;
 static LAST_ANSWERED: Mutex<String> = Mutex::new(String::new());
 
 /// Tries TCP before UDP, because every KDC must support TCP and replies are often too large for UDP.
-pub fn send(config: &Config, realm: &str, request: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn send(config: &Config, realm: &str, request: &[u8]) -> Result<Vec<u8>> {
     let (mut kdcs, source) = locate(config, realm)?;
     let last_answered = LAST_ANSWERED.lock().clone();
     kdcs.sort_by_key(|kdc| *kdc != last_answered);
@@ -160,7 +160,7 @@ fn resolve(kdc: &str) -> io::Result<Vec<SocketAddr>> {
     paddock_dial::resolve(host, port)
 }
 
-pub fn host_and_port(kdc: &str) -> io::Result<(&str, u16)> {
+pub(crate) fn host_and_port(kdc: &str) -> io::Result<(&str, u16)> {
     let has_port = kdc.contains("]:") || kdc.matches(':').count() == 1;
     let (host, port) = match kdc.rsplit_once(':').filter(|_| has_port) {
         Some((host, port)) => (host, port.parse::<u16>().map_err(|_| io::Error::other("invalid port value"))?),

@@ -48,7 +48,7 @@ pub enum Action {
 impl Action {
     /// The arguments that every action has.
     #[must_use]
-    pub fn common(&self) -> &Common {
+    pub(crate) fn common(&self) -> &Common {
         match self {
             Self::Check(common) | Self::Verify { common, .. } => common,
         }
@@ -88,31 +88,31 @@ impl Target {
 pub struct Common {
     /// The same as --server.
     #[arg(required_unless_present = "server")]
-    pub servers: Option<String>,
+    pub(crate) servers: Option<String>,
     /// A member's zoo.cfg, to find settings that Paddock does not support. On that member itself, myid is read too.
     #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// The target of the migration.
     #[arg(long, value_enum, default_value_t = Target::Paddock)]
-    pub to: Target,
+    pub(crate) to: Target,
     /// The ZooKeeper release, such as 3.5.9. Needed for a rollback when no ZooKeeper server is still running.
     #[arg(long, value_name = "X.Y.Z")]
-    pub release: Option<Release>,
+    pub(crate) release: Option<Release>,
     /// Prints the steps for a migration that briefly stops all members, even if a rolling migration is possible.
     #[arg(long)]
-    pub stop_all: bool,
+    pub(crate) stop_all: bool,
     /// Continues although this key is unknown, or would have another effect after the migration. Can be repeated.
     #[arg(long, value_name = "KEY")]
-    pub accept_key: Vec<String>,
+    pub(crate) accept_key: Vec<String>,
     /// How long to wait for members to serve clients and catch up with the leader. A number without a unit means seconds.
     #[arg(long, value_name = "TIME", default_value = "10", value_parser = parse_timeout)]
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Prints the result as JSON.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// The connection options.
     #[command(flatten)]
-    pub connect: ConnectArguments,
+    pub(crate) connect: ConnectArguments,
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, String> {
@@ -121,7 +121,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 
 /// The validated arguments.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The members as given.
     pub hosts: Vec<Host>,
     /// Plain TCP or TLS.
@@ -147,7 +147,7 @@ impl Plan {
     ///
     /// # Errors
     /// The argument that cannot be used, and why.
-    pub fn new(common: &Common) -> Result<Self, String> {
+    pub(crate) fn new(common: &Common) -> Result<Self, String> {
         let connect = &common.connect;
         let given = connect.server_or(common.servers.as_deref())?;
         let given = given.ok_or("give the client addresses of all members: --server HOST:PORT,HOST:PORT")?;

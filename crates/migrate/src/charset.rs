@@ -5,7 +5,7 @@ use super::member::Member;
 use super::running_jvm::RunningJvm;
 
 const ABOUT: &str = "character set";
-pub const REMEDY: &str = "Add -Dfile.encoding=UTF-8 to ZooKeeper's JVM flags, and restart each server twice, one at a time";
+pub(crate) const REMEDY: &str = "Add -Dfile.encoding=UTF-8 to ZooKeeper's JVM flags, and restart each server twice, one at a time";
 const PASSWORDS: &str = "digest passwords with non-ASCII characters";
 /// From this release on, Java's default character set is UTF-8 in every locale (JEP 400).
 const JAVA_WITH_UTF8: u32 = 18;
@@ -25,7 +25,7 @@ pub enum DigestCharset {
     Unchecked(String),
 }
 
-pub fn judge_files(found: &DigestCharset, report: &mut Report) {
+pub(crate) fn judge_files(found: &DigestCharset, report: &mut Report) {
     let (level, text) = match found {
         DigestCharset::Irrelevant => return,
         DigestCharset::Utf8 => (Level::Good, "ZooKeeper computes the digests of non-ASCII znode names in UTF-8".to_owned()),
@@ -47,7 +47,7 @@ pub fn judge_files(found: &DigestCharset, report: &mut Report) {
 }
 
 /// Warns about passwords, which are affected even if all names are ASCII. Only the JVM's flags and locale can indicate that.
-pub fn judge_jvm(jvm: &RunningJvm, members: &[Member], report: &mut Report) {
+pub(crate) fn judge_jvm(jvm: &RunningJvm, members: &[Member], report: &mut Report) {
     let version =
         members.iter().filter(|member| member.release().is_some()).find_map(|member| member.environment.as_ref()?.text("java.version"));
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].iter().find_map(|name| jvm.variable(name));

@@ -17,7 +17,7 @@ use super::way::Way;
 const SCHEMES_SERVED: [&str; 7] = ["world", "digest", "ip", "sasl", "x509", "auth", "super"];
 
 /// Reports on the ensemble as a whole.
-pub fn judge(survey: &Survey, plan: &Plan, report: &mut Report) {
+pub(crate) fn judge(survey: &Survey, plan: &Plan, report: &mut Report) {
     let target = plan.target;
     for member in &survey.members {
         describe(member, report);
@@ -41,7 +41,7 @@ fn describe_self_repair(survey: &Survey, target: Target, report: &mut Report) {
 }
 
 /// Describes a member: role, version, size, words that it does not allow, user and directories.
-pub fn describe(member: &Member, report: &mut Report) {
+pub(crate) fn describe(member: &Member, report: &mut Report) {
     let Some(status) = &member.status else { return };
     let count = |count: Option<u64>| count.map_or_else(|| "?".to_owned(), |count| count.to_string());
     let zxid = status.zxid.map_or_else(|| "?".to_owned(), |zxid| zxid.to_string());
@@ -108,7 +108,7 @@ fn judge_old_release(survey: &Survey, plan: &Plan, report: &mut Report) {
 }
 
 /// Warns about the AdminServer commands that will behave differently. `http` holds the settings of `--config`.
-pub fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&config::HttpSettings>, report: &mut Report) {
+pub(crate) fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&config::HttpSettings>, report: &mut Report) {
     let has_zookeeper = survey.members.iter().any(|member| member.status.is_some() && !is(member, Target::Paddock));
     let release = newest_release(survey, plan).filter(|release| release.is_310_or_newer()).or(Way::new(survey, plan, plan.target).release);
     if plan.target == Target::Paddock
@@ -120,13 +120,13 @@ pub fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&config::
 }
 
 /// The newest ZooKeeper release that runs, or that `--release` names.
-pub fn newest_release(survey: &Survey, plan: &Plan) -> Option<Release> {
+pub(crate) fn newest_release(survey: &Survey, plan: &Plan) -> Option<Release> {
     survey.members.iter().filter_map(Member::release).chain(plan.release).max()
 }
 
 /// Whether `member` already runs the target product.
 #[must_use]
-pub fn is(member: &Member, target: Target) -> bool {
+pub(crate) fn is(member: &Member, target: Target) -> bool {
     match target {
         Target::Paddock => matches!(member.kind(), Kind::Paddock(_)),
         Target::Java => matches!(member.kind(), Kind::Java(_)),

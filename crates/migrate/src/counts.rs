@@ -16,7 +16,7 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    pub fn is_at_one_zxid(&self) -> bool {
+    pub(crate) fn is_at_one_zxid(&self) -> bool {
         self.leader_before == self.leader_after && self.member.0 == self.leader_after.0
     }
 }
@@ -40,7 +40,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    pub fn of(samples: &[Sample]) -> Self {
+    pub(crate) fn of(samples: &[Sample]) -> Self {
         let Some((first, last)) = samples.first().zip(samples.last()) else { return Self::Unknown };
         let leader = last.leader_after.1;
         let (zxid, member) = last.member;
@@ -59,7 +59,7 @@ impl Outcome {
 impl Counts {
     /// `verify` repeats until it succeeds, so an attempt without a result must not erase the difference that an `earlier` one found.
     #[must_use]
-    pub fn or_difference_of(self, earlier: Option<Self>) -> Self {
+    pub(crate) fn or_difference_of(self, earlier: Option<Self>) -> Self {
         let differs = |earlier: &Self| matches!(earlier.outcome, Outcome::Constant { leader, member } if leader != member);
         earlier.filter(|earlier| self.outcome == Outcome::Unknown && earlier.index == self.index && differs(earlier)).unwrap_or(self)
     }

@@ -9,7 +9,7 @@ const PRINTED_CHARS_MAX: usize = 400;
 
 /// Content of `srvr` and `stat`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Status {
+pub(crate) struct Status {
     /// The version as the server writes it.
     pub version: String,
     /// `leader`, `follower`, `observer`, `standalone`, `read-only`.
@@ -25,7 +25,7 @@ pub struct Status {
 impl Status {
     /// Parses `srvr` or `stat`. Returns `None` if the text has no mode, which means that the server is not serving.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
         let count = |name: &str| value(name).and_then(|text| text.parse().ok());
         Some(Self {
@@ -46,25 +46,25 @@ fn zxid(text: &str) -> Option<Zxid> {
 
 /// Lines of a key and a value: `mntr`, `conf`, `envi`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Table(BTreeMap<String, String>);
+pub(crate) struct Table(BTreeMap<String, String>);
 
 impl Table {
     /// Parses the lines that contain `separator`, and ignores the others.
     #[must_use]
-    pub fn parse(text: &str, separator: char) -> Self {
+    pub(crate) fn parse(text: &str, separator: char) -> Self {
         let pairs = text.lines().filter_map(|line| line.split_once(separator));
         Self(pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned())).collect())
     }
 
     /// The value of a key, if it is not empty.
     #[must_use]
-    pub fn text(&self, key: &str) -> Option<&str> {
+    pub(crate) fn text(&self, key: &str) -> Option<&str> {
         self.0.get(key).map(String::as_str).filter(|text| !text.is_empty())
     }
 
     /// The value as a whole number. Java with the Prometheus provider writes `5.0` for 5.
     #[must_use]
-    pub fn number(&self, key: &str) -> Option<i64> {
+    pub(crate) fn number(&self, key: &str) -> Option<i64> {
         let text = self.text(key)?;
         text.parse().ok().or_else(|| text.parse::<f64>().ok().filter(|number| number.is_finite()).map(|number| number as i64))
     }
@@ -72,14 +72,14 @@ impl Table {
 
 /// Content of `hash`: the digest of the tree at some zxids.
 #[must_use]
-pub fn digests(text: &str) -> BTreeMap<Zxid, String> {
+pub(crate) fn digests(text: &str) -> BTreeMap<Zxid, String> {
     let pairs = text.lines().filter_map(|line| line.split_once(": "));
     pairs.filter_map(|(key, digest)| Some((zxid(key.trim())?, digest.trim().to_owned()))).collect()
 }
 
 /// Replaces unsafe characters, including newlines, with spaces, and truncates long text.
 #[must_use]
-pub fn clean(text: &str) -> String {
+pub(crate) fn clean(text: &str) -> String {
     let mut clean: String =
         text.chars().take(PRINTED_CHARS_MAX).map(|c| if paddock_console::characters::is_unsafe(c) { ' ' } else { c }).collect();
     if text.chars().nth(PRINTED_CHARS_MAX).is_some() {

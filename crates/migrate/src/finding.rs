@@ -8,7 +8,7 @@ use super::facts::clean;
 
 /// Severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Level {
+pub(crate) enum Level {
     /// Information.
     Fact,
     /// A condition that is met.
@@ -22,7 +22,7 @@ pub enum Level {
 impl Level {
     /// The word at the beginning of a line.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Fact => "fact",
             Self::Good => "ok",
@@ -33,14 +33,14 @@ impl Level {
 
     /// The level's name in JSON. A warning is called `care` there, for backward compatibility.
     #[must_use]
-    pub fn json_word(self) -> &'static str {
+    pub(crate) fn json_word(self) -> &'static str {
         if self == Self::Caution { "care" } else { self.word() }
     }
 }
 
 /// One line of the report.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// Its severity.
     pub level: Level,
     /// Its subject: a member, or a part of the ensemble.
@@ -51,7 +51,7 @@ pub struct Finding {
 
 /// The result of an action.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Report {
+pub(crate) struct Report {
     /// The findings, in the order in which they were made.
     pub findings: Vec<Finding>,
     /// The next steps, one line each.
@@ -62,18 +62,18 @@ pub struct Report {
 
 impl Report {
     /// Adds a finding. Removes control characters, because the text may come from a server.
-    pub fn add(&mut self, level: Level, about: &str, text: impl AsRef<str>) {
+    pub(crate) fn add(&mut self, level: Level, about: &str, text: impl AsRef<str>) {
         self.findings.push(Finding { level, about: clean(about), text: clean(text.as_ref()) });
     }
 
     /// Adds `Good` when something holds, else a finding of `level`.
-    pub fn expect(&mut self, holds: bool, level: Level, about: &str, text: impl AsRef<str>) {
+    pub(crate) fn expect(&mut self, holds: bool, level: Level, about: &str, text: impl AsRef<str>) {
         self.add(if holds { Level::Good } else { level }, about, text);
     }
 
     /// Whether the migration can go on.
     #[must_use]
-    pub fn is_go(&self) -> bool {
+    pub(crate) fn is_go(&self) -> bool {
         self.count(Level::Stop) == 0
     }
 
@@ -87,7 +87,7 @@ impl Report {
 
     /// The report as JSON.
     #[must_use]
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let finding = |found: &Finding| json!({ "level": found.level.json_word(), "about": found.about, "text": found.text });
         let findings: Vec<Value> = self.findings.iter().map(finding).collect();
         json!({ "verdict": self.verdict(), "findings": findings, "next": self.next, "back": self.back })

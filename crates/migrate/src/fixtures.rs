@@ -16,7 +16,7 @@ const MEMBERS: &str =
     "server.1=zk1:2888:3888:participant\nserver.2=zk2:2888:3888:participant\nserver.3=zk3:2888:3888:participant\nversion=0";
 
 /// A Java 3.9.6 server with this id and mode that allows every word.
-pub fn member(id: i64, mode: &str) -> Member {
+pub(crate) fn member(id: i64, mode: &str) -> Member {
     let mut member = Member::new(format!("zk{id}:2181"));
     let srvr = format!(
         "Zookeeper version: 3.9.6-ab, built on 2026-09-03 19:29 UTC\nConnections: 3\nZxid: 0x100000100\nMode: {mode}\nNode count: 9\n"
@@ -41,7 +41,7 @@ pub fn member(id: i64, mode: &str) -> Member {
 }
 
 /// Three ZooKeeper servers. Server 2 is the leader, and both followers are in sync.
-pub fn survey() -> Survey {
+pub(crate) fn survey() -> Survey {
     let members = vec![member(1, "follower"), member(2, "leader"), member(3, "follower")];
     let pace = Pace { leader: 1, zxid: Zxid(0x1_0000_0100), lags: vec![Lag::None, Lag::None, Lag::None] };
     Survey {
@@ -55,14 +55,14 @@ pub fn survey() -> Survey {
 }
 
 /// The same servers with this version text.
-pub fn survey_of(version: &str) -> Survey {
+pub(crate) fn survey_of(version: &str) -> Survey {
     let mut survey = survey();
     survey.members.iter_mut().for_each(|member| status(member).version = version.to_owned());
     survey
 }
 
 /// A plan without options.
-pub fn plan(target: Target) -> Plan {
+pub(crate) fn plan(target: Target) -> Plan {
     Plan {
         hosts: Vec::new(),
         transport: Default::default(),
@@ -77,18 +77,18 @@ pub fn plan(target: Target) -> Plan {
 }
 
 /// Changes `member` into a Paddock server.
-pub fn replace(member: &mut Member) {
+pub(crate) fn replace(member: &mut Member) {
     status(member).version = "3.9.6-paddock-0.1.0, built on 2026-11-24 00:00 UTC".to_owned();
     assert!(matches!(member.kind(), Kind::Paddock(_)));
 }
 
 /// Returns the member's status for modification.
-pub fn status(member: &mut Member) -> &mut Status {
+pub(crate) fn status(member: &mut Member) -> &mut Status {
     member.status.as_mut().expect("it has answered srvr")
 }
 
 /// A standalone server's configuration with these further lines.
-pub fn examined(lines: &str) -> paddock_config::Examined {
+pub(crate) fn examined(lines: &str) -> paddock_config::Examined {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, format!("dataDir=/nowhere\nclientPort=1\n{lines}")).expect("writable");
     paddock_config::examine(file.path(), &[]).expect("readable")

@@ -13,13 +13,13 @@ use super::release::Release;
 use super::survey::{Lag, Pace, Survey};
 
 const ABOUT: &str = "ensemble";
-pub const ALLOW_MNTR: &str = "Add mntr to 4lw.commands.whitelist";
+pub(crate) const ALLOW_MNTR: &str = "Add mntr to 4lw.commands.whitelist";
 /// The remedy for a member whose tree is not the leader's, on either kind of server.
-pub const REFETCH: &str = "If most members agree with the leader, stop this member, run `paddock repair --refetch --config` with its \
+pub(crate) const REFETCH: &str = "If most members agree with the leader, stop this member, run `paddock repair --refetch --config` with its \
      zoo.cfg, and start it: it gets the leader's tree. Otherwise the leader's tree may be the corrupt one";
 
 /// Reports on the ensemble as it is now.
-pub fn judge(survey: &Survey, report: &mut Report) {
+pub(crate) fn judge(survey: &Survey, report: &mut Report) {
     judge_membership(survey, report);
     judge_serving(survey, report);
     judge_leader(survey, report);
@@ -187,7 +187,7 @@ fn remedy_for_digests(pair: [&Member; 2]) -> &'static str {
     }
 }
 
-pub fn has_common_digest(member: &Member, other: &Member) -> bool {
+pub(crate) fn has_common_digest(member: &Member, other: &Member) -> bool {
     Twin::of(member, other).is_some()
 }
 

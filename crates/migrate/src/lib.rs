@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 pub use admin_commands::admin_commands_warning;
 pub use args::{Action, EXAMPLES, Target};
 use args::{Common, Plan};
-pub use capacity::{Comparison, compare_through, compare_with_running};
+pub use capacity::{compare_through, compare_with_running};
 pub use charset::DigestCharset;
 use counts::Counts;
 use finding::{Level, Report};

@@ -13,11 +13,11 @@ use super::membership::Membership;
 use super::release::{Kind, Release};
 
 /// The four-letter words in use, in the order of a whitelist line.
-pub const WORDS: [&str; 6] = ["srvr", "ruok", "mntr", "conf", "envi", "hash"];
+pub(crate) const WORDS: [&str; 6] = ["srvr", "ruok", "mntr", "conf", "envi", "hash"];
 
 /// The state of one server, as it reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Member {
+pub(crate) struct Member {
     /// The member's client address, as the user gave it.
     pub address: String,
     /// The member's server id, if known.
@@ -51,12 +51,12 @@ pub struct Member {
 impl Member {
     /// A server of which nothing is known yet.
     #[must_use]
-    pub fn new(address: String) -> Self {
+    pub(crate) fn new(address: String) -> Self {
         Self { address, ..Self::default() }
     }
 
     /// Sends a four-letter word to `host`, and records the response.
-    pub fn ask(&mut self, host: &Host, transport: &Transport, word: &'static str) {
+    pub(crate) fn ask(&mut self, host: &Host, transport: &Transport, word: &'static str) {
         let (answer, cause) = words::ask_host_with_cause(host, transport, word);
         let was_silent = self.silence.is_some();
         self.take(word, answer);
@@ -66,7 +66,7 @@ impl Member {
     }
 
     /// Records the response to a four-letter word.
-    pub fn take(&mut self, word: &'static str, answer: Answer) {
+    pub(crate) fn take(&mut self, word: &'static str, answer: Answer) {
         match answer {
             Answer::Text(text) => self.take_text(word, &text),
             Answer::NotAllowed => self.refused.push(word),
@@ -95,67 +95,67 @@ impl Member {
 
     /// The member's mode, such as leader or follower, if it reports one.
     #[must_use]
-    pub fn mode(&self) -> Option<&str> {
+    pub(crate) fn mode(&self) -> Option<&str> {
         self.status.as_ref().map(|status| status.mode.as_str())
     }
 
     /// Whether it is a leader or a standalone server.
     #[must_use]
-    pub fn leads(&self) -> bool {
+    pub(crate) fn leads(&self) -> bool {
         matches!(self.mode(), Some("leader" | "standalone"))
     }
 
     /// Whether it serves writes in some role.
     #[must_use]
-    pub fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         matches!(self.mode(), Some("leader" | "follower" | "observer" | "standalone"))
     }
 
     /// The member's last zxid, if known.
     #[must_use]
-    pub fn zxid(&self) -> Option<Zxid> {
+    pub(crate) fn zxid(&self) -> Option<Zxid> {
         self.status.as_ref().and_then(|status| status.zxid)
     }
 
     /// The kind of server, by its version.
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         Kind::parse(self.status.as_ref().map_or("", |status| &status.version))
     }
 
     /// The member's release, if it is a ZooKeeper server.
     #[must_use]
-    pub fn release(&self) -> Option<Release> {
+    pub(crate) fn release(&self) -> Option<Release> {
         if let Kind::Java(release) = self.kind() { Some(release) } else { None }
     }
 
     /// Whether the server's release is expected to support `word`. An older release would close the connection and log a warning.
     #[must_use]
-    pub fn knows(&self, word: &str) -> bool {
+    pub(crate) fn knows(&self, word: &str) -> bool {
         word != "hash" || self.status.is_some() && !self.release().is_some_and(Release::lacks_digests)
     }
 
     /// Whether it is a ZooKeeper server of 3.4 or older.
     #[must_use]
-    pub fn is_before_35(&self) -> bool {
+    pub(crate) fn is_before_35(&self) -> bool {
         self.release().is_some_and(Release::lacks_containers)
     }
 
     /// The value of an `mntr` metric. `name` omits the `zk_` prefix.
     #[must_use]
-    pub fn number(&self, name: &str) -> Option<i64> {
+    pub(crate) fn number(&self, name: &str) -> Option<i64> {
         self.numbers.as_ref()?.number(&format!("zk_{name}"))
     }
 
     /// The member's name in the report.
     #[must_use]
-    pub fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         self.id.map_or_else(|| self.address.clone(), |id| format!("server {id} ({})", self.address))
     }
 
     /// Returns the `4lw.commands.whitelist` line to configure, if the member disallows a required four-letter word.
     #[must_use]
-    pub fn missing_whitelist(&self) -> Option<String> {
+    pub(crate) fn missing_whitelist(&self) -> Option<String> {
         (!self.refused.is_empty()).then(|| format!("4lw.commands.whitelist={}", WORDS.join(",")))
     }
 }

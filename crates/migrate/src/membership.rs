@@ -8,7 +8,7 @@ const LINES_MAX: usize = 4096;
 
 /// The active configuration of the ensemble.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Membership {
+pub(crate) struct Membership {
     /// The server lines, groups and weights.
     pub members: Members,
     /// The configuration version, which is 0 unless the ensemble was reconfigured at run time.
@@ -18,7 +18,7 @@ pub struct Membership {
 impl Membership {
     /// Parses the membership lines and ignores all others. Returns `None` if there is no server line.
     #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut membership = Self::default();
         for (key, value) in text.lines().take(LINES_MAX).filter_map(|line| line.split_once('=')) {
             if Members::owns(key) {
@@ -33,31 +33,31 @@ impl Membership {
 
     /// Number of voters.
     #[must_use]
-    pub fn voter_count(&self) -> usize {
+    pub(crate) fn voter_count(&self) -> usize {
         self.members.count(Role::Participant)
     }
 
     /// Number of voters in a quorum, unless groups or weights decide.
     #[must_use]
-    pub fn quorum_size(&self) -> usize {
+    pub(crate) fn quorum_size(&self) -> usize {
         self.voter_count() / 2 + 1
     }
 
     /// Whether groups or weights decide what a quorum is.
     #[must_use]
-    pub fn is_hierarchical(&self) -> bool {
+    pub(crate) fn is_hierarchical(&self) -> bool {
         !self.members.group_of.is_empty()
     }
 
     /// Whether this server votes. Returns `false` if it is not a member.
     #[must_use]
-    pub fn is_voter(&self, id: ServerId) -> bool {
+    pub(crate) fn is_voter(&self, id: ServerId) -> bool {
         self.members.servers.get(&id).is_some_and(|line| line.role == Role::Participant)
     }
 
     /// The member with this client address in its server line.
     #[must_use]
-    pub fn by_client_address(&self, address: &str) -> Option<ServerId> {
+    pub(crate) fn by_client_address(&self, address: &str) -> Option<ServerId> {
         let is_it = |line: &Line| line.client_address.iter().chain(&line.secure_client_address).any(|client| client.to_string() == address);
         self.members.servers.iter().find(|(_, line)| is_it(line)).map(|(id, _)| *id)
     }

@@ -16,7 +16,7 @@ const CONTAINERS: &str = "znode.container.maxNeverUsedIntervalMs";
 const TOTAL_SUFFIX: &str = "paddock.metrics.totalSuffix";
 
 /// Reports what changes when Paddock replaces ZooKeeper 3.10 or newer. `admin_commands` covers the AdminServer.
-pub fn judge_from_310(examined: Option<&Examined>, report: &mut Report) {
+pub(crate) fn judge_from_310(examined: Option<&Examined>, report: &mut Report) {
     let is_set = |key: &str| examined.is_some_and(|examined| examined.values.contains_key(key));
     if !is_set(CONTAINERS) {
         let text =
@@ -30,7 +30,7 @@ pub fn judge_from_310(examined: Option<&Examined>, report: &mut Report) {
 }
 
 /// Reports what changes in a rollback to `release`. `running` are the ensemble's current members, and `properties` the JVM flags.
-pub fn judge_rollback(
+pub(crate) fn judge_rollback(
     examined: Option<&Examined>,
     running: Option<&Members>,
     properties: &BTreeMap<String, String>,

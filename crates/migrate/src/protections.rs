@@ -11,9 +11,9 @@ use super::release::Release;
 use super::running_jvm::RunningJvm;
 
 /// From ZooKeeper 3.10 on, this property is the default of `ssl.crl` and `ssl.quorum.crl`.
-pub const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
+pub(crate) const CHECK_REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
 /// The stores for one direction, which releases before 3.10 ignore, each with the consequence.
-pub const IGNORED_BEFORE_310: [(&str, &str); 4] = [
+pub(crate) const IGNORED_BEFORE_310: [(&str, &str); 4] = [
     ("ssl.server.trustStore.location", "would admit the clients that ssl.trustStore trusts"),
     ("ssl.quorum.server.trustStore.location", "would admit the servers that ssl.quorum.trustStore trusts"),
     ("ssl.client.keyStore.location", "would present the certificate in ssl.keyStore"),
@@ -58,12 +58,12 @@ pub fn lost_protections(
 }
 
 /// Whether `--accept-key` names this key, or its system property.
-pub fn is_accepted(key: &str, accepted: &[String]) -> bool {
+pub(crate) fn is_accepted(key: &str, accepted: &[String]) -> bool {
     accepted.iter().any(|name| name.strip_prefix("zookeeper.").unwrap_or(name) == key)
 }
 
 /// The value of a TLS key, unless it is empty or no port uses it. The AdminServer uses both prefixes: `ssl.` validates x509 logins.
-pub fn tls_value<'a>(examined: &'a Examined, key: &str) -> Option<&'a str> {
+pub(crate) fn tls_value<'a>(examined: &'a Examined, key: &str) -> Option<&'a str> {
     let config::Config { tls, http, .. } = &examined.config;
     let has_port = if key.starts_with("ssl.quorum.") { tls.serves_peers() } else { tls.serves_clients() || tls.may_serve_clients_later };
     let is_used = has_port || (http.enabled && (http.force_https || http.port_unification));
@@ -84,12 +84,12 @@ fn unknown_key(key: &str, release: Option<Release>) -> Option<String> {
     Some(format!("Paddock would ignore the unknown key {key}, and {why}. Correct or remove the key, or name it with --accept-key"))
 }
 
-pub fn checks_revocation(properties: &BTreeMap<String, String>) -> bool {
+pub(crate) fn checks_revocation(properties: &BTreeMap<String, String>) -> bool {
     properties.get(CHECK_REVOCATION).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// The `crl` keys that the configuration lacks, of the ports that use TLS.
-pub fn unset_crl_keys(examined: &Examined) -> impl Iterator<Item = &'static str> {
+pub(crate) fn unset_crl_keys(examined: &Examined) -> impl Iterator<Item = &'static str> {
     let tls = &examined.config.tls;
     let keys = [("ssl.crl", tls.serves_clients()), ("ssl.quorum.crl", tls.serves_peers())];
     keys.into_iter().filter(|(key, is_used)| *is_used && !examined.values.contains_key(*key)).map(|(key, _)| key)

@@ -20,7 +20,7 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 ///
 /// # Errors
 /// When no session can be established.
-pub fn open(host: &Host, transport: &Transport, timeout: Duration) -> Result<Session, SessionError> {
+pub(crate) fn open(host: &Host, transport: &Transport, timeout: Duration) -> Result<Session, SessionError> {
     let options = Options {
         session_timeout_ms: SESSION_TIMEOUT_MS,
         frame_bytes_max: FRAME_BYTES_MAX,
@@ -33,7 +33,7 @@ pub fn open(host: &Host, transport: &Transport, timeout: Duration) -> Result<Ses
 ///
 /// # Errors
 /// When it cannot be read.
-pub fn configuration(session: &mut Session) -> Result<String, SessionError> {
+pub(crate) fn configuration(session: &mut Session) -> Result<String, SessionError> {
     let (data, _) = session.get(CONFIG_PATH, false)?;
     Ok(String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
 }
@@ -42,7 +42,7 @@ pub fn configuration(session: &mut Session) -> Result<String, SessionError> {
 ///
 /// # Errors
 /// When the connection breaks.
-pub fn acl_schemes(session: &mut Session) -> Result<BTreeSet<String>, SessionError> {
+pub(crate) fn acl_schemes(session: &mut Session) -> Result<BTreeSet<String>, SessionError> {
     let mut paths = vec!["/".to_owned()];
     let children = allowed(session.children("/", false))?.unwrap_or_default();
     paths.extend(children.into_iter().take(CHILDREN_MAX).map(|child| format!("/{child}")));

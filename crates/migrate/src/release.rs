@@ -69,7 +69,7 @@ impl Release {
     /// Assesses this release, as in the table in docs/migration.md. The listed bugs are ZooKeeper's own, identified by their tracker ids.
     /// They affect every restart of that release, so they are not a reason to avoid migrating.
     #[must_use]
-    pub fn judge(self) -> (Level, String) {
+    pub(crate) fn judge(self) -> (Level, String) {
         let Self(major, minor, patch) = self;
         if self.is_newer_than_tested() {
             return (Level::Caution, format!("Java {self} is newer than {}, the newest tested release of its line", self.newest_tested()));

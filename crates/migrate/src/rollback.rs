@@ -26,7 +26,7 @@ const STORES: [&str; 4] = ["keyStore", "trustStore", "client.keyStore", "server.
 const EXTENSIONS: [&str; 4] = ["jks", "pem", "p12", "bcfks"];
 
 /// Reports each such setting in `examined`, unless it is `accepted`. `properties` are the JVM flags that ZooKeeper `release` would get.
-pub fn judge(
+pub(crate) fn judge(
     examined: &Examined,
     properties: &BTreeMap<String, String>,
     release: Option<Release>,

@@ -40,7 +40,7 @@ const WEAKENING: [(&str, &str); 5] = [
 ];
 
 /// Warns that the flags cannot be compared, because no visible server process runs with `file`.
-pub fn report_invisible(file: &Path, report: &mut Report) {
+pub(crate) fn report_invisible(file: &Path, report: &mut Report) {
     let text = format!(
         "not checked: no visible server runs with {}, so a protection that only a flag enables may be lost. Run the check as the \
          server's user, on its host or in its container, with the file that the server was started with",
@@ -50,7 +50,7 @@ pub fn report_invisible(file: &Path, report: &mut Report) {
 }
 
 /// Reports each setting of the JVM that Paddock would not get from the configuration `file` or from `environment`.
-pub fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
+pub(crate) fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
     if !examined.values.contains_key(MEMORY) && !examined.notices.iter().any(|notice| notice.key == MEMORY) {
         judge_heap(file, &jvm.arguments, report);
@@ -74,7 +74,7 @@ pub fn judge(jvm: &RunningJvm, file: &Path, environment: &[(String, String)], pl
 
 /// Reports the flags of the running `process` that its successor would not get from `file` and `environment`, and the reverse if that
 /// disables a protection. No value is printed, because any may be a password.
-pub fn compare(process: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
+pub(crate) fn compare(process: &RunningJvm, file: &Path, environment: &[(String, String)], plan: &Plan, report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
     let Ok(lines) = config::examine(file, &[]) else { return };
     let (old, new) = if plan.target == Target::Paddock { ("ZooKeeper", "Paddock") } else { ("Paddock", "ZooKeeper") };
@@ -139,7 +139,7 @@ fn judge_heap(file: &Path, arguments: &[String], report: &mut Report) {
 }
 
 /// The local ZooKeeper process, or the Paddock process in its place, which reads JVM flags from its environment.
-pub struct RunningJvm {
+pub(crate) struct RunningJvm {
     /// The arguments before the main class.
     arguments: Vec<String>,
     /// The process's environment, which is empty if another user owns the process.
@@ -152,7 +152,7 @@ pub struct RunningJvm {
 
 impl RunningJvm {
     /// The JVM that runs with `file`, if such a process can be seen.
-    pub fn find(file: &Path) -> Option<Self> {
+    pub(crate) fn find(file: &Path) -> Option<Self> {
         let file = file.canonicalize().ok()?;
         all_processes().ok()?.flatten().find_map(|process| {
             let mut arguments = words(&process, "cmdline")?;
@@ -165,7 +165,7 @@ impl RunningJvm {
     }
 
     /// The Paddock server that runs with `file`, if such a process and its environment can be seen.
-    pub fn find_paddock(file: &Path) -> Option<Self> {
+    pub(crate) fn find_paddock(file: &Path) -> Option<Self> {
         let file = file.canonicalize().ok()?;
         all_processes().ok()?.flatten().find_map(|process| {
             let arguments = words(&process, "cmdline")?;
@@ -205,11 +205,11 @@ impl RunningJvm {
     }
 
     /// The value of an environment variable, unless it is empty.
-    pub fn variable(&self, name: &str) -> Option<&str> {
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
         self.variables.iter().find(|(found, value)| found == name && !value.is_empty()).map(|(_, value)| value.as_str())
     }
 
-    pub fn property(&self, name: &str) -> Option<&str> {
+    pub(crate) fn property(&self, name: &str) -> Option<&str> {
         self.properties.get(name).map(String::as_str)
     }
 }

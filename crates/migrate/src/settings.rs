@@ -18,7 +18,7 @@ const STOPS: [(&str, &str); 2] = [("secureClientPort", ""), ("localSessionsEnabl
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Reads the file as the server would, and reports on each setting. `environment` holds the variables of the process.
-pub fn judge(file: &Path, environment: &[(String, String)], membership: Option<&Membership>, target: Target, report: &mut Report) {
+pub(crate) fn judge(file: &Path, environment: &[(String, String)], membership: Option<&Membership>, target: Target, report: &mut Report) {
     match config::examine(file, environment) {
         Ok(examined) => {
             judge_examined(&examined, environment, membership, report);

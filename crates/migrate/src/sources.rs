@@ -24,7 +24,7 @@ const REMEDY: &str = "Paddock does not use reverse DNS: add the address as a sub
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Tests the quorum connections of the member that `file` configures. `settings` reports errors in the file or its stores.
-pub fn judge(file: &Path, environment: &[(String, String)], report: &mut Report) {
+pub(crate) fn judge(file: &Path, environment: &[(String, String)], report: &mut Report) {
     let Ok(examined) = config::examine(file, environment) else { return };
     let config = &examined.config;
     if !config.ensemble.is_member || !config.tls.ssl_quorum || !config.tls.quorum.hostname_verification {

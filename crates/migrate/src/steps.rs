@@ -12,7 +12,7 @@ use super::way::Way;
 
 /// The instructions after a successful check: the first step of a rolling migration, or all steps of a full-stop migration.
 #[must_use]
-pub fn first(survey: &Survey, plan: &Plan) -> Vec<String> {
+pub(crate) fn first(survey: &Survey, plan: &Plan) -> Vec<String> {
     let names: Vec<String> = left(survey, plan.target).iter().map(|member| member.name()).collect();
     let mut lines = next(survey, plan);
     if !names.is_empty() {
@@ -30,7 +30,7 @@ pub fn first(survey: &Survey, plan: &Plan) -> Vec<String> {
 
 /// The instructions for replacing the next member.
 #[must_use]
-pub fn next(survey: &Survey, plan: &Plan) -> Vec<String> {
+pub(crate) fn next(survey: &Survey, plan: &Plan) -> Vec<String> {
     let way = Way::new(survey, plan, plan.target);
     match left(survey, plan.target).first() {
         None => vec![done(plan, &way)],
@@ -40,7 +40,7 @@ pub fn next(survey: &Survey, plan: &Plan) -> Vec<String> {
 
 /// The steps that undo the replacement of this member.
 #[must_use]
-pub fn back(survey: &Survey, member: &Member, plan: &Plan) -> Vec<String> {
+pub(crate) fn back(survey: &Survey, member: &Member, plan: &Plan) -> Vec<String> {
     replace(survey, member, plan, &Way::new(survey, plan, plan.target.other()))
 }
 

@@ -24,7 +24,7 @@ const SAMPLES_MAX: usize = 10;
 
 /// Lag of a member behind the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Lag {
+pub(crate) enum Lag {
     /// The member has reached the leader's zxid.
     None,
     /// The member did not reach the leader's zxid in time. Holds the member's zxid, if known.
@@ -33,7 +33,7 @@ pub enum Lag {
 
 /// Lags of all members.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Pace {
+pub(crate) struct Pace {
     /// The index of the leader.
     pub leader: usize,
     /// The zxid of the leader when the measurement began.
@@ -44,7 +44,7 @@ pub struct Pace {
 
 /// Facts about the ensemble.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Survey {
+pub(crate) struct Survey {
     /// The servers, in the order given.
     pub members: Vec<Member>,
     /// The members, by `/zookeeper/config`, or else by `conf`.
@@ -61,7 +61,7 @@ pub struct Survey {
 
 /// Queries all servers, and waits up to `timeout` for them to reach the leader's zxid.
 #[must_use]
-pub fn take(hosts: &[Host], transport: &Transport, timeout: Duration) -> Survey {
+pub(crate) fn take(hosts: &[Host], transport: &Transport, timeout: Duration) -> Survey {
     let mut survey = Survey { members: hosts.iter().map(|host| meet(host, transport)).collect(), ..Survey::default() };
     survey.read_config(hosts, transport);
     survey.name_members();
@@ -108,7 +108,7 @@ fn id_in_session(session: SessionId) -> Option<ServerId> {
 }
 
 /// Opens a session, syncs, reads, and closes it: the ensemble has to commit two txns for that.
-pub fn try_out(host: &Host, transport: &Transport, timeout: Duration) -> Result<(), SessionError> {
+pub(crate) fn try_out(host: &Host, transport: &Transport, timeout: Duration) -> Result<(), SessionError> {
     let mut session = queries::open(host, transport, timeout.max(SESSION_TIMEOUT))?;
     session.sync("/")?;
     session.children("/", false)?;
@@ -174,7 +174,7 @@ impl Survey {
     }
 
     /// Compares the digests and znode counts of the leader and this member. If the member leads, another member takes its place.
-    pub fn compare(&mut self, hosts: &[Host], transport: &Transport, index: usize) {
+    pub(crate) fn compare(&mut self, hosts: &[Host], transport: &Transport, index: usize) {
         let Some(leader) = self.pace.as_ref().map(|pace| pace.leader) else { return };
         let other = || self.members.iter().position(|member| member.serves() && !member.leads());
         let Some(index) = Some(index).filter(|index| *index != leader).or_else(other) else { return };
@@ -191,7 +191,7 @@ impl Survey {
 
     /// The leader or the standalone server.
     #[must_use]
-    pub fn leader(&self) -> Option<&Member> {
+    pub(crate) fn leader(&self) -> Option<&Member> {
         self.members.iter().find(|member| member.leads())
     }
 }

@@ -11,11 +11,11 @@ use super::member::Member;
 use super::release::Kind;
 use super::survey::Survey;
 
-pub const CHECK_CREDENTIALS: &str =
+pub(crate) const CHECK_CREDENTIALS: &str =
     "Repeat the command with a client's credentials: --sasl-kerberos or other --sasl options, --tls-ca and --tls-cert, or PADDOCK_AUTH";
 
 /// Reports on the member with this index, and on the ensemble. `problem` is the error of the test session on that member, if any.
-pub fn judge(survey: &Survey, index: usize, problem: Option<&SessionError>, target: Target, report: &mut Report) {
+pub(crate) fn judge(survey: &Survey, index: usize, problem: Option<&SessionError>, target: Target, report: &mut Report) {
     let member = &survey.members[index];
     let name = member.name();
     describe(member, report);

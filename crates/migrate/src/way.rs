@@ -8,7 +8,7 @@ use super::survey::Survey;
 
 /// The migration strategy for an ensemble.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Way {
+pub(crate) struct Way {
     /// The product that the members migrate to.
     pub target: Target,
     /// The oldest release of ZooKeeper that runs, or that `--release` names.
@@ -20,7 +20,7 @@ pub struct Way {
 impl Way {
     /// Chooses the strategy, based on the running releases and the options.
     #[must_use]
-    pub fn new(survey: &Survey, plan: &Plan, target: Target) -> Self {
+    pub(crate) fn new(survey: &Survey, plan: &Plan, target: Target) -> Self {
         let releases: Vec<Release> = survey.members.iter().filter_map(Member::release).chain(plan.release).collect();
         let release = releases.iter().min().copied();
         let is_unknown = |member: &Member| member.status.is_some() && matches!(member.kind(), Kind::Unknown(_));
@@ -42,7 +42,7 @@ impl Way {
 
     /// The release for which each member's files must be converted, if a conversion is needed.
     #[must_use]
-    pub fn adapted_release(&self) -> Option<Release> {
+    pub(crate) fn adapted_release(&self) -> Option<Release> {
         self.release.filter(|release| match self.target {
             Target::Paddock => release.may_lack_snapshot(),
             Target::Java => release.needs_translation(),

@@ -32,7 +32,7 @@ pub fn decode<'a>(reader: &mut Reader<'a>) -> Result<Option<Vec<Acl<'a>>>, Decod
 }
 
 /// Appends any ACL; the open one is the fast case.
-pub fn encode(acl: &Option<Vec<Acl<'_>>>, out: &mut Vec<u8>) {
+pub(crate) fn encode(acl: &Option<Vec<Acl<'_>>>, out: &mut Vec<u8>) {
     match acl.as_deref() {
         Some([Acl { perms: perms::ALL, id: Id { scheme: Some(scheme), id: Some(id) } }]) if scheme == "world" && id == "anyone" => {
             out.extend_from_slice(OPEN);

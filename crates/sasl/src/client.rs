@@ -70,7 +70,7 @@ impl Client {
 
     /// Whether the mechanism is GSSAPI.
     #[must_use]
-    pub fn is_kerberos(&self) -> bool {
+    pub(crate) fn is_kerberos(&self) -> bool {
         matches!(self.0, Credentials::Kerberos(..))
     }
 

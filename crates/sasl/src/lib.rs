@@ -23,7 +23,9 @@ pub use jaas::{Jaas, Section};
 pub use logins::{ClientLogin, Logins};
 pub use names::{canonical_host, is_valid_id};
 pub use paddock_kerberos::Options as KerberosOptions;
-pub use server::{Server, ServerExchange, Step, User};
-pub use settings::{JAAS_KEY, KDC_KEY, KRB5_KEY, REALM_KEY, Secrets, Settings, realm_flags};
+use server::User;
+pub use server::{Server, ServerExchange, Step};
+pub use settings::{JAAS_KEY, KRB5_KEY, Settings, realm_flags};
+use settings::{KDC_KEY, REALM_KEY};
 
 use paddock_kerberos::TOKEN_BYTES_MAX;

@@ -26,9 +26,9 @@ pub enum Server {
 #[derive(Debug, PartialEq, Eq)]
 pub struct User {
     /// The authenticated user name or full principal.
-    pub name: String,
+    pub(crate) name: String,
     /// The identity that the user asks to act as. The exchange does not check whether this is allowed.
-    pub authorization_id: Option<String>,
+    pub(crate) authorization_id: Option<String>,
 }
 
 /// The answer to a token.

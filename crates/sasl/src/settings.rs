@@ -14,9 +14,9 @@ pub const JAAS_KEY: &str = "java.security.auth.login.config";
 /// The property that names `krb5.conf`.
 pub const KRB5_KEY: &str = "java.security.krb5.conf";
 /// The property that names the default realm.
-pub const REALM_KEY: &str = "java.security.krb5.realm";
+pub(crate) const REALM_KEY: &str = "java.security.krb5.realm";
 /// The property that names the KDCs of that realm.
-pub const KDC_KEY: &str = "java.security.krb5.kdc";
+pub(crate) const KDC_KEY: &str = "java.security.krb5.kdc";
 
 /// Reads [`REALM_KEY`] and [`KDC_KEY`] from the JVM properties. As in Java, they take effect only if both are set.
 #[must_use]

@@ -39,28 +39,28 @@ escaped.";
 pub struct Arguments {
     /// The connection options.
     #[command(flatten)]
-    pub session: SessionArguments,
+    pub(crate) session: SessionArguments,
     /// zkCli's name for --session-timeout, which takes precedence. A number without a unit is in milliseconds.
     #[arg(long, env = "PADDOCK_TIMEOUT", value_name = "TIME", default_value = "30000", value_parser = parse_timeout)]
-    pub timeout: Duration,
+    pub(crate) timeout: Duration,
     /// Accepts a server that has lost its quorum and only answers reads.
     #[arg(short, long, env = "PADDOCK_READONLY", action = SetTrue, value_parser = switch::parse)]
-    pub readonly: bool,
+    pub(crate) readonly: bool,
     /// Connects before the first command and fails if no server is reachable. By default, commands connect when they need to.
     #[arg(long, env = "PADDOCK_WAITFORCONNECTION", action = SetTrue, value_parser = switch::parse)]
-    pub waitforconnection: bool,
+    pub(crate) waitforconnection: bool,
     /// A ZooKeeper client properties file.
     #[arg(long, env = "PADDOCK_CLIENT_CONFIGURATION", value_name = "FILE")]
-    pub client_configuration: Option<PathBuf>,
+    pub(crate) client_configuration: Option<PathBuf>,
     /// Format of results.
     #[arg(long, env = "PADDOCK_OUTPUT", value_enum, value_name = "FORMAT", default_value_t = Format::Text)]
-    pub output: Format,
+    pub(crate) output: Format,
     /// Prints results as JSON: the same as --output json.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// A command with its arguments. Without it, commands are read from standard input.
     #[arg(value_name = "COMMAND", trailing_var_arg = true)]
-    pub command: Vec<String>,
+    pub(crate) command: Vec<String>,
 }
 
 impl Arguments {

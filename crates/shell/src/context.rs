@@ -33,14 +33,14 @@ const RECONNECT_TIME: Duration = Duration::from_secs(2);
 
 /// Prints asynchronous output, such as a watch event or a connection change. The line editor installs its own printer, which preserves the
 /// line being typed.
-pub type Printer = Arc<dyn Fn(Stream, &str) + Send + Sync>;
+pub(crate) type Printer = Arc<dyn Fn(Stream, &str) + Send + Sync>;
 
 /// The locked session. Drop it before waiting for user input.
-pub type SessionGuard<'a> = MappedMutexGuard<'a, Session>;
+pub(crate) type SessionGuard<'a> = MappedMutexGuard<'a, Session>;
 
 /// State of the connection, with the names of zkCli's prompt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum State {
+pub(crate) enum State {
     /// No command has needed a connection yet, or the connection was lost.
     Connecting,
     /// Connected to a server.
@@ -63,7 +63,7 @@ impl fmt::Display for State {
 }
 
 /// The state of a shell.
-pub struct Context {
+pub(crate) struct Context {
     pub(super) shared: Arc<Shared>,
     history: Mutex<History>,
     /// Set by Ctrl-C while a command runs; the command then ends with `Failure::Stopped`.
@@ -113,7 +113,7 @@ impl Context {
     ///
     /// # Errors
     /// When an argument cannot be used.
-    pub fn new(arguments: &Arguments) -> Result<Self, Failure> {
+    pub(crate) fn new(arguments: &Arguments) -> Result<Self, Failure> {
         let connect = &arguments.session.connect;
         let auth = arguments.session.credentials().map_err(Failure::Message)?;
         let timeout_ms = arguments.timeout_ms().map_err(Failure::Message)?;
@@ -153,7 +153,7 @@ impl Context {
 
     /// Whether the shell runs a single command from its arguments. Only then can standard input supply znode data.
     #[must_use]
-    pub fn is_one_shot(&self) -> bool {
+    pub(crate) fn is_one_shot(&self) -> bool {
         !self.shared.takes_lines.load(Ordering::Relaxed)
     }
 
@@ -161,7 +161,7 @@ impl Context {
     ///
     /// # Errors
     /// When no session can be established, or after `close`.
-    pub fn session(&self) -> Result<SessionGuard<'_>, Failure> {
+    pub(crate) fn session(&self) -> Result<SessionGuard<'_>, Failure> {
         let mut link = self.shared.link.lock();
         if link.is_closed {
             return Err(Failure::Message("Not connected".to_owned()));
@@ -178,7 +178,7 @@ impl Context {
     ///
     /// # Errors
     /// Why the last attempt failed.
-    pub fn wait_for_connection(&self) -> Result<(), Failure> {
+    pub(crate) fn wait_for_connection(&self) -> Result<(), Failure> {
         let until = Instant::now() + self.shared.link.lock().options.connect_timeout;
         loop {
             match self.session().map(drop) {
@@ -190,7 +190,7 @@ impl Context {
 
     /// Plain TCP or TLS.
     #[must_use]
-    pub fn transport(&self) -> Transport {
+    pub(crate) fn transport(&self) -> Transport {
         self.shared.link.lock().options.transport.clone()
     }
 
@@ -203,7 +203,7 @@ impl Context {
     ///
     /// # Errors
     /// When no session can be established.
-    pub fn open(&self, server: &str) -> Result<Session, Failure> {
+    pub(crate) fn open(&self, server: &str) -> Result<Session, Failure> {
         let options = self.shared.link.lock().all_options();
         open(server, &Options { restore_watches: false, ..options })
     }
@@ -212,7 +212,7 @@ impl Context {
     ///
     /// # Errors
     /// When the server rejects the credentials, or no server is available.
-    pub fn authenticate(&self, scheme: &str, credentials: &str) -> Result<(), Failure> {
+    pub(crate) fn authenticate(&self, scheme: &str, credentials: &str) -> Result<(), Failure> {
         let mut session = self.session()?;
         if let Err(error) = session.authenticate(scheme, credentials) {
             // The server has closed the connection, so resume the session on a new one. If that fails, `keep_alive` retries.
@@ -226,13 +226,13 @@ impl Context {
 
     /// The connection string in use.
     #[must_use]
-    pub fn server(&self) -> String {
+    pub(crate) fn server(&self) -> String {
         self.shared.link.lock().server.clone()
     }
 
     /// The state of the connection. `None` while a command uses it.
     #[must_use]
-    pub fn state(&self) -> Option<State> {
+    pub(crate) fn state(&self) -> Option<State> {
         let link = self.shared.link.try_lock_for(STATE_TIMEOUT)?;
         Some(match &link.session {
             _ if link.is_closed => State::Closed,
@@ -246,7 +246,7 @@ impl Context {
     ///
     /// # Errors
     /// When `next` is invalid, or the server does not confirm the close. In the latter case, the session expires after its timeout.
-    pub fn close(&self, next: Option<&str>) -> Result<(), Failure> {
+    pub(crate) fn close(&self, next: Option<&str>) -> Result<(), Failure> {
         if let Some(server) = next {
             servers::parse_unexpanded(server).map_err(|error| Failure::Message(error.to_string()))?;
         }
@@ -266,12 +266,12 @@ impl Context {
     }
 
     /// Leaves the session open when the shell exits, so that its ephemeral znodes remain until it expires.
-    pub fn leave_session(&self) {
+    pub(crate) fn leave_session(&self) {
         self.shared.link.lock().is_left = true;
     }
 
     /// Adds a line to the history.
-    pub fn remember(&self, line: &str) {
+    pub(crate) fn remember(&self, line: &str) {
         let mut history = self.history.lock();
         history.lines.push_back(line.to_owned());
         if history.lines.len() > HISTORY_MAX {
@@ -281,7 +281,7 @@ impl Context {
     }
 
     /// Replaces the newest line, for `redo`.
-    pub fn replace_last(&self, line: &str) {
+    pub(crate) fn replace_last(&self, line: &str) {
         if let Some(last) = self.history.lock().lines.back_mut() {
             line.clone_into(last);
         }
@@ -289,43 +289,43 @@ impl Context {
 
     /// The lines typed in this session, oldest first, each with its number.
     #[must_use]
-    pub fn history(&self) -> Vec<(usize, String)> {
+    pub(crate) fn history(&self) -> Vec<(usize, String)> {
         let history = self.history.lock();
         history.lines.iter().cloned().enumerate().map(|(index, line)| (history.first + index, line)).collect()
     }
 
     /// The number of the next line.
     #[must_use]
-    pub fn next_number(&self) -> usize {
+    pub(crate) fn next_number(&self) -> usize {
         let history = self.history.lock();
         history.first + history.lines.len()
     }
 
     /// Whether watch events are printed.
     #[must_use]
-    pub fn prints_watches(&self) -> bool {
+    pub(crate) fn prints_watches(&self) -> bool {
         self.shared.print_watches.load(Ordering::Relaxed)
     }
 
     /// Turns the printing of watch events on or off.
-    pub fn print_watches(&self, on: bool) {
+    pub(crate) fn print_watches(&self, on: bool) {
         self.shared.print_watches.store(on, Ordering::Relaxed);
     }
 
     /// Prints events and changes of the connection with `printer` from now on.
-    pub fn print_with(&self, printer: Printer) {
+    pub(crate) fn print_with(&self, printer: Printer) {
         *self.shared.printer.lock() = printer;
     }
 
     /// Prints an event that the client itself generates, unless printing of watch events is off.
-    pub fn print_event(&self, text: &str) {
+    pub(crate) fn print_event(&self, text: &str) {
         if self.prints_watches() {
             self.shared.print(Stream::Out, text);
         }
     }
 
     /// Prints the watch events that arrived during a command, and reports a disconnect or reconnect.
-    pub fn print_events(&self) {
+    pub(crate) fn print_events(&self) {
         if let Some(mut link) = self.shared.link.try_lock() {
             self.shared.print_queued(&mut link);
         }
@@ -445,6 +445,6 @@ fn describe(event: &Event, zxid: i64) -> String {
 
 /// The text of an event with these fields.
 #[must_use]
-pub fn watcher(state: &str, kind: &str, path: &str, zxid: i64) -> String {
+pub(crate) fn watcher(state: &str, kind: &str, path: &str, zxid: i64) -> String {
     format!("\nWATCHER::\n\nWatchedEvent state:{state} type:{kind} path:{path} zxid: {zxid}")
 }

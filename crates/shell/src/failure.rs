@@ -45,7 +45,7 @@ pub enum Failure {
 impl Failure {
     /// The exit code when this was the last command.
     #[must_use]
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::UnknownCommand(_) => 127,
             Self::Code(code) | Self::WithCode(code, _) => *code,
@@ -55,7 +55,7 @@ impl Failure {
 
     /// The failure for `--output json`.
     #[must_use]
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         match self {
             Self::Refused { code, path } => json!({ "error": self.to_string(), "code": code.name(), "path": path }),
             Self::Session(SessionError::Refused { code, .. }) => json!({ "error": self.to_string(), "code": code.name() }),
@@ -104,7 +104,7 @@ fn write_refusal(code: &ErrorCode, path: &str, f: &mut fmt::Formatter<'_>) -> fm
 }
 
 /// Attaches the path that the user typed to a session error.
-pub trait At<T> {
+pub(crate) trait At<T> {
     /// Converts the error to a `Failure`, which names `path` if the server rejected the request.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ const INTERRUPTED: i32 = 130;
 ///
 /// # Errors
 /// When the signal handler cannot be installed.
-pub fn watch(interrupted: Arc<AtomicBool>, is_interactive: bool) -> io::Result<()> {
+pub(crate) fn watch(interrupted: Arc<AtomicBool>, is_interactive: bool) -> io::Result<()> {
     if !is_interactive {
         // Register this first, so that it tests the flag before the current signal sets it.
         flag::register_conditional_shutdown(SIGINT, INTERRUPTED, Arc::clone(&interrupted))?;

@@ -21,7 +21,7 @@ const LOOK: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// When the thread cannot be started.
-pub fn start(context: &Context) -> io::Result<()> {
+pub(crate) fn start(context: &Context) -> io::Result<()> {
     let shared = Arc::downgrade(&context.shared);
     thread::Builder::new().name("keep-alive".to_owned()).spawn(move || while step(&shared) {}).map(drop)
 }

@@ -15,21 +15,21 @@
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod args;
-pub mod command;
+mod args;
+mod command;
 mod commands;
-pub mod context;
-pub mod failure;
+mod context;
+mod failure;
 mod interrupt;
 mod keep_alive;
-pub mod new_file;
-pub mod options;
-pub mod output;
+mod new_file;
+mod options;
+mod output;
 mod properties;
 pub mod subtree;
-pub mod terminal;
+mod terminal;
 pub mod text;
-pub mod words;
+mod words;
 
 use std::io::{self, BufRead, IsTerminal};
 use std::process::ExitCode;
@@ -51,7 +51,7 @@ const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// What happens after a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flow {
+enum Flow {
     /// The next line is read.
     Continue,
     /// The shell exits, because of `quit` or because standard output was closed.
@@ -59,7 +59,7 @@ pub enum Flow {
 }
 
 /// A running shell.
-pub struct Shell {
+struct Shell {
     /// Its state.
     pub context: Arc<Context>,
     /// The exit status of the last command before `quit`.
@@ -94,7 +94,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 
 impl Shell {
     /// Runs one line. A line without words does nothing.
-    pub fn run_line(&mut self, line: &str) -> Flow {
+    pub(crate) fn run_line(&mut self, line: &str) -> Flow {
         let words = match words::split(line) {
             Ok(words) if words.is_empty() => return Flow::Continue,
             Ok(words) => words,
@@ -111,7 +111,7 @@ impl Shell {
 
     /// Returns a zkCli-style prompt with the servers, the connection state and the line number.
     #[must_use]
-    pub fn prompt(&self) -> String {
+    pub(crate) fn prompt(&self) -> String {
         let state = self.context.state().unwrap_or(State::Connecting);
         format!("[zk: {}({state}) {}] ", self.context.server(), self.context.next_number())
     }
@@ -120,7 +120,7 @@ impl Shell {
     ///
     /// # Errors
     /// When the thread cannot be started.
-    pub fn attend(&self) -> io::Result<()> {
+    pub(crate) fn attend(&self) -> io::Result<()> {
         self.context.takes_lines();
         keep_alive::start(&self.context)
     }
@@ -206,7 +206,7 @@ fn ends_input(name: &str) -> bool {
 ///
 /// # Errors
 /// When the command fails or does not exist.
-pub fn run_command(context: &Context, words: &[String], output: &mut Output) -> Result<(), Failure> {
+fn run_command(context: &Context, words: &[String], output: &mut Output) -> Result<(), Failure> {
     let (name, words) = words.split_first().ok_or_else(|| Failure::Message("no command".to_owned()))?;
     let Some(command) = command::find(name) else {
         if !output.is_for_person() {

@@ -8,6 +8,6 @@ use tempfile::{NamedTempFile, PersistError};
 ///
 /// # Errors
 /// `AlreadyExists` if `path` exists, or any error from the rename.
-pub fn persist(file: NamedTempFile, path: &Path) -> Result<(), PersistError> {
+pub(crate) fn persist(file: NamedTempFile, path: &Path) -> Result<(), PersistError> {
     paddock_console::new_file::rename_unless_taken(file.path(), path).map_err(|error| PersistError { error, file })
 }

@@ -7,10 +7,10 @@ use super::command::{Argument, Command, Flag, Kind, flag, flag_with};
 use super::failure::Failure;
 
 /// Values of `--output`.
-pub const FORMATS: &[&str] = &["text", "json"];
+pub(crate) const FORMATS: &[&str] = &["text", "json"];
 
 /// Flags of every command.
-pub const COMMON: &[Flag] = &[
+pub(crate) const COMMON: &[Flag] = &[
     flag_with("output", "format", Kind::OneOf(FORMATS), "Output format for this command: text or json"),
     flag("json", "The same as --output json"),
     flag("help", "Describe the command instead of running it"),
@@ -18,7 +18,7 @@ pub const COMMON: &[Flag] = &[
 
 /// A parsed line.
 #[derive(Debug)]
-pub struct Call {
+pub(crate) struct Call {
     /// The command's entry in the command table.
     pub command: &'static Command,
     flags: Vec<(&'static str, Option<String>)>,
@@ -30,7 +30,7 @@ impl Call {
     ///
     /// # Errors
     /// An unknown flag, a flag without its value, or a missing argument.
-    pub fn parse(command: &'static Command, words: &[String]) -> Result<Self, Failure> {
+    pub(crate) fn parse(command: &'static Command, words: &[String]) -> Result<Self, Failure> {
         let mut parser = Parser { call: Self { command, flags: Vec::new(), arguments: Vec::new() }, open: None };
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -48,18 +48,18 @@ impl Call {
 
     /// Whether a flag is given.
     #[must_use]
-    pub fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.flags.iter().any(|(flag, _)| *flag == name)
     }
 
     /// The value of a flag; the first one when it is given twice.
     #[must_use]
-    pub fn value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.flags.iter().find(|(flag, _)| *flag == name)?.1.as_deref()
     }
 
     /// All values of a flag, in order.
-    pub fn values(&self, name: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn values(&self, name: &str) -> impl Iterator<Item = &str> {
         self.flags.iter().filter(move |(flag, _)| *flag == name).filter_map(|(_, value)| value.as_deref())
     }
 
@@ -67,7 +67,7 @@ impl Call {
     ///
     /// # Errors
     /// When the value is not a number in the range of `T`.
-    pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
+    pub(crate) fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, Failure> {
         let Some(value) = self.value(name) else { return Ok(None) };
         // Like Java's parser, Rust's accepts a leading plus sign.
         value.parse().map(Some).map_err(|_| Failure::Message(format!("-{name} {value:?}: not a whole number in range")))
@@ -75,13 +75,13 @@ impl Call {
 
     /// Argument number `index`, from 0.
     #[must_use]
-    pub fn argument(&self, index: usize) -> Option<&str> {
+    pub(crate) fn argument(&self, index: usize) -> Option<&str> {
         self.arguments.get(index).map(String::as_str)
     }
 
     /// All arguments.
     #[must_use]
-    pub fn arguments(&self) -> &[String] {
+    pub(crate) fn arguments(&self) -> &[String] {
         &self.arguments
     }
 
@@ -89,7 +89,7 @@ impl Call {
     ///
     /// # Errors
     /// When the argument is missing, or is not a valid path.
-    pub fn path(&self, index: usize) -> Result<&str, Failure> {
+    pub(crate) fn path(&self, index: usize) -> Result<&str, Failure> {
         let path = self.argument(index).ok_or(Failure::Usage(self.command))?;
         check_path(path)?;
         Ok(path)
@@ -100,7 +100,7 @@ impl Call {
 ///
 /// # Errors
 /// When more than one of the flags was given.
-pub fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>, Failure> {
+pub(crate) fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>, Failure> {
     let given: Vec<&str> = names.iter().copied().filter(|name| call.has(name)).collect();
     match given[..] {
         [first, second, ..] => {
@@ -114,7 +114,7 @@ pub fn at_most_one<'a>(call: &Call, names: &[&'a str]) -> Result<Option<&'a str>
 ///
 /// # Errors
 /// When the path is invalid.
-pub fn check_path(path: &str) -> Result<(), Failure> {
+pub(crate) fn check_path(path: &str) -> Result<(), Failure> {
     let wrong = |why: String| Err(Failure::Message(why));
     if path.is_empty() {
         return wrong("Path length must be > 0".to_owned());

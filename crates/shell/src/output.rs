@@ -20,7 +20,7 @@ const BUFFER_BYTES: usize = 16 << 10;
 
 /// Format of results.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
+pub(crate) enum Format {
     /// As zkCli prints them.
     Text,
     /// One JSON value for each command, on a line of its own.
@@ -29,7 +29,7 @@ pub enum Format {
 
 /// An output stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Stream {
+pub(crate) enum Stream {
     /// Standard output.
     Out,
     /// Standard error.
@@ -38,7 +38,7 @@ pub enum Stream {
 
 /// The output of one command.
 #[derive(Debug)]
-pub struct Output {
+pub(crate) struct Output {
     format: Format,
     is_terminal: bool,
     has_terminal_for_messages: bool,
@@ -60,7 +60,7 @@ enum Json {
 impl Output {
     /// The output of a command that ends when `interrupted` is set.
     #[must_use]
-    pub fn new(format: Format, interrupted: Arc<AtomicBool>) -> Self {
+    pub(crate) fn new(format: Format, interrupted: Arc<AtomicBool>) -> Self {
         let is_terminal = io::stdout().is_terminal();
         let has_terminal_for_messages = io::stderr().is_terminal();
         Self { format, is_terminal, has_terminal_for_messages, interrupted, buffer: Vec::new(), json: Json::Nothing, captured: None }
@@ -68,7 +68,7 @@ impl Output {
 
     /// Creates an output that captures both streams in memory, for tests.
     #[must_use]
-    pub fn captured(format: Format, is_terminal: bool) -> Self {
+    pub(crate) fn captured(format: Format, is_terminal: bool) -> Self {
         Self {
             is_terminal,
             has_terminal_for_messages: is_terminal,
@@ -79,31 +79,31 @@ impl Output {
 
     /// Returns the captured standard output and standard error.
     #[must_use]
-    pub fn into_captured(self) -> (String, String) {
+    pub(crate) fn into_captured(self) -> (String, String) {
         let (out, err) = self.captured.unwrap_or_default();
         (String::from_utf8_lossy(&out).into_owned(), String::from_utf8_lossy(&err).into_owned())
     }
 
     /// Changes the format, for a command with `--output`.
-    pub fn set_format(&mut self, format: Format) {
+    pub(crate) fn set_format(&mut self, format: Format) {
         self.format = format;
     }
 
     /// Whether the format is JSON. Commands need this only to skip work for the format that is not in use.
     #[must_use]
-    pub fn is_json(&self) -> bool {
+    pub(crate) fn is_json(&self) -> bool {
         self.format == Format::Json
     }
 
     /// Whether standard output is a terminal.
     #[must_use]
-    pub fn is_terminal(&self) -> bool {
+    pub(crate) fn is_terminal(&self) -> bool {
         self.is_terminal
     }
 
     /// Whether a person reads the messages. Otherwise a script may match them, and they keep the wording of zkCli.
     #[must_use]
-    pub fn is_for_person(&self) -> bool {
+    pub(crate) fn is_for_person(&self) -> bool {
         self.has_terminal_for_messages && !self.is_json()
     }
 
@@ -111,7 +111,7 @@ impl Output {
     ///
     /// # Errors
     /// `Stopped` after Ctrl-C or when the pipe is closed, or else the write error.
-    pub fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
+    pub(crate) fn line(&mut self, text: impl AsRef<str>) -> Result<(), Failure> {
         self.value(text.as_ref().as_bytes())
     }
 
@@ -119,7 +119,7 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn value(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn value(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if self.is_json() {
             return self.check();
         }
@@ -136,7 +136,7 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn bytes(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         if self.is_json() || self.is_terminal {
             return self.value(bytes);
         }
@@ -145,7 +145,7 @@ impl Output {
     }
 
     /// Text mode: a line for standard error.
-    pub fn note(&mut self, text: impl AsRef<str>) {
+    pub(crate) fn note(&mut self, text: impl AsRef<str>) {
         if !self.is_json() {
             self.message(text.as_ref());
         }
@@ -155,7 +155,7 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn json(&mut self, value: impl FnOnce() -> Value) -> Result<(), Failure> {
+    pub(crate) fn json(&mut self, value: impl FnOnce() -> Value) -> Result<(), Failure> {
         if self.is_json() {
             debug_assert_eq!(self.json, Json::Nothing, "one result for each command");
             self.json = Json::Complete;
@@ -168,14 +168,14 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn document(&mut self, part: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn document(&mut self, part: &[u8]) -> Result<(), Failure> {
         self.json = Json::Complete;
         self.buffer.extend_from_slice(part);
         self.write_if_full()
     }
 
     /// JSON mode: the result is a list, which is empty if no `item` follows.
-    pub fn list(&mut self) {
+    pub(crate) fn list(&mut self) {
         if self.is_json() && self.json == Json::Nothing {
             self.json = Json::List { is_empty: true };
             self.buffer.push(b'[');
@@ -186,7 +186,7 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn item(&mut self, value: impl FnOnce() -> Value) -> Result<(), Failure> {
+    pub(crate) fn item(&mut self, value: impl FnOnce() -> Value) -> Result<(), Failure> {
         if self.is_json() {
             self.list();
             let comma = if self.json == (Json::List { is_empty: true }) { "" } else { "," };
@@ -200,7 +200,7 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn finish(&mut self, outcome: &Result<(), Failure>) -> Result<(), Failure> {
+    pub(crate) fn finish(&mut self, outcome: &Result<(), Failure>) -> Result<(), Failure> {
         match self.json {
             Json::List { .. } => self.buffer.extend_from_slice(b"]\n"),
             Json::Nothing if self.is_json() && outcome.is_ok() => self.buffer.extend_from_slice(b"{}\n"),
@@ -220,7 +220,7 @@ impl Output {
     ///
     /// # Errors
     /// As for `line`.
-    pub fn flush(&mut self) -> Result<(), Failure> {
+    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         let bytes = std::mem::take(&mut self.buffer);
         let is_read = match &mut self.captured {
             Some((out, _)) => out.write_all(&bytes).map(|()| true),
@@ -254,7 +254,7 @@ impl Output {
 
 /// Makes `bytes` safe to print on a terminal. Escapes unsafe characters and invalid UTF-8, but keeps newlines and tabs.
 #[must_use]
-pub fn printable(bytes: &[u8]) -> String {
+pub(crate) fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {

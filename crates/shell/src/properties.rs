@@ -13,7 +13,7 @@ use super::failure::Failure;
 ///
 /// # Errors
 /// When the file cannot be read or parsed, or a numeric property has an invalid value.
-pub fn apply(file: &Path, options: &mut Options) -> Result<Vec<(String, String)>, Failure> {
+pub(crate) fn apply(file: &Path, options: &mut Options) -> Result<Vec<(String, String)>, Failure> {
     let wrong = |why: String| Failure::Message(format!("--client-configuration {}: {why}", file.display()));
     let text = paddock_console::named_files::read_settings(file, u64::MAX).map_err(|error| wrong(error.to_string()))?;
     let entries = parse(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text)).map_err(|error| wrong(error.to_string()))?;

@@ -12,7 +12,7 @@ use super::output::Output;
 ///
 /// # Errors
 /// As for `Output::line`.
-pub fn print_stat(stat: &Stat, output: &mut Output) -> Result<(), Failure> {
+pub(crate) fn print_stat(stat: &Stat, output: &mut Output) -> Result<(), Failure> {
     if output.is_json() {
         return Ok(());
     }
@@ -36,7 +36,7 @@ pub fn print_stat(stat: &Stat, output: &mut Output) -> Result<(), Failure> {
 
 /// A stat as JSON: the names of the stat block, zxids and times as numbers.
 #[must_use]
-pub fn stat_json(stat: &Stat) -> Value {
+pub(crate) fn stat_json(stat: &Stat) -> Value {
     json!({
         "cZxid": stat.czxid,
         "ctime": stat.ctime,
@@ -81,13 +81,13 @@ fn parse_acl_entry(text: &str) -> Result<Acl<'static>, Failure> {
 
 /// An ACL as JSON: a list of `{"scheme", "id", "perms"}`.
 #[must_use]
-pub fn acl_json(acl: &[Acl<'_>]) -> Value {
+pub(crate) fn acl_json(acl: &[Acl<'_>]) -> Value {
     acl.iter().map(|entry| json!({ "scheme": entry.id.scheme, "id": entry.id.id, "perms": perms(entry.perms) })).collect()
 }
 
 /// Bytes as the table that zkCli prints for `get -x` (Netty's `prettyHexDump`).
 #[must_use]
-pub fn hex_dump(bytes: &[u8]) -> String {
+pub(crate) fn hex_dump(bytes: &[u8]) -> String {
     const LINE: &str = "+--------+-------------------------------------------------+----------------+";
     if bytes.is_empty() {
         return String::new();

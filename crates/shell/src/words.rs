@@ -6,7 +6,7 @@
 /// An unterminated quote. zkCli would drop the quote and split the text after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the quote {quote} at character {at} is not closed")]
-pub struct OpenQuote {
+pub(crate) struct OpenQuote {
     /// The quote.
     pub quote: char,
     /// The quote's character position in the line, starting at 1.
@@ -15,7 +15,7 @@ pub struct OpenQuote {
 
 /// A word and its position in the line, including quotes, for completion and hints.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Word {
+pub(crate) struct Word {
     /// The word without its quotes.
     pub text: String,
     /// Offset in bytes of its first character or quote.
@@ -28,7 +28,7 @@ pub struct Word {
 ///
 /// # Errors
 /// When a quote is not closed.
-pub fn split(line: &str) -> Result<Vec<String>, OpenQuote> {
+pub(crate) fn split(line: &str) -> Result<Vec<String>, OpenQuote> {
     Ok(locate(line)?.into_iter().map(|word| word.text).collect())
 }
 
@@ -36,7 +36,7 @@ pub fn split(line: &str) -> Result<Vec<String>, OpenQuote> {
 ///
 /// # Errors
 /// When a quote is not closed.
-pub fn locate(line: &str) -> Result<Vec<Word>, OpenQuote> {
+pub(crate) fn locate(line: &str) -> Result<Vec<Word>, OpenQuote> {
     let mut words = Vec::new();
     let mut start = 0;
     while let Some(offset) = line[start..].find(|c| !is_blank(c)) {

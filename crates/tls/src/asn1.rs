@@ -6,7 +6,7 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
 /// The tag of a BOOLEAN.
-pub const BOOLEAN: u8 = 0x01;
+pub(crate) const BOOLEAN: u8 = 0x01;
 /// The tag of an INTEGER.
 pub const INTEGER: u8 = 0x02;
 /// The tag of a BIT STRING.
@@ -14,11 +14,11 @@ pub const BIT_STRING: u8 = 0x03;
 /// The tag of an OCTET STRING.
 pub const OCTET_STRING: u8 = 0x04;
 /// The tag of an OBJECT IDENTIFIER.
-pub const OID: u8 = 0x06;
+pub(crate) const OID: u8 = 0x06;
 /// The tag of a SEQUENCE.
 pub const SEQUENCE: u8 = 0x30;
 /// The tag of a SET.
-pub const SET: u8 = 0x31;
+pub(crate) const SET: u8 = 0x31;
 /// The constructed tag `[0]`; add `n` for `[n]`.
 pub const CONTEXT: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
@@ -36,7 +36,7 @@ pub struct Element<'a> {
     /// The bytes after the length.
     pub content: &'a [u8],
     /// Tag, length and content.
-    pub encoded: &'a [u8],
+    pub(crate) encoded: &'a [u8],
 }
 
 /// The elements that are still to be read. Methods return `None` for malformed input.
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the next element if it has `tag`. Otherwise consumes nothing, so that callers can use it for optional fields.
-    pub fn take(&mut self, tag: u8) -> Option<Element<'a>> {
+    pub(crate) fn take(&mut self, tag: u8) -> Option<Element<'a>> {
         if self.0.first() == Some(&tag) { self.any() } else { None }
     }
 
@@ -98,13 +98,13 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a sequence that starts with an object identifier. Returns the identifier in dotted form, and a reader for the rest.
-    pub fn identified(&mut self) -> Option<(String, Self)> {
+    pub(crate) fn identified(&mut self) -> Option<(String, Self)> {
         let mut inner = self.sequence()?;
         Some((inner.oid()?, inner))
     }
 
     /// An object identifier in dotted form.
-    pub fn oid(&mut self) -> Option<String> {
+    pub(crate) fn oid(&mut self) -> Option<String> {
         let digits = self.content(OID).filter(|digits| digits.len() <= 128 && digits.last().is_some_and(|last| *last < 0x80))?;
         let mut text = String::new();
         for arc in digits.split_inclusive(|digit| *digit < 0x80) {
@@ -116,22 +116,22 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an optional boolean with `tag`, which defaults to false.
-    pub fn flag(&mut self, tag: u8) -> bool {
+    pub(crate) fn flag(&mut self, tag: u8) -> bool {
         self.content(tag).is_some_and(|value| value != [0])
     }
 
     /// Reads an INTEGER.
-    pub fn number(&mut self) -> Option<u32> {
+    pub(crate) fn number(&mut self) -> Option<u32> {
         self.number_with(INTEGER)
     }
 
     /// Reads an integer that has this tag.
-    pub fn number_with(&mut self, tag: u8) -> Option<u32> {
+    pub(crate) fn number_with(&mut self, tag: u8) -> Option<u32> {
         self.content(tag)?.iter().try_fold(0u32, |sum, &digit| Some(sum.checked_mul(256)? | u32::from(digit)))
     }
 
     /// Reads an octet string with any tag, and joins its segments if it uses BER's constructed encoding.
-    pub fn octets(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn octets(&mut self) -> Option<Vec<u8>> {
         let element = self.any()?;
         if element.tag & CONSTRUCTED == 0 {
             return Some(element.content.to_vec());

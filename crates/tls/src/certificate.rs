@@ -6,15 +6,15 @@ use crate::asn1::{BIT_STRING, BOOLEAN, CONTEXT, INTEGER, OCTET_STRING, Reader, S
 use crate::name::Name;
 use crate::signature::Signed;
 
-pub const KEY_USAGE: &str = "2.5.29.15";
-pub const ALT_NAMES: &str = "2.5.29.17";
-pub const BASIC_CONSTRAINTS: &str = "2.5.29.19";
-pub const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
+pub(crate) const KEY_USAGE: &str = "2.5.29.15";
+pub(crate) const ALT_NAMES: &str = "2.5.29.17";
+pub(crate) const BASIC_CONSTRAINTS: &str = "2.5.29.19";
+pub(crate) const EXTENDED_KEY_USAGE: &str = "2.5.29.37";
 const NETSCAPE_TYPE: &str = "2.16.840.1.113730.1.1";
 /// Bits in the first byte of the key usage.
 const DIGITAL_SIGNATURE: u8 = 0x80;
-pub const CERTIFICATE_SIGNING: u8 = 0x04;
-pub const CRL_SIGNING: u8 = 0x02;
+pub(crate) const CERTIFICATE_SIGNING: u8 = 0x04;
+pub(crate) const CRL_SIGNING: u8 = 0x02;
 const ANY_USAGE: &str = "2.5.29.37.0";
 /// serverAuth, and the two "server gated cryptography" usages that Java accepts in its place.
 const SERVER_USAGES: [&str; 4] = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1", ANY_USAGE];
@@ -24,7 +24,7 @@ const EXTENSIONS_MAX: usize = 100;
 
 /// The side of a handshake that presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     Server,
     Client,
 }
@@ -43,14 +43,14 @@ pub enum AltName {
 }
 
 #[derive(Clone, Debug)]
-pub struct Extension<'a> {
+pub(crate) struct Extension<'a> {
     pub oid: String,
     pub value: &'a [u8],
     pub is_critical: bool,
 }
 
 /// Parses the extensions in `list`. Returns `None` if one is malformed or duplicated, or if there are too many.
-pub fn extensions(mut list: Reader<'_>) -> Option<Vec<Extension<'_>>> {
+pub(crate) fn extensions(mut list: Reader<'_>) -> Option<Vec<Extension<'_>>> {
     let mut found: Vec<Extension<'_>> = Vec::new();
     while !list.is_empty() {
         let (oid, mut rest) = list.identified()?;
@@ -209,12 +209,12 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// Parses `host` as an IP address, ignoring brackets and an IPv6 zone.
-pub fn parse_address(host: &str) -> Option<IpAddr> {
+pub(crate) fn parse_address(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).split('%').next()?.parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
 /// Whether `host` matches `pattern`. A `*` is a wildcard only in the first label, and never matches a dot (RFC 6125, section 6.4.3).
-pub fn matches_host(pattern: &str, host: &str) -> bool {
+pub(crate) fn matches_host(pattern: &str, host: &str) -> bool {
     let [pattern, host] = [pattern, host].map(|name| name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase());
     if let (Some((first, domain)), Some((label, host_domain))) = (pattern.split_once('.'), host.split_once('.'))
         && let Some((start, end)) = first.split_once('*')

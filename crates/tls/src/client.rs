@@ -84,14 +84,14 @@ impl ClientStores {
     }
 
     /// Reloads the files if they have changed. Blocks.
-    pub fn refresh(&self) -> Refresh {
+    pub(crate) fn refresh(&self) -> Refresh {
         let read = || self.state.current().builders.iter().map(|builder| Files::read(&builder.options)).collect();
         self.state.refresh(read, |current, files| current.successor(files, &self.aliases))
     }
 
     /// The expiry dates of this client's certificates, its revocation lists, and the CAs that have vouched for a server. Other CAs are
     /// omitted, because a system's bundle always has some that expire soon.
-    pub fn expiries(&self) -> Vec<Expiry> {
+    pub(crate) fn expiries(&self) -> Vec<Expiry> {
         let builders = &self.state.current().builders;
         let Builder { options, stores, .. } = &builders[0];
         let trusted = builders.iter().flat_map(|builder| builder.stores.trust_expiries_with(|_| false));
@@ -99,7 +99,7 @@ impl ClientStores {
     }
 
     /// What an operator must correct: changed files that cannot be used, and certificates that have expired or are about to.
-    pub fn problems(&self) -> Vec<String> {
+    pub(crate) fn problems(&self) -> Vec<String> {
         let builders = &self.state.current().builders;
         let warning = |expiry: &Expiry| builders.iter().find_map(|builder| builder.stores.expiry_warning(expiry));
         let failure = self.state.failure().map(|error| format!("the changed files cannot be used, so the old ones stay in use: {error}"));

@@ -21,7 +21,7 @@ use crate::trust::{Trust, Waiting};
 use crate::verifier::Verifier;
 
 /// Builds rustls configurations. Session resumption is disabled, because a resumed session would skip the expiry and revocation checks.
-pub struct Builder {
+pub(crate) struct Builder {
     pub options: Options,
     pub user: User,
     pub stores: Stores,
@@ -30,7 +30,7 @@ pub struct Builder {
 }
 
 impl Builder {
-    pub fn new(options: &Options, files: &Files, user: &User, previous: &Trust) -> Result<Self, Error> {
+    pub(crate) fn new(options: &Options, files: &Files, user: &User, previous: &Trust) -> Result<Self, Error> {
         let mut warnings = Vec::new();
         let (provider, versions) = suites::choose(options, &mut warnings)?;
         let mut stores = Stores::decode(options, files, user, previous)?;
@@ -39,19 +39,19 @@ impl Builder {
     }
 
     /// The verifier for peers in `role`.
-    pub fn verifier(&self, role: Role, waiting: Waiting) -> Verifier {
+    pub(crate) fn verifier(&self, role: Role, waiting: Waiting) -> Verifier {
         let checks_host = self.options.verify_server_name && (role == Role::Server || matches!(self.user, User::Member(_)));
         Verifier { trust: self.stores.trust.clone(), role, checks_host, is_mandatory: true, waiting }
     }
 
-    pub fn server(&self, auth: ClientAuth, waiting: Waiting) -> Result<Arc<ServerConfig>, Error> {
+    pub(crate) fn server(&self, auth: ClientAuth, waiting: Waiting) -> Result<Arc<ServerConfig>, Error> {
         self.server_verifying(match auth {
             ClientAuth::None => Arc::new(NoClientAuth),
             _ => Arc::new(Verifier { is_mandatory: auth == ClientAuth::Need, ..self.verifier(Role::Client, waiting) }),
         })
     }
 
-    pub fn server_verifying(&self, verifier: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, Error> {
+    pub(crate) fn server_verifying(&self, verifier: Arc<dyn ClientCertVerifier>) -> Result<Arc<ServerConfig>, Error> {
         let keys = self.server_keys()?;
         let builder = ServerConfig::builder_with_provider(self.provider.clone()).with_protocol_versions(&self.versions);
         let builder = builder.map_err(|error| self.options.error("enabledProtocols", &error.to_string()))?;
@@ -90,7 +90,7 @@ impl Builder {
         }
     }
 
-    pub fn client(&self, waiting: Waiting) -> Result<Arc<ClientConfig>, Error> {
+    pub(crate) fn client(&self, waiting: Waiting) -> Result<Arc<ClientConfig>, Error> {
         let builder = ClientConfig::builder_with_provider(self.provider.clone()).with_protocol_versions(&self.versions);
         let builder = builder.map_err(|error| self.options.error("enabledProtocols", &error.to_string()))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(self.verifier(Role::Server, waiting)));

@@ -6,7 +6,7 @@ use crate::asn1::{CONTEXT, Element, Reader, SEQUENCE};
 use crate::certificate::{ALT_NAMES, AltName, Certificate};
 use crate::name::Name;
 
-pub const NAME_CONSTRAINTS: &str = "2.5.29.30";
+pub(crate) const NAME_CONSTRAINTS: &str = "2.5.29.30";
 
 const EMAIL: u8 = AltName::Email as u8;
 const DNS: u8 = AltName::Dns as u8;
@@ -20,7 +20,7 @@ const COMPARISONS_MAX: usize = 100_000;
 
 /// Whether the common name is checked as a host when the certificate has no alternative name of that type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommonName {
+pub(crate) enum CommonName {
     Host,
     Text,
 }
@@ -29,7 +29,7 @@ pub enum CommonName {
 type General<'a> = (u8, &'a [u8]);
 
 /// Whether the constraints of `ca`, if it has any, permit all names of `certificate`.
-pub fn permits(ca: &Certificate<'_>, certificate: &Certificate<'_>, common_name: CommonName) -> bool {
+pub(crate) fn permits(ca: &Certificate<'_>, certificate: &Certificate<'_>, common_name: CommonName) -> bool {
     ca.extension(NAME_CONSTRAINTS).is_none_or(|value| evaluate(value, certificate, common_name) == Some(true))
 }
 

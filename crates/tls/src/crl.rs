@@ -72,7 +72,7 @@ impl Crl {
     }
 
     /// Whether `certificate` is on the list.
-    pub fn revokes(&self, certificate: &Certificate<'_>) -> bool {
+    pub(crate) fn revokes(&self, certificate: &Certificate<'_>) -> bool {
         self.is_from(&certificate.issuer) && self.serials.binary_search_by(|serial| serial.as_slice().cmp(certificate.serial)).is_ok()
     }
 
@@ -154,7 +154,7 @@ fn is_in_scope(scope: &[u8], certificate: &Certificate<'_>) -> Option<bool> {
 }
 
 /// The URLs of the complete lists that the issuer of `certificate` signs itself.
-pub fn distribution_points<'a>(certificate: &Certificate<'a>) -> Vec<&'a str> {
+pub(crate) fn distribution_points<'a>(certificate: &Certificate<'a>) -> Vec<&'a str> {
     let mut list = certificate.extension(DISTRIBUTION_POINTS).and_then(|mut value| value.sequence());
     let points = std::iter::from_fn(|| list.as_mut()?.sequence());
     // Skip a distribution point with further fields, which restrict it to certain revocation reasons or name a different signer.

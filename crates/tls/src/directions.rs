@@ -9,44 +9,44 @@ use crate::trust::Trust;
 
 /// A value for each direction.
 #[derive(PartialEq, Eq)]
-pub struct Directions<T> {
+pub(crate) struct Directions<T> {
     pub accepting: T,
     /// `None` if both directions have the same stores.
     connecting: Option<T>,
 }
 
 impl<T> Directions<T> {
-    pub fn connecting(&self) -> &T {
+    pub(crate) fn connecting(&self) -> &T {
         self.connecting.as_ref().unwrap_or(&self.accepting)
     }
 
     /// The direction that presents a certificate in `role`.
-    pub fn presenting(&self, role: Role) -> &T {
+    pub(crate) fn presenting(&self, role: Role) -> &T {
         if role == Role::Server { &self.accepting } else { self.connecting() }
     }
 
     /// The direction that verifies a peer in `role`.
-    pub fn verifying(&self, role: Role) -> &T {
+    pub(crate) fn verifying(&self, role: Role) -> &T {
         if role == Role::Client { &self.accepting } else { self.connecting() }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         [&self.accepting].into_iter().chain(&self.connecting)
     }
 }
 
 impl Directions<Options> {
-    pub fn of(options: &Options) -> Self {
+    pub(crate) fn of(options: &Options) -> Self {
         let differ = options.client_key_store.is_some() || options.accepting().trust_store != options.trust_store;
         Self { accepting: options.accepting(), connecting: differ.then(|| options.connecting()) }
     }
 
-    pub fn read(&self) -> Result<Directions<Files>, Error> {
+    pub(crate) fn read(&self) -> Result<Directions<Files>, Error> {
         Ok(Directions { accepting: Files::read(&self.accepting)?, connecting: self.connecting.as_ref().map(Files::read).transpose()? })
     }
 
     /// Decodes `files`. Their revocation lists must not be older than those of `previous`.
-    pub fn build(&self, files: &Directions<Files>, user: &User, previous: Option<&Builders>) -> Result<Builders, Error> {
+    pub(crate) fn build(&self, files: &Directions<Files>, user: &User, previous: Option<&Builders>) -> Result<Builders, Error> {
         let none = Trust::default();
         let build = |role| {
             let previous = previous.map_or(&none, |previous| &*previous.presenting(role).stores.trust);
@@ -56,15 +56,15 @@ impl Directions<Options> {
     }
 }
 
-pub type Builders = Directions<Builder>;
+pub(crate) type Builders = Directions<Builder>;
 
 impl Builders {
-    pub fn user(&self) -> &User {
+    pub(crate) fn user(&self) -> &User {
         &self.accepting.user
     }
 
     /// See [`crate::Tls::expiries`].
-    pub fn expiries(&self) -> Vec<Expiry> {
+    pub(crate) fn expiries(&self) -> Vec<Expiry> {
         let keys = self.user().roles().iter().flat_map(|&role| {
             let Builder { options, stores, .. } = self.presenting(role);
             stores.key_expiries(options, role, &self.verifying(role).stores.trust)
@@ -73,7 +73,7 @@ impl Builders {
     }
 
     /// The warnings about the stores, without those that both directions repeat.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let first = &self.accepting.stores.warnings;
         let more = self.connecting.iter().flat_map(|builder| &builder.stores.warnings).filter(|warning| !first.contains(warning));
         first.iter().chain(more).cloned().collect()

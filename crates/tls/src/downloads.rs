@@ -42,12 +42,12 @@ struct Point {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Downloads(Arc<Mutex<Vec<Point>>>);
+pub(crate) struct Downloads(Arc<Mutex<Vec<Point>>>);
 
 impl Downloads {
     /// Succeeds if a current list from `issuer` shows that `certificate` is not revoked. Never blocks. If `can_wait` is set, it also
     /// returns [`Refusal::Pending`] for a short time while a valid list is being refreshed.
-    pub fn clear(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>, can_wait: bool) -> Result<(), Refusal> {
+    pub(crate) fn clear(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>, can_wait: bool) -> Result<(), Refusal> {
         let subject = &certificate.subject.text;
         let named = distribution_points(certificate);
         let mut refusal = match named.first() {

@@ -13,19 +13,19 @@ use crate::asn1::from_hex;
 use crate::files::{FILE_BYTES_MAX, read_bounded};
 
 /// The time limit for fetching a URL, including its redirects.
-pub const TIME_MAX: Duration = Duration::from_secs(10);
+pub(crate) const TIME_MAX: Duration = Duration::from_secs(10);
 /// The total connect timeout for all addresses of a host.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(6);
 const REDIRECTS_MAX: usize = 3;
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum Url {
+pub(crate) enum Url {
     File(String),
     Http { authority: String, path: String },
 }
 
 impl Url {
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (scheme, rest) = text.split_once(':').filter(|_| !text.contains(char::is_control))?;
         let (authority, path) = match rest.strip_prefix("//") {
             Some(rest) => rest.split_at(rest.find('/').unwrap_or(rest.len())),
@@ -43,7 +43,7 @@ impl Url {
     }
 
     /// Returns the content of the URL. Blocks the calling thread.
-    pub fn fetch(mut self) -> io::Result<Vec<u8>> {
+    pub(crate) fn fetch(mut self) -> io::Result<Vec<u8>> {
         let deadline = Instant::now() + TIME_MAX;
         for _ in 0..=REDIRECTS_MAX {
             let (authority, path) = match &self {

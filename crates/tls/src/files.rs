@@ -8,10 +8,10 @@ use paddock_console::{named_files, size};
 use crate::options::{Error, Options, Store};
 use crate::store::{Contents, Fault, ROUNDS_MAX};
 
-pub const FILE_BYTES_MAX: u64 = 16 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(PartialEq, Eq)]
-pub struct File {
+pub(crate) struct File {
     /// The configuration key that specifies the file.
     key: &'static str,
     pub path: PathBuf,
@@ -21,7 +21,7 @@ pub struct File {
 }
 
 #[derive(PartialEq, Eq)]
-pub struct Files {
+pub(crate) struct Files {
     pub key_store: Option<File>,
     pub key: Option<File>,
     pub trust_store: Option<File>,
@@ -29,7 +29,7 @@ pub struct Files {
 }
 
 impl Files {
-    pub fn read(options: &Options) -> Result<Self, Error> {
+    pub(crate) fn read(options: &Options) -> Result<Self, Error> {
         let read = |key, store: Option<Store>| store.map(|store| File::read(options, key, store)).transpose();
         let key = options.key_file.clone().map(|path| Store { path, ..options.key_store.clone().unwrap_or_default() });
         Ok(Self {
@@ -41,7 +41,7 @@ impl Files {
     }
 
     /// Whether both key stores have the same contents. Their paths may differ, for example because of a symbolic link.
-    pub fn has_key_store_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_key_store_of(&self, other: &Self) -> bool {
         self.key_store.as_ref().zip(other.key_store.as_ref()).is_some_and(|(own, other)| own.bytes == other.bytes)
     }
 }
@@ -69,15 +69,15 @@ impl File {
         Ok(Self { key, bytes: read(key, &store.path)?, path: store.path, password, password_key })
     }
 
-    pub fn error(&self, options: &Options, text: &str) -> Error {
+    pub(crate) fn error(&self, options: &Options, text: &str) -> Error {
         options.file_error(self.key, &self.path, text)
     }
 
-    pub fn decode(&self, options: &Options) -> Result<Contents, Error> {
+    pub(crate) fn decode(&self, options: &Options) -> Result<Contents, Error> {
         Contents::decode(&self.bytes, &self.password, ROUNDS_MAX).map_err(|fault| self.explain(options, &fault))
     }
 
-    pub fn explain(&self, options: &Options, fault: &Fault) -> Error {
+    pub(crate) fn explain(&self, options: &Options, fault: &Fault) -> Error {
         let password = options.name(&self.password_key);
         let text = match fault {
             Fault::Password | Fault::KeyPassword if self.password.is_empty() => format!("the file needs a password; set {password}"),
@@ -108,7 +108,7 @@ fn encoding_remedy(path: &Path) -> Option<String> {
     Some(format!("as in ZooKeeper, the configuration file is read as ISO 8859-1, so write {typed} as {escaped}"))
 }
 
-pub fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     // Check the file type first, because opening a FIFO would block.
     if !named_files::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));

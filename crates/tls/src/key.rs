@@ -18,7 +18,7 @@ use crate::trust::CHAIN_MAX;
 
 /// One key with one of its certificates.
 #[derive(Clone, Debug)]
-pub struct OwnKey {
+pub(crate) struct OwnKey {
     pub certified: Arc<CertifiedKey>,
     pub kind: KeyKind,
     roles: Vec<Role>,
@@ -29,18 +29,18 @@ pub struct OwnKey {
 
 impl OwnKey {
     /// The certificate chain, starting with the leaf certificate.
-    pub fn chain(&self) -> Vec<Certificate<'_>> {
+    pub(crate) fn chain(&self) -> Vec<Certificate<'_>> {
         self.certified.cert.iter().filter_map(|der| Certificate::parse(der)).collect()
     }
 }
 
 /// All keys of a key store, in file order.
 #[derive(Clone, Debug, Default)]
-pub struct Keys(pub Vec<OwnKey>);
+pub(crate) struct Keys(pub Vec<OwnKey>);
 
 impl Keys {
     /// Reads the keys, and pairs them with certificates by public key, so order and aliases do not matter. Fails if there is no pair.
-    pub fn read(options: &Options, store: &File, key_file: Option<&File>) -> Result<Self, Error> {
+    pub(crate) fn read(options: &Options, store: &File, key_file: Option<&File>) -> Result<Self, Error> {
         let contents = store.decode(options)?;
         let keys = match key_file {
             Some(file) => file.decode(options)?.keys,
@@ -67,7 +67,7 @@ impl Keys {
     }
 
     /// Selects the key for a peer that trusts the CAs in `hints` and accepts every signature scheme.
-    pub fn best(&self, role: Role, hints: &[&[u8]]) -> Option<&OwnKey> {
+    pub(crate) fn best(&self, role: Role, hints: &[&[u8]]) -> Option<&OwnKey> {
         best(self.0.iter(), role, hints)
     }
 

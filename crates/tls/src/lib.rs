@@ -51,5 +51,4 @@ pub use options::{ClientAuth, Error, Options, Store};
 pub use renewable::Refresh;
 pub use renewal::Tls;
 pub use rustls;
-pub use stores::Expiry;
 pub use verdict::Verdict;

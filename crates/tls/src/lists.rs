@@ -56,7 +56,7 @@ impl List {
 }
 
 /// The inputs for validating new lists.
-pub struct Context<'a> {
+pub(crate) struct Context<'a> {
     pub options: &'a Options,
     pub trusted: &'a [Certificate<'a>],
     pub previous: &'a Lists,
@@ -64,7 +64,7 @@ pub struct Context<'a> {
 }
 
 #[derive(Debug, Default)]
-pub struct Lists {
+pub(crate) struct Lists {
     /// The lists that the files currently contain.
     current: Vec<Arc<List>>,
     retained: Vec<Arc<List>>,
@@ -72,7 +72,7 @@ pub struct Lists {
 
 impl Lists {
     /// Adds the lists of one file, or refuses the file.
-    pub fn add(&mut self, file: &File, crls: Vec<Crl>, context: &Context<'_>) -> Result<(), Error> {
+    pub(crate) fn add(&mut self, file: &File, crls: Vec<Crl>, context: &Context<'_>) -> Result<(), Error> {
         for crl in crls {
             let list = List { crl, signer: OnceLock::new(), failed_signers: Mutex::default() };
             let error = |what: &str| file.error(context.options, &format!("the revocation list of \"{}\" {what}", list.crl.issuer));
@@ -91,7 +91,7 @@ impl Lists {
     }
 
     /// Compares the added lists with the previous ones, and retains each previous list that has no verified successor. Returns warnings.
-    pub fn succeed(&mut self, file: &File, context: &Context<'_>) -> Result<Vec<String>, Error> {
+    pub(crate) fn succeed(&mut self, file: &File, context: &Context<'_>) -> Result<Vec<String>, Error> {
         let mut warnings = Vec::new();
         for old in context.previous.retained.iter().chain(&context.previous.current) {
             let error = |what: &str| file.error(context.options, &format!("the revocation list of \"{}\" {what}", old.crl.issuer));
@@ -115,7 +115,7 @@ impl Lists {
         Ok(warnings)
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.current.is_empty()
     }
 
@@ -124,12 +124,12 @@ impl Lists {
     }
 
     /// Whether any list revokes `certificate`, regardless of its signature. Used for certificates that are trusted without their issuer.
-    pub fn name(&self, certificate: &Certificate<'_>) -> bool {
+    pub(crate) fn name(&self, certificate: &Certificate<'_>) -> bool {
         self.all().any(|list| list.crl.revokes(certificate))
     }
 
     /// Fails if `issuer` has revoked `certificate`. Otherwise returns whether a list from `issuer` covers the certificate.
-    pub fn clear(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> Result<bool, Refusal> {
+    pub(crate) fn clear(&self, certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> Result<bool, Refusal> {
         let (own, others): (Vec<_>, Vec<_>) =
             self.all().filter(|list| list.crl.is_from(&issuer.subject)).partition(|list| list.is_signed_by(issuer));
         if own.iter().any(|list| list.crl.revokes(certificate)) {

@@ -23,7 +23,7 @@ const INPUT_KEYWORDS: [&str; 12] =
     ["S", "T", "IP", "DNQ", "DNQUALIFIER", "SURNAME", "GIVENNAME", "INITIALS", "GENERATION", "EMAIL", "EMAILADDRESS", "SERIALNUMBER"];
 
 #[derive(Clone, Debug)]
-pub struct Name<'a> {
+pub(crate) struct Name<'a> {
     pub encoded: &'a [u8],
     /// The name in RFC 2253 format.
     pub text: String,
@@ -36,7 +36,7 @@ pub struct Name<'a> {
 }
 
 impl<'a> Name<'a> {
-    pub fn parse(element: Element<'a>) -> Option<Self> {
+    pub(crate) fn parse(element: Element<'a>) -> Option<Self> {
         let mut name = Self { encoded: element.encoded, text: String::new(), common_name: None, emails: Vec::new(), parts: Vec::new() };
         let mut sets = Reader(element.content);
         let mut texts = Vec::new();

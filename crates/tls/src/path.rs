@@ -25,7 +25,7 @@ const SUPPORTED_EXTENSIONS: [&str; 9] = [
 
 /// The role and time for which a certificate is validated.
 #[derive(Clone, Copy, Debug)]
-pub struct Purpose {
+pub(crate) struct Purpose {
     pub role: Role,
     /// Whether the certificate's common name may be used as a host name.
     pub names_host: bool,
@@ -34,7 +34,7 @@ pub struct Purpose {
 }
 
 /// `path` starts with the peer's certificate and ends with the trusted CA. Each certificate's issuer must be the next one's subject.
-pub fn validate(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
+pub(crate) fn validate(path: &[&Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
     let [peer, .., anchor] = path else { return Err(CertificateError::UnknownIssuer.into()) };
     let chain = &path[..path.len() - 1];
     // Start at the trusted CA, so that no public key is used before its certificate has been verified.

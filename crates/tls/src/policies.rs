@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 use crate::asn1::Reader;
 use crate::certificate::Certificate;
 
-pub const POLICIES: &str = "2.5.29.32";
-pub const MAPPINGS: &str = "2.5.29.33";
-pub const CONSTRAINTS: &str = "2.5.29.36";
-pub const INHIBIT_ANY: &str = "2.5.29.54";
+pub(crate) const POLICIES: &str = "2.5.29.32";
+pub(crate) const MAPPINGS: &str = "2.5.29.33";
+pub(crate) const CONSTRAINTS: &str = "2.5.29.36";
+pub(crate) const INHIBIT_ANY: &str = "2.5.29.54";
 const ANY_POLICY: &str = "2.5.29.32.0";
 
 const MALFORMED: &str = "has a malformed certificate policy extension";
 
 /// The policy state during path validation. Each counter is the number of certificates that may follow before its rule takes effect.
-pub struct Policies {
+pub(crate) struct Policies {
     /// The policies that remain valid if the next certificate asserts them.
     expected: BTreeSet<String>,
     until_required: u32,
@@ -27,13 +27,13 @@ pub struct Policies {
 
 impl Policies {
     /// The state before the first of `count` certificates.
-    pub fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize) -> Self {
         let never = count as u32 + 1;
         Self { expected: [ANY_POLICY.to_owned()].into(), until_required: never, until_no_mapping: never, until_no_any: never }
     }
 
     /// Processes the next certificate, in order from the CA to the peer. The error text is meant to follow the certificate's name.
-    pub fn add(&mut self, certificate: &Certificate<'_>, is_last: bool) -> Result<(), &'static str> {
+    pub(crate) fn add(&mut self, certificate: &Certificate<'_>, is_last: bool) -> Result<(), &'static str> {
         let is_new_key_of_ca = !is_last && certificate.is_self_issued();
         let mut own = own_policies(certificate)?;
         let has_any = own.remove(ANY_POLICY) && (self.until_no_any > 0 || is_new_key_of_ca);

@@ -10,7 +10,7 @@ use crate::signature::{KEY_KINDS, SignatureFault};
 
 /// The reason for rejecting a certificate. Its text completes the sentence "the certificate ...", and includes the remedy.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
-pub enum Refusal {
+pub(crate) enum Refusal {
     /// A cause for which TLS has an alert of its own.
     #[error(fmt = write_standard)]
     Standard(CertificateError),
@@ -32,11 +32,11 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    pub fn invalid(certificate: &Certificate<'_>, what: &str) -> Self {
+    pub(crate) fn invalid(certificate: &Certificate<'_>, what: &str) -> Self {
         Self::Invalid(format!("is not valid: \"{}\" {what}", certificate.subject.text))
     }
 
-    pub fn of_signature(fault: SignatureFault, certificate: &Certificate<'_>) -> Self {
+    pub(crate) fn of_signature(fault: SignatureFault, certificate: &Certificate<'_>) -> Self {
         match fault {
             SignatureFault::Wrong => CertificateError::BadSignature.into(),
             SignatureFault::UnsupportedKey => Self::Unsupported(format!(
@@ -51,7 +51,7 @@ impl Refusal {
     }
 
     /// Ranks how far validation got. If several paths fail, the error with the highest rank is the most useful one to report.
-    pub fn progress(&self) -> u8 {
+    pub(crate) fn progress(&self) -> u8 {
         match self {
             Self::Standard(CertificateError::UnknownIssuer) => 0,
             Self::Standard(CertificateError::BadSignature) => 1,

@@ -20,7 +20,7 @@ pub enum Refresh {
 }
 
 /// A value of type `T`, built from the files `F`.
-pub struct Renewable<F, T> {
+pub(crate) struct Renewable<F, T> {
     /// The result of the last read of the files. This lock is held for a whole refresh, and is taken before the other locks.
     seen: Mutex<Result<F, Error>>,
     /// Never locked while files are read or decoded.
@@ -29,20 +29,20 @@ pub struct Renewable<F, T> {
 }
 
 impl<F: PartialEq, T> Renewable<F, T> {
-    pub fn new(files: F, value: T) -> Self {
+    pub(crate) fn new(files: F, value: T) -> Self {
         Self { seen: Mutex::new(Ok(files)), current: Mutex::new(Arc::new(value)), failure: Mutex::default() }
     }
 
-    pub fn current(&self) -> Arc<T> {
+    pub(crate) fn current(&self) -> Arc<T> {
         self.current.lock().clone()
     }
 
-    pub fn failure(&self) -> Option<Error> {
+    pub(crate) fn failure(&self) -> Option<Error> {
         self.failure.lock().clone()
     }
 
     /// Replaces the value with its `successor` if the result of `read` has changed.
-    pub fn refresh(&self, read: impl Fn() -> Result<F, Error>, successor: impl FnOnce(&T, &F) -> Result<T, Error>) -> Refresh {
+    pub(crate) fn refresh(&self, read: impl Fn() -> Result<F, Error>, successor: impl FnOnce(&T, &F) -> Result<T, Error>) -> Refresh {
         let mut seen = self.seen.lock();
         let files = read();
         let changed = files != *seen;

@@ -123,7 +123,7 @@ impl Tls {
     }
 
     /// Like [`Tls::server`], but overrides the client authentication mode.
-    pub fn server_with(&self, auth: ClientAuth) -> Arc<ServerConfig> {
+    pub(crate) fn server_with(&self, auth: ClientAuth) -> Arc<ServerConfig> {
         let current = self.current();
         Arc::clone(match auth {
             ClientAuth::Need => &current.need,

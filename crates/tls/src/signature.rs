@@ -15,10 +15,10 @@ const ED25519: &str = "1.3.101.112";
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
 /// The key types that [`PublicKey::parse`] accepts, for use in messages.
-pub const KEY_KINDS: &str = "RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";
+pub(crate) const KEY_KINDS: &str = "RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";
 
 /// The handshake signature schemes in order of preference, each with the key type that TLS 1.3 requires (RFC 8446, section 4.2.3).
-pub const HANDSHAKE_SCHEMES: [(SignatureScheme, Scheme, KeyKind); 13] = [
+pub(crate) const HANDSHAKE_SCHEMES: [(SignatureScheme, Scheme, KeyKind); 13] = [
     (SignatureScheme::ECDSA_NISTP384_SHA384, Scheme::Ecdsa(&digest::SHA384), KeyKind::P384),
     (SignatureScheme::ECDSA_NISTP256_SHA256, Scheme::Ecdsa(&digest::SHA256), KeyKind::P256),
     (SignatureScheme::ECDSA_NISTP521_SHA512, Scheme::Ecdsa(&digest::SHA512), KeyKind::P521),
@@ -37,7 +37,7 @@ pub const HANDSHAKE_SCHEMES: [(SignatureScheme, Scheme, KeyKind); 13] = [
 
 /// Why a signature is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SignatureFault {
+pub(crate) enum SignatureFault {
     Wrong,
     UnsupportedKey,
     UnsupportedAlgorithm,
@@ -45,7 +45,7 @@ pub enum SignatureFault {
 
 /// A signature algorithm with its parameters.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Scheme {
+pub(crate) enum Scheme {
     Pkcs1(&'static Hash),
     /// The second field is the salt length in bytes.
     Pss(&'static Hash, u16),
@@ -100,7 +100,7 @@ impl Scheme {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyKind {
+pub(crate) enum KeyKind {
     Rsa,
     /// An RSA key that its certificate limits to PSS.
     RsaPss,
@@ -111,14 +111,14 @@ pub enum KeyKind {
 }
 
 impl KeyKind {
-    pub fn is_ecdsa(self) -> bool {
+    pub(crate) fn is_ecdsa(self) -> bool {
         matches!(self, Self::P256 | Self::P384 | Self::P521)
     }
 }
 
 /// A public key of a supported kind and size.
 #[derive(Clone, Copy, Debug)]
-pub struct PublicKey<'a> {
+pub(crate) struct PublicKey<'a> {
     pub kind: KeyKind,
     pub bytes: &'a [u8],
     /// The required hash and the minimum salt length, if this is an RSA-PSS key that specifies them.
@@ -127,7 +127,7 @@ pub struct PublicKey<'a> {
 
 impl<'a> PublicKey<'a> {
     /// Decodes a `SubjectPublicKeyInfo`.
-    pub fn parse(der: &'a [u8]) -> Option<Self> {
+    pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
         let mut fields = Reader(der).sequence()?;
         let (oid, mut parameters) = fields.identified()?;
         let bytes = fields.content(BIT_STRING)?.strip_prefix(&[0])?;
@@ -153,7 +153,7 @@ impl<'a> PublicKey<'a> {
     }
 
     /// Whether this key may make signatures of `scheme`.
-    pub fn allows(&self, scheme: Scheme) -> bool {
+    pub(crate) fn allows(&self, scheme: Scheme) -> bool {
         match (scheme, self.limit) {
             (Scheme::Pss(hash, salt), Some(Scheme::Pss(only_hash, salt_min))) => hash == only_hash && salt >= salt_min,
             (Scheme::Pss(..), _) => matches!(self.kind, KeyKind::Rsa | KeyKind::RsaPss),
@@ -163,7 +163,7 @@ impl<'a> PublicKey<'a> {
         }
     }
 
-    pub fn verify(&self, scheme: Scheme, message: &[u8], signature: &[u8]) -> Result<(), SignatureFault> {
+    pub(crate) fn verify(&self, scheme: Scheme, message: &[u8], signature: &[u8]) -> Result<(), SignatureFault> {
         if !self.allows(scheme) {
             return Err(SignatureFault::Wrong);
         }
@@ -202,7 +202,7 @@ fn ecdsa(curve: KeyKind, hash: &Hash) -> Option<&'static aws::EcdsaVerificationA
 
 /// The signed data and the signature of a certificate or revocation list.
 #[derive(Clone, Copy, Debug)]
-pub struct Signed<'a> {
+pub(crate) struct Signed<'a> {
     /// What the signature covers.
     data: &'a [u8],
     /// The signature algorithm that is declared inside `data`.
@@ -212,13 +212,13 @@ pub struct Signed<'a> {
 }
 
 impl<'a> Signed<'a> {
-    pub fn new(data: &'a [u8], algorithm: &'a [u8], rest: Reader<'a>) -> Self {
+    pub(crate) fn new(data: &'a [u8], algorithm: &'a [u8], rest: Reader<'a>) -> Self {
         Self { data, algorithm, rest: rest.0 }
     }
 
     /// Verifies the signature of a certificate. SHA-1 is rejected, because an attacker who controls part of a certificate can construct a
     /// collision.
-    pub fn verify_certificate(&self, public_key: &[u8]) -> Result<(), SignatureFault> {
+    pub(crate) fn verify_certificate(&self, public_key: &[u8]) -> Result<(), SignatureFault> {
         match Scheme::parse(Reader(self.algorithm)) {
             Some(scheme) if scheme.has_sha1() => Err(SignatureFault::UnsupportedAlgorithm),
             _ => self.verify_list(public_key),
@@ -226,7 +226,7 @@ impl<'a> Signed<'a> {
     }
 
     /// Checks the signature of a revocation list.
-    pub fn verify_list(&self, public_key: &[u8]) -> Result<(), SignatureFault> {
+    pub(crate) fn verify_list(&self, public_key: &[u8]) -> Result<(), SignatureFault> {
         let key = PublicKey::parse(public_key).ok_or(SignatureFault::UnsupportedKey)?;
         let scheme = Scheme::parse(Reader(self.algorithm)).ok_or(SignatureFault::UnsupportedAlgorithm)?;
         let mut rest = Reader(self.rest);

@@ -61,7 +61,7 @@ impl Expiry {
 
 /// Who uses the stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum User {
+pub(crate) enum User {
     /// One of Paddock's commands.
     Client,
     /// A server's client port.
@@ -72,7 +72,7 @@ pub enum User {
 }
 
 impl User {
-    pub fn roles(&self) -> &'static [Role] {
+    pub(crate) fn roles(&self) -> &'static [Role] {
         match self {
             Self::Client => &[Role::Client],
             Self::Server => &[Role::Server],
@@ -82,7 +82,7 @@ impl User {
 }
 
 #[derive(Debug, Default)]
-pub struct Stores {
+pub(crate) struct Stores {
     pub keys: Arc<Keys>,
     pub trust: Arc<Trust>,
     /// Lines for the log.
@@ -94,7 +94,7 @@ pub struct Stores {
 
 impl Stores {
     /// Decodes and checks the files. New revocation lists must not be older than those in `previous`.
-    pub fn decode(options: &Options, files: &Files, user: &User, previous: &Trust) -> Result<Self, Error> {
+    pub(crate) fn decode(options: &Options, files: &Files, user: &User, previous: &Trust) -> Result<Self, Error> {
         let mut stores = Self::default();
         if let Some(file) = &files.key_store {
             stores.keys = Arc::new(Keys::read(options, file, files.key.as_ref())?);
@@ -168,13 +168,13 @@ impl Stores {
     }
 
     /// The key that would be presented to a peer with the trust store `peer`.
-    pub fn key_for(&self, role: Role, peer: &Trust) -> Option<&OwnKey> {
+    pub(crate) fn key_for(&self, role: Role, peer: &Trust) -> Option<&OwnKey> {
         let hints: Vec<&[u8]> = peer.hints.iter().filter(|_| role == Role::Client).map(AsRef::as_ref).collect();
         self.keys.best(role, &hints)
     }
 
     /// The expiry dates of the chain that [`Self::key_for`] selects. Omits expired CAs that the peer does not need.
-    pub fn key_expiries(&self, options: &Options, role: Role, peer: &Trust) -> Vec<Expiry> {
+    pub(crate) fn key_expiries(&self, options: &Options, role: Role, peer: &Trust) -> Vec<Expiry> {
         let now = now();
         let chain = self.key_for(role, peer).map(OwnKey::chain).unwrap_or_default();
         let is_needed = |ca: &Certificate<'_>| {
@@ -187,21 +187,21 @@ impl Stores {
 
     /// The expiry dates of the trust store and the revocation lists. Omits expired CAs that nothing depends on, which are common in CA
     /// bundles and after a CA rotation.
-    pub fn trust_expiries(&self) -> Vec<Expiry> {
+    pub(crate) fn trust_expiries(&self) -> Vec<Expiry> {
         let now = now();
         let has_valid = self.entry_expiries.iter().any(|expiry| expiry.not_after >= now);
         self.trust_expiries_with(|unused| unused.not_after >= now || !has_valid)
     }
 
     /// The expiry dates of the revocation lists, of the trust store's entries in use, and of the unused entries that `keeps` selects.
-    pub fn trust_expiries_with(&self, keeps: impl Fn(&Expiry) -> bool) -> Vec<Expiry> {
+    pub(crate) fn trust_expiries_with(&self, keeps: impl Fn(&Expiry) -> bool) -> Vec<Expiry> {
         let entries = self.entry_expiries.iter().zip(&self.trust.entries);
         let kept = entries.filter(|(expiry, entry)| entry.is_used.load(Relaxed) || keeps(expiry)).map(|(expiry, _)| expiry);
         kept.chain(&self.list_expiries).cloned().collect()
     }
 
     /// See [`crate::Tls::expiry_warning`].
-    pub fn expiry_warning(&self, Expiry { store, file, subject, serial, not_after }: &Expiry) -> Option<String> {
+    pub(crate) fn expiry_warning(&self, Expiry { store, file, subject, serial, not_after }: &Expiry) -> Option<String> {
         let remaining = not_after - now();
         if !(0..WARNING_SECONDS_MAX).contains(&remaining) {
             return None;

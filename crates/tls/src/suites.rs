@@ -8,7 +8,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion, Tls12CipherSuite};
 
 use crate::options::{Error, Options};
 
-pub type Versions = Vec<&'static SupportedProtocolVersion>;
+pub(crate) type Versions = Vec<&'static SupportedProtocolVersion>;
 
 /// Copies of the rustls TLS 1.2 suites without a record limit, as in Java and OpenSSL. TLS 1.2 has no key update, so rustls would close a
 /// connection after 2^24 AES-GCM records, which on a busy leader connection would cause an election every few hours. TLS 1.3 keeps the
@@ -25,7 +25,7 @@ static TLS12_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
 
 /// Returns the suites that `options` allow, and the protocol versions that have at least one of them. Lists written for Java often include
 /// CBC suites, so an unsupported name causes only a warning as long as a supported suite remains.
-pub fn choose(options: &Options, warnings: &mut Vec<String>) -> Result<(CryptoProvider, Versions), Error> {
+pub(crate) fn choose(options: &Options, warnings: &mut Vec<String>) -> Result<(CryptoProvider, Versions), Error> {
     let mut versions = versions(options, warnings)?;
     let mut provider = aws_lc_rs::default_provider();
     let tls13 = provider.cipher_suites.iter().copied().filter(|suite| suite.tls13().is_some());

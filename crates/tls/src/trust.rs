@@ -16,18 +16,18 @@ use crate::refusal::Refusal;
 /// sent, and the client offers whichever certificate it has.
 const HINT_BYTES_MAX: usize = 30_000;
 /// The maximum length of a peer's chain, as in Java.
-pub const CHAIN_MAX: usize = 10;
+pub(crate) const CHAIN_MAX: usize = 10;
 /// How many of a peer's certificates are searched for issuers. Some programs send their whole trust store after the chain.
 const OFFERED_MAX: usize = 32;
 /// Limits the path search, because a peer can send many CAs with the same name. Each search step costs 1, and so does each certificate in a
 /// complete path.
 const WORK_MAX: usize = 100;
 /// The interval for polling a download.
-pub const POLL_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a check does while a revocation list is being downloaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Waiting {
+pub(crate) enum Waiting {
     /// Uses the cached list, or returns [`Refusal::Pending`] if there is none.
     Never,
     /// Returns [`Refusal::Pending`], and the caller retries.
@@ -38,7 +38,7 @@ pub enum Waiting {
 
 /// A certificate of the trust store.
 #[derive(Debug)]
-pub struct Entry {
+pub(crate) struct Entry {
     pub der: Vec<u8>,
     subject: Vec<String>,
     /// Whether the entry is a trust anchor. Only CAs qualify, so that the holder of an ordinary trusted certificate cannot issue
@@ -49,7 +49,7 @@ pub struct Entry {
 }
 
 #[derive(Debug, Default)]
-pub struct Trust {
+pub(crate) struct Trust {
     pub entries: Vec<Entry>,
     pub lists: Lists,
     /// Set if `crl=true`, which requires a revocation list for each certificate.
@@ -59,7 +59,7 @@ pub struct Trust {
 }
 
 impl Trust {
-    pub fn new(trusted: &[Certificate<'_>], lists: Lists, downloads: Option<Downloads>, previous: &Self) -> Self {
+    pub(crate) fn new(trusted: &[Certificate<'_>], lists: Lists, downloads: Option<Downloads>, previous: &Self) -> Self {
         let entry = |certificate: &Certificate<'_>| Entry {
             der: certificate.encoded.to_vec(),
             subject: certificate.subject.parts.clone(),
@@ -74,25 +74,25 @@ impl Trust {
         Self { entries, lists, downloads, hints: names.iter().map(|name| name.to_vec().into()).collect() }
     }
 
-    pub fn entry(&self, der: &[u8]) -> Option<&Entry> {
+    pub(crate) fn entry(&self, der: &[u8]) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.der == der)
     }
 
     /// Whether a CA of the trust store has the subject of `ca`.
-    pub fn has_subject(&self, ca: &Certificate<'_>) -> bool {
+    pub(crate) fn has_subject(&self, ca: &Certificate<'_>) -> bool {
         self.entries.iter().any(|entry| entry.is_anchor && entry.subject == ca.subject.parts)
     }
 
     /// Marks the entry for `der` as used. Call this only once possession of the private key is proven, because anyone can present a
     /// certificate.
-    pub fn note_holder(&self, der: &[u8]) {
+    pub(crate) fn note_holder(&self, der: &[u8]) {
         if let Some(entry) = self.entry(der) {
             entry.is_used.store(true, Relaxed);
         }
     }
 
     /// Checks that `peer` is trusted. `offered` contains the other certificates that the peer sent, in any order.
-    pub fn verify(
+    pub(crate) fn verify(
         &self,
         peer: &Certificate<'_>,
         offered: &[CertificateDer<'_>],

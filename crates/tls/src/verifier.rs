@@ -18,7 +18,7 @@ type Proof = Result<HandshakeSignatureValid, Error>;
 
 /// Verifies the certificates of either clients or servers, depending on `role`.
 #[derive(Clone, Debug)]
-pub struct Verifier {
+pub(crate) struct Verifier {
     pub trust: Arc<Trust>,
     pub role: Role,
     /// Whether the peer's host must match its certificate. This verifier checks a server's host, and the caller checks a client's.
@@ -31,7 +31,7 @@ pub struct Verifier {
 
 impl Verifier {
     /// Verifies `chain`, which starts with the peer's certificate.
-    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), Refusal> {
+    pub(crate) fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<(), Refusal> {
         let (peer, offered) = chain.split_first().ok_or(CertificateError::BadEncoding)?;
         self.verify_at(&parse(peer)?, offered, now())
     }
@@ -71,7 +71,7 @@ fn parse(der: &[u8]) -> Result<Certificate<'_>, CertificateError> {
     Certificate::parse(der).filter(|certificate| certificate.encoded.len() == der.len()).ok_or(CertificateError::BadEncoding)
 }
 
-pub fn check_host(server: &Certificate<'_>, name: &ServerName<'_>) -> Result<(), Refusal> {
+pub(crate) fn check_host(server: &Certificate<'_>, name: &ServerName<'_>) -> Result<(), Refusal> {
     if server.is_for_host(&name.to_str()) {
         return Ok(());
     }

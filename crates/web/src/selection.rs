@@ -34,7 +34,7 @@ impl Selection {
     }
 
     /// Counts a name, and keeps it if it belongs on the page.
-    pub fn offer(&mut self, name: &str, child_count: u32) {
+    pub(crate) fn offer(&mut self, name: &str, child_count: u32) {
         self.offer_with(name, || Some(child_count));
     }
 

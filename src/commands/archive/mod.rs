@@ -31,7 +31,7 @@ mod tests;
 
 use std::process::ExitCode;
 
-pub use args::ArchiveArguments;
+pub(crate) use args::ArchiveArguments;
 use args::ArchiveCommand;
 pub(super) use reader::Archive;
 use rustix::fs::Mode;

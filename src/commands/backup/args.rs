@@ -57,34 +57,34 @@ Exit codes: 0 done, 1 failed, 2 wrong arguments.";
 pub struct Arguments {
     /// The directory that holds the backups. It is created if it does not exist.
     #[arg(id = "folder", value_name = "FOLDER")]
-    pub dir: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Source: the data directories in this zoo.cfg. It takes precedence over --admin-server.
     #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Source: this data directory (dataDir).
     #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// With --data-dir: the directory of the transaction log (dataLogDir), if it is separate.
     #[arg(long, value_name = "DIR", requires = "data_dir")]
-    pub data_log_dir: Option<PathBuf>,
+    pub(crate) data_log_dir: Option<PathBuf>,
     /// Source: the ensemble with these quorum addresses. Use it if the configured addresses cannot be reached from here.
     #[arg(long, value_name = "HOST:PORT,…")]
-    pub quorum: Option<String>,
+    pub(crate) quorum: Option<String>,
     /// Source: the AdminServer of Paddock or ZooKeeper 3.9, through its `snapshot` command. The first reachable URL is used.
     #[arg(long, value_name = "URL,…", conflicts_with_all = ["data_dir", "quorum"])]
-    pub admin_server: Option<String>,
+    pub(crate) admin_server: Option<String>,
     /// After a successful backup, permanently deletes all but the N newest backups in FOLDER. An older backup is kept if it may have
     /// writes that were lost since, as after a restore or a recovery.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub keep: Option<u32>,
+    pub(crate) keep: Option<u32>,
     #[command(flatten)]
     pub(crate) history: HistoryOption,
     /// Prints the result as JSON.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     /// The connection options.
     #[command(flatten)]
-    pub connect: ConnectArguments,
+    pub(crate) connect: ConnectArguments,
 }
 
 /// The value of `--history`; `None` if the option is not given.

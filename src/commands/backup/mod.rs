@@ -19,7 +19,7 @@ pub(super) mod tests;
 
 use std::process::ExitCode;
 
-pub use args::Arguments;
+pub(crate) use args::Arguments;
 use args::BackupSource;
 use directory::{BackupDirectory, Partial};
 use manifest::{Manifest, SavedEpochs};

@@ -14,9 +14,9 @@ mod undo;
 
 use std::process::ExitCode;
 
-pub use changes::ChangesArguments;
-pub use show_history::HistoryArguments;
-pub use undo::UndoArguments;
+pub(crate) use changes::ChangesArguments;
+pub(crate) use show_history::HistoryArguments;
+pub(crate) use undo::UndoArguments;
 
 use crate::commands::outcome::finish;
 

@@ -55,12 +55,12 @@ Exit codes: 0 a server can start on these files, 1 it cannot, 2 wrong arguments,
 pub struct LogArguments {
     /// The action.
     #[command(subcommand)]
-    pub action: LogAction,
+    pub(crate) action: LogAction,
 }
 
 /// An action of `paddock log`.
 #[derive(Subcommand, Clone, Debug)]
-pub enum LogAction {
+pub(crate) enum LogAction {
     /// Prints one transaction per line.
     Print(LogPrint),
     /// Checks every record, and that no transaction is missing between them.
@@ -72,7 +72,7 @@ pub enum LogAction {
 
 /// Arguments of `paddock log print`.
 #[derive(Args, Clone, Debug)]
-pub struct LogPrint {
+pub(crate) struct LogPrint {
     /// Log files, in the order in which they are to be printed.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
@@ -98,7 +98,7 @@ pub struct LogPrint {
 
 /// Arguments of `paddock log verify` and `paddock snapshot verify`.
 #[derive(Args, Clone, Debug)]
-pub struct Verify {
+pub(crate) struct Verify {
     /// Files to be checked.
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
@@ -113,12 +113,12 @@ pub struct Verify {
 pub struct SnapshotArguments {
     /// The action.
     #[command(subcommand)]
-    pub action: SnapshotAction,
+    pub(crate) action: SnapshotAction,
 }
 
 /// An action of `paddock snapshot`.
 #[derive(Subcommand, Clone, Debug)]
-pub enum SnapshotAction {
+pub(crate) enum SnapshotAction {
     /// Prints znodes and sessions, in the order of the file.
     Print(SnapshotPrint),
     /// Checks every checksum, and that the znodes form a tree. Given a data directory, checks its disk store.
@@ -144,7 +144,7 @@ pub enum SnapshotAction {
 
 /// Arguments of `paddock snapshot take`.
 #[derive(Args, Clone, Debug)]
-pub struct SnapshotTake {
+pub(crate) struct SnapshotTake {
     /// The server's dataDir.
     #[arg(value_name = "DIRECTORY", required_unless_present = "config", conflicts_with = "config")]
     pub data_dir: Option<PathBuf>,
@@ -161,7 +161,7 @@ pub struct SnapshotTake {
 
 /// Arguments of `paddock snapshot print`.
 #[derive(Args, Clone, Debug)]
-pub struct SnapshotPrint {
+pub(crate) struct SnapshotPrint {
     /// The snapshot.
     pub file: PathBuf,
     /// Only this znode and those below it.
@@ -177,7 +177,7 @@ pub struct SnapshotPrint {
 
 /// Arguments of `paddock snapshot compare`.
 #[derive(Args, Clone, Debug)]
-pub struct SnapshotCompare {
+pub(crate) struct SnapshotCompare {
     /// The older snapshot.
     pub left: PathBuf,
     /// The newer snapshot.
@@ -195,7 +195,7 @@ pub struct SnapshotCompare {
 
 /// Arguments of `paddock snapshot summary`.
 #[derive(Args, Clone, Debug)]
-pub struct SnapshotSummary {
+pub(crate) struct SnapshotSummary {
     /// The snapshot.
     pub file: PathBuf,
     /// The znode at which the summary begins.
@@ -211,7 +211,7 @@ pub struct SnapshotSummary {
 
 /// The form in which a snapshot is written.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Form {
+pub(crate) enum Form {
     /// Not compressed. The only format that ZooKeeper 3.4 and 3.5 read.
     Plain,
     /// gzip.
@@ -224,7 +224,7 @@ pub enum Form {
 
 /// Arguments of `paddock snapshot convert`.
 #[derive(Args, Clone, Debug)]
-pub struct SnapshotConvert {
+pub(crate) struct SnapshotConvert {
     /// The snapshot.
     pub file: PathBuf,
     /// The format of the new file.
@@ -241,7 +241,7 @@ pub struct SnapshotConvert {
 
 /// Arguments of one of ZooKeeper's own tools, as its script gets them.
 #[derive(Args, Clone, Debug)]
-pub struct JavaArguments {
+pub(crate) struct JavaArguments {
     /// All arguments.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub arguments: Vec<OsString>,
@@ -253,35 +253,35 @@ pub struct JavaArguments {
 pub struct RepairArguments {
     /// The data directory of a stopped server (`dataDir`).
     #[arg(value_name = "DIR", required_unless_present = "config", conflicts_with = "config")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// The transaction log directory, if it is separate (`dataLogDir`).
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
-    pub log_dir: Option<PathBuf>,
+    pub(crate) log_dir: Option<PathBuf>,
     /// Take both directories from the server's zoo.cfg.
     #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Repair without asking, unless acknowledged transactions would be lost.
     #[arg(long, short)]
-    pub yes: bool,
+    pub(crate) yes: bool,
     /// With --yes: repair even if acknowledged transactions are lost. Run without --yes first to see what would be lost.
     #[arg(long, requires = "yes")]
-    pub accept_loss: bool,
+    pub(crate) accept_loss: bool,
     /// Move snapshots and logs away, so that this ensemble member copies all data from the leader. Use it only if the other members are
     /// healthy: writes that only this member has are lost. Without other voters, all data is lost, so --yes needs --accept-loss.
     #[arg(long)]
-    pub refetch: bool,
+    pub(crate) refetch: bool,
     /// Accept data loss, so that this ensemble member (running or stopped) stops waiting for absent members. The most up-to-date running
     /// replica becomes leader. Acknowledged writes that no running member can read are lost. A diverged member loses its own data instead,
     /// and copies the data of the other members.
     #[arg(id = "give_up", long = "give-up", requires = "config", conflicts_with_all = ["refetch", "data_dir"])]
-    pub stop_waiting: bool,
+    pub(crate) stop_waiting: bool,
     /// Make this stopped server the only member, because most hosts of its ensemble are permanently lost. Rewrites the server lines in
     /// zoo.cfg. Acknowledged writes that this server lacks are lost, and all sessions end. Refuses while a quorum is reachable.
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up"])]
-    pub force_new_ensemble: bool,
+    pub(crate) force_new_ensemble: bool,
     /// Print the report as JSON.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
 }
 
 /// A zxid as the tools print it, with 0x; other numbers are decimal.

@@ -17,7 +17,7 @@ pub(super) const UNREADABLE: u8 = 3;
 
 /// An error that stops an offline tool.
 #[derive(Debug, Error)]
-pub enum ToolError {
+pub(crate) enum ToolError {
     /// An argument is invalid in a way that the command line parser cannot detect.
     #[error("{0}")]
     Arguments(String),
@@ -35,7 +35,7 @@ pub enum ToolError {
 impl ToolError {
     /// The exit code of the command.
     #[must_use]
-    pub fn exit_code(&self) -> u8 {
+    pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Arguments(_) => INVALID_INVOCATION,
             Self::Storage(StorageError::Io { .. } | StorageError::LogUnreadable { .. }) | Self::Output(_) => UNREADABLE,
@@ -45,7 +45,7 @@ impl ToolError {
 
     /// Whether the error only means that the reader closed the output pipe, as in `paddock … | head`.
     #[must_use]
-    pub fn is_closed_pipe(&self) -> bool {
+    pub(crate) fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 }

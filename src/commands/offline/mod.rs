@@ -26,10 +26,11 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 pub(crate) use args::{LogAction, SnapshotAction};
-pub use args::{LogArguments, RepairArguments, SnapshotArguments};
+pub(crate) use args::{LogArguments, RepairArguments, SnapshotArguments};
 use failure::{OK, ToolError};
 pub(crate) use java_log::toolkit_file;
-pub use migration::{MigrateArguments, run_migrate};
+pub(crate) use migration::MigrateArguments;
+pub use migration::run_migrate;
 use printer::{Printer, one_line};
 
 use crate::console;

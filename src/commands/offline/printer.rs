@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use paddock_console::characters::escaped;
 
 /// Writes the output of an offline tool.
-pub struct Printer<'a> {
+pub(crate) struct Printer<'a> {
     output: &'a mut dyn Write,
     is_terminal: bool,
     stops_without_reader: bool,
@@ -15,7 +15,7 @@ pub struct Printer<'a> {
 
 impl<'a> Printer<'a> {
     /// Creates a printer. `is_terminal` says whether `output` is a terminal.
-    pub fn new(output: &'a mut dyn Write, is_terminal: bool) -> Self {
+    pub(crate) fn new(output: &'a mut dyn Write, is_terminal: bool) -> Self {
         Self { output, is_terminal, stops_without_reader: false, has_reader: true }
     }
 
@@ -35,7 +35,7 @@ impl<'a> Printer<'a> {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn print(&mut self, text: &str) -> io::Result<()> {
+    pub(crate) fn print(&mut self, text: &str) -> io::Result<()> {
         if self.has_reader {
             match self.output.write_all(text.as_bytes()) {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe && !self.stops_without_reader => self.has_reader = false,
@@ -49,7 +49,7 @@ impl<'a> Printer<'a> {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         if self.has_reader { self.output.flush() } else { Err(io::ErrorKind::BrokenPipe.into()) }
     }
 
@@ -57,21 +57,21 @@ impl<'a> Printer<'a> {
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn print_as_java(&mut self, text: &str) -> io::Result<()> {
+    pub(crate) fn print_as_java(&mut self, text: &str) -> io::Result<()> {
         if self.is_terminal { self.print(&escaped(text, true)) } else { self.print(text) }
     }
 }
 
 /// Formats a JSON value as one line, escaping unprintable characters.
 #[must_use]
-pub fn json_line(value: &serde_json::Value) -> String {
+pub(crate) fn json_line(value: &serde_json::Value) -> String {
     // Unprintable characters can occur only inside JSON strings, where escapes are valid.
     crate::console::characters::json_escaped(&value.to_string(), false) + "\n"
 }
 
 /// Formats `text` as one line, escaping unprintable characters as Rust and JavaScript do: `\n`, `\u{1b}`.
 #[must_use]
-pub fn one_line(text: &str) -> Cow<'_, str> {
+pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
     escaped(text, false)
 }
 

@@ -33,14 +33,14 @@ pub struct Fault {
     /// The byte offset in the file at which the fault starts.
     pub offset: u64,
     /// A description of the fault.
-    pub reason: String,
+    pub(crate) reason: String,
 }
 
 /// What a log file holds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct LogFacts {
     /// The first and the last txn.
-    pub zxids: Option<(Zxid, Zxid)>,
+    pub(crate) zxids: Option<(Zxid, Zxid)>,
     /// The number of records with a valid checksum.
     pub txn_count: u64,
     /// The byte offset at which the last intact record ends.
@@ -118,15 +118,15 @@ pub enum DigestCheck {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotFacts {
     /// The zxid in its name, if it has one.
-    pub zxid: Option<Zxid>,
+    pub(crate) zxid: Option<Zxid>,
     /// Number of znodes.
     pub znode_count: usize,
     /// Number of sessions.
-    pub session_count: u64,
+    pub(crate) session_count: u64,
     /// Bytes of data of all znodes.
-    pub data_bytes: u64,
+    pub(crate) data_bytes: u64,
     /// The digest of its tree.
-    pub digest: u64,
+    pub(crate) digest: u64,
     /// Whether `digest` matches the digest stored in the file.
     pub digest_check: DigestCheck,
 }

@@ -33,38 +33,38 @@ pub struct RestoreArguments {
     /// An archive, a backup, or a directory of backups (the newest backup that covers the requested point is used). With --path, it can
     /// also be a data directory or the URL of a member's AdminServer.
     #[arg(value_name = "SOURCE", required_unless_present = "path")]
-    pub backup: Option<PathBuf>,
+    pub(crate) backup: Option<PathBuf>,
     /// Restores into the data directories in this zoo.cfg. With --path, restores into that running server, and reads its log if no SOURCE
     /// is given.
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
-    pub config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
     /// Restores into this data directory (dataDir). It is created if it does not exist.
     #[arg(long, value_name = "DIR")]
-    pub data_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
     /// With --data-dir: the directory of the transaction log (dataLogDir), if it is separate.
     #[arg(long, value_name = "DIR", requires = "data_dir")]
-    pub data_log_dir: Option<PathBuf>,
+    pub(crate) data_log_dir: Option<PathBuf>,
     /// Leaves out every transaction after this one: hexadecimal with 0x, else decimal.
     #[arg(long, value_name = "ZXID", conflicts_with = "to_time")]
-    pub to_zxid: Option<String>,
+    pub(crate) to_zxid: Option<String>,
     /// Leaves out this transaction, and every one after it.
     #[arg(long, value_name = "ZXID", conflicts_with_all = ["to_time", "to_zxid"])]
-    pub before_zxid: Option<String>,
+    pub(crate) before_zxid: Option<String>,
     /// Leaves out every transaction after this time: 2026-12-21T09:30:00Z, any time that Paddock prints, 09:25, or "10 minutes ago". Date
     /// and time without a zone are UTC.
     #[arg(long, value_name = "TIME")]
-    pub to_time: Option<String>,
+    pub(crate) to_time: Option<String>,
     /// Lets clients resume the backup's sessions, and skips no epochs. This is safe only if the servers were stopped before the backup and
     /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks.
     #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
-    pub keep_sessions: bool,
+    pub(crate) keep_sessions: bool,
     /// Lets a majority of restored members discard the newer writes of the other members. A point before the source's last transaction
     /// implies this. Otherwise restored members wait if they reach a voter that may have newer writes.
     #[arg(long, conflicts_with_all = ["keep_sessions", "path"])]
-    pub rollback: bool,
+    pub(crate) rollback: bool,
     /// Prints the result as JSON.
     #[arg(long)]
-    pub json: bool,
+    pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) subtree: SubtreeArguments,
 }

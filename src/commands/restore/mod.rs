@@ -10,7 +10,7 @@ mod subtree;
 
 use std::process::ExitCode;
 
-pub use args::RestoreArguments;
+pub(crate) use args::RestoreArguments;
 
 use crate::commands::outcome::{BackupError, BackupReport, Result, finish};
 

@@ -116,7 +116,7 @@ impl DiskStore {
 
     /// The engine of the current generation.
     #[must_use]
-    pub fn engine(&self) -> Arc<dyn Engine> {
+    pub(crate) fn engine(&self) -> Arc<dyn Engine> {
         Arc::clone(&self.generation.lock().engine)
     }
 

@@ -37,7 +37,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 impl Listener {
     /// Accepts connections until the task is aborted.
-    pub async fn accept(self, context: Arc<Context>) {
+    pub(crate) async fn accept(self, context: Arc<Context>) {
         self.accept_with(context, None).await;
     }
 

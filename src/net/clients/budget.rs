@@ -43,7 +43,7 @@ struct Measure {
 }
 
 /// The server's memory limit and its remaining headroom. There is no limit until [`Self::set`] is called.
-pub struct Budget {
+pub(crate) struct Budget {
     /// Lock order: acquire this lock before any other.
     measure: Mutex<Option<Measure>>,
     /// The memory that requests and replies may take, as of the last measurement.

@@ -4,22 +4,22 @@
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ThrottleSettings {
     /// Tokens in a full bucket.
-    pub tokens: i64,
+    pub(crate) tokens: i64,
     /// Interval between refills of the bucket, in milliseconds.
-    pub fill_time_ms: i64,
+    pub(crate) fill_time_ms: i64,
     /// Number of tokens that each refill adds.
-    pub fill_count: i64,
+    pub(crate) fill_count: i64,
     /// Tokens that a new session costs.
-    pub new_session_weight: i64,
+    pub(crate) new_session_weight: i64,
     /// Tokens that a resumed session costs.
-    pub renew_session_weight: i64,
+    pub(crate) renew_session_weight: i64,
     /// Settings for dropping connections at random, or `None` if that is disabled.
-    pub drops: Option<DropSettings>,
+    pub(crate) drops: Option<DropSettings>,
 }
 
 /// Settings that control how the probability of randomly dropping a connection changes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct DropSettings {
+pub(crate) struct DropSettings {
     /// Minimum interval between two changes of the probability.
     pub freeze_time_ms: i64,
     /// Added to the probability when the bucket is empty.

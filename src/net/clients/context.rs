@@ -115,25 +115,25 @@ pub struct NetSettings {
 /// State and settings that all client connections share.
 pub struct Context {
     /// The tree and the watches.
-    pub shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     /// The replica's inbox.
-    pub inbox: Arc<dyn Inbox>,
+    pub(crate) inbox: Arc<dyn Inbox>,
     /// Answers to four-letter words.
-    pub words: Arc<dyn FourLetterWords>,
+    pub(crate) words: Arc<dyn FourLetterWords>,
     /// All connections.
-    pub table: Arc<ConnectionTable>,
+    pub(crate) table: Arc<ConnectionTable>,
     /// Counters.
-    pub stats: Arc<ServerStats>,
+    pub(crate) stats: Arc<ServerStats>,
     /// The settings as of startup.
-    pub settings: NetSettings,
+    pub(crate) settings: NetSettings,
     /// The current values of the settings that a configuration reload can change.
-    pub limits: Limits,
+    pub(crate) limits: Limits,
     /// The server's configuration, for keys that [`NetSettings`] has no field for. Reading it takes a lock that all connections share.
-    pub config: CurrentConfig,
+    pub(crate) config: CurrentConfig,
     /// The monotonic clock.
-    pub clock: Uptime,
+    pub(crate) clock: Uptime,
     /// Loads znodes from the disk store. `None` with the memory store.
-    pub fetcher: Option<Arc<Fetcher>>,
+    pub(crate) fetcher: Option<Arc<Fetcher>>,
     pub(super) throttle: parking_lot::Mutex<ConnectionThrottle>,
     pub(super) large: LargeRequests,
     /// The memory reserved for large frames that are being received.
@@ -199,7 +199,7 @@ impl Context {
 
     /// Sets the maximum size of a multiRead reply. The memory limit for replies streamed from disk is derived from this value too.
     #[must_use]
-    pub fn with_reply_bytes_max(self, reply_bytes_max: usize) -> Self {
+    pub(crate) fn with_reply_bytes_max(self, reply_bytes_max: usize) -> Self {
         Self { reply_bytes_max, ..self }
     }
 
@@ -211,7 +211,7 @@ impl Context {
 
     /// Sets the fetcher, which lets requests wait for disk store reads without holding the tree lock.
     #[must_use]
-    pub fn with_fetcher(self, fetcher: Option<Arc<Fetcher>>) -> Self {
+    pub(crate) fn with_fetcher(self, fetcher: Option<Arc<Fetcher>>) -> Self {
         Self { fetcher, ..self }
     }
 
@@ -238,7 +238,7 @@ impl Context {
 
     /// Time of the monotonic clock, ms.
     #[must_use]
-    pub fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         self.clock.now_ms()
     }
 

@@ -4,7 +4,7 @@
 use super::table::ConnectionTable;
 
 /// Checks for idle connections once per tick.
-pub struct IdleConnections {
+pub(crate) struct IdleConnections {
     tick_time_ms: i64,
     looked_ms: Option<i64>,
 }
@@ -12,13 +12,13 @@ pub struct IdleConnections {
 impl IdleConnections {
     /// Creates a checker whose [`Self::look`] must be called every `tick_time_ms`.
     #[must_use]
-    pub fn new(tick_time_ms: i64) -> Self {
+    pub(crate) fn new(tick_time_ms: i64) -> Self {
         Self { tick_time_ms, looked_ms: None }
     }
 
     /// Closes connections that have been silent for their session timeout plus one tick. Closes nothing if this call is late, because the
     /// server was then paused and may have unread input.
-    pub fn look(&mut self, table: &ConnectionTable, now_ms: i64) {
+    pub(crate) fn look(&mut self, table: &ConnectionTable, now_ms: i64) {
         let last_ms = self.looked_ms.replace(now_ms).unwrap_or(now_ms);
         let is_late = now_ms - last_ms > 2 * self.tick_time_ms;
         for connection in table.all() {

@@ -16,7 +16,7 @@ impl Context {
     ///
     /// # Errors
     /// When a limit on connections or open files is reached.
-    pub fn connect_in_process(self: &Arc<Self>, address: SocketAddr, identities: Arc<[Identity]>) -> io::Result<UnixStream> {
+    pub(crate) fn connect_in_process(self: &Arc<Self>, address: SocketAddr, identities: Arc<[Identity]>) -> io::Result<UnixStream> {
         let (client, server) = UnixStream::pair()?;
         client.set_nonblocking(true)?;
         server.set_nonblocking(true)?;

@@ -29,7 +29,7 @@ pub(super) struct Admission {
 
 /// Current values of the fields of [`NetSettings`] with the same names.
 #[derive(Debug, Default)]
-pub struct Limits {
+pub(crate) struct Limits {
     admission: Mutex<Admission>,
     pub(super) outstanding_max: Limit,
     pub(super) large_request_bytes: Limit,
@@ -47,7 +47,7 @@ impl Limits {
     }
 
     /// Replaces the current limits with those in `settings`.
-    pub fn set(&self, settings: &NetSettings) {
+    pub(crate) fn set(&self, settings: &NetSettings) {
         *self.admission.lock() = Admission {
             session_timeout_ms_min: settings.session_timeout_ms_min,
             session_timeout_ms_max: settings.session_timeout_ms_max,

@@ -9,12 +9,12 @@ pub(super) const FREE_BYTES: usize = 16 << 10;
 
 /// Counter of one kind of memory, in bytes.
 #[derive(Debug, Default)]
-pub struct MemoryUse(AtomicUsize);
+pub(crate) struct MemoryUse(AtomicUsize);
 
 impl MemoryUse {
     /// Bytes in use now.
     #[must_use]
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.0.load(Relaxed)
     }
 }

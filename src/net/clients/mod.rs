@@ -25,13 +25,12 @@ mod word_queue;
 
 pub(crate) use budget::Reading;
 pub use connection::Connection;
-pub use connection_throttle::{DropSettings, ThrottleSettings};
+pub(crate) use connection_throttle::{DropSettings, ThrottleSettings};
 pub use context::{Context, Inbox, NetSettings};
-pub use idle_connections::IdleConnections;
-pub use limits::Limits;
-pub use namespaces::{Direction, Namespaces, namespace};
+pub(crate) use idle_connections::IdleConnections;
+pub(crate) use namespaces::{Direction, Namespaces, namespace};
 pub use stats::{Done, ServerStats};
 pub use table::ConnectionTable;
-pub use tenants::{ForeignWrites, Tenants};
-pub use threads::TurnWaker;
+pub(crate) use tenants::ForeignWrites;
+pub(crate) use threads::TurnWaker;
 pub use tls::ClientTls;

@@ -9,7 +9,7 @@ use crate::admin::summary::{Batch, LABEL_BYTES_MAX, Labelled, Summary};
 
 /// Set of metrics to update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
+pub(crate) enum Direction {
     /// `read_per_namespace`.
     Read,
     /// `write_per_namespace`.
@@ -35,7 +35,7 @@ struct Current {
 
 /// Batches one thread's or connection's updates to the per-namespace metrics.
 #[derive(Debug)]
-pub struct Namespaces {
+pub(crate) struct Namespaces {
     direction: Direction,
     current: Option<Box<Current>>,
 }
@@ -43,12 +43,12 @@ pub struct Namespaces {
 impl Namespaces {
     /// Creates an empty batch for the read or write metrics.
     #[must_use]
-    pub fn new(direction: Direction) -> Self {
+    pub(crate) fn new(direction: Direction) -> Self {
         Self { direction, current: None }
     }
 
     /// Adds `bytes` to the metric for the first component of `path`. The root path is not counted.
-    pub fn record(&mut self, metrics: &Metrics, path: &str, bytes: usize) {
+    pub(crate) fn record(&mut self, metrics: &Metrics, path: &str, bytes: usize) {
         match &mut self.current {
             Some(current) if is_in(path, &current.name) => current.sizes.record(bytes as i64),
             _ => self.record_in_other(metrics, path, bytes),
@@ -68,7 +68,7 @@ impl Namespaces {
     }
 
     /// Adds the batched sizes to the shared metric.
-    pub fn flush(&mut self, metrics: &Metrics) {
+    pub(crate) fn flush(&mut self, metrics: &Metrics) {
         let Some(current) = &mut self.current else { return };
         let sizes = std::mem::take(&mut current.sizes);
         match &current.summary {
@@ -90,7 +90,7 @@ fn is_in(path: &str, namespace: &str) -> bool {
 
 /// Returns the first component of `path`, or `None` for the root.
 #[must_use]
-pub fn namespace(path: &str) -> Option<&str> {
+pub(crate) fn namespace(path: &str) -> Option<&str> {
     let below = path.strip_prefix('/')?;
     let end = below.bytes().position(|byte| byte == b'/').unwrap_or(below.len());
     (end > 0).then(|| &below[..end])

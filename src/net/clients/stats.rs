@@ -17,24 +17,24 @@ use crate::tree::watch::EventType;
 #[derive(Debug, Default)]
 pub struct ServerStats {
     /// What `srvr` shows and `srst` resets.
-    pub server: ResettableStats,
+    pub(crate) server: ResettableStats,
     /// What `mntr` shows.
-    pub metrics: Metrics,
+    pub(crate) metrics: Metrics,
     in_process: AtomicUsize,
     /// The memory used by incomplete frames.
-    pub input: MemoryUse,
+    pub(crate) input: MemoryUse,
     /// The memory used by pending requests.
-    pub requests: MemoryUse,
+    pub(crate) requests: MemoryUse,
     /// The memory used by unsent replies and watch events.
-    pub output: MemoryUse,
+    pub(crate) output: MemoryUse,
     /// The memory used by replies that are being streamed from the disk store.
-    pub streams: MemoryUse,
+    pub(crate) streams: MemoryUse,
     /// The memory limit of the process.
     pub(crate) budget: Budget,
     /// Metrics for the disk store's cache misses and write stalls.
-    pub fetches: Arc<FetchStats>,
+    pub(crate) fetches: Arc<FetchStats>,
     /// Per-tenant load accounting and limits.
-    pub tenants: Tenants,
+    pub(crate) tenants: Tenants,
 }
 
 /// Counts of the requests that one thread has answered, for [`ServerStats::add_done`].
@@ -159,7 +159,7 @@ impl ServerStats {
     }
 
     /// Counts an event that was sent to `watchers` connections, in `bytes` without the length field.
-    pub fn add_event(&self, event: EventType, watchers: usize, bytes: usize) {
+    pub(crate) fn add_event(&self, event: EventType, watchers: usize, bytes: usize) {
         let summaries = &self.metrics.summaries;
         let summary = match event {
             EventType::NodeCreated => &summaries.node_created_watch_count,
@@ -172,12 +172,12 @@ impl ServerStats {
     }
 
     /// Counts a connection that its client closed.
-    pub fn count_drop(&self) {
+    pub(crate) fn count_drop(&self) {
         self.metrics.counters.connection_drop_count.inc();
     }
 
     /// Counts a batch of txns that the log thread made durable. The first of them had waited for `waited_ms`.
-    pub fn add_flush(&self, txns: usize, waited_ms: i64, took_ms: i64) {
+    pub(crate) fn add_flush(&self, txns: usize, waited_ms: i64, took_ms: i64) {
         let Metrics { summaries, percentile_summaries, counters, .. } = &self.metrics;
         counters.sync_processor_request_queued.add(txns as u64);
         summaries.fsynctime.record(took_ms);
@@ -189,47 +189,47 @@ impl ServerStats {
     }
 
     /// Records that the replica processed a batch of `inputs` in `took_ms`.
-    pub fn add_turn(&self, inputs: usize, took_ms: i64) {
+    pub(crate) fn add_turn(&self, inputs: usize, took_ms: i64) {
         self.metrics.counters.prep_processor_request_queued.add(inputs as u64);
         self.metrics.summaries.prep_processor_queue_size.record(inputs as i64);
         self.metrics.summaries.prep_process_time.record(took_ms);
     }
 
     /// Records how long loading the database took at startup, and how many txns were replayed.
-    pub fn add_start(&self, took_ms: u64, txns: u64) {
+    pub(crate) fn add_start(&self, took_ms: u64, txns: u64) {
         self.metrics.summaries.dbinittime.record(took_ms as i64);
         self.metrics.summaries.startup_txns_loaded.record(txns as i64);
     }
 
     /// Counts received packets.
-    pub fn add_received(&self, packets: u64, bytes: u64) {
+    pub(crate) fn add_received(&self, packets: u64, bytes: u64) {
         self.server.packets_received.add(packets);
         self.metrics.counters.bytes_received_count.add(bytes);
     }
 
     /// Counts packets queued to be sent.
-    pub fn add_sent(&self, packets: u64) {
+    pub(crate) fn add_sent(&self, packets: u64) {
         self.server.packets_sent.add(packets);
     }
 
     /// Counts writes submitted to the replica.
-    pub fn begin(&self, requests: usize) {
+    pub(crate) fn begin(&self, requests: usize) {
         self.in_process.fetch_add(requests, Relaxed);
     }
 
     /// Counts writes that are done.
-    pub fn end(&self, requests: usize) {
+    pub(crate) fn end(&self, requests: usize) {
         self.in_process.fetch_sub(requests, Relaxed);
     }
 
     /// Pending writes.
     #[must_use]
-    pub fn outstanding(&self) -> usize {
+    pub(crate) fn outstanding(&self) -> usize {
         self.in_process.load(Relaxed)
     }
 
     /// Counts a connection refused by a limit.
-    pub fn count_rejected(&self) {
+    pub(crate) fn count_rejected(&self) {
         self.metrics.counters.connection_rejected.inc();
     }
 
@@ -245,27 +245,27 @@ impl ServerStats {
     }
 
     /// Counts an expired session.
-    pub fn count_expired_session(&self) {
+    pub(crate) fn count_expired_session(&self) {
         self.metrics.counters.stale_sessions_expired.inc();
     }
 
     /// Counts a connection closed before it had a session.
-    pub fn count_sessionless_expired(&self) {
+    pub(crate) fn count_sessionless_expired(&self) {
         self.metrics.counters.sessionless_connections_expired.inc();
     }
 
     /// Counts a snapshot that was written.
-    pub fn add_snapshot(&self, took_ms: u64) {
+    pub(crate) fn add_snapshot(&self, took_ms: u64) {
         self.metrics.summaries.snapshottime.record(took_ms as i64);
     }
 
     /// Counts a snapshot that could not be written.
-    pub fn count_snapshot_error(&self) {
+    pub(crate) fn count_snapshot_error(&self) {
         self.metrics.counters.snapshot_error_count.inc();
     }
 
     /// Counts a digest mismatch.
-    pub fn count_digest_mismatch(&self) {
+    pub(crate) fn count_digest_mismatch(&self) {
         self.metrics.counters.digest_mismatches_count.inc();
     }
 }

@@ -48,7 +48,7 @@ impl ConnectionTable {
 
     /// Allocates an id and adds the connection that `make` creates for it. Returns `None` if a limit is reached. A limit of 0 means
     /// unlimited.
-    pub fn add(
+    pub(crate) fn add(
         &self,
         address: IpAddr,
         per_address_max: usize,
@@ -135,13 +135,13 @@ impl ConnectionTable {
     }
 
     /// Marks the server as shutting down, so that health checks fail from now on.
-    pub fn begin_draining(&self) {
+    pub(crate) fn begin_draining(&self) {
         self.is_draining.store(true, SeqCst);
     }
 
     /// Whether [`Self::begin_draining`] was called.
     #[must_use]
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         self.is_draining.load(SeqCst)
     }
 
@@ -152,13 +152,13 @@ impl ConnectionTable {
 
     /// Number of connections.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.read().count
     }
 
     /// Whether there are no connections.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }

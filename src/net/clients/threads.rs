@@ -27,17 +27,17 @@ thread_local! {
 
 /// Asks a client event loop to run the replica on the inputs queued in its inbox.
 #[derive(Clone)]
-pub struct TurnWaker(Arc<Registration>);
+pub(crate) struct TurnWaker(Arc<Registration>);
 
 impl TurnWaker {
     /// Returns the waker of the client event loop that this thread runs, if any.
     #[must_use]
-    pub fn of_this_thread() -> Option<Self> {
+    pub(crate) fn of_this_thread() -> Option<Self> {
         TURN_WAKER.with(|waker| waker.get().cloned())
     }
 
     /// Schedules the replica to run, at the latest after the connections that are currently ready.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.0.wake();
     }
 }

@@ -33,7 +33,7 @@ const FETCHES_MAX: usize = 1024;
 const WRITE_STALL_POLL: Duration = Duration::from_millis(2);
 
 /// An inbox that can take inputs from a caller that holds a lock.
-pub trait QueueingInbox: PeerInbox {
+pub(crate) trait QueueingInbox: PeerInbox {
     /// Queues inputs without running the replica. The next [`PeerInbox::submit`] processes them, even if its own batch is empty.
     fn enqueue(&self, inputs: Vec<Input>);
 
@@ -112,7 +112,7 @@ impl LinkQueue {
 }
 
 /// Wraps the replica's inbox, and delays packets until the znodes that they need are cached.
-pub struct FetchingInbox {
+pub(crate) struct FetchingInbox {
     inbox: Arc<dyn QueueingInbox>,
     fetcher: Arc<Fetcher>,
     runtime: Handle,
@@ -124,7 +124,7 @@ pub struct FetchingInbox {
 impl FetchingInbox {
     /// Wraps `inbox`. Delayed inputs are submitted later by tasks on the current Tokio runtime.
     #[must_use]
-    pub fn new(inbox: Arc<dyn QueueingInbox>, fetcher: Arc<Fetcher>) -> Arc<Self> {
+    pub(crate) fn new(inbox: Arc<dyn QueueingInbox>, fetcher: Arc<Fetcher>) -> Arc<Self> {
         Arc::new_cyclic(|own| Self { inbox, fetcher, runtime: Handle::current(), links: Mutex::default(), own: own.clone() })
     }
 

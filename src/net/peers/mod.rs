@@ -35,20 +35,21 @@ use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-pub use self::fetching_inbox::{FetchingInbox, QueueingInbox};
+pub(crate) use self::fetching_inbox::{FetchingInbox, QueueingInbox};
 pub(crate) use check_connection::CheckedPort;
 pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
 pub use election::frame::{Notifications, notification_frame, take_notifications};
-pub use election::handshake::{ANONYMOUS, Greeting, GreetingError};
-pub use election::inquiries::{Inquiry, MemberQuestion, NoAnswer};
+pub use election::handshake::{ANONYMOUS, Greeting};
+pub(crate) use election::inquiries::{MemberQuestion, NoAnswer};
 pub use quorum::decoder::PacketDecoder;
 pub(crate) use quorum::learner_queues::QueueCapacity;
 pub use quorum::outbox::Outbox;
-pub use settings::{Addresses, PeerSettings, data_bytes_max};
+pub(crate) use settings::data_bytes_max;
+pub use settings::{Addresses, PeerSettings};
 pub(crate) use transport::host_check::HostCheck;
 pub use transport::names::{Resolver, SystemResolver};
-pub use transport::sasl::{OnRefusal, PeerSasl};
-pub use transport::tls::PeerTls;
+pub(crate) use transport::sasl::{OnRefusal, PeerSasl};
+pub(crate) use transport::tls::PeerTls;
 
 use self::election::heartbeat_repeater::HeartbeatRepeater;
 use self::election::links::ElectionLinks;
@@ -183,7 +184,7 @@ impl Peers {
     }
 
     /// Asks another member for data that an operator command needs. The future waits a short time for its answer.
-    pub fn ask(&self, member: ServerId, question: Bytes) -> impl Future<Output = Result<Bytes, NoAnswer>> + use<> {
+    pub(crate) fn ask(&self, member: ServerId, question: Bytes) -> impl Future<Output = Result<Bytes, NoAnswer>> + use<> {
         self.election.inquiries.ask(self.election.peer(member), question)
     }
 
@@ -194,12 +195,12 @@ impl Peers {
 
     /// Checks which newly connected members support [`Self::ask`], so that a member that stalls later is reported as late rather than as
     /// unsupported.
-    pub fn greet_new_links(&self) {
+    pub(crate) fn greet_new_links(&self) {
         self.election.greet_new_links();
     }
 
     /// Waits for the next question that another member sends with [`Self::ask`].
-    pub async fn next_question(&self) -> Option<MemberQuestion> {
+    pub(crate) async fn next_question(&self) -> Option<MemberQuestion> {
         self.election.inquiries.questions.lock().await.recv().await
     }
 
@@ -220,7 +221,7 @@ impl Peers {
     }
 
     /// Applies reloaded settings: the connection timeouts and the observer queue limit.
-    pub fn set_limits(&self, settings: &PeerSettings) {
+    pub(crate) fn set_limits(&self, settings: &PeerSettings) {
         self.election.set_limits(settings);
         self.quorum.update_limits();
     }
@@ -281,7 +282,7 @@ impl Peers {
 
     /// Returns the size and limit in bytes of the output queue to the leader, or `None` if there is no connection.
     #[must_use]
-    pub fn leader_queue(&self) -> Option<(usize, usize)> {
+    pub(crate) fn leader_queue(&self) -> Option<(usize, usize)> {
         Some(self.quorum.leader()?.queue())
     }
 
@@ -294,7 +295,7 @@ impl Peers {
 
     /// The address of a learner, and the bytes in its output queue.
     #[must_use]
-    pub fn learner_link(&self, link: LinkId) -> Option<(std::net::SocketAddr, usize)> {
+    pub(crate) fn learner_link(&self, link: LinkId) -> Option<(std::net::SocketAddr, usize)> {
         self.quorum.learner(link)?.peer()
     }
 

@@ -118,7 +118,7 @@ impl PeerSettings {
 
 /// Returns the payload size limit for packets from members: [`MEMBER_PACKET_DATA_BYTES_MIN`], or more if `jute.maxbuffer` requires it.
 #[must_use]
-pub fn data_bytes_max(limits: &LimitSettings) -> usize {
+pub(crate) fn data_bytes_max(limits: &LimitSettings) -> usize {
     record_bytes_max(limits).max(MEMBER_PACKET_DATA_BYTES_MIN)
 }
 

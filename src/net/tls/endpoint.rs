@@ -33,7 +33,7 @@ pub enum Incoming {
 
 /// The key store, trust store and settings configured by either `ssl.*` or `ssl.quorum.*`.
 #[derive(Debug)]
-pub struct TlsEndpoint {
+pub(crate) struct TlsEndpoint {
     stores: Arc<Tls>,
     detection_timeout: Duration,
     /// Whether the certificate of a connecting host must name that host.
@@ -43,7 +43,7 @@ pub struct TlsEndpoint {
 impl TlsEndpoint {
     /// An endpoint that uses what `stores` holds at the time of each handshake.
     #[must_use]
-    pub fn new(stores: Arc<Tls>, settings: &SslSettings) -> Self {
+    pub(crate) fn new(stores: Arc<Tls>, settings: &SslSettings) -> Self {
         Self {
             stores,
             detection_timeout: Duration::from_millis(settings.detection_timeout_ms.into()),

@@ -5,5 +5,6 @@ mod handshake;
 mod message_ends;
 mod session;
 
-pub use endpoint::{Incoming, TlsEndpoint};
+pub use endpoint::Incoming;
+pub(crate) use endpoint::TlsEndpoint;
 pub(super) use session::{Decrypter, RecordWriter, Session};

@@ -16,7 +16,7 @@ use crate::zab::Configuration;
 /// Maximum size in bytes of the static configuration file, usually `zoo.cfg`.
 const FILE_BYTES_MAX: usize = 1 << 20;
 
-pub struct ConfigFiles {
+pub(crate) struct ConfigFiles {
     fs: Arc<dyn FileSystem>,
     /// The absolute path of the static configuration file, usually `zoo.cfg`.
     file: PathBuf,
@@ -26,13 +26,13 @@ pub struct ConfigFiles {
 impl ConfigFiles {
     /// `file` is the static configuration file, usually `zoo.cfg`.
     #[must_use]
-    pub fn new(fs: Arc<dyn FileSystem>, file: &Path, server_id: ServerId) -> Self {
+    pub(crate) fn new(fs: Arc<dyn FileSystem>, file: &Path, server_id: ServerId) -> Self {
         Self { fs, file: std::path::absolute(file).unwrap_or_else(|_| file.to_path_buf()), server_id }
     }
 
     /// Removes `dynamic.next`, which ZooKeeper would apply even if it is stale. This is safe at startup too, because a pending
     /// reconfiguration is recovered from the txn log.
-    pub fn forget_proposed(&self) {
+    pub(crate) fn forget_proposed(&self) {
         let next = self.beside("dynamic.next");
         if self.fs.exists(&next).unwrap_or(false) {
             let _ = self.fs.remove(&next).and_then(|()| self.fs.sync_dir(next.parent().unwrap_or(&next)));
@@ -40,13 +40,13 @@ impl ConfigFiles {
     }
 
     /// Writes the file of a proposed configuration.
-    pub fn propose(&self, next: &Configuration) {
+    pub(crate) fn propose(&self, next: &Configuration) {
         let written = whole_file::write(self.fs.as_ref(), &self.beside("dynamic.next"), lines(next, true).as_bytes());
         self.report(written);
     }
 
     /// Writes the files of a committed configuration.
-    pub fn activate(&self, committed: &Configuration) {
+    pub(crate) fn activate(&self, committed: &Configuration) {
         self.report(self.try_activate(committed));
     }
 

@@ -54,7 +54,7 @@ impl HistoryReader {
 
     /// Reads the next consecutive txns after `after`, even if a snapshot would be smaller than the remaining log. This is for a learner
     /// that has already received a snapshot or part of the log, and so can continue only with the log.
-    pub fn read_on(&mut self, after: Zxid) -> Option<HistorySlice> {
+    pub(crate) fn read_on(&mut self, after: Zxid) -> Option<HistorySlice> {
         logged(after, self.try_read(after, None)).map(|read| read.slice)
     }
 

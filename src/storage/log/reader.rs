@@ -65,7 +65,7 @@ pub enum LogEntry<'a> {
 }
 
 /// A record that may be corrupt, for tools that examine corrupt files.
-pub struct RawRecord<'a> {
+pub(crate) struct RawRecord<'a> {
     /// The record's byte offset in the file.
     pub offset: u64,
     /// The payload, which may be corrupt.
@@ -81,7 +81,7 @@ pub struct RawRecord<'a> {
 }
 
 /// The next item in a log file when records with a wrong checksum are accepted.
-pub enum RawEntry<'a> {
+pub(crate) enum RawEntry<'a> {
     /// A record, whose checksum may or may not match.
     Record(RawRecord<'a>),
     /// There are no more records: the next header is zero, missing or invalid.
@@ -90,7 +90,7 @@ pub enum RawEntry<'a> {
 
 /// The header of a log file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogHeader {
+pub(crate) struct LogHeader {
     /// Version of the format.
     pub version: i32,
     /// The database id, which is 0 in all files that a server writes.
@@ -122,7 +122,7 @@ impl LogReader {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn header(&mut self) -> Result<Option<LogHeader>, StorageError> {
+    pub(crate) fn header(&mut self) -> Result<Option<LogHeader>, StorageError> {
         let bytes = self.load(0, FILE_HEADER_BYTES)?;
         let is_log = file_magic(bytes) == Some(MAGIC_LOG);
         let header = i32_at(bytes, 4).zip(i64_at(bytes, 8)).map(|(version, dbid)| LogHeader { version, dbid });
@@ -131,12 +131,12 @@ impl LogReader {
 
     /// Where the next record begins, in bytes.
     #[must_use]
-    pub fn position(&self) -> u64 {
+    pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
     /// Continues at an offset where a record begins.
-    pub fn seek(&mut self, offset: u64) {
+    pub(crate) fn seek(&mut self, offset: u64) {
         self.position = offset;
     }
 
@@ -144,7 +144,7 @@ impl LogReader {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn has_magic(&mut self) -> Result<bool, StorageError> {
+    pub(crate) fn has_magic(&mut self) -> Result<bool, StorageError> {
         Ok(file_magic(self.load(0, FILE_HEADER_BYTES)?) == Some(MAGIC_LOG))
     }
 
@@ -179,7 +179,7 @@ impl LogReader {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn read_raw(&mut self) -> Result<RawEntry<'_>, StorageError> {
+    pub(crate) fn read_raw(&mut self) -> Result<RawEntry<'_>, StorageError> {
         let offset = self.position;
         let broken = |reason| Ok(RawEntry::End(LogEnd::Broken { offset, reason }));
         let bytes = self.load(offset, RECORD_HEADER_BYTES)?;
@@ -224,7 +224,7 @@ impl LogReader {
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn find_record(&mut self, from: u64, known: Zxid) -> Result<Option<(u64, Zxid)>, StorageError> {
+    pub(crate) fn find_record(&mut self, from: u64, known: Zxid) -> Result<Option<(u64, Zxid)>, StorageError> {
         Ok(match self.search(from, known)? {
             RecordSearch::Found(offset, zxid) => Some((offset, zxid)),
             RecordSearch::Nothing | RecordSearch::TooLong => None,

@@ -25,13 +25,13 @@ const TIME_AT: usize = 20;
 
 /// Returns the timestamp that the leader gave an encoded txn, in Unix milliseconds.
 #[must_use]
-pub fn txn_time_ms(payload: &[u8]) -> i64 {
+pub(crate) fn txn_time_ms(payload: &[u8]) -> i64 {
     i64_at(payload, TIME_AT).unwrap_or(0)
 }
 
 /// Why a scan has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ScanEnd {
+pub(crate) enum ScanEnd {
     /// The visitor returned false.
     Refused,
     /// The log has no further txn yet.
@@ -42,7 +42,7 @@ pub enum ScanEnd {
 
 /// The beginning of a log file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LogStart {
+pub(crate) struct LogStart {
     /// The zxid to pass to [`LogScanner::scan`] in order to start with this file's first txn.
     pub after: Zxid,
     /// The timestamp of the file's first txn.
@@ -91,7 +91,7 @@ pub(crate) fn read_txn(fs: &dyn FileSystem, log_dir: &Path, wanted: Zxid) -> Opt
 }
 
 /// Reads the log of a data directory.
-pub struct LogScanner {
+pub(crate) struct LogScanner {
     pub(super) fs: Arc<dyn FileSystem>,
     pub(super) snap_dir: PathBuf,
     pub(super) log_dir: PathBuf,
@@ -102,7 +102,7 @@ pub struct LogScanner {
 impl LogScanner {
     /// A reader over the directories of snapshots and log.
     #[must_use]
-    pub fn new(fs: Arc<dyn FileSystem>, snap_dir: &Path, log_dir: &Path) -> Self {
+    pub(crate) fn new(fs: Arc<dyn FileSystem>, snap_dir: &Path, log_dir: &Path) -> Self {
         Self { fs, snap_dir: snap_dir.to_path_buf(), log_dir: log_dir.to_path_buf(), places: Vec::new() }
     }
 
@@ -111,7 +111,7 @@ impl LogScanner {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn scan(&mut self, after: Zxid, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<(Zxid, ScanEnd), StorageError> {
+    pub(crate) fn scan(&mut self, after: Zxid, visit: &mut dyn FnMut(Zxid, &[u8]) -> bool) -> Result<(Zxid, ScanEnd), StorageError> {
         let durable = last_marked(self.fs.as_ref(), &self.log_dir)?;
         match self.scan_from(after, self.place_of(after), visit) {
             (at, Ok(ScanEnd::Complete)) if durable > Some(at) => Ok((at, ScanEnd::Gap)),
@@ -212,7 +212,7 @@ impl LogScanner {
     ///
     /// # Errors
     /// When the directory cannot be listed, or a file not be read.
-    pub fn starts(&self, above: Zxid) -> Result<impl DoubleEndedIterator<Item = Result<LogStart, StorageError>> + '_, StorageError> {
+    pub(crate) fn starts(&self, above: Zxid) -> Result<impl DoubleEndedIterator<Item = Result<LogStart, StorageError>> + '_, StorageError> {
         let logs = list_logs(self.fs.as_ref(), &self.log_dir)?.into_iter().filter(move |(name, _)| *name > above);
         Ok(logs.filter_map(|(_, name)| match Self::start(self.fs.as_ref(), &self.log_dir.join(name)) {
             Err(error) if is_gone(&error) => None,
@@ -230,14 +230,14 @@ impl LogScanner {
     ///
     /// # Errors
     /// When the log directory cannot be listed, or a log file cannot be read.
-    pub fn behind_gap(&self, at: Zxid) -> Result<Option<LogStart>, StorageError> {
+    pub(crate) fn behind_gap(&self, at: Zxid) -> Result<Option<LogStart>, StorageError> {
         self.starts(at)?.find(|start| !matches!(start, Ok(start) if start.after <= at)).transpose()
     }
 }
 
 /// Returns the disk space that a file uses, excluding sparse regions such as the padding of a log file.
 #[must_use]
-pub fn used_bytes(path: &Path) -> u64 {
+pub(crate) fn used_bytes(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     std::fs::metadata(path).map_or(0, |data| data.len().min(data.blocks() * 512))
 }

@@ -44,9 +44,9 @@ pub struct TxnLogOptions {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitStats {
     /// Number of records.
-    pub record_count: u64,
+    pub(crate) record_count: u64,
     /// Total size of the records in the file.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
 }
 
 /// A callback that tries to free space when the disk is full.
@@ -331,7 +331,7 @@ impl TxnLog {
     ///
     /// # Errors
     /// Any I/O error. Every later call fails too.
-    pub fn sync_mark(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn sync_mark(&mut self) -> Result<(), StorageError> {
         self.check()?;
         let checkpoint = self.checkpoint_mark(Arc::clone(&self.fs).as_ref())?;
         checkpoint.map_or(Ok(()), Checkpoint::sync).or_else(|error| self.fail(error))
@@ -351,7 +351,7 @@ impl TxnLog {
     ///
     /// # Errors
     /// Any I/O error, including one from an earlier call. The pending batch may or may not be durable.
-    pub fn roll(&mut self) -> Result<CommitStats, StorageError> {
+    pub(crate) fn roll(&mut self) -> Result<CommitStats, StorageError> {
         let stats = self.commit()?;
         self.close_file()?;
         Ok(stats)
@@ -362,7 +362,7 @@ impl TxnLog {
     ///
     /// # Errors
     /// Any I/O error, including one from an earlier call. The pending batch may or may not be durable.
-    pub fn settle(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn settle(&mut self) -> Result<(), StorageError> {
         self.roll()?;
         self.mark = None;
         replace_mark(self.fs.as_ref(), &self.dir, Mark::end(self.last)).or_else(|error| self.fail(error))
@@ -372,7 +372,7 @@ impl TxnLog {
     ///
     /// # Panics
     /// When txns were appended and [`Self::settle`] was not called afterwards.
-    pub fn reset(&mut self, last: Zxid) {
+    pub(crate) fn reset(&mut self, last: Zxid) {
         assert!(self.open.is_none() && self.batch.is_empty(), "the log is settled before its files are changed");
         self.last = last;
         self.durable = last;
@@ -392,7 +392,7 @@ impl TxnLog {
     ///
     /// # Errors
     /// Any I/O error, including one from an earlier call. The pending batch may or may not be durable.
-    pub fn close(&mut self) -> Result<(), StorageError> {
+    pub(crate) fn close(&mut self) -> Result<(), StorageError> {
         self.roll()?;
         // Write no checkpoint, because another thread may still be syncing the previous one.
         self.mark.as_mut().map_or(Ok(()), MarkFile::sync).or_else(|error| self.fail(error))?;
@@ -408,13 +408,13 @@ impl TxnLog {
 
     /// The last zxid appended.
     #[must_use]
-    pub fn last_zxid(&self) -> Zxid {
+    pub(crate) fn last_zxid(&self) -> Zxid {
         self.last
     }
 
     /// Bytes of records in the current file.
     #[must_use]
-    pub fn size_bytes(&self) -> u64 {
+    pub(crate) fn size_bytes(&self) -> u64 {
         self.open.as_ref().map_or(0, |open| open.position)
     }
 

@@ -84,7 +84,7 @@ pub struct RecoveryReport {
     /// Number of bytes truncated from the end of the log because of a torn write.
     pub cut_bytes: u64,
     /// Corrupt snapshots that were skipped.
-    pub corrupt_snapshots: Vec<PathBuf>,
+    pub(crate) corrupt_snapshots: Vec<PathBuf>,
 }
 
 impl RecoveryReport {
@@ -135,7 +135,7 @@ pub(super) fn prepare(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<
 ///
 /// # Errors
 /// When durable data is missing or corrupt. The message names the file and says what to do.
-pub fn inspect(fs: &dyn FileSystem, options: &RecoveryOptions, target: &mut impl Restore) -> Result<RecoveryReport, StorageError> {
+pub(crate) fn inspect(fs: &dyn FileSystem, options: &RecoveryOptions, target: &mut impl Restore) -> Result<RecoveryReport, StorageError> {
     check_misplaced_files(fs, options)?;
     match replacement::unfinished(fs, options)? {
         Some(Replacement::Truncation(to)) => {
@@ -193,7 +193,7 @@ fn load_history(
 ///
 /// # Errors
 /// When data up to `to` is corrupt or missing.
-pub fn rebuild(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid, target: &mut impl Restore) -> Result<bool, StorageError> {
+pub(crate) fn rebuild(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid, target: &mut impl Restore) -> Result<bool, StorageError> {
     rebuild_with(fs, options, to, target, &mut RecoveryReport::default())
 }
 

@@ -24,18 +24,18 @@ pub(crate) struct WaitingNote {
 }
 
 impl WaitingNote {
-    pub fn new(problem: String, loss: Option<String>) -> Self {
+    pub(crate) fn new(problem: String, loss: Option<String>) -> Self {
         let line = loss.as_ref().map_or_else(|| problem.clone(), |loss| format!("{problem} That gives up {loss}"));
         Self { line, problem, loss }
     }
 
     /// The content of [`WAITING_LOSS_NAME`], or `None` if that file is not needed.
-    pub fn loss_record(&self) -> Option<Vec<u8>> {
+    pub(crate) fn loss_record(&self) -> Option<Vec<u8>> {
         self.loss.as_ref().and_then(|_| serde_json::to_vec(self).ok())
     }
 
     /// Returns `None` if the member has not reported that it waits.
-    pub fn read(data_dir: &Path) -> Option<Self> {
+    pub(crate) fn read(data_dir: &Path) -> Option<Self> {
         let line = waiting_line(data_dir)?;
         let record = whole_file::read(&RealFileSystem, &data_dir.join(WAITING_LOSS_NAME), RECORD_BYTES_MAX).unwrap_or_default();
         let recorded = serde_json::from_slice::<Self>(&record).ok().filter(|note| note.line == line);

@@ -28,7 +28,7 @@ pub struct ReceivedSnapshot {
 impl ReceivedSnapshot {
     /// The zxid that the leader announced for the snapshot.
     #[must_use]
-    pub fn zxid(&self) -> Zxid {
+    pub(crate) fn zxid(&self) -> Zxid {
         self.zxid
     }
 

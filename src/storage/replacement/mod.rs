@@ -76,7 +76,7 @@ pub(super) fn unfinished(fs: &dyn FileSystem, options: &RecoveryOptions) -> Resu
 ///
 /// # Errors
 /// When the directory cannot be listed.
-pub fn marker(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<String>, StorageError> {
+pub(crate) fn marker(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Option<String>, StorageError> {
     let names = fs.list(snap_dir).context("list", snap_dir)?;
     Ok(names.into_iter().find(|name| Replacement::parse(name).is_some()))
 }

@@ -19,7 +19,7 @@ use crate::storage::store_link::StoreLink;
 
 /// Result of a truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Truncation {
+pub(crate) enum Truncation {
     /// The snapshots and log now end at exactly the requested zxid.
     Done,
     /// The target zxid cannot be reached from the snapshots and the log. Nothing was changed.
@@ -32,7 +32,7 @@ pub enum Truncation {
 /// # Errors
 /// When a disk operation fails, or a file that recovery needs is corrupt. Either the whole history is still there then, or the
 /// next start completes the truncation.
-pub fn truncate_and_rebuild(
+pub(crate) fn truncate_and_rebuild(
     fs: &dyn FileSystem,
     options: &RecoveryOptions,
     to: Zxid,
@@ -48,7 +48,7 @@ pub fn truncate_and_rebuild(
 /// # Errors
 /// When a disk operation fails, or a file that recovery needs is corrupt. Either nothing was removed, or the next startup completes the
 /// truncation.
-pub fn truncate(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid) -> Result<Truncation, StorageError> {
+pub(crate) fn truncate(fs: &dyn FileSystem, options: &RecoveryOptions, to: Zxid) -> Result<Truncation, StorageError> {
     // The base snapshot is not verified: only the next startup reads it, and truncation does not modify it.
     let base = list_snapshots(fs, &options.snap_dir)?.into_iter().map(|snapshot| snapshot.zxid).find(|zxid| *zxid <= to);
     let reached = match base {

@@ -25,7 +25,7 @@ pub enum Compression {
 impl Compression {
     /// The suffix of the file name.
     #[must_use]
-    pub fn suffix(self) -> &'static str {
+    pub(crate) fn suffix(self) -> &'static str {
         match self {
             Self::None => "",
             Self::Gzip => ".gz",
@@ -38,7 +38,7 @@ impl Compression {
 ///
 /// # Errors
 /// When the file cannot be read.
-pub fn compression_of(fs: &dyn FileSystem, path: &Path) -> Result<Compression, StorageError> {
+pub(crate) fn compression_of(fs: &dyn FileSystem, path: &Path) -> Result<Compression, StorageError> {
     let mut head = [0; XERIAL_MAGIC.len()];
     let read = fs.open(path).context("open", path)?.read_at(&mut head, 0).context("read", path)?;
     let of_name = || match path.extension().and_then(|extension| extension.to_str()) {

@@ -13,7 +13,7 @@ use crate::storage::layout::FILE_HEADER_BYTES;
 ///
 /// # Errors
 /// When the original is corrupt, or a file cannot be read or written. There is no copy then.
-pub fn copy_snapshot(
+pub(crate) fn copy_snapshot(
     fs: &dyn FileSystem,
     path: &Path,
     compression: Compression,

@@ -178,7 +178,7 @@ impl Drop for SnapshotWriter {
 }
 
 /// One ACL entry of a snapshot: permissions, scheme, id.
-pub type SnapshotAclEntry = (i32, Option<String>, Option<String>);
+pub(crate) type SnapshotAclEntry = (i32, Option<String>, Option<String>);
 
 /// Receives the content of a snapshot, in the order of the file.
 pub trait SnapshotVisitor {

@@ -20,7 +20,7 @@ use crate::tree::stat::{OwnerKind, OwnerRules};
 use crate::tree::store::{NewNode, NodeId, ROOT, Store};
 
 /// Memory of a cached znode besides its last name and its data, bytes.
-pub const CACHED_ZNODE_BYTES: usize = 176;
+pub(crate) const CACHED_ZNODE_BYTES: usize = 176;
 
 /// Eviction examines one znode per this many bytes added to the cache. That keeps each call short, and the cache exceeds its size by less
 /// than 10% even if every znode was recently used.
@@ -64,23 +64,23 @@ pub(in crate::tree) struct DiskState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFigures {
     /// Znodes in the cache.
-    pub cached_znodes: u64,
+    pub(crate) cached_znodes: u64,
     /// The memory used by cached znodes.
-    pub cache_bytes: u64,
+    pub(crate) cache_bytes: u64,
     /// The number of changed and deleted znodes that are not yet written to the storage engine.
-    pub layer_znodes: u64,
+    pub(crate) layer_znodes: u64,
     /// The memory used by changes that are not yet written to the engine.
-    pub layer_bytes: u64,
+    pub(crate) layer_bytes: u64,
     /// Look-ups under the tree's lock that may have read the disk.
-    pub waits: u64,
+    pub(crate) waits: u64,
     /// Znodes that fetches brought into the cache.
-    pub fetched_znodes: u64,
+    pub(crate) fetched_znodes: u64,
     /// Znodes that left the cache.
-    pub evictions: u64,
+    pub(crate) evictions: u64,
     /// The number of open point-in-time views, for which the storage engine must retain old values.
-    pub open_views: u64,
+    pub(crate) open_views: u64,
     /// Quotas whose usage is still to be counted.
-    pub uncounted_quotas: u64,
+    pub(crate) uncounted_quotas: u64,
     /// The last txn in the engine, flushed or not.
     pub written_zxid: Zxid,
 }
@@ -175,7 +175,7 @@ impl DataTree {
 
     /// The engine; `None` for the memory store.
     #[must_use]
-    pub fn engine(&self) -> Option<&Arc<dyn Engine>> {
+    pub(crate) fn engine(&self) -> Option<&Arc<dyn Engine>> {
         self.disk.as_ref().map(|disk| &disk.engine)
     }
 

@@ -71,13 +71,13 @@ pub struct Fetch {
 impl Fetch {
     /// Whether nothing is to be fetched.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.wants.is_empty()
     }
 
     /// The number of requested lookups.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.wants.len()
     }
 
@@ -86,7 +86,7 @@ impl Fetch {
     }
 
     /// Adds the lookups of a later fetch to this fetch. Neither fetch may have run yet.
-    pub fn append(&mut self, mut later: Self) {
+    pub(crate) fn append(&mut self, mut later: Self) {
         match &later.source {
             Some(source) if self.is_for(&source.identity) => {
                 self.wants.append(&mut later.wants);
@@ -99,7 +99,7 @@ impl Fetch {
 
     /// Splits a fetch that has not run yet into at most `parts` fetches, each for a range of adjacent keys.
     #[must_use]
-    pub fn split(mut self, parts: usize) -> Vec<Self> {
+    pub(crate) fn split(mut self, parts: usize) -> Vec<Self> {
         self.wants.sort_unstable();
         self.wants.dedup();
         let size = self.wants.len().div_ceil(parts.max(1));
@@ -134,7 +134,7 @@ impl Fetch {
     }
 
     /// Takes a slice of the results that is small enough to cache under a brief write lock. Returns `None` when nothing is left.
-    pub fn take_slice(&mut self) -> Option<Self> {
+    pub(crate) fn take_slice(&mut self) -> Option<Self> {
         let mut slice = Self { source: self.source.clone(), ..Self::default() };
         match self.znodes.len() {
             0 => slice.data.push(self.data.pop()?),
@@ -221,7 +221,7 @@ impl DataTree {
 
     /// Like [`Self::need`], for the next sequential name. That name can exist only if a child's number is ahead of the parent's counter.
     /// Creates in flight have adjacent keys, so the same engine blocks cover them.
-    pub fn need_for_sequential(&self, prefix: &str, fetch: &mut Fetch) {
+    pub(crate) fn need_for_sequential(&self, prefix: &str, fetch: &mut Fetch) {
         if let (Some(disk), Some(parent)) = (&self.disk, self.store.find(path::event_parent(prefix)))
             && disk.slots[parent].has(CacheFlags::NUMBERED_AHEAD)
         {
@@ -230,7 +230,7 @@ impl DataTree {
     }
 
     /// Adds the uncached znodes that applying this txn requires to the fetch.
-    pub fn need_for_txn(&self, txn: &Txn<'_>, fetch: &mut Fetch) {
+    pub(crate) fn need_for_txn(&self, txn: &Txn<'_>, fetch: &mut Fetch) {
         self.need_for_body(&txn.body, fetch);
     }
 

@@ -41,7 +41,7 @@ impl DataTree {
 }
 
 /// A count of descendants in steps, level by level.
-pub struct DescendantCount {
+pub(crate) struct DescendantCount {
     path: String,
     level: u32,
     /// The first key of the next step, within a level.
@@ -53,12 +53,12 @@ pub struct DescendantCount {
 impl DescendantCount {
     /// Starts counting the descendants of `path`.
     #[must_use]
-    pub fn new(path: &str) -> Self {
+    pub(crate) fn new(path: &str) -> Self {
         Self { path: path::canonical(path).to_owned(), level: 1, from: None, goes_deeper: false, count: 0 }
     }
 
     /// Reads up to `most` znodes. Returns the number when it is complete.
-    pub fn step(&mut self, tree: &FrozenTree, most: usize) -> Option<u64> {
+    pub(crate) fn step(&mut self, tree: &FrozenTree, most: usize) -> Option<u64> {
         let [first, to] = layout::level_range(&self.path, self.level);
         let end = self.count + most as u64;
         tree.scan_znodes(&self.from.take().unwrap_or(first), &to, &mut |path, record| {
@@ -124,14 +124,14 @@ impl FrozenTree {
 
     /// The znode at a path.
     #[must_use]
-    pub fn znode(&self, path: &str) -> Option<ZnodeRecord<'static>> {
+    pub(crate) fn znode(&self, path: &str) -> Option<ZnodeRecord<'static>> {
         let key = path_key(ZNODE, path::canonical(path));
         Some(layout::znode_entry(&*self.engine, &key, &self.get(&key)?).1.into_owned())
     }
 
     /// The ACL of one of its znodes.
     #[must_use]
-    pub fn acl(&self, id: AclId) -> Arc<AclList> {
+    pub(crate) fn acl(&self, id: AclId) -> Arc<AclList> {
         if id == AclId::OPEN {
             return AclTable::default().list(id);
         }
@@ -140,7 +140,7 @@ impl FrozenTree {
     }
 
     /// Visits the children of a znode whose names come after `after`, each with its name, in the order of their bytes.
-    pub fn children(&self, path: &str, after: Option<&str>, visit: VisitZnode<'_>) {
+    pub(crate) fn children(&self, path: &str, after: Option<&str>, visit: VisitZnode<'_>) {
         let path = path::canonical(path);
         let [mut from, to] = layout::level_range(path, 1);
         from.extend(after.into_iter().flat_map(|name| name.bytes().chain([0])));
@@ -148,20 +148,20 @@ impl FrozenTree {
     }
 
     /// Visits the descendants of a znode that are `levels` below it and come after the path `after`, each with its path.
-    pub fn level(&self, path: &str, levels: u32, after: Option<&str>, visit: VisitZnode<'_>) {
+    pub(crate) fn level(&self, path: &str, levels: u32, after: Option<&str>, visit: VisitZnode<'_>) {
         let [first, to] = layout::level_range(path::canonical(path), levels);
         self.scan_znodes(&after.map_or(first, key_behind), &to, visit);
     }
 
     /// Visits the znodes that come after the path `after`, each with its path, level by level. The root's path is "".
-    pub fn znodes(&self, after: Option<&str>, visit: VisitZnode<'_>) {
+    pub(crate) fn znodes(&self, after: Option<&str>, visit: VisitZnode<'_>) {
         let from = after.map_or_else(|| vec![ZNODE], key_behind);
         self.scan_znodes(&from, &[ZNODE + 1], visit);
     }
 
     /// The data of a znode that was visited; `None` is null.
     #[must_use]
-    pub fn data<'a>(&self, path: &str, record: &'a ZnodeRecord<'_>) -> Option<Cow<'a, [u8]>> {
+    pub(crate) fn data<'a>(&self, path: &str, record: &'a ZnodeRecord<'_>) -> Option<Cow<'a, [u8]>> {
         if !record.is_apart() {
             return record.data.as_deref().map(Cow::Borrowed);
         }
@@ -171,7 +171,7 @@ impl FrozenTree {
 
     /// Number of descendants.
     #[must_use]
-    pub fn descendant_count(&self, path: &str) -> u64 {
+    pub(crate) fn descendant_count(&self, path: &str) -> u64 {
         if path::canonical(path).is_empty() { self.head.znodes - 1 } else { self.descendants_size(path).0 as u64 }
     }
 
@@ -194,7 +194,7 @@ impl FrozenTree {
 
     /// Returns up to `most` containers and TTL znodes that may be due for removal, like [`DataTree::reapable`].
     #[must_use]
-    pub fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
+    pub(crate) fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
         let mut due = Vec::new();
         let mut path_bytes = 0;
         // Containers and TTL znodes have negative owner values.

@@ -6,7 +6,7 @@ use super::layout::{put_numbers, take_numbers};
 use crate::ids::Zxid;
 
 /// The version of Paddock's formats in which keys and values were last changed.
-pub const FORMAT_VERSION: u64 = 2;
+pub(crate) const FORMAT_VERSION: u64 = 2;
 
 const KEY: &[u8] = b"m";
 
@@ -18,13 +18,13 @@ pub struct Head {
     /// The digest of the tree, also where digests are off.
     pub digest: u64,
     /// Number of znodes, the root included.
-    pub znodes: u64,
+    pub(crate) znodes: u64,
     /// Bytes of all paths and data.
-    pub data_size: u64,
+    pub(crate) data_size: u64,
     /// The store was loaded from a snapshot that may contain effects of later txns.
-    pub is_fuzzy: bool,
+    pub(crate) is_fuzzy: bool,
     /// The last txn before the newest epoch, if it is known.
-    pub epoch_began: Option<Zxid>,
+    pub(crate) epoch_began: Option<Zxid>,
 }
 
 /// Why an engine holds no usable store.
@@ -54,7 +54,7 @@ impl Head {
     ///
     /// # Errors
     /// As [`Self::read`].
-    pub fn read_durable(engine: &dyn Engine) -> Result<Self, HeadError> {
+    pub(crate) fn read_durable(engine: &dyn Engine) -> Result<Self, HeadError> {
         Self::decode(&engine.get_durable(KEY).ok_or(HeadError::Missing)?)
     }
 

@@ -234,7 +234,7 @@ impl DiskState {
 
 impl DataTree {
     /// Sets whether every applied txn is committed. If so, writes the buffered changes to the storage engine.
-    pub fn set_committed(&mut self, is_committed: bool) {
+    pub(crate) fn set_committed(&mut self, is_committed: bool) {
         if let Some(disk) = &mut self.disk {
             disk.is_committed = is_committed;
             disk.is_throttled = false;
@@ -244,19 +244,19 @@ impl DataTree {
 
     /// Whether every applied txn of a disk store is committed.
     #[must_use]
-    pub fn is_committed(&self) -> bool {
+    pub(crate) fn is_committed(&self) -> bool {
         self.disk.as_ref().is_some_and(|disk| disk.is_committed)
     }
 
     /// The memory limit for each stage of synchronizing with the leader: an eighth of the znode cache. `None` for the memory store.
     #[must_use]
-    pub fn catch_up_bytes_max(&self) -> Option<usize> {
+    pub(crate) fn catch_up_bytes_max(&self) -> Option<usize> {
         self.disk.as_ref().map(|disk| (disk.bytes_max / 8).max(CATCH_UP_BYTES_MIN))
     }
 
     /// Whether the write buffer holds uncommitted changes and is too large to wait for their commit.
     #[must_use]
-    pub fn has_large_uncommitted_layer(&self) -> bool {
+    pub(crate) fn has_large_uncommitted_layer(&self) -> bool {
         let Some(disk) = &self.disk else { return false };
         let Some(bytes_max) = self.catch_up_bytes_max() else { return false };
         !disk.is_committed && disk.layer.bytes > bytes_max.min(UNCOMMITTED_BYTES_MAX)
@@ -264,7 +264,7 @@ impl DataTree {
 
     /// Writes the uncommitted changes to the storage engine if they are too large to keep buffered. Their txns must already be logged.
     /// Returns false if the engine refused the write.
-    pub fn write_uncommitted_layer(&mut self) -> bool {
+    pub(crate) fn write_uncommitted_layer(&mut self) -> bool {
         !self.has_large_uncommitted_layer() || self.offer_layer()
     }
 
@@ -276,7 +276,7 @@ impl DataTree {
 
     /// The size of the buffered changes if the storage engine refused to write them, and otherwise 0.
     #[must_use]
-    pub fn refused_bytes(&self) -> usize {
+    pub(crate) fn refused_bytes(&self) -> usize {
         self.disk.as_ref().filter(|disk| disk.is_throttled).map_or(0, |disk| disk.layer.bytes)
     }
 

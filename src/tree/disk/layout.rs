@@ -148,7 +148,7 @@ pub(super) fn is_numbered_ahead(name: &str, parent_cversion: i32) -> bool {
 
 /// A znode as the engine holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ZnodeRecord<'a> {
+pub(crate) struct ZnodeRecord<'a> {
     /// The stored stat.
     pub stat: StatFields,
     /// The interned ACL.

@@ -54,7 +54,7 @@ impl Loader {
     }
 
     /// Adds an ACL from the snapshot. All ACLs precede the znodes.
-    pub fn acl(&mut self, id: AclId, entries: Vec<AclEntry>) {
+    pub(crate) fn acl(&mut self, id: AclId, entries: Vec<AclEntry>) {
         self.acls.put(id.0, entries);
     }
 

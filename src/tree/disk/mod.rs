@@ -25,13 +25,15 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-pub use cache::{CACHED_ZNODE_BYTES, DiskFigures};
+pub(crate) use cache::CACHED_ZNODE_BYTES;
+#[cfg(test)]
+pub(crate) use cache::DiskFigures;
 pub(super) use cache::{DiskState, is_config_or_quota};
 pub use fetch::{Fetch, Need};
-pub use frozen::{DescendantCount, FrozenTree};
-pub use head::{FORMAT_VERSION, Head, HeadError};
-pub use layout::ZnodeRecord;
+pub(crate) use frozen::{DescendantCount, FrozenTree};
+pub use head::Head;
+pub(crate) use head::{FORMAT_VERSION, HeadError};
+pub(crate) use layout::ZnodeRecord;
 pub use loader::Loader;
 pub(crate) use long_lists::CACHED_CHILDREN_MAX;
 pub use open::DiskOptions;
-pub use quota_count::QuotaCount;

@@ -14,7 +14,7 @@ const LOADED_ZNODES_MAX: usize = 256;
 const CACHED_ZNODES_MAX: usize = 100_000;
 
 /// The count of one subtree.
-pub struct QuotaCount {
+pub(crate) struct QuotaCount {
     tree: FrozenTree,
     identity: Arc<()>,
     path: String,
@@ -23,7 +23,7 @@ pub struct QuotaCount {
 
 impl QuotaCount {
     /// Reads the subtree. The caller holds no lock.
-    pub fn run(&mut self) {
+    pub(crate) fn run(&mut self) {
         self.descendants = Some(self.tree.descendants_size(&self.path));
     }
 }
@@ -47,7 +47,7 @@ impl DataTree {
     }
 
     /// Starts the next queued count. The previous count must have finished or been dropped.
-    pub fn begin_count(&mut self) -> Option<QuotaCount> {
+    pub(crate) fn begin_count(&mut self) -> Option<QuotaCount> {
         if let Some(dropped) = self.disk.as_mut()?.counting.take() {
             self.subtree_sizes.remove(&dropped);
         }
@@ -64,7 +64,7 @@ impl DataTree {
     }
 
     /// Takes the result of a count, unless its subtree was deleted or the tree replaced.
-    pub fn end_count(&mut self, count: QuotaCount) {
+    pub(crate) fn end_count(&mut self, count: QuotaCount) {
         let Some(disk) = self.disk.as_mut().filter(|disk| Arc::ptr_eq(&disk.identity, &count.identity)) else { return };
         let Some((znodes, bytes)) = count.descendants else { return };
         if let Some(size) = disk.counting.take().and_then(|id| self.subtree_sizes.get_mut(&id)) {

@@ -80,9 +80,9 @@ pub struct StartFindings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LossEstimate {
     /// This server's last readable txn.
-    pub own: Zxid,
+    pub(crate) own: Zxid,
     /// The reachable voter with the most recent data, and that voter's last txn.
-    pub best: Option<(ServerId, Zxid)>,
+    pub(crate) best: Option<(ServerId, Zxid)>,
     /// A voter that has later txns after a corrupt part of its files, and the last of those txns.
     pub hidden: Option<(ServerId, Zxid)>,
 }

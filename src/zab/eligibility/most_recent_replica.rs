@@ -26,7 +26,7 @@ pub struct ReadableCopy {
 
 impl ReadableCopy {
     /// Stands for the last zxid after a corrupt record if the files do not reveal which txns follow that record.
-    pub const UNKNOWN: Zxid = Zxid(i64::MAX);
+    pub(crate) const UNKNOWN: Zxid = Zxid(i64::MAX);
 
     /// Describes a gapless history up to `last`, whose txn is `payload` if the log has it. `hidden` is the last txn that may exist after
     /// the corruption, or 0. `has_data` is true if clients have ever changed the tree.

@@ -26,11 +26,11 @@ pub struct RestoreRecord {
     /// The last zxid and the digest of the restored tree.
     pub data: TreeDigest,
     /// The member's `currentEpoch` after the restore.
-    pub current_epoch: Epoch,
+    pub(crate) current_epoch: Epoch,
     /// When the member was restored.
-    pub restored_ms: i64,
+    pub(crate) restored_ms: i64,
     /// When the member joined a leader whose history starts from this restore.
-    pub started_ms: Option<i64>,
+    pub(crate) started_ms: Option<i64>,
     /// The operator has shown that the restore may discard the later txns of other voters.
     pub is_rollback: bool,
     /// The first of [`Self::newer_voters`]. A forced recovery waits for this voter.
@@ -48,13 +48,13 @@ impl RestoreRecord {
     }
 
     /// The voters that are known to have later txns. They are stored, so that no restart ends the wait for consent.
-    pub fn newer_voters(&self) -> impl Iterator<Item = ServerId> + use<> {
+    pub(crate) fn newer_voters(&self) -> impl Iterator<Item = ServerId> + use<> {
         self.newer_voter.into_iter().chain(self.further_newer_voters.into_iter().flatten())
     }
 
     /// This record with other newer voters. It keeps the first eight that are distinct.
     #[must_use]
-    pub fn with_newer_voters(self, voters: impl IntoIterator<Item = ServerId>) -> Self {
+    pub(crate) fn with_newer_voters(self, voters: impl IntoIterator<Item = ServerId>) -> Self {
         let mut seen = BTreeSet::new();
         let mut distinct = voters.into_iter().filter(|&voter| seen.insert(voter)).fuse();
         let newer_voter = distinct.next();
@@ -64,7 +64,7 @@ impl RestoreRecord {
     /// Whether a member with this history has not synchronized since the restore. The answer must follow from the data, because ZooKeeper
     /// and older releases synchronize without updating the record.
     #[must_use]
-    pub fn is_pending(&self, last: Zxid, current_epoch: Epoch) -> bool {
+    pub(crate) fn is_pending(&self, last: Zxid, current_epoch: Epoch) -> bool {
         last == self.data.zxid && current_epoch.max(last.epoch()) == self.current_epoch
     }
 

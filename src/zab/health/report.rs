@@ -9,7 +9,7 @@ const STALLED_INTERVALS: i64 = 3;
 
 /// The health measurements of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemberHealth {
+pub(crate) struct MemberHealth {
     /// The member.
     pub id: ServerId,
     /// How long the member's current disk operation has been blocked.
@@ -43,7 +43,7 @@ pub enum HealthFault {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EnsembleHealth {
     /// This server, followed by the peers that have reported recently.
-    pub members: Vec<MemberHealth>,
+    pub(crate) members: Vec<MemberHealth>,
     /// Each detected problem, with the affected member.
     pub health_faults: Vec<(ServerId, HealthFault)>,
 }

@@ -62,11 +62,11 @@ pub struct LearnerCounts {
     /// Connected servers that have introduced themselves.
     pub learners: usize,
     /// Synchronized followers, whether or not they vote.
-    pub synced_followers: usize,
+    pub(crate) synced_followers: usize,
     /// Synchronized followers that do not vote.
-    pub synced_non_voting_followers: usize,
+    pub(crate) synced_non_voting_followers: usize,
     /// Synchronized observers.
-    pub synced_observers: usize,
+    pub(crate) synced_observers: usize,
 }
 
 /// The state of the leader role. [`Leader::check`] asserts its invariants.

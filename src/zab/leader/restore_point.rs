@@ -9,7 +9,7 @@ const COUNTER: u32 = 0xffff_0000;
 
 /// The leader's epoch and configuration, which must not change between preparing a snapshot restore and carrying it out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RestorePoint {
+pub(crate) struct RestorePoint {
     pub(crate) epoch: Epoch,
     is_standalone: bool,
     /// The members.
@@ -30,7 +30,7 @@ impl RestorePoint {
 
     /// The zxid for a restored snapshot from epoch `of_snapshot`. A standalone server starts a new epoch, and a leader stays in its own.
     #[must_use]
-    pub fn zxid(&self, of_snapshot: Epoch) -> Zxid {
+    pub(crate) fn zxid(&self, of_snapshot: Epoch) -> Zxid {
         if self.is_standalone { self.epoch.max(of_snapshot).next().zxid() } else { Zxid::new(self.epoch, COUNTER) }
     }
 }

@@ -6,7 +6,7 @@ use crate::zab::input::LinkId;
 
 /// The replication progress of one learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LearnerProgress {
+pub(crate) struct LearnerProgress {
     /// The learner.
     pub sid: ServerId,
     /// The learner's connection.

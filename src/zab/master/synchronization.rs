@@ -8,7 +8,7 @@ use crate::zab::history::History;
 
 /// How a learner is synchronized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plan {
+pub(crate) enum Plan {
     /// DIFF from memory. The learner's history is a prefix of the leader's.
     Diff {
         /// The last txn that learner and leader share.
@@ -34,7 +34,7 @@ pub enum Plan {
 
 /// The state of a leader or observer master that determines how it can synchronize a learner.
 #[derive(Clone, Copy, Debug)]
-pub struct Offer<'a> {
+pub(crate) struct Offer<'a> {
     /// The master's history. Delivered txns count as committed, and a new leader delivers its whole log.
     pub history: &'a History,
     /// The epoch of this leadership.
@@ -54,7 +54,7 @@ pub struct Offer<'a> {
 /// A ZooKeeper learner gets SNAP instead of TRUNC, because its truncation is inexact: it keeps one txn too many if its log lacks the target
 /// zxid, and reloads snapshots that are newer than the target (docs/protocol/quorum.md §14.3: 1549, 4837, U1).
 #[must_use]
-pub fn choose(peer: Zxid, is_paddock: bool, offer: &Offer<'_>) -> Plan {
+pub(crate) fn choose(peer: Zxid, is_paddock: bool, offer: &Offer<'_>) -> Plan {
     let history = offer.history;
     let common = history.at_or_below(peer);
     // Even `forceSnapshotSync` must not erase a learner's outstanding proposals, because its ACKs may already count toward a commit.

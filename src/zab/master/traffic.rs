@@ -9,7 +9,7 @@ use crate::zab::wire::packet::{Packet, SessionPacketKind};
 
 /// Packet counters of one learner, used only for reporting.
 #[derive(Clone, Debug, Default)]
-pub struct PacketCounts {
+pub(crate) struct PacketCounts {
     /// Packets received from the learner.
     pub received: u64,
     /// Packets sent to the learner.
@@ -27,7 +27,7 @@ impl PacketCounts {
 
 /// Traffic statistics of one synchronized observer, kept by its leader or observer master.
 #[derive(Clone, Debug)]
-pub struct ObserverTraffic {
+pub(crate) struct ObserverTraffic {
     /// The observer's connection.
     pub link: LinkId,
     /// The observer's server id.

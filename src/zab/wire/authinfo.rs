@@ -12,7 +12,7 @@ pub struct AuthInfo(Bytes);
 impl AuthInfo {
     /// No identities.
     #[must_use]
-    pub fn none() -> Self {
+    pub(crate) fn none() -> Self {
         Self(Bytes::from_static(&[0; 4]))
     }
 
@@ -53,12 +53,12 @@ impl AuthInfo {
 
     /// Copies the bytes into their own allocation, so that they do not keep a whole receive buffer alive.
     #[must_use]
-    pub fn detached(&self) -> Self {
+    pub(crate) fn detached(&self) -> Self {
         Self(Bytes::copy_from_slice(&self.0))
     }
 
     /// Decodes the (scheme, id) pairs. A null string becomes an empty one.
-    pub fn ids(&self) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
+    pub(crate) fn ids(&self) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
         let mut reader = Reader::new(&self.0);
         let count = reader.read_int().unwrap_or(0);
         (0..count).map_while(move |_| {

@@ -179,7 +179,7 @@ pub struct Signal {
     /// The content.
     pub message: Message,
     /// The epoch of the leader.
-    pub epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// The election round of the vote that follows. It replaces the stamp, also where the receiver ignores the stamp.
     pub(in crate::zab) vote_round: Option<i64>,
 }
@@ -200,7 +200,7 @@ impl Signal {
 
     /// Encodes the signal as a frame for the election port.
     #[must_use]
-    pub fn encode(&self) -> [u8; SIGNAL_BYTES] {
+    pub(crate) fn encode(&self) -> [u8; SIGNAL_BYTES] {
         let fields = self.message.encode(self.epoch);
         SignalFields { stamp: self.vote_round.unwrap_or(fields.stamp), ..fields }.encode()
     }

@@ -8,7 +8,7 @@ use crate::ids::{Epoch, ServerId, Zxid};
 /// The version of the notification format that ZooKeeper has used since 3.5.
 pub const NOTIFICATION_VERSION: i32 = 2;
 /// Maximum length of a configuration text, bytes. The frame of the election port allows no more.
-pub const CONFIG_BYTES_MAX: usize = 512 << 10;
+pub(crate) const CONFIG_BYTES_MAX: usize = 512 << 10;
 
 /// The size of a notification before ZooKeeper 3.4.6, which ends after the election epoch.
 const SHORT_BYTES: usize = 28;
@@ -48,7 +48,7 @@ pub struct Vote {
 
 impl Vote {
     /// The vote of a server that does not vote: all fields have their minimum.
-    pub const NONE: Self = Self { leader: ServerId(i64::MIN), zxid: Zxid(i64::MIN), peer_epoch: Epoch(i64::MIN) };
+    pub(crate) const NONE: Self = Self { leader: ServerId(i64::MIN), zxid: Zxid(i64::MIN), peer_epoch: Epoch(i64::MIN) };
 }
 
 /// A vote message on the election port.

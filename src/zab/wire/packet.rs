@@ -15,7 +15,7 @@ use crate::proto::records::quorum::LearnerInfo;
 use crate::spliced::Spliced;
 
 /// The version of the quorum protocol, the same in both directions since 3.4.
-pub const PROTOCOL_VERSION: i32 = 0x1_0000;
+pub(crate) const PROTOCOL_VERSION: i32 = 0x1_0000;
 
 /// Identifies a Paddock server, which supports cumulative ACKs and COMMITs and exact truncation. The mark follows the fixed part of the
 /// LEARNERINFO and LEADERINFO data, where ZooKeeper ignores it.
@@ -247,7 +247,7 @@ pub enum PacketError {
 ///
 /// # Errors
 /// When the packet is malformed, or larger than `data_bytes_max` allows.
-pub fn packet_length(buffer: &[u8], data_bytes_max: usize) -> Result<Option<usize>, PacketError> {
+pub(crate) fn packet_length(buffer: &[u8], data_bytes_max: usize) -> Result<Option<usize>, PacketError> {
     let Some(type_code) = int_at(buffer, 0) else { return Ok(None) };
     let Some(size) = int_at(buffer, HEAD_BYTES - 4) else { return Ok(None) };
     if size < -1 || i64::from(size) > data_bytes_max as i64 {
@@ -279,7 +279,7 @@ impl Packet {
     ///
     /// # Errors
     /// When the bytes are not one packet of a known layout.
-    pub fn decode(mut frame: Bytes) -> Result<Self, PacketError> {
+    pub(crate) fn decode(mut frame: Bytes) -> Result<Self, PacketError> {
         let mut reader = Reader::new(&frame);
         let type_code = reader.read_int()?;
         let zxid = Zxid(reader.read_long()?);

@@ -24,9 +24,9 @@ pub struct Difference {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DigestRejection {
     /// The learner's digest.
-    pub digest: TreeDigest,
+    pub(crate) digest: TreeDigest,
     /// The learner's tree also contradicts the digest in its own log.
-    pub is_suspect: bool,
+    pub(crate) is_suspect: bool,
 }
 
 /// A voter's report of how much data it still has after data loss or divergence.
@@ -73,9 +73,9 @@ pub struct Lineage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TreeMemoryLimit {
     /// The limit, which is always positive.
-    pub bytes: i64,
+    pub(crate) bytes: i64,
     /// Whether the server stores its tree on disk, so that only a part of the tree takes memory.
-    pub on_disk: bool,
+    pub(crate) on_disk: bool,
 }
 
 impl TreeMemoryLimit {
@@ -110,11 +110,11 @@ pub enum MoveCause {
 
 impl MoveCause {
     /// All causes, in the order of their numbers.
-    pub const ALL: [Self; 7] = [Self::Operator, Self::Stop, Self::Disk, Self::Links, Self::Cpu, Self::Distance, Self::Priority];
+    pub(crate) const ALL: [Self; 7] = [Self::Operator, Self::Stop, Self::Disk, Self::Links, Self::Cpu, Self::Distance, Self::Priority];
 
     /// The label of this cause in logs and metrics.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         ["operator", "stop", "disk", "links", "cpu", "distance", "priority"][self as usize - 1]
     }
 

@@ -157,60 +157,60 @@ impl Zab {
 
     /// The time limits.
     #[must_use]
-    pub fn timing(&self) -> &Timing {
+    pub(crate) fn timing(&self) -> &Timing {
         &self.core.timing
     }
 
     /// Changes the time limits, from the next input on. They detect failures; no guarantee depends on them.
-    pub fn set_timing(&mut self, timing: Timing) {
+    pub(crate) fn set_timing(&mut self, timing: Timing) {
         self.core.timing = timing;
     }
 
     /// Limits the learners that are synchronized at a time. An observer beyond a limit is disconnected, and tries again.
-    pub fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
+    pub(crate) fn limit_syncs(&mut self, snap_syncs_max: u32, diff_syncs_max: u32) {
         self.core.snap_syncs_max = snap_syncs_max;
         self.core.diff_syncs_max = diff_syncs_max;
     }
 
     /// Declares that this server, as the leader, logs sessions that reconnect to another server. Must be called before the first input.
-    pub fn record_moves(&mut self) {
+    pub(crate) fn record_moves(&mut self) {
         self.core.move_records.is_on = true;
     }
 
     /// While serving: the epoch since which all leaders have logged sessions that changed servers. `None` if the current leader does not.
     #[must_use]
-    pub fn moves_recorded_since(&self) -> Option<Epoch> {
+    pub(crate) fn moves_recorded_since(&self) -> Option<Epoch> {
         self.core.move_records.since(self.core.current_epoch)
     }
 
     /// Sets whether client connections are being held open through a leader change. Installing a snapshot would close them, so the next
     /// leader is asked to prefer a DIFF of any length.
-    pub fn set_keeps_connections(&mut self, keeps_connections: bool) {
+    pub(crate) fn set_keeps_connections(&mut self, keeps_connections: bool) {
         self.core.keeps_connections = keeps_connections;
     }
 
     /// How long a leader accepts new connections after its lease (a quorum's promise not to elect another leader) has expired. The limit
     /// equals the extra time that followers wait for a paused leader.
     #[must_use]
-    pub fn lapse_limit_ms(&self) -> i64 {
+    pub(crate) fn lapse_limit_ms(&self) -> i64 {
         self.core.timing.leader_pause_ms()
     }
 
     /// Sets this server's memory limit for the tree. Peers are informed after the next input.
-    pub fn set_tree_limit(&mut self, tree_limit: Option<TreeMemoryLimit>) {
+    pub(crate) fn set_tree_limit(&mut self, tree_limit: Option<TreeMemoryLimit>) {
         self.core.announce_tree_limit(self.core.own, tree_limit);
     }
 
     /// This server's memory limit for the tree.
     #[must_use]
-    pub fn own_tree_limit(&self) -> Option<TreeMemoryLimit> {
+    pub(crate) fn own_tree_limit(&self) -> Option<TreeMemoryLimit> {
         self.core.own_tree_limit()
     }
 
     /// The server with the lowest tree memory limit, and that limit in bytes, among this server and the voters. `on_disk` selects the
     /// servers that store the tree on disk, or else those that keep it in memory.
     #[must_use]
-    pub fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
+    pub(crate) fn lowest_tree_limit(&self, on_disk: bool) -> Option<(ServerId, i64)> {
         self.core.lowest_tree_limit(on_disk)
     }
 
@@ -277,7 +277,7 @@ impl Zab {
     }
 
     /// Makes this observer try `master` next, and returns the current link for the caller to close. `None` if `master` cannot serve it.
-    pub fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
+    pub(crate) fn prefer_master(&mut self, master: ServerId) -> Option<LinkId> {
         let ZabRole::Learning(learner) = &self.role else { return None };
         (learner.is_observer && master != learner.leader && self.core.prefer_master(master)).then_some(learner.link)
     }
@@ -288,7 +288,7 @@ impl Zab {
     }
 
     /// The connection to a learner of this leader, or to an observer of this follower.
-    pub fn learner_link(&mut self, sid: ServerId) -> Option<LinkId> {
+    pub(crate) fn learner_link(&mut self, sid: ServerId) -> Option<LinkId> {
         self.handlers()?.iter().rfind(|(_, handler)| handler.sid == Some(sid)).map(|(&link, _)| link)
     }
 
@@ -301,12 +301,12 @@ impl Zab {
     }
 
     /// The observers that serve through this leader or follower.
-    pub fn observer_traffic(&mut self) -> Vec<ObserverTraffic> {
+    pub(crate) fn observer_traffic(&mut self) -> Vec<ObserverTraffic> {
         self.handlers().map(|handlers| handlers.values().filter_map(ObserverTraffic::of).collect()).unwrap_or_default()
     }
 
     /// Resets the packet counters of all connected learners.
-    pub fn reset_observer_traffic(&mut self) {
+    pub(crate) fn reset_observer_traffic(&mut self) {
         self.handlers().into_iter().flat_map(BTreeMap::values_mut).for_each(|handler| handler.packets = PacketCounts::default());
     }
 
@@ -314,7 +314,7 @@ impl Zab {
     ///
     /// # Errors
     /// A message for the operator if this server cannot restore a snapshot now.
-    pub fn restore_point(&self) -> Result<RestorePoint, &'static str> {
+    pub(crate) fn restore_point(&self) -> Result<RestorePoint, &'static str> {
         match &self.role {
             ZabRole::Leading(leader) if self.is_serving() && self.reaches_only_paddock() => {
                 RestorePoint::new(&self.core, leader.last_proposed)
@@ -852,7 +852,7 @@ impl Zab {
     /// # Panics
     /// If this server is not a leader that may propose now ([`Self::can_propose`]).
     #[must_use]
-    pub fn last_proposed(&self) -> Zxid {
+    pub(crate) fn last_proposed(&self) -> Zxid {
         self.leader().last_proposed
     }
 

@@ -18,7 +18,7 @@ use crate::zab::wire::notification::ServerState;
 #[derive(Clone, Debug, Default)]
 pub struct DurableState {
     /// The epochs and the history.
-    pub recovered: Recovered,
+    pub(crate) recovered: Recovered,
     /// The condition of the data files.
     pub findings: StartFindings,
     /// Whether clients have ever changed the tree, or `None` if that is unknown.
@@ -144,13 +144,13 @@ impl Zab {
 
     /// The record of this member's restore.
     #[must_use]
-    pub fn restore_record(&self) -> Option<RestoreRecord> {
+    pub(crate) fn restore_record(&self) -> Option<RestoreRecord> {
         self.core.eligibility.restore_record()
     }
 
     /// Whether this member has no vote because its restore has not taken effect. A leader's snapshot then replaces the restore.
     #[must_use]
-    pub fn has_pending_restore(&self) -> bool {
+    pub(crate) fn has_pending_restore(&self) -> bool {
         self.core.eligibility.is_pending()
     }
 

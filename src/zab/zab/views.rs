@@ -14,7 +14,7 @@ impl Zab {
     /// Whether this server's requests and txns reach only Paddock servers, which accept larger ones than ZooKeeper. A leader must have seen
     /// every member run Paddock. A learner needs only a Paddock leader, which then makes the decision.
     #[must_use]
-    pub fn reaches_only_paddock(&self) -> bool {
+    pub(crate) fn reaches_only_paddock(&self) -> bool {
         match &self.role {
             ZabRole::Leading(leader) => self.core.is_standalone || leader.leads_only_paddock(&self.core),
             // An observer master does not reveal whether the leader runs Paddock.
@@ -71,20 +71,20 @@ impl Zab {
 
     /// The monotonic time until which this leader may answer reads, as no other leader can exist. `i64::MAX` if no such limit applies.
     #[must_use]
-    pub fn lease_until_ms(&self) -> i64 {
+    pub(crate) fn lease_until_ms(&self) -> i64 {
         if let ZabRole::Leading(leader) = &self.role { leader.lease.until_ms } else { UNLIMITED }
     }
 
     /// Whether this leader may not know which sessions are active. Learners list their sessions in PING replies, but the leader sends no
     /// PINGs while its lease (a quorum's promise not to elect another leader) has expired.
     #[must_use]
-    pub fn lacks_session_reports(&self, now_ms: i64) -> bool {
+    pub(crate) fn lacks_session_reports(&self, now_ms: i64) -> bool {
         matches!(&self.role, ZabRole::Leading(leader) if now_ms > leader.lease.until_ms || now_ms < leader.lease.reports_due_ms)
     }
 
     /// Whether the local tree is a valid state of the ensemble. False while it is being replaced, or may be incomplete or wrong.
     #[must_use]
-    pub fn has_state(&self) -> bool {
+    pub(crate) fn has_state(&self) -> bool {
         !self.core.is_replacing() && self.core.eligibility.recovery_cause().is_none() && !self.core.digest_vote.is_open()
     }
 
@@ -123,7 +123,7 @@ impl Zab {
 
     /// The progress of each learner of this leader, or of each observer of this follower.
     #[must_use]
-    pub fn learner_progress(&self) -> Vec<LearnerProgress> {
+    pub(crate) fn learner_progress(&self) -> Vec<LearnerProgress> {
         self.learners().filter_map(LearnerHandler::progress).collect()
     }
 
@@ -160,13 +160,13 @@ impl Zab {
 
     /// The total size of the txns that are proposed, but not yet passed on to be applied to the tree.
     #[must_use]
-    pub fn uncommitted_bytes(&self) -> usize {
+    pub(crate) fn uncommitted_bytes(&self) -> usize {
         self.core.history.undelivered_bytes()
     }
 
     /// Counts this follower's observers. `None` unless it is an observer master.
     #[must_use]
-    pub fn observer_counts(&self) -> Option<LearnerCounts> {
+    pub(crate) fn observer_counts(&self) -> Option<LearnerCounts> {
         match &self.role {
             ZabRole::Learning(learner) => learner.observer_counts(),
             _ => None,
@@ -175,7 +175,7 @@ impl Zab {
 
     /// The leader or observer master that this observer is connected to. `None` on other servers.
     #[must_use]
-    pub fn learner_master(&self) -> Option<ServerId> {
+    pub(crate) fn learner_master(&self) -> Option<ServerId> {
         match &self.role {
             ZabRole::Learning(learner) if learner.is_observer => Some(learner.master()),
             _ => None,
@@ -215,14 +215,14 @@ impl Zab {
     /// On a leader, returns a connected member of `next` that may be unable to parse secure client ports. `in_use` is true if the committed
     /// configuration already has such a port.
     #[must_use]
-    pub fn unaware_of_secure_ports(&self, next: &Configuration, in_use: bool) -> Option<ServerId> {
+    pub(crate) fn unaware_of_secure_ports(&self, next: &Configuration, in_use: bool) -> Option<ServerId> {
         let ZabRole::Leading(leader) = &self.role else { return None };
         leader.unaware_of_secure_ports(next, in_use)
     }
 
     /// Whether no other server is a voter, in the committed configuration or in a proposed one.
     #[must_use]
-    pub fn is_only_voter(&self) -> bool {
+    pub(crate) fn is_only_voter(&self) -> bool {
         self.core.is_only_voter()
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct FailedReloads {
 }
 
 impl FailedReloads {
-    pub fn open(config: &Config) -> Result<Self, String> {
+    pub(crate) fn open(config: &Config) -> Result<Self, String> {
         let path = config.run_dir.join(FILE);
         let mut failures: BTreeMap<String, ReloadFailure> = SharedFile::read(&path).unwrap_or_default();
         let reloaded = || config.outputs.renders.iter().filter(|render| render.target.reload.is_some());
@@ -47,30 +47,30 @@ impl FailedReloads {
         file.write(&failures).map(|()| Self { failures: Mutex::new(failures), file })
     }
 
-    pub fn failed(&self, file: &Path, roles: &BTreeSet<String>) -> Result<(), String> {
+    pub(crate) fn failed(&self, file: &Path, roles: &BTreeSet<String>) -> Result<(), String> {
         let mut failures = self.failures.lock();
         let new = ReloadFailure { since: Moment::now(), roles: BTreeSet::new() };
         failures.entry(file.to_string_lossy().into_owned()).or_insert(new).roles.extend(roles.iter().cloned());
         self.file.write(&*failures)
     }
 
-    pub fn succeeded(&self, file: &Path) -> Result<(), String> {
+    pub(crate) fn succeeded(&self, file: &Path) -> Result<(), String> {
         let mut failures = self.failures.lock();
         failures.remove(&*file.to_string_lossy()).map_or(Ok(()), |_| self.file.write(&*failures))
     }
 
     /// Whether the last `reload` has failed for a file that names a role which the service needs.
-    pub fn affects(&self, rules: &Serve) -> bool {
+    pub(crate) fn affects(&self, rules: &Serve) -> bool {
         self.failed_by(rules, Moment(u64::MAX)).is_some()
     }
 
     /// Whether `file` is such a file.
-    pub fn is_failing_for(&self, file: &Path, rules: &Serve) -> bool {
+    pub(crate) fn is_failing_for(&self, file: &Path, rules: &Serve) -> bool {
         self.failures.lock().get(&*file.to_string_lossy()).is_some_and(|failure| failure.affects(rules))
     }
 
     /// Returns any such file if its failure has lasted.
-    pub fn lasting(&self, rules: &Serve) -> Option<String> {
+    pub(crate) fn lasting(&self, rules: &Serve) -> Option<String> {
         self.failed_by(rules, Moment::now())
     }
 

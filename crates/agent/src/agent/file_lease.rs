@@ -37,7 +37,7 @@ pub(crate) fn inherited_lease(config: &Config) -> Moment {
 }
 
 impl FileLease {
-    pub fn open(config: &Config) -> Result<Self, String> {
+    pub(crate) fn open(config: &Config) -> Result<Self, String> {
         let until = Some(inherited_lease(config));
         let file = SharedFile::open(&config.run_dir.join(FILE), 0o600)?;
         let guard = fastrand::u32(..);
@@ -45,26 +45,26 @@ impl FileLease {
         Ok(Self { file, guard, until: Mutex::new(until), has_leftover: AtomicBool::new(false) })
     }
 
-    pub fn until(&self) -> Moment {
+    pub(crate) fn until(&self) -> Moment {
         self.until.lock().unwrap_or_default()
     }
 
-    pub fn renew(&self, end: Moment) -> Result<(), String> {
+    pub(crate) fn renew(&self, end: Moment) -> Result<(), String> {
         let mut until = self.until.lock();
         *until = until.map(|_| end);
         until.map_or(Ok(()), |_| self.file.write(&SavedFileLease { guard: self.guard, until: *until }))
     }
 
-    pub fn note_leftover(&self) {
+    pub(crate) fn note_leftover(&self) {
         self.has_leftover.store(true, SeqCst);
     }
 
-    pub fn has_leftover(&self) -> bool {
+    pub(crate) fn has_leftover(&self) -> bool {
         self.has_leftover.load(SeqCst)
     }
 
     /// Ends the lease of an agent that stops. The guard takes over unless the render threads have applied `stale`.
-    pub fn end(&self, have_threads_ended: bool) -> Result<(), String> {
+    pub(crate) fn end(&self, have_threads_ended: bool) -> Result<(), String> {
         let is_applied = have_threads_ended && !self.has_leftover();
         let mut until = self.until.lock();
         *until = None;

@@ -19,11 +19,11 @@ pub(crate) struct CheckVerdict {
 }
 
 impl CheckVerdict {
-    pub fn new(is_healthy: bool) -> Self {
+    pub(crate) fn new(is_healthy: bool) -> Self {
         Self { is_healthy, streak: 0 }
     }
 
-    pub fn record(&mut self, check: &ServiceCheck, has_passed: bool) {
+    pub(crate) fn record(&mut self, check: &ServiceCheck, has_passed: bool) {
         self.streak = if has_passed == self.is_healthy { 0 } else { self.streak + 1 };
         if self.streak >= if has_passed { check.rise } else { check.fall } {
             *self = Self::new(has_passed);
@@ -39,7 +39,7 @@ pub(crate) struct ServiceHealth {
 
 impl ServiceHealth {
     /// Continues with the previous agent's verdicts if its session is resumed. Otherwise each service is unhealthy until its first pass.
-    pub fn open(config: &Config, is_resumed: bool) -> Result<Self, String> {
+    pub(crate) fn open(config: &Config, is_resumed: bool) -> Result<Self, String> {
         let path = config.run_dir.join(FILE);
         let saved: BTreeMap<String, bool> = SharedFile::read(&path).unwrap_or_default();
         let mut verdicts = BTreeMap::new();
@@ -52,21 +52,21 @@ impl ServiceHealth {
     }
 
     /// A service without a check is always healthy.
-    pub fn is_healthy(&self, name: &str) -> bool {
+    pub(crate) fn is_healthy(&self, name: &str) -> bool {
         self.verdicts.lock().get(name).is_none_or(|verdict| verdict.is_healthy)
     }
 
     /// Whether a service is unhealthy, or has failed its last check and may be about to become unhealthy.
-    pub fn has_failure(&self) -> bool {
+    pub(crate) fn has_failure(&self) -> bool {
         self.verdicts.lock().values().any(|verdict| !verdict.is_healthy || verdict.streak > 0)
     }
 
     /// Records the result of one run of the check of the service `name`.
-    pub fn record(&self, name: &str, check: &ServiceCheck, has_passed: bool) {
+    pub(crate) fn record(&self, name: &str, check: &ServiceCheck, has_passed: bool) {
         self.verdicts.lock().entry(name.to_owned()).and_modify(|verdict| verdict.record(check, has_passed));
     }
 
-    pub fn save(&self) -> Result<(), String> {
+    pub(crate) fn save(&self) -> Result<(), String> {
         self.file.write(&self.verdicts.lock().iter().map(|(name, verdict)| (name, verdict.is_healthy)).collect::<BTreeMap<_, _>>())
     }
 }

@@ -30,7 +30,7 @@ use crate::system::log::log_at;
 use crate::system::slot::SharedFile;
 
 /// A running agent.
-pub struct Agent {
+pub(crate) struct Agent {
     /// The configuration is immutable, because a reload replaces the whole process.
     pub config: Config,
     /// The state of each role that this host can hold, by name. A role is the right to run a service that only one host may run at a time.
@@ -84,12 +84,12 @@ impl Agent {
 
     /// Returns the status of all services and hosts as last read from the ensemble. The data may be stale, which [`View::is_fresh`]
     /// detects.
-    pub fn view(&self) -> Arc<View> {
+    pub(crate) fn view(&self) -> Arc<View> {
         Arc::clone(&self.view.lock())
     }
 
     /// Makes the session thread also read the status that each agent publishes under `ROOT/hosts`, so that [`Self::view`] includes it.
-    pub fn read_hosts(&self) {
+    pub(crate) fn read_hosts(&self) {
         self.reads_hosts.store(true, Ordering::Relaxed);
     }
 
@@ -110,7 +110,7 @@ impl Agent {
 
     /// Calls `listener` when a service's master changes, when a host publishes a new status, and when the agent regains its lease from the
     /// ensemble. A lease expiry alone triggers no call. The listener runs on the ZooKeeper session's thread and must not block.
-    pub fn on_change(&self, listener: Box<dyn Fn() + Send>) {
+    pub(crate) fn on_change(&self, listener: Box<dyn Fn() + Send>) {
         self.listeners.lock().push(listener);
     }
 
@@ -131,7 +131,7 @@ impl Agent {
     }
 
     /// Sets or clears the problem of the component named `part`. Changes are logged, and appear in `status`, `/state` and `/metrics`.
-    pub fn set_problem(&self, part: &str, problem: Option<String>) {
+    pub(crate) fn set_problem(&self, part: &str, problem: Option<String>) {
         let short = problem.as_deref().map(one_line);
         let old = match &short {
             Some(text) => self.problems.lock().insert(part.to_owned(), text.clone()),
@@ -153,7 +153,7 @@ impl Agent {
     }
 
     /// Whether the process is about to exit or reload. Threads must then kill their child processes and return.
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::SeqCst)
     }
 

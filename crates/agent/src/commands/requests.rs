@@ -46,7 +46,7 @@ impl Drop for Operator {
 }
 
 impl Operator {
-    pub fn open(config: Config, name: &str) -> Result<Self, Failure> {
+    pub(crate) fn open(config: Config, name: &str) -> Result<Self, Failure> {
         let configured = config.roles.get(name);
         if configured.is_some_and(|role| matches!(role.recipe, Recipe::Patroni { .. })) {
             return Err(format!("Patroni manages role {name}; use patronictl").into());
@@ -115,7 +115,7 @@ impl Operator {
         }
     }
 
-    pub fn view(&self) -> &RoleView {
+    pub(crate) fn view(&self) -> &RoleView {
         &self.role
     }
 
@@ -131,7 +131,7 @@ impl Operator {
         }
     }
 
-    pub fn switch(&mut self, SwitchOptions { to, limit, is_dry_run, is_forced }: SwitchOptions<'_>) -> Result<String, Failure> {
+    pub(crate) fn switch(&mut self, SwitchOptions { to, limit, is_dry_run, is_forced }: SwitchOptions<'_>) -> Result<String, Failure> {
         let began = Moment::now();
         match self.role.active() {
             None => return Err(self.failure("there is no active holder to switch from")),
@@ -173,7 +173,7 @@ impl Operator {
         }
     }
 
-    pub fn accept_loss(&mut self) -> Result<String, Failure> {
+    pub(crate) fn accept_loss(&mut self) -> Result<String, Failure> {
         if self.role.token.is_some() {
             return Err(self.failure("the role already has a holder; use `paddock agent switch` to move it"));
         }
@@ -181,7 +181,7 @@ impl Operator {
         self.hand_to(Action::AcceptLoss, &self.config.name.clone(), (self.config.ensemble.timeout + hooks) * 2, false)
     }
 
-    pub fn rebuild(&mut self) -> Result<String, Failure> {
+    pub(crate) fn rebuild(&mut self) -> Result<String, Failure> {
         let host = self.config.name.clone();
         if self.role.active().is_none_or(|term| term.host == host) {
             return Err(self.failure("a rebuild needs another host as the active holder"));
@@ -209,7 +209,7 @@ impl Operator {
         Err(self.failure(&format!("{host} was not rebuilt{}", why.map(|why| format!(": {why}")).unwrap_or_default())))
     }
 
-    pub fn pause(&mut self, is_paused: bool) -> Result<String, Failure> {
+    pub(crate) fn pause(&mut self, is_paused: bool) -> Result<String, Failure> {
         let path = format!("{}/paused", self.path);
         let acl = self.config.acl.clone();
         if is_paused {

@@ -5,8 +5,8 @@
 
 pub(crate) mod addresses;
 pub(crate) mod output;
-pub mod role;
-pub mod section;
+pub(crate) mod role;
+pub(crate) mod section;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -75,7 +75,7 @@ pub(crate) struct ServiceCheck {
 }
 
 /// A validated configuration.
-pub struct Config {
+pub(crate) struct Config {
     /// The path of the configuration file.
     pub file: PathBuf,
     /// The file's content when it was loaded.
@@ -109,7 +109,7 @@ pub struct Config {
 }
 
 /// Reads a UTF-8 file of at most 1 MiB, and strips any byte order mark.
-pub fn read_text(file: &Path) -> Result<String, String> {
+pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let bytes = named_files::read_settings(file, FILE_BYTES_MAX + 1).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(format!("{} has more than {FILE_BYTES_MAX} bytes", file.display()));
@@ -134,7 +134,7 @@ pub(crate) fn dir_despite_errors(file: &Path) -> PathBuf {
 
 impl Config {
     /// Reads and checks a file.
-    pub fn load(file: &Path) -> Result<Self, String> {
+    pub(crate) fn load(file: &Path) -> Result<Self, String> {
         let text = read_toml(file)?;
         let top = Section::parse(file, &text)?;
         top.allow(KEYS)?;
@@ -161,7 +161,7 @@ impl Config {
     }
 
     /// Formats an error with the file and line of a top-level key, for problems that are found after loading.
-    pub fn error(&self, key: &str, why: &str) -> String {
+    pub(crate) fn error(&self, key: &str, why: &str) -> String {
         Section::parse(&self.file, &self.text).map_or_else(|error| error, |top| top.error(key, why))
     }
 

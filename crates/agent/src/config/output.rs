@@ -12,10 +12,10 @@ use crate::template::Template;
 use crate::template::target::{Target, parse_mode};
 
 /// The default listen address of the DNS server.
-pub const DNS_LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8153);
+pub(crate) const DNS_LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8153);
 
 /// The settings for passing the ensemble's data to applications: as rendered templates, as a copy in local files, and as a DNS zone.
-pub struct Outputs {
+pub(crate) struct Outputs {
     pub renders: Vec<Render>,
     pub copy: Option<LocalCopy>,
     pub dns: Option<Dns>,
@@ -23,18 +23,18 @@ pub struct Outputs {
 
 /// What to do with a rendered file when the agent loses the quorum and the file's data becomes stale.
 #[derive(Clone)]
-pub enum WhenStale {
+pub(crate) enum WhenStale {
     Keep,
     Fallback(Box<Template>),
     Remove,
 }
 
 impl WhenStale {
-    pub const WORDS: [&str; 3] = ["keep", "fallback", "remove"];
+    pub(crate) const WORDS: [&str; 3] = ["keep", "fallback", "remove"];
 
     /// Parses `word`, the value of the key `stale`, which says what to do with a rendered file without a quorum. If `word` is `"fallback"`
     /// and `fallback` is `None`, the main template serves as the fallback.
-    pub fn new(word: Option<&str>, template: &Template, fallback: Option<Template>) -> Result<Self, String> {
+    pub(crate) fn new(word: Option<&str>, template: &Template, fallback: Option<Template>) -> Result<Self, String> {
         match (word, fallback) {
             (None | Some("fallback"), Some(fallback)) => Ok(Self::Fallback(fallback.into())),
             (Some(word), Some(_)) => Err(format!("{word:?} does not use the fallback; remove one of the two")),
@@ -47,7 +47,7 @@ impl WhenStale {
 
 /// A `[[render]]` table: one template and its output file.
 #[derive(Clone)]
-pub struct Render {
+pub(crate) struct Render {
     pub template: Template,
     pub target: Target,
     pub when_stale: WhenStale,
@@ -57,7 +57,7 @@ pub struct Render {
 
 /// The `[copy]` table: the subtrees that are mirrored to local files.
 #[derive(Clone)]
-pub struct LocalCopy {
+pub(crate) struct LocalCopy {
     pub paths: Vec<String>,
     /// How many versions of the mirrored data are kept on disk.
     pub keep: usize,
@@ -68,7 +68,7 @@ pub struct LocalCopy {
 
 /// The `[dns]` table: the zone that the agent serves.
 #[derive(Clone)]
-pub struct Dns {
+pub(crate) struct Dns {
     pub zone: Name,
     pub listen: SocketAddr,
     /// The TTL of all records, in seconds.
@@ -81,7 +81,7 @@ pub struct Dns {
 type ReadText = fn(&Path) -> Result<String, String>;
 
 impl Outputs {
-    pub fn parse(top: &Section<'_>, read: ReadText) -> Result<Self, String> {
+    pub(crate) fn parse(top: &Section<'_>, read: ReadText) -> Result<Self, String> {
         let mut renders = Vec::<Render>::new();
         for section in top.tables("render")? {
             let render = render(&section, read)?;
@@ -164,7 +164,7 @@ fn copy(section: &Section<'_>) -> Result<LocalCopy, String> {
 }
 
 /// Parses an absolute domain name other than the root, with or without its last dot.
-pub fn domain(text: &str) -> Result<Name, String> {
+pub(crate) fn domain(text: &str) -> Result<Name, String> {
     let name = Name::from_ascii(format!("{}.", text.strip_suffix('.').unwrap_or(text))).ok().filter(|name| !name.is_root());
     name.map(|name| name.to_lowercase()).ok_or_else(|| format!("{text:?} is not a domain name in ASCII, such as ha.example.org"))
 }

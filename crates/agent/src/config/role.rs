@@ -45,7 +45,7 @@ pub(crate) enum Flavor {
 
 impl Flavor {
     /// Returns the database product that the configuration key `recipe` names: `mariadb` or `mysql`.
-    pub fn of(recipe: &str) -> Self {
+    pub(crate) fn of(recipe: &str) -> Self {
         if recipe == "mysql" { Self::MySql } else { Self::MariaDb }
     }
 }
@@ -102,7 +102,7 @@ pub(crate) enum Recipe {
 
 /// The configuration of one role. A role is the right to be a service's master, and at most one host holds it at a time.
 #[derive(Clone, Debug)]
-pub struct Role {
+pub(crate) struct Role {
     pub(crate) name: String,
     pub(crate) path: String,
     pub(crate) recipe: Recipe,

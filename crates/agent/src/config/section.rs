@@ -12,7 +12,7 @@ use crate::system::process::Program;
 
 /// One table of a TOML file. Getters return `Ok(None)` for a missing key.
 #[derive(Clone)]
-pub struct Section<'a> {
+pub(crate) struct Section<'a> {
     file: &'a Path,
     text: &'a str,
     prefix: String,
@@ -22,7 +22,7 @@ pub struct Section<'a> {
 
 impl<'a> Section<'a> {
     /// Parses `text`, the content of `file`, and returns the top-level table.
-    pub fn parse(file: &'a Path, text: &'a str) -> Result<Self, String> {
+    pub(crate) fn parse(file: &'a Path, text: &'a str) -> Result<Self, String> {
         let mut top = Self { file, text, prefix: String::new(), offset: 0, table: DeTable::default() };
         let explain = |error: toml::de::Error| {
             let offset = error.span().map_or(0, |span| span.start);
@@ -33,7 +33,7 @@ impl<'a> Section<'a> {
     }
 
     /// Parses `text`, the TOML content of `file`, skipping syntax errors. Returns the top-level table with whatever could be parsed.
-    pub fn recover(file: &'a Path, text: &'a str) -> Self {
+    pub(crate) fn recover(file: &'a Path, text: &'a str) -> Self {
         Self { file, text, prefix: String::new(), offset: 0, table: DeTable::parse_recoverable(text).0.into_inner() }
     }
 
@@ -42,24 +42,24 @@ impl<'a> Section<'a> {
     }
 
     /// Formats the file, line and full name of a key. For a missing key, the line is that of its table.
-    pub fn place(&self, key: &str) -> String {
+    pub(crate) fn place(&self, key: &str) -> String {
         let offset = self.table.get(key).map_or(self.offset, |value| value.span().start);
         format!("{}: {}{}", self.line(offset), self.prefix, key.escape_debug())
     }
 
     /// Formats an error message for an invalid or missing key.
-    pub fn error(&self, key: &str, why: impl Display) -> String {
+    pub(crate) fn error(&self, key: &str, why: impl Display) -> String {
         format!("{}: {why}", self.place(key))
     }
 
     /// Fails if the table has a key that is not in `keys`.
-    pub fn allow(&self, keys: &[&str]) -> Result<(), String> {
+    pub(crate) fn allow(&self, keys: &[&str]) -> Result<(), String> {
         let unknown = self.table.keys().find(|key| !keys.contains(&key.get_ref().as_ref()));
         unknown.map_or(Ok(()), |key| Err(self.error(key.get_ref(), format!("unknown key; known here: {}", keys.join(", ")))))
     }
 
     /// Whether the table contains `key`.
-    pub fn has(&self, key: &str) -> bool {
+    pub(crate) fn has(&self, key: &str) -> bool {
         self.table.contains_key(key)
     }
 
@@ -69,52 +69,52 @@ impl<'a> Section<'a> {
     }
 
     /// Reads a string.
-    pub fn string(&self, key: &str) -> Result<Option<String>, String> {
+    pub(crate) fn string(&self, key: &str) -> Result<Option<String>, String> {
         self.typed(key, "a string in quotes", |value| value.as_str().map(String::from))
     }
 
     /// Reads a string and converts it with `parse`.
-    pub fn parsed<T>(&self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+    pub(crate) fn parsed<T>(&self, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
         self.string(key)?.map(|text| parse(&text).map_err(|why| self.error(key, why))).transpose()
     }
 
     /// Reads a string that must be one of `words`.
-    pub fn choice(&self, key: &str, words: &[&'static str]) -> Result<Option<&'static str>, String> {
+    pub(crate) fn choice(&self, key: &str, words: &[&'static str]) -> Result<Option<&'static str>, String> {
         self.parsed(key, |text| {
             words.iter().copied().find(|word| *word == text).ok_or_else(|| format!("{text:?} is not one of: {}", words.join(", ")))
         })
     }
 
     /// Reads a path, and resolves it against the configuration file's directory.
-    pub fn path(&self, key: &str) -> Result<Option<PathBuf>, String> {
+    pub(crate) fn path(&self, key: &str) -> Result<Option<PathBuf>, String> {
         Ok(self.string(key)?.map(|path| self.file.parent().unwrap_or(Path::new("")).join(path)))
     }
 
     /// Reads a boolean.
-    pub fn boolean(&self, key: &str) -> Result<Option<bool>, String> {
+    pub(crate) fn boolean(&self, key: &str) -> Result<Option<bool>, String> {
         self.typed(key, "true or false", DeValue::as_bool)
     }
 
     /// Reads a non-negative integer.
-    pub fn number(&self, key: &str) -> Result<Option<u64>, String> {
+    pub(crate) fn number(&self, key: &str) -> Result<Option<u64>, String> {
         self.typed(key, "a whole number, 0 or more", |value| {
             value.as_integer().and_then(|n| u64::from_str_radix(n.as_str(), n.radix()).ok())
         })
     }
 
     /// Reads a duration with a unit, such as `"6s"`.
-    pub fn duration(&self, key: &str) -> Result<Option<Duration>, String> {
+    pub(crate) fn duration(&self, key: &str) -> Result<Option<Duration>, String> {
         self.typed(key, "a time in quotes, such as \"6s\"", |value| value.as_str().map(drop))?;
         self.parsed(key, parse_duration)
     }
 
     /// Reads a list of strings.
-    pub fn strings(&self, key: &str) -> Result<Option<Vec<String>>, String> {
+    pub(crate) fn strings(&self, key: &str) -> Result<Option<Vec<String>>, String> {
         self.typed(key, "a list of strings", strings)
     }
 
     /// Reads a command: either a string for the shell, or a list with a program and its arguments.
-    pub fn program(&self, key: &str) -> Result<Option<Program>, String> {
+    pub(crate) fn program(&self, key: &str) -> Result<Option<Program>, String> {
         self.typed(key, "a command that is not empty, as a string or a list of strings", |value| match value.as_str() {
             Some(line) => (!line.trim().is_empty()).then(|| Program::shell(line)),
             None => strings(value).filter(|words| !words.is_empty()).map(Program),
@@ -126,19 +126,19 @@ impl<'a> Section<'a> {
     }
 
     /// Reads the table `[key]`.
-    pub fn table(&self, key: &str) -> Result<Option<Self>, String> {
+    pub(crate) fn table(&self, key: &str) -> Result<Option<Self>, String> {
         let offset = self.table.get(key).map_or(0, |value| value.span().start);
         self.typed(key, &format!("a table [{}{key}]", self.prefix), |value| self.child(key, offset, value))
     }
 
     /// Reads the array of tables `[[key]]`.
-    pub fn tables(&self, key: &str) -> Result<Vec<Self>, String> {
+    pub(crate) fn tables(&self, key: &str) -> Result<Vec<Self>, String> {
         let all = |value: &DeValue<'a>| value.as_array()?.iter().map(|item| self.child(key, item.span().start, item.get_ref())).collect();
         Ok(self.typed(key, &format!("tables [[{key}]]"), all)?.unwrap_or_default())
     }
 
     /// Reads the tables `[key.NAME]`, and returns each with its name.
-    pub fn named_tables(&self, key: &str) -> Result<Vec<(String, Self)>, String> {
+    pub(crate) fn named_tables(&self, key: &str) -> Result<Vec<(String, Self)>, String> {
         let Some(parent) = self.table(key)? else { return Ok(Vec::new()) };
         let mut found = Vec::new();
         for key in parent.table.keys() {

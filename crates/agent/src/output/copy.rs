@@ -37,7 +37,7 @@ const SINGLE_SYNCS_MAX: usize = 200;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The local directory into which znodes are mirrored. Each version of the mirrored data is a subdirectory.
-pub struct Store {
+pub(crate) struct Store {
     dir: PathBuf,
     settings: LocalCopy,
     /// The names of the subdirectories that each hold one version of the mirrored znodes, oldest first.
@@ -67,7 +67,7 @@ fn remove_tree(path: &Path) -> io::Result<()> {
 }
 
 impl Store {
-    pub fn open(dir: &Path, settings: &LocalCopy) -> io::Result<Self> {
+    pub(crate) fn open(dir: &Path, settings: &LocalCopy) -> io::Result<Self> {
         guarded::create_dir_all(dir)?;
         set_mode(dir, settings.mode)?;
         let names = fs::read_dir(dir)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
@@ -148,7 +148,7 @@ impl Store {
     }
 
     /// Writes the configured subtrees to the local directory whenever they change, until the agent stops.
-    pub fn run(mut self, agent: &Agent, mirror: &Mirror) {
+    pub(crate) fn run(mut self, agent: &Agent, mirror: &Mirror) {
         let subscription = mirror.subscribe();
         subscription.want(self.settings.paths.iter().cloned().map(Want::Tree).collect());
         let mut state = serde_json::from_slice::<CopyState>(&guarded::read(self.dir.join("state.json")).unwrap_or_default()).ok();

@@ -22,13 +22,13 @@ pub(super) struct FileHolders<'a> {
 }
 
 impl<'a> FileHolders<'a> {
-    pub fn load(agent: &'a Agent, file: &'a Path) -> Self {
+    pub(crate) fn load(agent: &'a Agent, file: &'a Path) -> Self {
         let record = agent.config.dir.join(format!("render-{:08x}.json", crc32fast::hash(file.as_os_str().as_encoded_bytes())));
         let holders = guarded::read(&record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
         Self { agent, file, record, holders }
     }
 
-    pub fn installed(&mut self, holders: &Holders) {
+    pub(crate) fn installed(&mut self, holders: &Holders) {
         self.publish(&[]);
         if self.holders != *holders {
             self.holders.clone_from(holders);
@@ -41,13 +41,13 @@ impl<'a> FileHolders<'a> {
     }
 
     /// Records that the file could not be updated. `view` must have been read before the attempt.
-    pub fn failed(&self, view: &View) {
+    pub(crate) fn failed(&self, view: &View) {
         let moved = self.holders.iter().filter(|(role, old)| view.holder(role).is_ok_and(|holder| identify(holder) != **old));
         self.publish(&moved.map(|(role, _)| role.clone()).collect::<Vec<_>>());
     }
 
     /// Sets the roles for which the file counts as outdated.
-    pub fn publish(&self, roles: &[String]) {
+    pub(crate) fn publish(&self, roles: &[String]) {
         let old = self.agent.outdated_files.lock().insert(self.file.to_owned(), roles.to_vec());
         if old.unwrap_or_default() != roles {
             answers::save(self.agent);

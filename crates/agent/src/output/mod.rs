@@ -20,7 +20,7 @@ use crate::session::mirror::Mirror;
 
 /// Starts the DNS server, the template renderers and the mirroring of znodes to local files, where configured. Returns the threads to wait
 /// for at shutdown.
-pub fn start(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
+pub(crate) fn start(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
     let config = &agent.config;
     let outputs = &agent.config.outputs;
     if let Some(settings) = &outputs.dns {
@@ -49,7 +49,7 @@ pub fn start(agent: &Arc<Agent>) -> Result<Vec<JoinHandle<()>>, String> {
 }
 
 /// Checks that the new configuration's DNS port and its directory for mirrored znodes are usable, while a reload can still be cancelled.
-pub fn check_reload(old: &Config, new: &Config) -> Result<(), String> {
+pub(crate) fn check_reload(old: &Config, new: &Config) -> Result<(), String> {
     if let Some(listen) = new.outputs.dns.as_ref().map(|dns| dns.listen) {
         let is_own = old.outputs.dns.as_ref().is_some_and(|dns| dns.listen.port() == listen.port());
         let trial = SocketAddr::new(listen.ip(), if is_own { 0 } else { listen.port() });

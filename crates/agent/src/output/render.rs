@@ -24,7 +24,7 @@ const MISSES_MAX: u32 = 10;
 
 /// Renders templates from a [`Mirror`], which is a znode cache that is updated through ZooKeeper watches. The renderer adds each znode that
 /// a template reads to that cache.
-pub struct Renderer<'a> {
+pub(crate) struct Renderer<'a> {
     subscription: &'a Subscription,
     /// The agent, which knows each service's master. It is `None` in `paddock render`, which reads the masters from `subscription` instead.
     agent: Option<&'a Agent>,
@@ -48,7 +48,7 @@ pub struct Renderer<'a> {
 
 impl<'a> Renderer<'a> {
     /// Creates a renderer that reads znodes through `subscription`. `timeout` is the session timeout.
-    pub fn new(subscription: &'a Subscription, agent: Option<&'a Agent>, host_facts: HostFacts, timeout: Duration) -> Self {
+    pub(crate) fn new(subscription: &'a Subscription, agent: Option<&'a Agent>, host_facts: HostFacts, timeout: Duration) -> Self {
         let mut renderer = Self {
             subscription,
             agent,
@@ -81,7 +81,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Returns the time at which the data that the template has read from the ensemble becomes stale.
-    pub fn fresh_until(&self) -> Moment {
+    pub(crate) fn fresh_until(&self) -> Moment {
         let roles = self.agent.map(|agent| agent.view().lease.map_or(Moment(0), |lease| lease.off_at()));
         roles.into_iter().chain((!self.wants.is_empty()).then(|| self.subscription.state().fresh_until)).min().unwrap_or_default()
     }
@@ -108,7 +108,7 @@ impl<'a> Renderer<'a> {
     }
 
     /// Renders the template. Returns `None` while znodes are still being fetched; this thread is unparked when they arrive.
-    pub fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, RenderError>> {
+    pub(crate) fn render(&mut self, template: &Template, is_stale: bool) -> Option<Result<Vec<u8>, RenderError>> {
         let (result, mut reads) = self.evaluate(template, is_stale);
         let is_outrun = self.count_miss(&reads) && !is_stale;
         if (reads.is_incomplete && !is_outrun) || is_stale {
@@ -179,7 +179,12 @@ impl<'a> Renderer<'a> {
 
     /// Updates the file until `is_stopping` returns true. `report` receives the result of each attempt (`Ok(true)` if the file was
     /// updated), and whether the data is stale.
-    pub fn keep_current(&mut self, render: &Render, is_stopping: &dyn Fn() -> bool, report: &mut dyn FnMut(Result<bool, String>, bool)) {
+    pub(crate) fn keep_current(
+        &mut self,
+        render: &Render,
+        is_stopping: &dyn Fn() -> bool,
+        report: &mut dyn FnMut(Result<bool, String>, bool),
+    ) {
         let mut failed = None;
         let mut retry_at = Moment(0);
         let mut backoff = RETRY_FIRST;
@@ -259,7 +264,7 @@ impl<'a> Renderer<'a> {
 }
 
 /// Keeps the file of one `[[render]]` table up to date until the agent stops.
-pub fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
+pub(crate) fn run(agent: &Agent, mirror: &Mirror, render: &Render) {
     let config = &agent.config;
     let part = format!("render {}", render.target.path.display());
     let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };

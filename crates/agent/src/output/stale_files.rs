@@ -46,7 +46,7 @@ pub(crate) struct StaleFile {
 
 impl StaleFile {
     /// Returns `None` for `stale = "keep"`.
-    pub fn of(config: &Config, render: &Render) -> Option<Self> {
+    pub(crate) fn of(config: &Config, render: &Render) -> Option<Self> {
         let Target { path, mode, check, reload, timeout } = render.target.clone();
         // The name must not depend on how the path of the configuration file was written.
         let hash = crc32fast::hash(std::path::absolute(&path).as_ref().unwrap_or(&path).as_os_str().as_encoded_bytes());
@@ -64,14 +64,14 @@ impl StaleFile {
         Target { path: self.path.clone(), mode: self.mode, check, reload, timeout: self.timeout }
     }
 
-    pub fn save_fallback(&self, content: &[u8]) -> Result<(), String> {
+    pub(crate) fn save_fallback(&self, content: &[u8]) -> Result<(), String> {
         let Some(path) = self.fallback.as_ref().filter(|path| !guarded::read(path).is_ok_and(|old| old == content)) else { return Ok(()) };
         let written = guarded::create_dir_all(path.parent().unwrap_or(Path::new("."))).and_then(|()| new_file::write(path, content, 0o600));
         written.map_err(|error| format!("cannot write {}: {error}; make the agent's dir writable", path.display()))
     }
 
     /// Returns the saved fallback, or `None` if the file is to be removed.
-    pub fn content(&self) -> Result<Option<Vec<u8>>, String> {
+    pub(crate) fn content(&self) -> Result<Option<Vec<u8>>, String> {
         let read = |path: &PathBuf| {
             guarded::read(path).map_err(|error| format!("cannot read the saved fallback {}: {error}; check its template", path.display()))
         };
@@ -85,7 +85,7 @@ impl StaleFile {
 
     /// Installs the saved fallback or removes the file, and runs `reload`. Returns whether the old content is gone, even if `reload` has
     /// failed, because the application may have been stopped first.
-    pub fn apply(&self, cancelled: &dyn Fn() -> bool) -> bool {
+    pub(crate) fn apply(&self, cancelled: &dyn Fn() -> bool) -> bool {
         let result = self.content().map_err(RenderError::Data).and_then(|content| self.target().install(content.as_deref(), cancelled));
         match &result {
             Ok(false) => {}

@@ -134,11 +134,11 @@ pub(super) fn lines<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D
 pub(crate) mod timeout {
     use super::*;
 
-    pub fn serialize<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_u64(time.as_millis() as u64)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
         let time = Duration::from_millis(u64::deserialize(from)?);
         if TIMEOUTS.contains(&time) { Ok(time) } else { Err(Error::custom("out of range")) }
     }
@@ -148,11 +148,11 @@ pub(crate) mod timeout {
 pub(super) mod lag {
     use super::*;
 
-    pub fn serialize<S: Serializer>(lag: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(lag: &Option<Duration>, to: S) -> Result<S::Ok, S::Error> {
         lag.map(|lag| lag.as_millis() as u64).serialize(to)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
         Ok(number_or_none(from)?.map(Duration::from_millis))
     }
 }

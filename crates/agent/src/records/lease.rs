@@ -8,7 +8,7 @@ use crate::system::clock::Moment;
 
 /// The permission to serve for a limited time, obtained by a renewal request that a quorum has confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Lease {
+pub(crate) struct Lease {
     /// When the renewal was sent. Deadlines count from this time, because the response may have been delayed.
     pub sent: Moment,
     /// The session timeout.
@@ -18,22 +18,22 @@ pub struct Lease {
 
 impl Lease {
     /// When the next renewal is due.
-    pub fn renew_at(self) -> Moment {
+    pub(crate) fn renew_at(self) -> Moment {
         self.sent + self.timeout / 6
     }
 
     /// When the lease ends.
-    pub fn off_at(self) -> Moment {
+    pub(crate) fn off_at(self) -> Moment {
         self.sent + self.timeout / 2
     }
 
     /// When a service that has not been demoted yet is stopped by force.
-    pub fn fence_at(self) -> Moment {
+    pub(crate) fn fence_at(self) -> Moment {
         self.sent + self.timeout * 3 / 4
     }
 
     /// Whether the lease is still valid at `now`.
-    pub fn covers(self, now: Moment) -> bool {
+    pub(crate) fn covers(self, now: Moment) -> bool {
         now < self.off_at()
     }
 }

@@ -2,14 +2,14 @@
 
 pub(crate) mod advice;
 pub(crate) mod json;
-pub mod lease;
-pub mod names;
+pub(crate) mod lease;
+pub(crate) mod names;
 pub(crate) mod placement;
-pub mod position;
-pub mod reason;
+pub(crate) mod position;
+pub(crate) mod reason;
 pub(crate) mod services;
 pub(crate) mod snapshot;
-pub mod view;
+pub(crate) mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,17 +23,17 @@ use position::Position;
 use reason::{ReasonCode, RebuildFaults};
 
 /// The session timeouts that the agent supports.
-pub const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
+pub(crate) const TIMEOUTS: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
 /// The maximum size of a record in bytes.
-pub const RECORD_BYTES_MAX: usize = 64 << 10;
+pub(crate) const RECORD_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of entries in a service's history of masters. The limit is small because the master writes the history to two znodes
 /// each time it renews its lease.
-pub const CHANGES_MAX: usize = 8;
+pub(crate) const CHANGES_MAX: usize = 8;
 
 /// The data of a role's `term` znode. A *role* is the right to be a service's master, and a *term* is a period in which one host holds that
 /// right. The znode describes the latest term, and the master rewrites it with every lease renewal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Term {
+pub(crate) struct Term {
     /// The term number, starting at 1.
     #[serde(rename = "term", deserialize_with = "json::number")]
     pub number: u64,
@@ -119,7 +119,7 @@ impl Term {
 
 /// An entry in a service's history of masters. It describes the start of a term, which is a period in which one host is master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Change {
+pub(crate) struct Change {
     /// The term number.
     #[serde(deserialize_with = "json::number")]
     pub term: u64,
@@ -145,7 +145,7 @@ impl Change {
 /// Why a host became master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Cause {
+pub(crate) enum Cause {
     /// The service has had no master before.
     First,
     /// The previous master handed over to this host in a planned switchover.
@@ -165,7 +165,7 @@ pub enum Cause {
 /// The information that a host adds when it restores a lost `term` znode from its local copy. That znode describes a service's latest term,
 /// which is a period in which one host is master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Recovery {
+pub(crate) struct Recovery {
     /// The version of the `term` znode that the host last saw. If two hosts restore the same term, the higher version wins.
     pub version: i32,
     /// The greatest fencing token that the host has seen.
@@ -179,7 +179,7 @@ pub struct Recovery {
 /// The state of one host's instance of a service that the agents fail over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Condition {
+pub(crate) enum Condition {
     /// The service's state is not known yet, or is changing.
     #[default]
     Starting,
@@ -197,7 +197,7 @@ pub enum Condition {
 
 impl Condition {
     /// Returns the state's name as it appears in znodes and command output.
-    pub fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         ["starting", "active", "standby", "diverged", "rebuilding", "failed"][self as usize]
     }
 }
@@ -205,7 +205,7 @@ impl Condition {
 /// The status report of a candidate, which is a host that can become a service's master. Each candidate publishes its report in an
 /// ephemeral znode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// The candidate's state.
     #[serde(deserialize_with = "json::word")]
     pub state: Condition,
@@ -269,14 +269,14 @@ impl Candidate {
     }
 
     /// Whether the candidate is eligible for promotion.
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.state == Condition::Standby && self.reason.is_none()
     }
 }
 
 /// The report that every agent publishes about its host in an ephemeral znode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostReport {
+pub(crate) struct HostReport {
     /// The host's site (data center).
     #[serde(deserialize_with = "json::optional_name")]
     pub site: Option<String>,
@@ -314,7 +314,7 @@ pub(crate) struct ServiceOffer {
 impl ServiceOffer {
     /// Whether this host can take the clients of one whose `reload` fails. An unhealthy host leaves service for any healthy one, so a
     /// healthy host must not leave for an unhealthy one.
-    pub fn can_replace_unreloaded(&self, is_other_healthy: bool) -> bool {
+    pub(crate) fn can_replace_unreloaded(&self, is_other_healthy: bool) -> bool {
         self.is_permitted && !self.is_reload_failing && (self.is_healthy || !is_other_healthy)
     }
 }
@@ -322,7 +322,7 @@ impl ServiceOffer {
 /// An action that an operator can request for the host in [`Request::host`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Action {
+pub(crate) enum Action {
     /// The current master hands over to the host in a planned switchover.
     Switch,
     /// The host becomes master of a service that currently has none, although the host may lack transactions.
@@ -333,7 +333,7 @@ pub enum Action {
 
 /// An operator's request to the agents. Its znode is ephemeral, so the request is withdrawn when the command's session ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Request {
+pub(crate) struct Request {
     /// The requested action.
     #[serde(deserialize_with = "json::word")]
     pub action: Action,

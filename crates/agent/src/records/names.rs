@@ -17,26 +17,26 @@ fn is_word(text: &str, length_max: usize) -> bool {
 }
 
 /// Validates the name of a host, site, role or service.
-pub fn name(text: &str) -> Result<String, String> {
+pub(crate) fn name(text: &str) -> Result<String, String> {
     let rule = "not a name: up to 63 letters, digits, '-', '_' and '.', beginning with a letter or digit";
     is_word(text, 63).then(|| text.to_owned()).ok_or_else(|| rule.to_owned())
 }
 
 /// Validates a znode path, which must not be the root.
-pub fn znode(text: &str) -> Result<String, String> {
+pub(crate) fn znode(text: &str) -> Result<String, String> {
     let is_valid = text != "/" && paddock_proto::path::is_valid(text);
     is_valid.then(|| text.to_owned()).ok_or_else(|| format!("{text:?} is not the path of a znode, such as /shop/db"))
 }
 
 /// Truncates untrusted text to one short line, and replaces characters that are unsafe on a terminal.
-pub fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.trim().chars().take(MESSAGE_CHARS_MAX).map(|c| if is_unsafe(c) { ' ' } else { c }).collect()
 }
 
 /// Where a service listens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Address {
+pub(crate) struct Address {
     /// A name or an IP address, without brackets.
     pub host: String,
     /// The port.
@@ -45,7 +45,7 @@ pub struct Address {
 
 impl Address {
     /// Parses `host:port` or `[IPv6]:port`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let parsed = text.rsplit_once(':').and_then(|(host, port)| {
             let ip = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|ip| ip.parse::<IpAddr>().is_ok());
             let host = ip.or(is_word(host, 253).then_some(host))?;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct SiteId(u32);
 
 impl SiteId {
-    pub fn of(site: &str) -> Self {
+    pub(crate) fn of(site: &str) -> Self {
         Self(crc32fast::hash(site.as_bytes()))
     }
 }

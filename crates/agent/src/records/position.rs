@@ -13,7 +13,7 @@ const BYTES_MAX: usize = 4096;
 /// A position in a replication log. It is empty for a service without data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Position(String);
+pub(crate) struct Position(String);
 
 impl TryFrom<String> for Position {
     type Error = String;
@@ -118,7 +118,7 @@ impl Position {
     }
 
     /// Returns the position as text.
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 

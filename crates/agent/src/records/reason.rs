@@ -7,7 +7,7 @@ use super::{Candidate, HostReport, json};
 /// The kind of a candidate's [`Candidate::reason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum ReasonCode {
+pub(crate) enum ReasonCode {
     /// A rebuild was interrupted, so the host's data is incomplete.
     UnfinishedRebuild,
     /// The replication lag exceeds `max_lag`.
@@ -30,15 +30,15 @@ pub(crate) struct Reason {
 }
 
 impl Reason {
-    pub fn new(code: ReasonCode, text: impl Into<String>) -> Self {
+    pub(crate) fn new(code: ReasonCode, text: impl Into<String>) -> Self {
         Self { code, text: text.into() }
     }
 
-    pub fn other(text: impl Into<String>) -> Self {
+    pub(crate) fn other(text: impl Into<String>) -> Self {
         Self::new(ReasonCode::Other, text)
     }
 
-    pub fn with_hint(self, hint: &str) -> Self {
+    pub(crate) fn with_hint(self, hint: &str) -> Self {
         Self { text: self.text + hint, ..self }
     }
 }
@@ -46,7 +46,7 @@ impl Reason {
 /// What prevents rebuilds in one role, according to one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct RebuildFaults {
+pub(crate) struct RebuildFaults {
     /// Whether the host's database has tables that prevent other hosts from copying it.
     #[serde(rename = "uncopied_tables")]
     pub has_uncopied_tables: bool,

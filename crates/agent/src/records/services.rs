@@ -21,12 +21,12 @@ pub(crate) struct ServiceHost {
 }
 
 impl ServiceHost {
-    pub fn is_healthy(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.offer.is_healthy
     }
 
     /// Whether the host is both permitted and healthy.
-    pub fn is_available(&self) -> bool {
+    pub(crate) fn is_available(&self) -> bool {
         self.offer.is_permitted && self.offer.is_healthy
     }
 
@@ -66,12 +66,12 @@ impl KnownService {
         sites
     }
 
-    pub fn hosts_that(&self, is_wanted: impl Fn(&ServiceHost) -> bool) -> Vec<&str> {
+    pub(crate) fn hosts_that(&self, is_wanted: impl Fn(&ServiceHost) -> bool) -> Vec<&str> {
         self.hosts.iter().filter(|(_, host)| is_wanted(host)).map(|(name, _)| name.as_str()).collect()
     }
 
     /// Returns the service's problems, each with its remedy.
-    pub fn problems(&self, name: &str) -> Vec<String> {
+    pub(crate) fn problems(&self, name: &str) -> Vec<String> {
         let forget = format!("run `paddock agent forget {name}`");
         if self.hosts.is_empty() {
             return vec![format!("no host is serving; none of its agents is connected; start them; if the service is retired, {forget}")];
@@ -116,48 +116,48 @@ pub(crate) struct Dependents {
 
 impl Dependents {
     /// Returns a service that has lost all healthy hosts in the site `from`, and has one in `to`.
-    pub fn rescued(&self, from: &str, to: &str) -> Option<&String> {
+    pub(crate) fn rescued(&self, from: &str, to: &str) -> Option<&String> {
         self.services.iter().find(|(_, sites)| sites.get(from) == Some(&false) && sites.get(to) == Some(&true)).map(|(name, _)| name)
     }
 
     /// Whether each service that has had hosts in `site` has a healthy one there.
-    pub fn can_serve(&self, site: &str) -> bool {
+    pub(crate) fn can_serve(&self, site: &str) -> bool {
         self.services.values().all(|sites| sites.get(site) != Some(&false))
     }
 
     /// Whether a service that still has a connected host somewhere has lost all healthy hosts in `site`.
-    pub fn is_failing(&self, site: &str) -> bool {
+    pub(crate) fn is_failing(&self, site: &str) -> bool {
         self.services.iter().any(|(name, sites)| sites.get(site) == Some(&false) && !self.disconnected.contains(name))
     }
 
     /// Returns a service that has a healthy host in `site`.
-    pub fn healthy_service(&self, site: &str) -> Option<&String> {
+    pub(crate) fn healthy_service(&self, site: &str) -> Option<&String> {
         self.services.iter().find(|(_, sites)| sites.get(site) == Some(&true)).map(|(name, _)| name)
     }
 
-    pub fn has_healthy_host(&self, site: &str) -> bool {
+    pub(crate) fn has_healthy_host(&self, site: &str) -> bool {
         self.healthy_service(site).is_some()
     }
 
     /// Returns the site and the name of each service that has had hosts in only one site.
-    pub fn single_site_services(&self) -> impl Iterator<Item = (&String, &String)> {
+    pub(crate) fn single_site_services(&self) -> impl Iterator<Item = (&String, &String)> {
         self.services.iter().filter(|(_, sites)| sites.len() == 1).filter_map(|(name, sites)| Some((sites.keys().next()?, name)))
     }
 
     /// Returns another role that would have to move to `site` too, but is paused. That role's wait starts again when it is resumed, so
     /// this role's wait must too. Otherwise the services would have no host between the two moves.
-    pub fn paused_partner(&self, site: &str) -> Option<&String> {
+    pub(crate) fn paused_partner(&self, site: &str) -> Option<&String> {
         self.paused_partners.iter().find(|role| self.partners.get(*role).is_some_and(|sites| !sites.contains(site)))
     }
 
     /// Returns another role that would have to move to `site` too, but cannot.
-    pub fn absent_partner(&self, site: &str) -> Option<&String> {
+    pub(crate) fn absent_partner(&self, site: &str) -> Option<&String> {
         self.partners.iter().find(|(_, sites)| !sites.contains(site)).map(|(role, _)| role)
     }
 }
 
 impl ServiceRoster {
-    pub fn add_host(&mut self, name: &str, report: &HostReport) {
+    pub(crate) fn add_host(&mut self, name: &str, report: &HostReport) {
         for (service, offer) in &report.services {
             let is_serving = report.serves.get(service) == Some(&true);
             let host = ServiceHost { site: report.site.clone(), is_serving, offer: offer.clone() };
@@ -166,7 +166,7 @@ impl ServiceRoster {
     }
 
     /// Returns the znodes below `ROOT/services` that record the connected hosts, parents first.
-    pub fn records(&self) -> Vec<String> {
+    pub(crate) fn records(&self) -> Vec<String> {
         let mut paths = Vec::new();
         for (name, service) in self.services.iter().filter(|(_, service)| !service.hosts.is_empty()) {
             paths.push(name.clone());
@@ -181,7 +181,7 @@ impl ServiceRoster {
 
     /// Collects the services that follow `role`. A service needs all its roles in one site, so roles that share a service must move
     /// together, and their other services count too.
-    pub fn dependents(&self, role: &str, views: &BTreeMap<String, RoleView>) -> Dependents {
+    pub(crate) fn dependents(&self, role: &str, views: &BTreeMap<String, RoleView>) -> Dependents {
         let mut found = Dependents::default();
         let mut pending = vec![role];
         while let Some(next) = pending.pop() {
@@ -201,7 +201,7 @@ impl ServiceRoster {
         found
     }
 
-    pub fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         let describe = |(name, service): (&String, &KnownService)| {
             let serving = service.hosts_that(|host| host.is_serving);
             let failing = service.hosts_that(|host| !host.is_healthy());

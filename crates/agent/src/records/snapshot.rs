@@ -7,7 +7,7 @@ use crate::records::view::View;
 
 /// A subscription to znodes that the snapshot must contain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Want {
+pub(crate) enum Want {
     /// The data of a znode.
     Data(String),
     /// The names of a znode's children.
@@ -22,7 +22,7 @@ pub enum Want {
 
 /// The part of a znode that one request reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub(crate) enum Part {
     Data,
     Names,
 }
@@ -31,7 +31,7 @@ pub(crate) type Key = (String, Part);
 
 /// The result of reading a znode's data or its child list. Either `data` or `names` is filled in.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Content {
+pub(crate) struct Content {
     pub data: Vec<u8>,
     /// The sorted names of the children.
     pub names: Vec<String>,
@@ -40,11 +40,11 @@ pub struct Content {
 }
 
 /// The result of a znode read: the content, `None` if the znode is missing, or an error message.
-pub type Entry = Result<Option<Arc<Content>>, String>;
+pub(crate) type Entry = Result<Option<Arc<Content>>, String>;
 
 /// The cached znodes.
 #[derive(Clone, Default)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     pub(crate) entries: BTreeMap<Key, Entry>,
     /// The master and the candidates of each service that agents manage, if a [`Want::View`] requested them.
     pub view: Option<Arc<View>>,
@@ -52,7 +52,7 @@ pub struct Snapshot {
 
 /// The data of each znode of a subtree, by path.
 #[derive(Default)]
-pub struct Tree {
+pub(crate) struct Tree {
     pub znodes: BTreeMap<String, Arc<Content>>,
     /// The zxid of the last change in the subtree.
     pub zxid: i64,
@@ -64,12 +64,12 @@ fn child(path: &str, name: &str) -> String {
 
 impl Snapshot {
     /// Returns the cached data or child list of `path`, as selected by `part`, or `None` if there is no cache entry yet.
-    pub fn get(&self, path: &str, part: Part) -> Option<&Entry> {
+    pub(crate) fn get(&self, path: &str, part: Part) -> Option<&Entry> {
         self.entries.get(&(path.to_owned(), part))
     }
 
     /// Collects the subtrees at `roots`, skipping roots that do not exist. Returns `None` if any znode has not been read yet.
-    pub fn tree(&self, roots: &[String]) -> Option<Result<Tree, String>> {
+    pub(crate) fn tree(&self, roots: &[String]) -> Option<Result<Tree, String>> {
         let mut tree = Tree::default();
         for key in self.keys(&roots.iter().cloned().map(Want::Tree).collect()).0 {
             match self.entries.get(&key)? {

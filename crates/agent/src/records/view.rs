@@ -14,7 +14,7 @@ use crate::system::clock::Moment;
 
 /// The state of a role, as read from its znodes. A role is the right to be a service's master, and at most one host holds it at a time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RoleView {
+pub(crate) struct RoleView {
     /// The record of the latest master, which may no longer hold the role.
     pub term: Option<Term>,
     /// The fencing token, while the role is held.
@@ -31,12 +31,12 @@ pub struct RoleView {
 
 impl RoleView {
     /// Returns the record of the current master, if a host has been elected and has promoted its service.
-    pub fn active(&self) -> Option<&Term> {
+    pub(crate) fn active(&self) -> Option<&Term> {
         self.term.as_ref().filter(|term| term.is_active && self.token.is_some())
     }
 
     /// Returns the latest term number, which increases each time a host becomes master, or 0 if there has been no master yet.
-    pub fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.term.as_ref().map_or(0, |term| term.number)
     }
 
@@ -100,7 +100,7 @@ fn without_key(record: &impl Serialize, key: &str) -> Value {
 
 /// The status of all roles and hosts as the agent last read it from the ensemble. A role is the right to be a service's master.
 #[derive(Clone, Debug, Default)]
-pub struct View {
+pub(crate) struct View {
     /// The agent's latest lease, which limits how long this data may be served without hearing from a quorum. It is `None` until a quorum
     /// first answers.
     pub lease: Option<Lease>,
@@ -113,13 +113,13 @@ pub struct View {
 impl View {
     /// Whether this data may still be served, which is true until the agent's lease expires. Call this with the current time for every
     /// response; do not cache the result.
-    pub fn is_fresh(&self, now: Moment) -> bool {
+    pub(crate) fn is_fresh(&self, now: Moment) -> bool {
         self.lease.is_some_and(|lease| lease.covers(now))
     }
 
     /// Returns the record of the current master of the service named `role`, or the reason why no master is known to be active. The caller
     /// must check [`Self::is_fresh`] separately.
-    pub fn holder(&self, role: &str) -> Result<&Term, String> {
+    pub(crate) fn holder(&self, role: &str) -> Result<&Term, String> {
         match self.roles.get(role) {
             None => Err(format!("no agent has the role {role}")),
             Some(RoleView { unknown: Some(why), .. }) => Err(format!("the state of role {role} is unknown: {why}")),

@@ -27,15 +27,15 @@ use crate::service::{Call, Errant, Probe, Replication, Service};
 use crate::session::reader::Versions;
 use crate::system::clock::Moment;
 
-pub const S: Duration = Duration::from_secs(6);
-pub const TICK: Duration = Duration::from_millis(100);
-pub const NAMES: [&str; 2] = ["a", "b"];
+pub(crate) const S: Duration = Duration::from_secs(6);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
+pub(crate) const NAMES: [&str; 2] = ["a", "b"];
 
 /// A transaction: the index of the host that wrote it, and a unique number.
-pub type Row = (usize, u64);
+pub(crate) type Row = (usize, u64);
 
 #[derive(Default)]
-pub struct Database {
+pub(crate) struct Database {
     pub rows: Vec<Row>,
     pub is_down: bool,
     pub is_writable: bool,
@@ -82,7 +82,7 @@ impl Database {
         Position::from_gtids(&[0, 1].map(|host| last(host).unwrap_or_default()).join(",")).unwrap()
     }
 
-    pub fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         self.is_down = true;
         self.is_writable = false;
         self.is_synchronous = false;
@@ -92,7 +92,7 @@ impl Database {
 }
 
 #[derive(Default)]
-pub struct Connection {
+pub(crate) struct Connection {
     /// Whether the agent is partitioned from the ensemble. Database replication is not affected.
     pub is_partitioned: bool,
     /// Whether the agent's process has ended. Its database keeps running.
@@ -109,10 +109,10 @@ pub struct Connection {
 
 /// A backup of the ensemble: the master election's znodes, their versions, and the last zxid.
 #[derive(Clone, Default)]
-pub struct Backup(RoleView, Versions, i64);
+pub(crate) struct Backup(RoleView, Versions, i64);
 
 #[derive(Default)]
-pub struct World {
+pub(crate) struct World {
     pub databases: [Database; 2],
     pub connections: [Connection; 2],
     pub is_replication_cut: bool,
@@ -138,7 +138,7 @@ impl World {
     }
 
     /// Commits a client transaction on `host`. Returns whether it was acknowledged.
-    pub fn commit(&mut self, host: usize) -> bool {
+    pub(crate) fn commit(&mut self, host: usize) -> bool {
         if !self.databases[host].is_writable {
             return false;
         }
@@ -161,19 +161,19 @@ impl World {
         replicates
     }
 
-    pub fn ask(&mut self, action: Action, host: usize) {
+    pub(crate) fn ask(&mut self, action: Action, host: usize) {
         self.zxid += 1;
         self.view.request =
             Some(Request { action, host: NAMES[host].to_owned(), term: self.view.number(), id: self.zxid as u64, is_forced: false });
     }
 
-    pub fn backup(&self) -> Backup {
+    pub(crate) fn backup(&self) -> Backup {
         Backup(self.view.clone(), self.versions, self.zxid)
     }
 
     /// Restores the ensemble, including its sessions. `skips_epochs` models `paddock restore`, as opposed to copying the data files back.
     /// An empty backup models a wiped ensemble.
-    pub fn restore(&mut self, backup: &Backup, skips_epochs: bool) {
+    pub(crate) fn restore(&mut self, backup: &Backup, skips_epochs: bool) {
         let later = (self.zxid.max(backup.2) >> 32) + RESTORE_EPOCHS;
         Backup(self.view, self.versions, self.zxid) = backup.clone();
         if skips_epochs {
@@ -184,7 +184,7 @@ impl World {
         }
     }
 
-    pub fn delete_znodes(&mut self) {
+    pub(crate) fn delete_znodes(&mut self) {
         self.zxid += 1;
         self.view = RoleView::default();
         self.versions = Versions { stamp: self.zxid, ..Versions::default() };
@@ -204,7 +204,7 @@ impl World {
     }
 }
 
-pub struct FakeAgent {
+pub(crate) struct FakeAgent {
     clock: &'static AtomicU64,
     run_dir: PathBuf,
     pub candidacy: Candidacy,
@@ -215,12 +215,12 @@ pub struct FakeAgent {
 }
 
 impl FakeAgent {
-    pub fn now(&self) -> Moment {
+    pub(crate) fn now(&self) -> Moment {
         Moment(self.clock.load(Ordering::SeqCst))
     }
 
     /// Reads the lease that the agent has written to a file for its watchdog process.
-    pub fn guard_state(&self) -> Option<GuardState> {
+    pub(crate) fn guard_state(&self) -> Option<GuardState> {
         GuardState::read(&GuardState::path(&self.run_dir, "db"))
     }
 }
@@ -504,7 +504,7 @@ impl Service for FakeService {
 }
 
 /// Two simulated hosts, `a` and `b`, in sites with the same names.
-pub struct Pair {
+pub(crate) struct Pair {
     network: &'static Network,
     pub workers: [Worker<'static>; 2],
     _dirs: [TempDir; 2],
@@ -512,7 +512,7 @@ pub struct Pair {
 
 impl Pair {
     /// Creates the two simulated hosts. `keys` holds extra TOML lines for the section that configures their database.
-    pub fn new(keys: &str) -> Self {
+    pub(crate) fn new(keys: &str) -> Self {
         let dirs = [0, 1].map(|_| tempfile::tempdir().unwrap());
         let clock = &*Box::leak(Box::new(AtomicU64::new(1000)));
         let agents = [0, 1].map(|host| {
@@ -537,25 +537,25 @@ impl Pair {
         Self { network, workers, _dirs: dirs }
     }
 
-    pub fn world(&self) -> MutexGuard<'static, World> {
+    pub(crate) fn world(&self) -> MutexGuard<'static, World> {
         self.network.world.lock()
     }
 
-    pub fn agent(&self, host: usize) -> &'static FakeAgent {
+    pub(crate) fn agent(&self, host: usize) -> &'static FakeAgent {
         &self.network.agents[host]
     }
 
-    pub fn now(&self) -> Moment {
+    pub(crate) fn now(&self) -> Moment {
         self.agent(0).now()
     }
 
     /// Ends the agent of `host` as SIGKILL does. Its session remains until it expires.
-    pub fn kill_agent(&self, host: usize) {
+    pub(crate) fn kill_agent(&self, host: usize) {
         self.world().connections[host].is_ended = true;
     }
 
     /// Ends the agent of `host` as SIGTERM does, which closes its session.
-    pub fn stop_agent(&mut self, host: usize) {
+    pub(crate) fn stop_agent(&mut self, host: usize) {
         *self.agent(host).is_leaving.lock() = true;
         self.run(S / 6);
         self.kill_agent(host);
@@ -563,7 +563,7 @@ impl Pair {
     }
 
     /// Replaces the agent of `host` with a process that resumes its session if that still exists.
-    pub fn restart_agent(&mut self, host: usize) {
+    pub(crate) fn restart_agent(&mut self, host: usize) {
         let agent = self.agent(host);
         let fresh = Candidacy::open(&agent.candidacy.role, &agent.run_dir, &agent.run_dir, true).unwrap().state.into_inner();
         let old = std::mem::replace(&mut *agent.candidacy.state.lock(), fresh);
@@ -576,7 +576,7 @@ impl Pair {
     }
 
     /// Moves the clock by one tick, and runs each worker until it would pause.
-    pub fn tick(&mut self) {
+    pub(crate) fn tick(&mut self) {
         self.network.tick();
         for (host, worker) in self.workers.iter_mut().enumerate() {
             let is_ended = self.network.world.lock().connections[host].is_ended;
@@ -584,7 +584,7 @@ impl Pair {
         }
     }
 
-    pub fn run(&mut self, time: Duration) {
+    pub(crate) fn run(&mut self, time: Duration) {
         let end = self.now() + time;
         while self.now() < end {
             self.tick();
@@ -593,7 +593,7 @@ impl Pair {
 
     /// Runs the simulation until `is_done` returns true, and returns the elapsed simulated time.
     #[track_caller]
-    pub fn until(&mut self, is_done: impl Fn(&World) -> bool) -> Duration {
+    pub(crate) fn until(&mut self, is_done: impl Fn(&World) -> bool) -> Duration {
         let began = self.now();
         while !is_done(&self.world()) {
             assert!(self.now() < began + S * 10, "{:#?}", [0, 1].map(|host| self.agent(host).log.lock().clone()));

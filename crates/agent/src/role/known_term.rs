@@ -63,7 +63,7 @@ fn follows_from(new: &Term, old: Option<&Term>) -> bool {
 impl KnownTerm {
     /// Remembers the record of the master that was just read from the `term` znode. `view` and `versions` must describe the same version of
     /// that znode. Returns a message if the znode is missing, older than what this host remembers, or restored from a backup.
-    pub fn learn(&mut self, role: &Role, view: &RoleView, versions: Versions, is_holder: bool) -> Option<String> {
+    pub(crate) fn learn(&mut self, role: &Role, view: &RoleView, versions: Versions, is_holder: bool) -> Option<String> {
         let known = self.term.as_ref();
         let Some((term, version)) = view.term.as_ref().zip(versions.term) else {
             return known.map(|known| format!("the ensemble has lost the record of term {}", known.number));
@@ -87,13 +87,13 @@ impl KnownTerm {
     }
 
     /// Whether the role's znodes in `view` describe the same term (one host's period as master) that this host remembers.
-    pub fn is_shown_by(&self, view: &RoleView) -> bool {
+    pub(crate) fn is_shown_by(&self, view: &RoleView) -> bool {
         self.term.as_ref().zip(view.term.as_ref()).is_some_and(|(known, term)| known.as_change(None).begins(term))
     }
 
     /// Builds the data with which this host restores a lost `term` znode, which names the master. The in-sync standbys become awaited
     /// hosts, because a lost later term may have left them behind.
-    pub fn recovered(&self) -> Option<Term> {
+    pub(crate) fn recovered(&self) -> Option<Term> {
         let mut term = Term { is_active: false, is_released: false, is_final: false, successor: None, ..self.term.clone()? };
         let recovery = term.recovery.get_or_insert(Recovery { version: self.version, ..Recovery::default() });
         recovery.token = self.token;
@@ -102,7 +102,7 @@ impl KnownTerm {
     }
 
     /// Whether anything has changed other than the master's replication position and the znode version, which change constantly.
-    pub fn differs(&self, old: &Self) -> bool {
+    pub(crate) fn differs(&self, old: &Self) -> bool {
         let outline = |known: &Self| Self {
             term: known.term.clone().map(|term| Term { position: term.start.clone(), ..term }),
             version: 0,

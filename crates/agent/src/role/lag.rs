@@ -25,7 +25,7 @@ pub(super) struct Lag {
 
 impl Lag {
     /// After a gap of more than `gap_max` between two calls, the master's new transactions count as having the age of that gap.
-    pub fn measure(&mut self, now: Moment, gap_max: Duration, own: &Position, holder: &Position) -> Option<Duration> {
+    pub(crate) fn measure(&mut self, now: Moment, gap_max: Duration, own: &Position, holder: &Position) -> Option<Duration> {
         let seen = self.measured_at.replace(now).filter(|last| now.since(*last) > gap_max).unwrap_or(now);
         if self.marks.back().is_none_or(|(_, last)| last != holder) {
             self.marks.push_back((seen, holder.clone()));

@@ -16,7 +16,7 @@ pub(crate) mod guard;
 mod known_term;
 mod lag;
 mod planner;
-pub mod rule;
+mod rule;
 mod sites;
 mod standbys;
 mod state;
@@ -59,7 +59,7 @@ pub(crate) struct Candidacy {
 impl Candidacy {
     /// Loads this host's state in the election of a service's master, including the lease of a previous agent process.
     /// The host remains master only if that process's session was resumed too.
-    pub fn open(role: &Role, dir: &Path, run_dir: &Path, is_resumed: bool) -> Result<Self, String> {
+    pub(crate) fn open(role: &Role, dir: &Path, run_dir: &Path, is_resumed: bool) -> Result<Self, String> {
         let path = GuardState::path(run_dir, &role.name);
         let mut state = State::default();
         if let Some(guard_state) = GuardState::read(&path) {
@@ -87,7 +87,7 @@ impl Candidacy {
 
     /// Saves the record of the latest known master to disk whenever the record changes. Runs on a dedicated thread, so that a slow disk
     /// cannot delay lease renewals.
-    pub fn keep_term_file(&self, agent: &dyn WorkerContext) -> ! {
+    pub(crate) fn keep_term_file(&self, agent: &dyn WorkerContext) -> ! {
         loop {
             self.observed.wait_while(&mut self.state.lock(), |state| state.known == state.saved);
             agent.set_problem(&format!("term of {}", self.role.name), self.save_term().err());
@@ -107,18 +107,18 @@ impl Candidacy {
         result
     }
 
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.state.lock().is_woken = true;
         self.woken.notify_one();
     }
 
     /// Whether the local service may be running as master: this agent has started a promotion, and has not confirmed a demotion since.
-    pub fn is_guarded(&self) -> bool {
+    pub(crate) fn is_guarded(&self) -> bool {
         self.state.lock().is_guarded
     }
 
     /// Whether the active master lists `host` as an in-sync standby.
-    pub fn is_in_sync(&self, host: &str) -> bool {
+    pub(crate) fn is_in_sync(&self, host: &str) -> bool {
         self.state.lock().view.active().is_some_and(|term| term.in_step.contains_key(host))
     }
 

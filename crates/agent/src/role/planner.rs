@@ -189,7 +189,7 @@ pub(super) struct Planner<'a> {
 
 /// Steps that apply to both the master and a standby.
 impl<'a> Planner<'a> {
-    pub fn new(role: &'a Role, name: &'a str, site: Option<String>) -> Self {
+    pub(crate) fn new(role: &'a Role, name: &'a str, site: Option<String>) -> Self {
         Self {
             role,
             name,
@@ -215,17 +215,17 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the master election's znodes as they were known at the start of this iteration of the worker loop.
-    pub fn view(&self) -> &RoleView {
+    pub(crate) fn view(&self) -> &RoleView {
         &self.view
     }
 
-    pub fn take_effects(&mut self) -> Vec<Effect> {
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
     }
 
     /// Starts an iteration of the worker loop. Copies the latest read of the master election's znodes, and returns the lease state
     /// machine's next step.
-    pub fn begin_round(&mut self, state: &mut State, at: Situation) -> Step {
+    pub(crate) fn begin_round(&mut self, state: &mut State, at: Situation) -> Step {
         if at.is_leaving {
             state.machine.resign();
         }
@@ -245,7 +245,7 @@ impl<'a> Planner<'a> {
 
     /// Chooses whether to step down as master, promote the service, or continue as master or standby. `probe` is the result of the
     /// service's health check, or `None` if the check failed. `step` is the action that the lease state machine asks for.
-    pub fn choose(&mut self, state: &mut State, at: Situation, step: Step, probe: Option<&Probe>) -> Task {
+    pub(crate) fn choose(&mut self, state: &mut State, at: Situation, step: Step, probe: Option<&Probe>) -> Task {
         let is_on = state.machine.phase() == Phase::On;
         let may_stay_on = self.view.term.is_none() || (state.machine.token().is_some() && step != Step::Release);
         if probe.is_none() && self.is_adopted_writer && !may_stay_on {
@@ -273,7 +273,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns a warning if another candidate's `lossless` setting differs from this host's.
-    pub fn lossless_mismatch(&self) -> Option<String> {
+    pub(crate) fn lossless_mismatch(&self) -> Option<String> {
         let (other, _) =
             self.view.candidates.iter().find(|(host, other)| *host != self.name && other.lossless == Some(!self.role.lossless))?;
         let (with, without) = if self.role.lossless { (self.name, other.as_str()) } else { (other.as_str(), self.name) };
@@ -281,7 +281,7 @@ impl<'a> Planner<'a> {
     }
 
     /// On the active master, returns a warning if a configured peer has no connected agent.
-    pub fn missing_peer(&self) -> Option<String> {
+    pub(crate) fn missing_peer(&self) -> Option<String> {
         let is_there = |peer| self.view.candidates.values().any(|other| other.address.as_ref() == Some(peer));
         let peer = self.role.peers.iter().find(|peer| self.report.state == Condition::Active && !is_there(peer))?;
         Some(format!(
@@ -291,18 +291,18 @@ impl<'a> Planner<'a> {
     }
 
     /// On the active master, explains what happens about a service that has healthy hosts only in another site.
-    pub fn site_problem(&self) -> Option<String> {
+    pub(crate) fn site_problem(&self) -> Option<String> {
         self.memory.sites.problem.clone().filter(|_| self.report.state == Condition::Active)
     }
 
-    pub fn fail(&mut self, state: &mut State, error: &RoundError) {
+    pub(crate) fn fail(&mut self, state: &mut State, error: &RoundError) {
         self.set(Condition::Failed, Some(Reason::other(error.to_string())));
         self.report.lag = None;
         state.machine.resign();
     }
 
     /// Passes this host's status as a candidate for master to the session thread, which writes the status to the ensemble.
-    pub fn publish(&mut self, state: &mut State) {
+    pub(crate) fn publish(&mut self, state: &mut State) {
         let mut report = self.report.clone();
         // A database that was master before the agents managed it must win the first election. Agents enter that election only when
         // all their peers report `Standby`, so reporting `Starting` makes the other hosts wait.
@@ -320,7 +320,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns when the worker thread must next check the service, unless the thread is woken earlier.
-    pub fn next_round_at(&self, state: &State, now: Moment) -> Moment {
+    pub(crate) fn next_round_at(&self, state: &State, now: Moment) -> Moment {
         // This is only a fallback: each lease renewal wakes the worker earlier.
         let mut until = now + self.role.timeout / 4;
         if state.machine.phase() == Phase::On {
@@ -358,7 +358,7 @@ impl Planner<'_> {
     /// Marks the start of a promotion. From then on, the watchdog process must stop the service if the lease expires. Returns `None` if the
     /// record that names this host as master is not on disk yet, the lease has ended, or the watchdog is running a demotion that would undo
     /// the promotion.
-    pub fn begin_promote(
+    pub(crate) fn begin_promote(
         &mut self,
         state: &mut State,
         now: Moment,
@@ -388,11 +388,11 @@ impl Planner<'_> {
     }
 
     /// Records the end of a promotion attempt. `has_stayed_off` means that the attempt failed before the service could become writable.
-    pub fn end_promote(&mut self, has_stayed_off: bool) {
+    pub(crate) fn end_promote(&mut self, has_stayed_off: bool) {
         self.unused_term.take_if(|_| !has_stayed_off);
     }
 
-    pub fn promoted(&mut self, state: &mut State, token: i64) {
+    pub(crate) fn promoted(&mut self, state: &mut State, token: i64) {
         assert!(state.is_guarded, "the guard was armed before the promotion");
         state.machine.promoted();
         state.promotions += 1;
@@ -406,7 +406,7 @@ impl Planner<'_> {
     }
 
     /// Starts an exponential backoff, unless the promotion was only cancelled because the lease ended.
-    pub fn promotion_failed(&mut self, state: &State, now: Moment, error: &RoundError) {
+    pub(crate) fn promotion_failed(&mut self, state: &State, now: Moment, error: &RoundError) {
         if state.machine.step(now) != Step::Demote {
             self.failures = BACKOFF_DOUBLINGS_MAX.min(self.failures + 1);
             self.backoff = Some((now + self.role.timeout * (1 << self.failures), error.to_string()));
@@ -415,7 +415,7 @@ impl Planner<'_> {
 
     /// Updates the replication position and the in-sync standbys that this master publishes with its next lease renewal. Returns the lease
     /// to pass to the service, or `None` if a switchover starts or the last read does not show this host as the master.
-    pub fn lead(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<Grant> {
+    pub(crate) fn lead(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<Grant> {
         self.set(Condition::Active, None);
         self.report.is_synchronous = self.role.lossless.then_some(probe.is_synchronous);
         // A restarted agent inherits a lease, but `state.draft`, the data to write with the next renewal, is empty until the agent has read
@@ -466,7 +466,7 @@ impl Planner<'_> {
 
     /// Marks the start of a demotion. `fenced` identifies, by its renewal time, the last lease whose expiry made the watchdog process stop
     /// the service by force. If that lease is the current one, the service need not be stopped by force again.
-    pub fn begin_demote(&self, state: &mut State, fenced: Option<Moment>) {
+    pub(crate) fn begin_demote(&self, state: &mut State, fenced: Option<Moment>) {
         state.machine.mark_unknown();
         state.demotions += u64::from(state.is_guarded && self.report.state != Condition::Starting && !self.is_demotion_pending);
         state.is_guarded &= fenced.is_none() || state.machine.lease().map(|(_, lease)| lease.sent) != fenced;
@@ -474,7 +474,7 @@ impl Planner<'_> {
     }
 
     /// Stops reporting the host as active, since `demote` may take long.
-    pub fn announce_demotion(&mut self, state: &mut State) {
+    pub(crate) fn announce_demotion(&mut self, state: &mut State) {
         if self.report.state == Condition::Active {
             self.set(Condition::Starting, Some(Reason::other("it is being demoted")));
             self.publish(state);
@@ -482,13 +482,13 @@ impl Planner<'_> {
     }
 
     /// Records that `demote` failed, and that the service is about to be fenced.
-    pub fn begin_fence(&mut self, state: &mut State, error: &RoundError) {
+    pub(crate) fn begin_fence(&mut self, state: &mut State, error: &RoundError) {
         assert!(state.is_demoting && state.is_guarded, "only a service that this agent has promoted is fenced");
         self.log(Level::WARN, format!("{error}; fencing"));
         state.fences += 1;
     }
 
-    pub fn end_demote(&mut self, state: &mut State, is_off: bool) {
+    pub(crate) fn end_demote(&mut self, state: &mut State, is_off: bool) {
         assert!(state.is_demoting, "a demotion has begun");
         state.is_demoting = false;
         self.is_demotion_pending = !is_off;
@@ -502,7 +502,7 @@ impl Planner<'_> {
     /// Prepares the record that this host writes to the ensemble when it steps down as master. `is_final` means that the recorded
     /// replication position includes this host's last write. The flag is set only if the health check succeeded and shows no data loss, or
     /// if the service has not been writable since this host was elected.
-    pub fn release(&mut self, state: &mut State, probe: Option<&Probe>) {
+    pub(crate) fn release(&mut self, state: &mut State, probe: Option<&Probe>) {
         assert!(!state.is_guarded, "the service is off before the goodbye");
         if let Some(probe) = probe.filter(|probe| !probe.position.lacks(&state.draft.position)) {
             state.draft.position = probe.position.clone();
@@ -517,7 +517,7 @@ impl Planner<'_> {
 /// Steps of a standby.
 impl Planner<'_> {
     /// Whether another host is known to be the active master.
-    pub fn has_holder(&self, at: Situation) -> Result<bool, RoundError> {
+    pub(crate) fn has_holder(&self, at: Situation) -> Result<bool, RoundError> {
         match &self.view.unknown {
             Some(why) => Err(RoundError::Znodes(why.clone())),
             None => Ok(self.view.active().is_some_and(|term| term.host != self.name) && at.has_quorum()),
@@ -526,14 +526,14 @@ impl Planner<'_> {
 
     /// Whether this host must be checked for transactions that the latest master lacks, even if that master is gone. No check is needed if
     /// this host is that master, is listed as its in-sync standby, or has started to replicate from it.
-    pub fn needs_divergence_check(&self) -> bool {
+    pub(crate) fn needs_divergence_check(&self) -> bool {
         let is_awaited = |term: &Term| term.recovery.as_ref().is_some_and(|recovery| recovery.awaited.contains(self.name));
         let is_listed = |term: &Term| term.host == self.name || term.in_step.contains_key(self.name) || is_awaited(term);
         let is_unlisted = self.view.term.as_ref().is_some_and(|term| !is_listed(term));
         is_unlisted && self.memory.followed_at.is_none()
     }
 
-    pub fn set_errant(&mut self, now: Moment, errant: Errant) {
+    pub(crate) fn set_errant(&mut self, now: Moment, errant: Errant) {
         self.divergence = errant.divergence;
         self.mendable_since = errant.needs_mend.then(|| self.mendable_since.unwrap_or(now));
         // Transactions without data must not make this host look more up to date than the master, which could then not return.
@@ -543,7 +543,7 @@ impl Planner<'_> {
     }
 
     /// Whether to reconcile errant transactions that change no data now. Without a master, that is only done if they block a promotion.
-    pub fn begin_mend(&self, state: &State, at: Situation, has_holder: bool) -> bool {
+    pub(crate) fn begin_mend(&self, state: &State, at: Situation, has_holder: bool) -> bool {
         let is_current = at.has_quorum() && state.known.is_shown_by(&self.view) && state.view.unknown.is_none();
         let is_needed = self.mendable_since.is_some() && (has_holder || self.divergence.is_some());
         // Where such transactions stop replication, as on MariaDB, the repair discards the binary log, which backups may need.
@@ -551,7 +551,7 @@ impl Planner<'_> {
         is_current && is_needed && is_allowed && !self.view.is_paused && at.now >= self.mend_at
     }
 
-    pub fn end_mend(&mut self, state: &mut State, now: Moment, summary: Option<String>) {
+    pub(crate) fn end_mend(&mut self, state: &mut State, now: Moment, summary: Option<String>) {
         match summary {
             Some(text) => {
                 self.log(Level::INFO, text);
@@ -563,7 +563,7 @@ impl Planner<'_> {
     }
 
     /// Decides whether this standby must be rebuilt from a copy of the active master's data, or start to replicate from that master.
-    pub fn begin_repair(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<Repair> {
+    pub(crate) fn begin_repair(&mut self, state: &mut State, now: Moment, probe: &Probe) -> Option<Repair> {
         assert!(self.view.active().is_some_and(|term| term.host != self.name), "data comes only from another host that is active");
         let asked = self.view.asked(Action::Rebuild).filter(|request| request.host == self.name).map(|request| request.id);
         let is_asked = asked.is_some() && asked != self.rebuild_request;
@@ -609,13 +609,13 @@ impl Planner<'_> {
 
     /// Records that this standby has copied the master's data, and starts a cooldown. If the host needs another copy within the cooldown,
     /// copying has not helped, and automatic rebuilds stop.
-    pub fn copied(&mut self, now: Moment) {
+    pub(crate) fn copied(&mut self, now: Moment) {
         self.rebuild_cooldown = Some((self.view.number(), now + REBUILD_PAUSE_MAX));
     }
 
     /// Records the result of rebuilding this standby or pointing its replication at the master. After a success, the worker checks the
     /// service again immediately.
-    pub fn end_repair(&mut self, state: &mut State, now: Moment, repair: Repair, has_succeeded: bool) {
+    pub(crate) fn end_repair(&mut self, state: &mut State, now: Moment, repair: Repair, has_succeeded: bool) {
         match repair {
             Repair::Rebuild => {
                 self.report.set_reason(None);
@@ -634,7 +634,7 @@ impl Planner<'_> {
     }
 
     /// Updates the standby's reported lag and state. Returns `Some` if the standby should try to become master now.
-    pub fn assess(&mut self, state: &State, at: Situation, step: Step, probe: &Probe) -> Option<ClaimIntent> {
+    pub(crate) fn assess(&mut self, state: &State, at: Situation, step: Step, probe: &Probe) -> Option<ClaimIntent> {
         self.report.lag = match (&probe.replication, self.view.term.as_ref().filter(|_| self.divergence.is_none())) {
             (Replication::Lag(lag), Some(_)) => Some(*lag),
             (Replication::From(source), Some(term)) if term.address.as_ref() == Some(source) => {
@@ -668,12 +668,12 @@ impl Planner<'_> {
     }
 
     /// Returns the lag samples to leave to a restarted agent, and the fencing token of the master that they describe.
-    pub fn lag_samples(&self) -> Option<(i64, &Lag)> {
+    pub(crate) fn lag_samples(&self) -> Option<(i64, &Lag)> {
         self.memory.token.map(|token| (token, &self.memory.lag))
     }
 
     /// Whether the free role waits only for this standby to reach the last master's final position.
-    pub fn must_catch_up(&self, state: &State, at: Situation) -> bool {
+    pub(crate) fn must_catch_up(&self, state: &State, at: Situation) -> bool {
         let is_behind = matches!(succession::obstacle(self.role, &self.view, self.name, &self.report), Some(Obstacle::BeforeEnd(_)));
         let is_successor = self.view.term.as_ref().is_some_and(|term| term.successor.as_deref() == Some(self.name));
         let has_rival = self.view.candidates.iter().any(|(host, other)| host != self.name && other.is_ready());
@@ -693,7 +693,7 @@ impl Planner<'_> {
 
     /// Asks the session thread to record this host as the new master, unless the service has restarted since `intent` was decided.
     /// `prepared` is the service's status after applying all received transactions. `since_ms` is the wall-clock time.
-    pub fn claim(&mut self, state: &mut State, intent: &ClaimIntent, prepared: Probe, since_ms: u64) {
+    pub(crate) fn claim(&mut self, state: &mut State, intent: &ClaimIntent, prepared: Probe, since_ms: u64) {
         assert!(
             intent.accepts_loss || (self.report.is_ready() && self.divergence.is_none()),
             "only an operator promotes a host that is not ready"

@@ -19,7 +19,7 @@ use crate::system::clock::Moment;
 
 /// The owner of the ephemeral `holder` znode, which a host creates to become master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Owner {
+pub(crate) enum Owner {
     /// This agent's session owns the znode. The value is the fencing token.
     Me(i64),
     /// Another session owns the znode, or the owner is unknown.
@@ -32,7 +32,7 @@ pub enum Owner {
 
 /// An observation of the master election's znodes. The observation may be arbitrarily stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Sight {
+pub(crate) struct Sight {
     /// Who owns the master's ephemeral znode.
     pub owner: Owner,
     /// The zxid of the last change to the `term` znode, which names the master. A write based on this observation must fail if the znode
@@ -44,7 +44,7 @@ pub struct Sight {
 
 /// What the agent knows about the local service's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Phase {
+pub(crate) enum Phase {
     /// The service may be active, and must be demoted.
     #[default]
     Unknown,
@@ -58,7 +58,7 @@ pub enum Phase {
 
 /// The next action that the lease state machine allows or requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Do nothing for now.
     Wait,
     /// Become the elected master by creating the ephemeral `holder` znode.
@@ -73,7 +73,7 @@ pub enum Step {
 
 /// The lease state machine, which decides when this host may run one service as master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Machine {
+pub(crate) struct Machine {
     phase: Phase,
     lease: Option<(i64, Lease)>,
     sight: Option<Sight>,
@@ -86,12 +86,12 @@ pub struct Machine {
 
 impl Machine {
     /// Restores the state from the lease that a previous agent process saved.
-    pub fn resumed(token: i64, lease: Lease, is_on: bool) -> Self {
+    pub(crate) fn resumed(token: i64, lease: Lease, is_on: bool) -> Self {
         Self { phase: if is_on { Phase::On } else { Phase::Unknown }, lease: Some((token, lease)), ..Self::default() }
     }
 
     /// Records a read of the master election's znodes. The response must have arrived before `now`.
-    pub fn observe(&mut self, now: Moment, sight: Sight) {
+    pub(crate) fn observe(&mut self, now: Moment, sight: Sight) {
         if self.sight.map(|old| old.stamp) != Some(sight.stamp) {
             self.stamp_seen = now;
         }
@@ -106,7 +106,7 @@ impl Machine {
 
     /// Records a committed lease renewal. If the previous lease had already expired, the service must be demoted first, because the
     /// watchdog process may have started to stop the service.
-    pub fn proven(&mut self, now: Moment, token: i64, lease: Lease) {
+    pub(crate) fn proven(&mut self, now: Moment, token: i64, lease: Lease) {
         if !self.lease.is_some_and(|(held, old)| held == token && old.covers(now)) {
             self.interrupt();
         }
@@ -114,7 +114,7 @@ impl Machine {
     }
 
     /// Returns the next action. The caller may safely ignore `Claim` and `Promote`.
-    pub fn step(&self, now: Moment) -> Step {
+    pub(crate) fn step(&self, now: Moment) -> Step {
         match self.phase {
             Phase::Promoting | Phase::On if self.has_lease(now) => Step::Wait,
             Phase::Promoting | Phase::On | Phase::Unknown => Step::Demote,
@@ -126,7 +126,7 @@ impl Machine {
     }
 
     /// Returns the earliest time at which this host may try to become master, or `None` if a host may still own the master's znode.
-    pub fn claim_at(&self) -> Option<Moment> {
+    pub(crate) fn claim_at(&self) -> Option<Moment> {
         let sight = self.sight?;
         match sight.owner {
             Owner::Released => Some(self.owner_seen),
@@ -141,27 +141,27 @@ impl Machine {
     }
 
     /// Whether this host's service is running as master under a lease that is still valid.
-    pub fn is_on(&self, now: Moment) -> bool {
+    pub(crate) fn is_on(&self, now: Moment) -> bool {
         self.phase == Phase::On && self.has_lease(now)
     }
 
     /// Returns the fencing token if the last read showed that this host is the elected master.
-    pub fn token(&self) -> Option<i64> {
+    pub(crate) fn token(&self) -> Option<i64> {
         if let Owner::Me(token) = self.sight?.owner { Some(token) } else { None }
     }
 
     /// Returns the latest fencing token and lease. The lease may have expired.
-    pub fn lease(&self) -> Option<(i64, Lease)> {
+    pub(crate) fn lease(&self) -> Option<(i64, Lease)> {
         self.lease
     }
 
     /// Returns the known state of the service.
-    pub fn phase(&self) -> Phase {
+    pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
     /// Records that `promote` starts. Returns false, and changes nothing, if promotion is no longer the next step.
-    pub fn begin_promote(&mut self, now: Moment) -> bool {
+    pub(crate) fn begin_promote(&mut self, now: Moment) -> bool {
         let is_due = self.step(now) == Step::Promote;
         if is_due {
             self.phase = Phase::Promoting;
@@ -170,24 +170,24 @@ impl Machine {
     }
 
     /// Records that `promote` succeeded.
-    pub fn promoted(&mut self) {
+    pub(crate) fn promoted(&mut self) {
         if self.phase == Phase::Promoting {
             self.phase = Phase::On;
         }
     }
 
     /// Records that `demote` or `fence` succeeded.
-    pub fn demoted(&mut self) {
+    pub(crate) fn demoted(&mut self) {
         self.phase = Phase::Off;
     }
 
     /// Marks the service's state as unknown, which forces a demotion.
-    pub fn mark_unknown(&mut self) {
+    pub(crate) fn mark_unknown(&mut self) {
         self.phase = Phase::Unknown;
     }
 
     /// Ends this host's current period as master irrevocably. The next steps demote the service, and then let another host take over.
-    pub fn resign(&mut self) {
+    pub(crate) fn resign(&mut self) {
         self.resigned = self.token().or(self.resigned);
         self.interrupt();
     }

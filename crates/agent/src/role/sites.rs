@@ -75,7 +75,7 @@ fn stranded(dependents: &Dependents, placement: RolePlacement) -> Option<(&Strin
 
 impl SiteWatch {
     /// Advances the timers and `placement`, and returns the automatic move that is due, if any.
-    pub fn update(&mut self, facts: SiteFacts<'_>, placement: &mut RolePlacement) -> Option<SiteMove> {
+    pub(crate) fn update(&mut self, facts: SiteFacts<'_>, placement: &mut RolePlacement) -> Option<SiteMove> {
         let better_since = std::mem::take(&mut self.better_since);
         let ready_since = std::mem::take(&mut self.ready_since);
         let dependents = facts.dependents?;

@@ -32,7 +32,7 @@ impl Standbys {
     /// Updates the in-sync `list`, and returns whether commits should wait for a standby. The master's health check (`probe`) must be newer
     /// than the standbys' reports (`view`). Otherwise a standby could be removed for losing its connection to a master that has in fact
     /// crashed.
-    pub fn update(&mut self, now: Moment, role: &Role, view: &RoleView, probe: &Probe, list: &mut BTreeMap<String, u64>) -> bool {
+    pub(crate) fn update(&mut self, now: Moment, role: &Role, view: &RoleView, probe: &Probe, list: &mut BTreeMap<String, u64>) -> bool {
         let replicates = |report: &Candidate| {
             let is_connected = report.state == Condition::Standby && report.lag.is_some();
             is_connected && report.term == view.number() && (!role.lossless || probe.acknowledgers == 1)

@@ -33,7 +33,7 @@ pub(super) struct LongWrites {
 }
 
 impl LongWrites {
-    pub fn observe(&mut self, now: Moment, role: &Role, probe: &Probe) {
+    pub(crate) fn observe(&mut self, now: Moment, role: &Role, probe: &Probe) {
         let has_ended = !self.open.is_subset(&probe.long_writers);
         // A switchover may have waited for the last running statement, and would otherwise begin just as the standby starts to apply it.
         if has_ended && (!self.has_any_ended || (self.was_running && probe.running.is_none())) {
@@ -52,13 +52,13 @@ impl LongWrites {
 
     /// Whether `standby` has applied the last long write. Where long transactions overlap, one ends between any two reports of the standby.
     /// A switchover that aborts transactions is therefore content if the standby has applied a recent one.
-    pub fn is_applied(&self, standby: &Candidate, aborts: Aborts) -> bool {
+    pub(crate) fn is_applied(&self, standby: &Candidate, aborts: Aborts) -> bool {
         let end = if aborts == Aborts::Nothing { self.ends.back() } else { self.ends.front() };
         end.is_none_or(|(_, position)| !standby.position.lacks(position))
     }
 
     /// Explains why a switchover to any ready standby would wait for a long write that has ended.
-    pub fn backlog(&self, view: &RoleView) -> Option<String> {
+    pub(crate) fn backlog(&self, view: &RoleView) -> Option<String> {
         let mut ready = view.candidates.iter().filter(|(_, report)| self.has_any_ended && report.is_ready()).peekable();
         let (host, _) = *ready.peek()?;
         ready.all(|(_, report)| !self.is_applied(report, Aborts::Nothing)).then(|| not_applied(host))
@@ -80,7 +80,7 @@ pub(super) struct Obstacles<'a> {
 
 impl Obstacles<'_> {
     /// Returns why a switchover to `host` must wait, if it must.
-    pub fn blocker(self, host: &str, aborts: Aborts) -> Option<String> {
+    pub(crate) fn blocker(self, host: &str, aborts: Aborts) -> Option<String> {
         let session = match aborts {
             Aborts::Nothing => self.probe.busy.clone(),
             Aborts::IdleTransactions => self.probe.running.clone(),

@@ -36,7 +36,7 @@ fn parse(copy: &[u8]) -> Option<(u64, KnownTerm)> {
 impl TermFile {
     /// Opens the file in which this host remembers the role's latest master, and returns the file with its content. A missing file yields
     /// an empty `KnownTerm`.
-    pub fn open(dir: &Path, role: &str) -> (Self, Result<KnownTerm, String>) {
+    pub(crate) fn open(dir: &Path, role: &str) -> (Self, Result<KnownTerm, String>) {
         let mut own = Self { path: dir.join(format!("{role}.term")), file: None, copy: 0, sequence: 0, saved: KnownTerm::default() };
         let read =
             own.read().map_err(|error| format!("cannot read {}: {error}; the agent starts without a saved term", own.path.display()));
@@ -64,7 +64,7 @@ impl TermFile {
 
     /// Writes `known`, the record of the role's latest master. Skips the fsync if only the replication position and the znode version have
     /// changed.
-    pub fn save(&mut self, known: &KnownTerm) -> Result<(), String> {
+    pub(crate) fn save(&mut self, known: &KnownTerm) -> Result<(), String> {
         let result = self.write(known);
         if result.is_err() {
             // Remove the outdated file. After a restart, the file would wrongly indicate that this host has not been master since the last

@@ -64,7 +64,7 @@ fn next_step(agent: &dyn WorkerContext, candidacy: &Candidacy) -> Step {
 
 impl<'a> Worker<'a> {
     /// Demotes the service, or checks its health and acts on the result. Returns whether the worker may sleep before the next call.
-    pub fn round(&mut self) -> bool {
+    pub(crate) fn round(&mut self) -> bool {
         let step = self.decide(Planner::begin_round);
         let result = if step == Step::Demote { self.demote() } else { self.probe_and_act(step) };
         // The service call may have been cancelled, so its error must not be reported as a service failure.

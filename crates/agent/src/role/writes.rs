@@ -27,7 +27,7 @@ pub(crate) struct RenewalWrite {
 }
 
 impl RenewalWrite {
-    pub fn add_to(&self, multi: &mut Multi<'_>) {
+    pub(crate) fn add_to(&self, multi: &mut Multi<'_>) {
         let data = json::bytes(&self.renewal.term);
         let [record, holder] = &self.paths;
         multi.set(record, &data, self.renewal.version);
@@ -38,7 +38,7 @@ impl RenewalWrite {
 impl Candidacy {
     /// Records a read of the master election's znodes, and marks `view` as unknown if their record of the master is lost or outdated.
     /// Returns whether this host has just won the election, and so needs an immediate lease renewal.
-    pub fn observe(&self, session: i64, view: &mut RoleView, versions: Versions) -> bool {
+    pub(crate) fn observe(&self, session: i64, view: &mut RoleView, versions: Versions) -> bool {
         let mut state = self.state.lock();
         let is_new = state.observe(Moment::now(), &self.role, session, view, versions);
         view.clone_from(&state.view);
@@ -47,20 +47,20 @@ impl Candidacy {
     }
 
     /// Marks the master as unknown after a session expiry, and wakes the worker thread to demote the local service.
-    pub fn lose_session(&self) {
+    pub(crate) fn lose_session(&self) {
         self.state.lock().lose_session(Moment::now(), &self.role);
         self.wake();
     }
 
     /// If this host is the elected master, returns the write that renews its lease, provided that a renewal is due or there is a change to
     /// publish. The new lease counts from this call.
-    pub fn begin_renewal(&self, is_due: bool) -> Option<RenewalWrite> {
+    pub(crate) fn begin_renewal(&self, is_due: bool) -> Option<RenewalWrite> {
         let renewal = self.state.lock().begin_renewal(Moment::now(), is_due)?;
         Some(RenewalWrite { renewal, lease: Lease { sent: Moment::now(), timeout: self.role.timeout }, paths: self.paths() })
     }
 
     /// Handles the reply to `write`, and returns whether it has renewed the lease.
-    pub fn finish_renewal(&self, session: &mut Session, write: RenewalWrite, code: ErrorCode) -> Result<bool, SessionError> {
+    pub(crate) fn finish_renewal(&self, session: &mut Session, write: RenewalWrite, code: ErrorCode) -> Result<bool, SessionError> {
         let RenewalWrite { renewal, lease, paths: [_, holder] } = write;
         // A recreated znode starts again at version 0, so a matching version is not enough. Verify the fencing token too.
         if !self.is_committed(code)? || session.exists(&holder, false)?.is_none_or(|stat| renewal.term.token(stat.czxid) != renewal.token) {
@@ -80,7 +80,7 @@ impl Candidacy {
     }
 
     /// Commits the pending write, if any, with which this host becomes master, steps down, or restores the lost record of the master.
-    pub fn hand_over(&self, session: &mut Session, acl: &[Acl<'_>]) -> Result<(), SessionError> {
+    pub(crate) fn hand_over(&self, session: &mut Session, acl: &[Acl<'_>]) -> Result<(), SessionError> {
         let handover = self.state.lock().take_handover(Moment::now());
         let Some(handover) = handover else { return Ok(()) };
         let [record, holder] = self.paths();
@@ -132,7 +132,7 @@ impl Candidacy {
 
     /// Deletes the ephemeral znode of a master that has stopped renewing its lease, so that another host can take over. The successor must
     /// still wait for the old lease to end, as it would after a session expiry.
-    pub fn evict_silent_holder(&self, session: &mut Session, renewed_since: Moment) -> Result<(), SessionError> {
+    pub(crate) fn evict_silent_holder(&self, session: &mut Session, renewed_since: Moment) -> Result<(), SessionError> {
         let Some(stamp) = self.state.lock().silent_holder(Moment::now(), renewed_since) else { return Ok(()) };
         let [_, holder] = self.paths();
         if let Some(stat) = session.exists(&holder, false)?.filter(|stat| stat.mzxid == stamp)

@@ -27,20 +27,20 @@ pub(crate) struct GuardState {
 }
 
 impl GuardState {
-    pub fn path(run_dir: &Path, role: &str) -> PathBuf {
+    pub(crate) fn path(run_dir: &Path, role: &str) -> PathBuf {
         run_dir.join(format!("{role}.lease"))
     }
 
-    pub fn read(path: &Path) -> Option<Self> {
+    pub(crate) fn read(path: &Path) -> Option<Self> {
         Self::read_or_withdrawn(path).flatten()
     }
 
     /// Reads the lease file. Returns `Some(None)` if the agent has cleared the lease, and `None` if the file is unreadable.
-    pub fn read_or_withdrawn(path: &Path) -> Option<Option<Self>> {
+    pub(crate) fn read_or_withdrawn(path: &Path) -> Option<Option<Self>> {
         SharedFile::read(path).map(|value| serde_json::from_value(value).ok())
     }
 
-    pub fn kill_hook(&self) {
+    pub(crate) fn kill_hook(&self) {
         // If the lease file is old, the process group id may have been reused by an unrelated process.
         let is_recent = Moment::now() < self.lease.sent + self.lease.timeout * 2;
         if let Some(group) = self.hook.filter(|id| *id > 1 && is_recent).and_then(|id| Pid::from_raw(id.try_into().ok()?)) {

@@ -33,7 +33,7 @@ pub(crate) struct Call<'a> {
 }
 
 impl Call<'_> {
-    pub const PLAIN: Call<'static> = Call { token: None, term: None, cancelled: &|| false, note_group: &|_| (), progress: &|_| () };
+    pub(crate) const PLAIN: Call<'static> = Call { token: None, term: None, cancelled: &|| false, note_group: &|_| (), progress: &|_| () };
 }
 
 #[derive(Clone, Debug, Default)]
@@ -93,7 +93,7 @@ pub(crate) struct Errant {
 }
 
 impl Errant {
-    pub fn diverged(description: Reason) -> Self {
+    pub(crate) fn diverged(description: Reason) -> Self {
         Self { divergence: Some(description), ..Self::default() }
     }
 }

@@ -17,7 +17,7 @@ const BATCH_READS_MAX: usize = 400;
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Default)]
-pub struct Cache {
+pub(crate) struct Cache {
     wants: BTreeSet<Want>,
     snapshot: Snapshot,
     bytes: usize,
@@ -30,17 +30,17 @@ pub struct Cache {
 }
 
 impl Cache {
-    pub fn wants(&self) -> &BTreeSet<Want> {
+    pub(crate) fn wants(&self) -> &BTreeSet<Want> {
         &self.wants
     }
 
-    pub fn want(&mut self, wants: BTreeSet<Want>) {
+    pub(crate) fn want(&mut self, wants: BTreeSet<Want>) {
         self.wants = wants;
         self.needs_expansion = true;
     }
 
     /// Invalidates the entries that a watch event affects. Returns whether there were any.
-    pub fn forget(&mut self, event: &Event) -> bool {
+    pub(crate) fn forget(&mut self, event: &Event) -> bool {
         let Event::Changed { change, path } = event else {
             *self = Self { wants: std::mem::take(&mut self.wants), ..Self::default() };
             return true;
@@ -64,14 +64,14 @@ impl Cache {
     }
 
     /// Drops failed reads so that they are retried, because an ACL change triggers no watch. Returns whether there were any.
-    pub fn forget_errors(&mut self) -> bool {
+    pub(crate) fn forget_errors(&mut self) -> bool {
         let count = self.snapshot.entries.len();
         self.snapshot.entries.retain(|_, entry| entry.is_ok());
         count != self.snapshot.entries.len()
     }
 
     /// Returns the entries to read next.
-    pub fn batch(&mut self) -> BTreeSet<Key> {
+    pub(crate) fn batch(&mut self) -> BTreeSet<Key> {
         self.expand();
         let mut bytes = 0;
         let fits = |(_, size): &(&Key, &usize)| {
@@ -83,7 +83,7 @@ impl Cache {
     }
 
     /// Stores the result of a read, if this cache is waiting for it.
-    pub fn insert(&mut self, key: &Key, entry: &Entry) {
+    pub(crate) fn insert(&mut self, key: &Key, entry: &Entry) {
         if self.absent.remove(key).is_none() {
             return;
         }
@@ -99,7 +99,7 @@ impl Cache {
     }
 
     /// Returns the snapshot if no wanted znode is missing from it. All events that have arrived must have been passed to [`Self::forget`].
-    pub fn complete(&mut self) -> Option<&Snapshot> {
+    pub(crate) fn complete(&mut self) -> Option<&Snapshot> {
         self.expand();
         self.absent.is_empty().then_some(&self.snapshot)
     }

@@ -32,11 +32,12 @@ const BURST_PAUSE: Duration = Duration::from_millis(100);
 const ERROR_RETRY: Duration = Duration::from_secs(5);
 /// The longest time between two reads of the roles. No watch reports that a holder has stopped renewing its lease.
 const ROLES_INTERVAL: Duration = Duration::from_secs(1);
-pub const TOO_FAST: &str = "its znodes change faster than a consistent snapshot can be read; watch fewer znodes, or write them less often";
+pub(crate) const TOO_FAST: &str =
+    "its znodes change faster than a consistent snapshot can be read; watch fewer znodes, or write them less often";
 
 /// The latest snapshot of a subscription's znodes, and how long it counts as current.
 #[derive(Clone, Default)]
-pub struct MirrorState {
+pub(crate) struct MirrorState {
     pub snapshot: Arc<Snapshot>,
     /// When the snapshot becomes stale unless another `sync` confirms it.
     pub fresh_until: Moment,
@@ -49,19 +50,19 @@ pub struct MirrorState {
 }
 
 impl MirrorState {
-    pub fn why_stale(&self) -> &str {
+    pub(crate) fn why_stale(&self) -> &str {
         self.error.as_deref().unwrap_or("no answer from a quorum")
     }
 }
 
 /// The handle through which other threads subscribe to znodes.
-pub struct Mirror {
+pub(crate) struct Mirror {
     subscriptions: Mutex<Vec<Arc<Subscription>>>,
     wake_sender: Arc<UnixDatagram>,
 }
 
 /// The znodes that one thread wants, and their latest snapshot.
-pub struct Subscription {
+pub(crate) struct Subscription {
     thread: Thread,
     wants: Mutex<BTreeSet<Want>>,
     state: Mutex<MirrorState>,
@@ -69,12 +70,12 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    pub fn state(&self) -> MirrorState {
+    pub(crate) fn state(&self) -> MirrorState {
         self.state.lock().clone()
     }
 
     /// Replaces the wanted znodes.
-    pub fn want(&self, wants: BTreeSet<Want>) {
+    pub(crate) fn want(&self, wants: BTreeSet<Want>) {
         let mut old = self.wants.lock();
         if *old != wants {
             *old = wants;
@@ -96,7 +97,7 @@ impl Subscription {
 
 impl Mirror {
     /// Creates the znode cache, and starts the thread that keeps the cache current until the process exits.
-    pub fn start(ensemble: Ensemble) -> Result<Arc<Self>, String> {
+    pub(crate) fn start(ensemble: Ensemble) -> Result<Arc<Self>, String> {
         let start = || {
             let (wake_sender, wake_receiver) = UnixDatagram::pair()?;
             wake_sender.set_nonblocking(true)?;
@@ -109,7 +110,7 @@ impl Mirror {
     }
 
     /// Adds a subscription for the calling thread, which is unparked on each new snapshot or error, and when its data is fresh again.
-    pub fn subscribe(&self) -> Arc<Subscription> {
+    pub(crate) fn subscribe(&self) -> Arc<Subscription> {
         let wake_sender = Arc::clone(&self.wake_sender);
         let new = Arc::new(Subscription { thread: thread::current(), wants: Mutex::default(), state: Mutex::default(), wake_sender });
         self.subscriptions.lock().push(Arc::clone(&new));
@@ -118,7 +119,7 @@ impl Mirror {
     }
 
     /// Unparks all threads that have subscribed to znodes.
-    pub fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.subscriptions.lock().iter().for_each(|subscription| subscription.thread.unpark());
     }
 

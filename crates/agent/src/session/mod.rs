@@ -5,6 +5,6 @@ pub(crate) mod access;
 mod batch;
 mod cache;
 pub(crate) mod mirror;
-pub mod reader;
+pub(crate) mod reader;
 pub(crate) mod renewals;
 pub(crate) mod saved;

@@ -66,7 +66,7 @@ fn bad(path: &str, why: impl Display) -> Fault {
 
 /// The metadata from a read of a master election's znodes, used to make later writes conditional.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Versions {
+pub(crate) struct Versions {
     /// The version of the `term` znode, which names the master. `None` if that znode is missing, or its data differs from the copy in the
     /// master's ephemeral `holder` znode.
     pub(crate) term: Option<i32>,
@@ -109,7 +109,7 @@ impl Znodes for Session {
 
 /// Reads the znodes in which agents publish master elections and host status, and caches those znodes for one session.
 #[derive(Default)]
-pub struct Reader {
+pub(crate) struct Reader {
     data: BTreeMap<String, Znode>,
     children: BTreeMap<String, Vec<String>>,
 }
@@ -121,7 +121,7 @@ fn fetch(session: &mut dyn Znodes, path: &str, watch: bool) -> Result<Znode, Ses
 
 impl Reader {
     /// Invalidates the cache entries that a watch event affects. The caller must pass in every event of the session.
-    pub fn forget(&mut self, event: &Event) {
+    pub(crate) fn forget(&mut self, event: &Event) {
         match event {
             Event::Missed => *self = Self::default(),
             Event::Changed { path, .. } => {
@@ -163,7 +163,11 @@ impl Reader {
     }
 
     /// Reads the status report that each host's agent has published under `{root}/hosts`.
-    pub fn hosts(&mut self, session: &mut dyn Znodes, root: &str) -> Result<BTreeMap<String, Result<HostReport, String>>, SessionError> {
+    pub(crate) fn hosts(
+        &mut self,
+        session: &mut dyn Znodes,
+        root: &str,
+    ) -> Result<BTreeMap<String, Result<HostReport, String>>, SessionError> {
         let mut hosts = BTreeMap::new();
         for name in split(self.list(session, &format!("{root}/hosts")))?.unwrap_or_default() {
             let report = split(self.parsed(session, &format!("{root}/hosts/{name}"), json::parse::<HostReport>))?;
@@ -209,7 +213,7 @@ impl Reader {
     }
 
     /// Reads the state of each master election (role) that is listed in `configured` or found under `{root}/roles`.
-    pub fn roles(
+    pub(crate) fn roles(
         &mut self,
         session: &mut dyn Znodes,
         root: &str,

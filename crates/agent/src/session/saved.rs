@@ -18,7 +18,7 @@ pub(crate) struct SavedSession {
 }
 
 impl SavedSession {
-    pub fn new(config: &Config, ticket: Ticket) -> Self {
+    pub(crate) fn new(config: &Config, ticket: Ticket) -> Self {
         Self { identity: config.identity(), id: ticket.session.0, password: format!("{:x}", u128::from_be_bytes(ticket.password)) }
     }
 }

@@ -6,7 +6,7 @@ use tracing::Level;
 use crate::system::clock::Moment;
 
 /// Writes a line to the log at level INFO.
-pub fn log(text: impl std::fmt::Display) {
+pub(crate) fn log(text: impl std::fmt::Display) {
     log_at(Level::INFO, text);
 }
 

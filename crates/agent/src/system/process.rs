@@ -16,20 +16,20 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_pro
 use crate::system::clock::Moment;
 
 /// The maximum number of bytes captured from each output stream.
-pub const OUTPUT_MAX: usize = 64 << 10;
+pub(crate) const OUTPUT_MAX: usize = 64 << 10;
 /// The interval at which blocking operations check for cancellation.
-pub const POLL: Duration = Duration::from_millis(20);
+pub(crate) const POLL: Duration = Duration::from_millis(20);
 
 /// A child process that runs in its own process group. Dropping this value kills the whole group.
 #[derive(Debug)]
-pub struct Group {
+pub(crate) struct Group {
     child: Option<Child>,
     id: Pid,
 }
 
 impl Group {
     /// Starts `command` as the leader of a new process group.
-    pub fn spawn(command: &mut Command) -> Result<Self, String> {
+    pub(crate) fn spawn(command: &mut Command) -> Result<Self, String> {
         Self::spawn_io(command).map_err(|error| error.to_string())
     }
 
@@ -43,12 +43,12 @@ impl Group {
     }
 
     /// Returns the group leader, for access to its pipes. Do not reap it, or its id could be reused before the group is killed.
-    pub fn child(&mut self) -> &mut Child {
+    pub(crate) fn child(&mut self) -> &mut Child {
         self.child.as_mut().expect("it is taken only at the end")
     }
 
     /// Signals the whole group.
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         let _ = kill_process_group(self.id, signal);
     }
 
@@ -70,12 +70,12 @@ impl Group {
     }
 
     /// Whether the group leader has exited. The process is not reaped.
-    pub fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         !matches!(waitid(WaitId::Pid(self.id), WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT), Ok(None))
     }
 
     /// Kills all remaining processes in the group, and returns the leader's exit status.
-    pub fn finish(mut self) -> io::Result<ExitStatus> {
+    pub(crate) fn finish(mut self) -> io::Result<ExitStatus> {
         self.signal(Signal::KILL);
         self.child.take().expect("it is taken only here").wait()
     }
@@ -99,11 +99,11 @@ impl Drop for Group {
 
 /// A program and its arguments, from the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Program(pub Vec<String>);
+pub(crate) struct Program(pub Vec<String>);
 
 impl Program {
     /// Creates a program that runs `line` through `/bin/sh -c`.
-    pub fn shell(line: &str) -> Self {
+    pub(crate) fn shell(line: &str) -> Self {
         Self(["/bin/sh", "-c", line].map(String::from).into())
     }
 
@@ -128,7 +128,7 @@ impl Program {
     }
 
     /// Builds the command, with standard input connected to `/dev/null`.
-    pub fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(self.0.first().map_or("", String::as_str));
         command.args(self.0.iter().skip(1)).stdin(Stdio::null());
         command
@@ -137,7 +137,7 @@ impl Program {
 
 /// The result of a program that exited without being cancelled or timing out.
 #[derive(Debug)]
-pub struct Output {
+pub(crate) struct Output {
     /// The exit status.
     pub status: ExitStatus,
     /// Standard output, truncated to [`OUTPUT_MAX`] bytes.
@@ -148,7 +148,7 @@ pub struct Output {
 
 impl Output {
     /// Returns standard output if the exit status is 0, and otherwise an error message.
-    pub fn success(self) -> Result<String, String> {
+    pub(crate) fn success(self) -> Result<String, String> {
         if self.status.success() {
             return Ok(self.stdout);
         }
@@ -158,7 +158,7 @@ impl Output {
 }
 
 /// A program whose output is collected.
-pub struct Running {
+pub(crate) struct Running {
     /// The program's process group.
     pub group: Group,
     streams: [(Option<PipeReader>, Vec<u8>); 2],
@@ -169,7 +169,7 @@ pub struct Running {
 
 impl Running {
     /// Starts `command` with its standard output and standard error captured.
-    pub fn start(command: &mut Command) -> Result<Self, String> {
+    pub(crate) fn start(command: &mut Command) -> Result<Self, String> {
         let mut group = Group::spawn(command.stdout(Stdio::piped()).stderr(Stdio::piped()))?;
         let pipes: [Option<std::os::fd::OwnedFd>; 2] =
             [group.child().stdout.take().map(Into::into), group.child().stderr.take().map(Into::into)];
@@ -177,7 +177,7 @@ impl Running {
     }
 
     /// Waits until the child process exits, `limit` passes or `cancelled` returns true. The process group is killed in every case.
-    pub fn wait(mut self, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
+    pub(crate) fn wait(mut self, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
         let began = Moment::now();
         while !self.group.has_ended() {
             let is_late = Moment::now() >= began + limit;
@@ -216,7 +216,7 @@ impl Running {
 }
 
 /// Runs a program and collects its output. Kills the program and fails if `limit` passes or `cancelled` returns true.
-pub fn run(command: &mut Command, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
+pub(crate) fn run(command: &mut Command, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Output, String> {
     Running::start(command)?.wait(limit, cancelled)
 }
 
@@ -226,13 +226,13 @@ pub(crate) fn run_check(command: &mut Command, limit: Duration, cancelled: &dyn 
 }
 
 /// Waits up to `time` for any of `files` to become readable or closed, and returns whether one did. A signal ends the wait early.
-pub fn wait_readable(files: &[&dyn AsFd], time: Duration) -> bool {
+pub(crate) fn wait_readable(files: &[&dyn AsFd], time: Duration) -> bool {
     let mut files: Vec<PollFd<'_>> = files.iter().map(|file| PollFd::from_borrowed_fd(file.as_fd(), PollFlags::IN)).collect();
     poll(&mut files, Timespec::try_from(time).ok().as_ref()).is_ok_and(|count| count > 0)
 }
 
 /// Returns a command that runs this binary from its path. After an upgrade, that is the new version.
-pub fn own_program() -> Command {
+pub(crate) fn own_program() -> Command {
     Command::new(paddock_console::processes::own_binary())
 }
 

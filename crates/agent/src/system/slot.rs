@@ -27,24 +27,24 @@ fn trailer(json: &str) -> String {
 }
 
 impl SharedFile {
-    pub fn open(path: &Path, mode: u32) -> Result<Self, String> {
+    pub(crate) fn open(path: &Path, mode: u32) -> Result<Self, String> {
         let file = guarded::open_with(path, OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(mode));
         Ok(Self { file: file.map_err(|error| format!("cannot open {}: {error}", path.display()))?, path: path.to_owned() })
     }
 
-    pub fn write(&self, value: &impl Serialize) -> Result<(), String> {
+    pub(crate) fn write(&self, value: &impl Serialize) -> Result<(), String> {
         let json = serde_json::json!(value).to_string();
         let written = self.file.write_all_at(format!("{json}\n{}\n", trailer(&json)).as_bytes(), 0);
         written.map_err(|error| format!("cannot write {}: {error}", self.path.display()))
     }
 
     /// Reads the value. Returns `None` if the file is missing, corrupt, from an earlier boot, or holds another type.
-    pub fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
+    pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
         (0..3).find_map(|_| Self::decode(&guarded::read(path).ok()?))
     }
 
     /// Like [`Self::read`], for a file that is already open. It shows the writer's last value even after the file has been deleted.
-    pub fn read_opened<T: DeserializeOwned>(mut file: &File) -> Option<T> {
+    pub(crate) fn read_opened<T: DeserializeOwned>(mut file: &File) -> Option<T> {
         let mut bytes = Vec::new();
         file.rewind().ok()?;
         file.read_to_end(&mut bytes).ok()?;
@@ -52,7 +52,7 @@ impl SharedFile {
     }
 
     /// Like [`Self::read`], for a value that contains commands. Also returns the untrusted user who can write the file.
-    pub fn read_with_author<T: DeserializeOwned>(path: &Path) -> Option<(T, Option<User>)> {
+    pub(crate) fn read_with_author<T: DeserializeOwned>(path: &Path) -> Option<(T, Option<User>)> {
         (0..3).find_map(|_| super::trust::read(path).ok().and_then(|(bytes, author)| Some((Self::decode(&bytes)?, author))))
     }
 

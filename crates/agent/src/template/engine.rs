@@ -30,7 +30,7 @@ const NAME: &str = "template";
 static ANSWERS: Mutex<BTreeMap<String, Value>> = Mutex::new(BTreeMap::new());
 
 /// Reads one request to compile or render a template from standard input, and writes the result to standard output.
-pub fn run() -> io::Result<()> {
+pub(crate) fn run() -> io::Result<()> {
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     std::thread::Builder::new().spawn(enforce_limits)?;
     let job: TemplateJob =

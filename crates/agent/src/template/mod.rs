@@ -33,7 +33,7 @@ const NAME_PUNCTUATION: &str = "-_.:@=,+%[]";
 const OWN_FILE: &str = "/proc/self/exe";
 
 /// A template whose syntax has been validated.
-pub struct Template {
+pub(crate) struct Template {
     source: String,
     /// The last rendering. It is reused while all its function calls return the same values, so that an idle agent spawns no processes.
     last: Mutex<Option<Rendering>>,
@@ -54,7 +54,7 @@ struct Rendering {
 
 /// Information about the local host that rendering needs.
 #[derive(Clone)]
-pub struct HostFacts {
+pub(crate) struct HostFacts {
     pub host: String,
     pub site: Option<String>,
     /// The agents' root znode, whose child `roles` holds each service's failover state.
@@ -70,7 +70,7 @@ pub(crate) fn identify(holder: &Term) -> String {
 
 /// The znodes that a template accessed during one rendering.
 #[derive(Default)]
-pub struct Reads {
+pub(crate) struct Reads {
     pub wants: BTreeSet<Want>,
     /// Whether the template accessed a znode that was not cached yet.
     pub is_incomplete: bool,
@@ -81,10 +81,10 @@ pub struct Reads {
 
 /// A callback that subscribes to a set of znodes, and waits for a snapshot that contains the requested data or child list of the given
 /// path.
-pub type Fetch<'a> = &'a dyn Fn(&BTreeSet<Want>, &str, Part) -> Option<Arc<Snapshot>>;
+pub(crate) type Fetch<'a> = &'a dyn Fn(&BTreeSet<Want>, &str, Part) -> Option<Arc<Snapshot>>;
 
 impl Template {
-    pub fn parse(source: &str) -> Result<Self, String> {
+    pub(crate) fn parse(source: &str) -> Result<Self, String> {
         if source.is_empty() {
             return Err("the template is empty; for an empty file write {# nothing #}".to_owned());
         }
@@ -97,7 +97,7 @@ impl Template {
     ///
     /// Uncached znodes are loaded through `fetch`, so that one run discovers everything that the template reads. Such a result mixes
     /// several snapshots and is marked incomplete. The next call validates the result against a single snapshot.
-    pub fn render(
+    pub(crate) fn render(
         &self,
         host_facts: &HostFacts,
         snapshot: Arc<Snapshot>,

@@ -38,7 +38,7 @@ pub(super) enum Outcome {
 }
 
 impl Outcome {
-    pub fn into_result(self) -> Result<Json, String> {
+    pub(crate) fn into_result(self) -> Result<Json, String> {
         match self {
             Self::Ok(value) => Ok(value),
             Self::Error(why) => Err(why),

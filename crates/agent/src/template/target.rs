@@ -14,7 +14,7 @@ use crate::system::process::{self, Output, Program};
 
 /// A template's output file, with the commands that validate and reload it.
 #[derive(Clone)]
-pub struct Target {
+pub(crate) struct Target {
     pub path: PathBuf,
     /// The file's permissions. `None` keeps those of the existing file, or uses 0644 for a new file.
     pub mode: Option<u32>,
@@ -26,7 +26,7 @@ pub struct Target {
 
 /// The step at which updating a rendered file failed.
 #[derive(Debug, thiserror::Error)]
-pub enum RenderError {
+pub(crate) enum RenderError {
     #[error("{0}")]
     Data(String),
     #[error("check {0}")]
@@ -38,7 +38,7 @@ pub enum RenderError {
 }
 
 /// Parses permissions in octal.
-pub fn parse_mode(text: &str) -> Result<u32, String> {
+pub(crate) fn parse_mode(text: &str) -> Result<u32, String> {
     u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777).ok_or_else(|| format!("{text:?} is not a mode, such as \"0640\""))
 }
 
@@ -49,7 +49,7 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 
 impl Target {
     /// Writes `content` to the file, or removes the file for `None`. Returns whether the file changed or a pending reload ran.
-    pub fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, RenderError> {
+    pub(crate) fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, RenderError> {
         let (path, is_same) = self.replace(content, cancelled)?;
         let marker = beside(&path, "reload");
         if self.reload.is_none() || (is_same && !marker.exists()) {
@@ -61,7 +61,7 @@ impl Target {
     }
 
     /// Like [`Self::install`], but leaves the reload pending. Returns the path without symbolic links, and whether the file is unchanged.
-    pub fn replace(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<(PathBuf, bool), RenderError> {
+    pub(crate) fn replace(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<(PathBuf, bool), RenderError> {
         let path = match guarded::target_of(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.path.clone(),
             found => found?,

@@ -10,24 +10,24 @@ use crate::ensemble::Ensemble;
 use crate::records::TIMEOUTS;
 use crate::system::clock::parse_duration;
 
-pub const FAILED: u8 = 1;
-pub const USAGE: u8 = 2;
+pub(crate) const FAILED: u8 = 1;
+pub(crate) const USAGE: u8 = 2;
 const SESSION_TIMEOUT_HELP: &str =
     "The session timeout. If no quorum responds for half this time, a lock is lost and data is considered stale";
 
 /// An exit code and its message.
-pub type Exit = (u8, String);
+pub(crate) type Exit = (u8, String);
 
 #[derive(Args)]
 #[command(mut_arg("server", |arg| arg.default_value(SERVER_DEFAULT)))]
 #[command(mut_arg("session_timeout", |arg| arg.default_value("6s").value_parser(parse_duration).help(SESSION_TIMEOUT_HELP)))]
-pub struct Connection {
+pub(crate) struct Connection {
     #[command(flatten)]
     session: SessionArguments,
 }
 
 impl Connection {
-    pub fn ensemble(&self) -> Result<Ensemble, Exit> {
+    pub(crate) fn ensemble(&self) -> Result<Ensemble, Exit> {
         let usage = |why| (USAGE, why);
         let (hosts, chroot) = servers::parse_unexpanded(self.session.connect.server()).map_err(|error| usage(error.to_string()))?;
         let auth = self.session.credentials().map_err(usage)?;
@@ -39,11 +39,11 @@ impl Connection {
 }
 
 /// Writes one line to standard error.
-pub fn warn(text: &str) {
+pub(crate) fn warn(text: &str) {
     paddock_console::message(format_args!("paddock: {}", text.replace(is_unsafe, " ")));
 }
 
 /// Writes to standard output. Returns `false` if the reader has closed the pipe.
-pub fn print(bytes: impl AsRef<[u8]>) -> Result<bool, Exit> {
+pub(crate) fn print(bytes: impl AsRef<[u8]>) -> Result<bool, Exit> {
     paddock_console::print_bytes(bytes.as_ref()).map_err(|error| (FAILED, format!("cannot write to standard output: {error}")))
 }

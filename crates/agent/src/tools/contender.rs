@@ -27,7 +27,7 @@ const LATCH: &str = "latch-";
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// An update from the session thread to the command's main thread.
-pub enum LockEvent {
+pub(crate) enum LockEvent {
     /// A server has opened a session.
     Connected,
     /// Another contender holds the lock. `data` and `session` are those of its znode, and are empty if an ACL hides them.
@@ -74,7 +74,7 @@ fn is_admitted(places: &[QueueEntry<'_>]) -> bool {
 }
 
 /// The settings with which this process contends for a lock.
-pub struct Contender {
+pub(crate) struct Contender {
     pub ensemble: Ensemble,
     pub path: String,
     /// The ACL that `--writer` requires, if that option is given.
@@ -91,7 +91,7 @@ pub struct Contender {
 impl Contender {
     /// Acquires and renews the lock until `release` is closed.
     /// The session is never closed earlier, because the user's command that runs under the lock may still be running.
-    pub fn run(&self) {
+    pub(crate) fn run(&self) {
         let mut session = None;
         let mut held = None;
         let mut pause = Duration::ZERO;

@@ -90,14 +90,14 @@ struct Queue {
 }
 
 impl Lock {
-    pub fn run(&self) -> Result<u8, Exit> {
+    pub(crate) fn run(&self) -> Result<u8, Exit> {
         let value = format!("{} pid {}", rustix::system::uname().nodename().to_string_lossy(), std::process::id());
         self.queue.run(self.slots, self.semaphore, &value, false, &self.program)
     }
 }
 
 impl Elect {
-    pub fn run(&self) -> Result<u8, Exit> {
+    pub(crate) fn run(&self) -> Result<u8, Exit> {
         self.queue.run(1, None, &self.value, true, &self.program)
     }
 }

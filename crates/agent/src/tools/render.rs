@@ -88,7 +88,7 @@ fn line(file: &Path, result: &Result<bool, String>, is_stale: bool) -> String {
 }
 
 impl Arguments {
-    pub fn run(&self) -> Result<u8, Exit> {
+    pub(crate) fn run(&self) -> Result<u8, Exit> {
         let template = load(&self.template)?;
         let ensemble = self.connection.ensemble()?;
         let timeout = ensemble.timeout;

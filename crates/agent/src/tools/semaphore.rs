@@ -7,24 +7,24 @@ use paddock_proto::error_code::ErrorCode;
 
 /// The library with which slots are shared. No layout suits both: kazoo counts Curator's two children as leases.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum SemaphoreLayout {
+pub(crate) enum SemaphoreLayout {
     Curator,
     Kazoo,
 }
 
 impl SemaphoreLayout {
     /// The path of the mutex that a client must hold while it takes a slot.
-    pub fn lock(self, path: &str) -> String {
+    pub(crate) fn lock(self, path: &str) -> String {
         format!("{path}{}", if self == Self::Curator { "/locks" } else { "-__lock__" })
     }
 
     /// The parent path of the lease znodes, each of which occupies one slot.
-    pub fn leases(self, path: &str) -> String {
+    pub(crate) fn leases(self, path: &str) -> String {
         format!("{path}{}", if self == Self::Curator { "/leases" } else { "" })
     }
 
     /// Stores or checks the slot count in the semaphore's znode, as kazoo does. Curator does not store the count.
-    pub fn agree_on_slots(self, session: &mut Session, path: &str, slots: u16) -> Result<(), SessionError> {
+    pub(crate) fn agree_on_slots(self, session: &mut Session, path: &str, slots: u16) -> Result<(), SessionError> {
         if self == Self::Curator {
             return Ok(());
         }

@@ -10,12 +10,12 @@ use rustix::process::Signal;
 use signal_hook::iterator::Signals;
 
 /// The signals that `paddock lock` forwards to the user's command that runs under the lock, plus SIGCHLD to detect that command's exit.
-pub const SUPERVISED: &[Signal] = &[Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::CHILD];
+pub(crate) const SUPERVISED: &[Signal] = &[Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::CHILD];
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Calls `handler` on a dedicated thread whenever one of `signals` arrives. Under `nohup`, SIGHUP stays ignored.
-pub fn handle(signals: &[Signal], handler: Box<dyn Fn(Signal) + Send>) -> io::Result<()> {
+pub(crate) fn handle(signals: &[Signal], handler: Box<dyn Fn(Signal) + Send>) -> io::Result<()> {
     let mut signals =
         Signals::new(signals.iter().filter(|signal| **signal != Signal::HUP || !ignores_hangup()).map(|signal| signal.as_raw()))?;
     let handle = move |signal: Signal| {
@@ -29,7 +29,7 @@ pub fn handle(signals: &[Signal], handler: Box<dyn Fn(Signal) + Send>) -> io::Re
 }
 
 /// Returns a function that reports whether TERM, INT or HUP has arrived. The signal also unparks the calling thread.
-pub fn stopping() -> Result<impl Fn() -> bool, String> {
+pub(crate) fn stopping() -> Result<impl Fn() -> bool, String> {
     let received = Arc::new(OnceLock::new());
     let thread = thread::current();
     let shared = Arc::clone(&received);
@@ -45,13 +45,13 @@ pub fn stopping() -> Result<impl Fn() -> bool, String> {
 }
 
 /// Returns the exit status that a shell reports for a process killed by `signal`.
-pub fn exit_code(signal: Signal) -> u8 {
+pub(crate) fn exit_code(signal: Signal) -> u8 {
     128 + signal.as_raw() as u8
 }
 
 /// Ends this process with SIGINT if that signal caused the exit status `code`. A shell reports the same status either way, but leaves a
 /// loop or script after Ctrl-C only if the signal has killed the command.
-pub fn reraise_interrupt(code: u8) {
+pub(crate) fn reraise_interrupt(code: u8) {
     // The first process of a container cannot kill itself with a signal.
     if code == exit_code(Signal::INT) && IS_INTERRUPTED.load(Ordering::SeqCst) && !rustix::process::getpid().is_init() {
         let _ = signal_hook::low_level::emulate_default_handler(Signal::INT.as_raw());

@@ -31,13 +31,13 @@ use crate::records::lease::Lease;
 use crate::system::clock::Moment;
 use crate::system::process::own_program;
 
-pub const LOST: u8 = 76;
+pub(crate) const LOST: u8 = 76;
 /// The exit statuses 125 to 127 follow the convention of `env` and `timeout`.
-pub const BROKEN: u8 = 125;
+pub(crate) const BROKEN: u8 = 125;
 const CANNOT_RUN: u8 = 126;
 const NOT_FOUND: u8 = 127;
 /// The maximum sleep between deadline checks. Sleep timers stop while the machine is suspended, but the lease keeps running.
-pub const TICK: Duration = Duration::from_millis(200);
+pub(crate) const TICK: Duration = Duration::from_millis(200);
 /// The time that remains for descendants if TERM or INT arrives after the program has exited.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of killed processes that a message names.
@@ -46,13 +46,13 @@ const NAMES_MAX: usize = 10;
 /// Returns when the user's command that runs under the lock must be killed. Curator and kazoo take the lock as soon as the session expires,
 /// which can happen as early as 3/4 of the timeout after the last renewal. The reason is that the leader may have missed the session's last
 /// half tick of activity, and a session timeout can be as short as two ticks.
-pub fn kill_at(lease: Lease) -> Moment {
+pub(crate) fn kill_at(lease: Lease) -> Moment {
     lease.sent + lease.timeout * 2 / 3
 }
 
 /// The handle to the supervisor process, which runs the user's command under the lock. Dropping the handle kills the command and all its
 /// descendants.
-pub struct Supervisor {
+pub(crate) struct Supervisor {
     child: Child,
     pipe: PipeWriter,
     /// Child processes inherited from a shell that `exec`ed `paddock`. The user's command did not start them, so they must not be killed.
@@ -60,7 +60,7 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    pub fn start(program: &[OsString], token: i64, lease: Lease, child_timeout: Option<Duration>) -> io::Result<Self> {
+    pub(crate) fn start(program: &[OsString], token: i64, lease: Lease, child_timeout: Option<Duration>) -> io::Result<Self> {
         adopt_orphans()?;
         let inherited = children();
         let (reader, pipe) = io::pipe()?;
@@ -74,17 +74,17 @@ impl Supervisor {
 
     /// Tells the supervisor process when the last successful lock renewal was sent. `Moment(0)` makes the supervisor immediately kill the
     /// user's command that runs under the lock.
-    pub fn renew(&mut self, sent: Moment) {
+    pub(crate) fn renew(&mut self, sent: Moment) {
         let _ = self.pipe.write_all(&sent.0.to_be_bytes());
     }
 
     /// Sends a signal to the supervisor process, which forwards the signal to the process group of the user's command.
-    pub fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         let _ = process::kill_process(Pid::from_child(&self.child), signal);
     }
 
     /// Returns the supervisor process's exit status, an error if a signal killed the process, or `None` if it is still running.
-    pub fn ended(&mut self) -> Option<Result<u8, Exit>> {
+    pub(crate) fn ended(&mut self) -> Option<Result<u8, Exit>> {
         let status = self.child.try_wait().ok()??;
         Some(
             status
@@ -139,7 +139,7 @@ enum SupervisorInput {
 }
 
 impl Arguments {
-    pub fn run(&self) -> Result<u8, Exit> {
+    pub(crate) fn run(&self) -> Result<u8, Exit> {
         let lease = Lease { sent: Moment(self.sent), timeout: Duration::from_millis(self.timeout.into()) };
         match self.pipe {
             Some(pipe) => self.supervise(pipe, lease).map_err(|error| (BROKEN, format!("cannot supervise the program: {error}"))),

@@ -51,7 +51,7 @@ pub struct Arguments {
 type Znodes = BTreeMap<String, (Arc<Content>, Option<Vec<String>>)>;
 
 impl Arguments {
-    pub fn run(&self) -> Result<u8, Exit> {
+    pub(crate) fn run(&self) -> Result<u8, Exit> {
         let mirror = Mirror::start(self.connection.ensemble()?).map_err(|why| (FAILED, why))?;
         let is_stopping = signals::stopping().map_err(|why| (FAILED, why))?;
         let path = || self.path.clone();

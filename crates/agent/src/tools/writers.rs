@@ -20,14 +20,14 @@ const HASH_CHARS_MIN: usize = 24;
 
 /// An identity that may use a lock.
 #[derive(Clone)]
-pub struct Writer {
+pub(crate) struct Writer {
     scheme: String,
     id: String,
 }
 
 impl Writer {
     /// Parses `SCHEME:ID`. Rejects the mistakes that servers would accept as an identity that no client has.
-    pub fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let (scheme, id) = split_writer(text).ok_or("write SCHEME:ID, such as sasl:web1 or x509:CN=web1")?;
         let is_list = ["sasl", "x509", "digest", "ip"].iter().any(|next| id.split(',').skip(1).any(|piece| has_scheme(piece, next)));
         // An IPv6 address or a certificate's name may end with a colon and a few of these letters.
@@ -55,14 +55,14 @@ fn is_hash(text: &str) -> bool {
 }
 
 /// Returns the ACL for the znodes of a lock, or `None` if no writers are listed.
-pub fn private_acl(writers: &[Writer]) -> Option<Vec<Acl<'static>>> {
+pub(crate) fn private_acl(writers: &[Writer]) -> Option<Vec<Acl<'static>>> {
     let ids: Vec<_> = writers.iter().map(|writer| (writer.scheme.as_str(), writer.id.as_str())).collect();
     (!ids.is_empty()).then(|| acl_for(&ids))
 }
 
 /// Checks that only the writers in `acl` can change the existing `paths`, and then creates the missing ones. Returns a message if a path is
 /// not protected. An existing ACL is never replaced, because that could lock out the path's current users.
-pub fn protect(session: &mut Session, paths: &[String], acl: &[Acl<'_>]) -> Result<Option<String>, SessionError> {
+pub(crate) fn protect(session: &mut Session, paths: &[String], acl: &[Acl<'_>]) -> Result<Option<String>, SessionError> {
     loop {
         let mut missing = BTreeSet::new();
         for path in paths {

@@ -8,16 +8,16 @@ use crate::messages::{self, Credential, EncryptedData, encode_typed};
 use crate::principal::Principal;
 use crate::{Options, clock, der};
 
-pub const SERVICE: &str = "zookeeper/a@A";
-pub const AES: u16 = 17;
-pub const KEY: [u8; 16] = [7; 16];
+pub(crate) const SERVICE: &str = "zookeeper/a@A";
+pub(crate) const AES: u16 = 17;
+pub(crate) const KEY: [u8; 16] = [7; 16];
 
-pub fn key() -> Key {
+pub(crate) fn key() -> Key {
     Key::new(AES.into(), &KEY).unwrap()
 }
 
 /// Writes a keytab and krb5.conf. Each key is a principal, a version and an encryption type. `lines` continue `[libdefaults]`.
-pub fn options(dir: &Path, principal: &str, keys: &[(&str, u8, u16)], lines: &str) -> Options {
+pub(crate) fn options(dir: &Path, principal: &str, keys: &[(&str, u8, u16)], lines: &str) -> Options {
     let counted = |bytes: &[u8]| [&(bytes.len() as u16).to_be_bytes(), bytes].concat();
     // The keytab starts with a deleted entry, whose length is negative.
     let mut keytab = vec![5, 2, 0xff, 0xff, 0xff, 0xfe, 0, 0];
@@ -34,7 +34,7 @@ pub fn options(dir: &Path, principal: &str, keys: &[(&str, u8, u16)], lines: &st
 }
 
 /// A ticket of `alice@A` for `service` that has `data_bytes` bytes of authorization data.
-pub fn credential(service: &str, data_bytes: usize) -> Credential {
+pub(crate) fn credential(service: &str, data_bytes: usize) -> Credential {
     let client = Principal::parse("alice@A").unwrap();
     let service = Principal::parse(service).unwrap();
     let time = clock::now();

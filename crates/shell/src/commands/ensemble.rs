@@ -13,7 +13,7 @@ use crate::text::stat_json;
 /// The znode with the configuration of the ensemble.
 const CONFIGURATION: &str = "/zookeeper/config";
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "config",
         usage: "[-c] [-w] [-s]",

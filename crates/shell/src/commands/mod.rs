@@ -20,7 +20,7 @@ use crate::text::print_stat;
 
 /// The lists of all commands.
 #[must_use]
-pub fn lists() -> [&'static [Command]; 8] {
+pub(crate) fn lists() -> [&'static [Command]; 8] {
     [
         ensemble::COMMANDS,
         own::COMMANDS,
@@ -35,7 +35,7 @@ pub fn lists() -> [&'static [Command]; 8] {
 
 /// The text that zkCli prints for an unknown command: every usage line.
 #[must_use]
-pub fn usage() -> String {
+pub(crate) fn usage() -> String {
     let mut text = "ZooKeeper -server host:port -client-configuration properties-file cmd args".to_owned();
     for command in command::all() {
         text.push_str(&format!("\n\t{}", command.usage_line()));
@@ -45,7 +45,7 @@ pub fn usage() -> String {
 
 /// The failure for a word that is not a command.
 #[must_use]
-pub fn unknown(name: &str, output: &Output) -> Failure {
+pub(crate) fn unknown(name: &str, output: &Output) -> Failure {
     let failure = Failure::UnknownCommand(name.to_owned());
     if !output.is_for_person() {
         return failure;
@@ -65,7 +65,7 @@ pub fn unknown(name: &str, output: &Output) -> Failure {
 ///
 /// # Errors
 /// As for `Output::line`.
-pub fn describe(command: &Command, output: &mut Output) -> Result<(), Failure> {
+pub(crate) fn describe(command: &Command, output: &mut Output) -> Result<(), Failure> {
     output.line(format!("{}\n{}", command.usage_line(), command.help))?;
     for flag in command.flags.iter().chain(COMMON) {
         let dashes = if flag.name.len() == 1 { "-" } else { "--" };

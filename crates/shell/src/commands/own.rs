@@ -12,7 +12,7 @@ use crate::words;
 /// Lines that `history` shows.
 const HISTORY_SHOWN: usize = 11;
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "help",
         usage: "[command]",

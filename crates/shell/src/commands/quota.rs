@@ -23,7 +23,7 @@ const NONE: i64 = -1;
 /// The four limits, each with its flag letter and its field name in the quota znode.
 const KINDS: [(&str, &str); 4] = [("n", "count"), ("b", "bytes"), ("B", "byteHardLimit"), ("N", "countHardLimit")];
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "delquota",
         usage: "[-n|-b|-N|-B] path",

@@ -16,7 +16,7 @@ use crate::text::{acl_json, hex_dump, print_stat, stat_json};
 
 const STAT: Flag = flag("s", "Print the stat too");
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "get",
         usage: "[-s] [-w] [-b] [-x] path",

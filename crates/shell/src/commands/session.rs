@@ -19,7 +19,7 @@ const WORDS: &[&str] = &[
     "wchp", "wchs",
 ];
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "addauth",
         usage: "scheme auth",

@@ -12,7 +12,7 @@ use crate::output::Output;
 
 const MODES: &[&str] = &["PERSISTENT", "PERSISTENT_RECURSIVE"];
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "addWatch",
         usage: "[-m mode] path # optional mode is one of [PERSISTENT, PERSISTENT_RECURSIVE] - default is PERSISTENT_RECURSIVE",

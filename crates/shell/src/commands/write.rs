@@ -34,7 +34,7 @@ const BATCH_BYTES: usize = 256 << 10;
 const STAT: Flag = flag("s", "Print the stat too");
 const FILE: Flag = flag_with("file", "file", Kind::File, "Take the data from a file, byte for byte; - is standard input");
 
-pub const COMMANDS: &[Command] = &[
+pub(crate) const COMMANDS: &[Command] = &[
     Command {
         name: "create",
         usage: "[-s] [-e] [-c] [-t ttl] path [data] [acl]",

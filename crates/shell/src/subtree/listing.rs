@@ -12,7 +12,7 @@ use crate::failure::{At, Failure};
 ///
 /// # Errors
 /// When `path` cannot be listed, `visit` fails, or the connection breaks.
-pub fn visit(context: &Context, path: &str, watch: bool, mut visit: impl FnMut(&str) -> Result<(), Failure>) -> Result<(), Failure> {
+pub(crate) fn visit(context: &Context, path: &str, watch: bool, mut visit: impl FnMut(&str) -> Result<(), Failure>) -> Result<(), Failure> {
     let mut walk = ListWalk::new(&context.session()?.full_path(path), watch);
     // The session is not locked while `visit` runs, so it stays alive if the output blocks.
     let mut next = || walk.next(&mut *context.session()?).at(path);
@@ -34,7 +34,7 @@ pub fn visit(context: &Context, path: &str, watch: bool, mut visit: impl FnMut(&
 }
 
 /// Collects all paths of a subtree, in the order of `visit`.
-pub fn paths(context: &Context, path: &str) -> Result<Vec<String>, Failure> {
+pub(crate) fn paths(context: &Context, path: &str) -> Result<Vec<String>, Failure> {
     let mut paths = Vec::new();
     visit(context, path, false, |path| {
         paths.push(path.to_owned());

@@ -41,7 +41,7 @@ mod watch;
 use super::command::Command;
 
 /// Usage examples, each with the name of its command.
-pub const EXAMPLES: &[(&str, &str)] = &[
+pub(crate) const EXAMPLES: &[(&str, &str)] = &[
     ("cp", "cp /app /app-copy"),
     ("cp", "cp --overwrite zk1:2181/app zk2:2181/app        from one ensemble to another"),
     ("diff", "diff --values /app zk2:2181/app"),
@@ -59,5 +59,5 @@ pub const EXAMPLES: &[(&str, &str)] = &[
 ];
 
 /// The commands.
-pub const COMMANDS: &[Command] =
+pub(crate) const COMMANDS: &[Command] =
     &[copy::CP, diff::DIFF, du::DU, edit::EDIT, export::EXPORT, find::FIND, import::IMPORT, tree::TREE, watch::WATCH];

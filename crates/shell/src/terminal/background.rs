@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::output::Stream;
 
 /// Signals `has_tried` after the first connection attempt. Then lists the children of each path from `questions` until the editor exits.
-pub fn run(context: &Context, questions: Receiver<String>, answers: &Sender<Listing>, has_tried: &Sender<()>) {
+pub(crate) fn run(context: &Context, questions: Receiver<String>, answers: &Sender<Listing>, has_tried: &Sender<()>) {
     if let Err(failure) = context.session().map(drop) {
         context.shared.print(Stream::Err, &format!("{failure}\nThe next command tries again"));
     }

@@ -19,7 +19,7 @@ const FRESH: Duration = Duration::from_secs(3);
 
 /// The children of a znode.
 #[derive(Clone, Debug)]
-pub struct Listing {
+pub(crate) struct Listing {
     parent: String,
     children: Vec<String>,
     read: Instant,
@@ -28,7 +28,7 @@ pub struct Listing {
 impl Listing {
     /// Reads the children. Without a connection, or without the right to read them, there are none.
     #[must_use]
-    pub fn read(context: &Context, parent: String) -> Self {
+    pub(crate) fn read(context: &Context, parent: String) -> Self {
         let mut children = Vec::new();
         if let Ok(mut session) = context.session() {
             let count = session.exists(&parent, false).ok().flatten().map_or(0, |stat| stat.num_children);
@@ -48,7 +48,7 @@ impl Listing {
 }
 
 /// Fetches child lists through the background thread, so that an unresponsive server does not block the editor.
-pub struct Znodes {
+pub(crate) struct Znodes {
     questions: Sender<String>,
     answers: Receiver<Listing>,
     last: Option<Listing>,
@@ -57,7 +57,7 @@ pub struct Znodes {
 impl Znodes {
     /// Takes the channels to and from the background thread.
     #[must_use]
-    pub fn new(questions: Sender<String>, answers: Receiver<Listing>) -> Self {
+    pub(crate) fn new(questions: Sender<String>, answers: Receiver<Listing>) -> Self {
         Self { questions, answers, last: None }
     }
 
@@ -83,7 +83,7 @@ impl Znodes {
 
 /// A possible replacement for the word at the cursor.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Candidate {
+pub(crate) struct Candidate {
     /// Shown in the list.
     pub shown: String,
     /// Put into the line.
@@ -91,7 +91,7 @@ pub struct Candidate {
 }
 
 /// The start of the word at the cursor, and its possible replacements.
-pub struct Completion {
+pub(crate) struct Completion {
     /// The word's byte offset, including any opening quote.
     pub start: usize,
     /// The candidates.
@@ -101,7 +101,7 @@ pub struct Completion {
 }
 
 /// Completes the word that ends at the end of `line`.
-pub fn complete(line: &str, znodes: &mut Znodes) -> Completion {
+pub(crate) fn complete(line: &str, znodes: &mut Znodes) -> Completion {
     let (before, start, quote) = word_at_end(line);
     let typed = &line[start + quote.map_or(0, char::len_utf8)..];
     let fixed = |texts: Vec<String>| -> Vec<Candidate> {

@@ -28,7 +28,7 @@ fn is_connected_in_zkcli_prompt(prompt: &str) -> bool {
 
 /// Provides completion, hints and highlighting to rustyline.
 #[derive(Clone)]
-pub struct LineHelper {
+pub(crate) struct LineHelper {
     znodes: Rc<RefCell<Znodes>>,
     files: Rc<FilenameCompleter>,
     has_colours: bool,
@@ -37,13 +37,13 @@ pub struct LineHelper {
 impl LineHelper {
     /// Completes with `znodes`.
     #[must_use]
-    pub fn new(znodes: Znodes, has_colours: bool) -> Self {
+    pub(crate) fn new(znodes: Znodes, has_colours: bool) -> Self {
         Self { znodes: Rc::new(RefCell::new(znodes)), files: Rc::new(FilenameCompleter::new()), has_colours }
     }
 }
 
 /// A display-only hint, which cannot be inserted into the line.
-pub struct UsageHint(String);
+pub(crate) struct UsageHint(String);
 
 impl Hint for UsageHint {
     fn display(&self) -> &str {

@@ -5,7 +5,7 @@ use crate::words;
 
 /// What may follow `line`; `None` for nothing.
 #[must_use]
-pub fn hint(line: &str) -> Option<String> {
+pub(crate) fn hint(line: &str) -> Option<String> {
     let words = words::split(line).ok()?;
     let (name, rest) = words.split_first()?;
     let command = command::find(name)?;

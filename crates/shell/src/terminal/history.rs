@@ -20,7 +20,7 @@ const BYTES_MAX: u64 = 1 << 20;
 const LINE_BYTES_MAX: usize = 4096;
 
 /// The history file. If it cannot be opened, for example in a read-only home directory, the history is not saved.
-pub struct HistoryFile {
+pub(crate) struct HistoryFile {
     file: Option<File>,
     lines: Vec<String>,
 }
@@ -28,7 +28,7 @@ pub struct HistoryFile {
 impl HistoryFile {
     /// Reads the lines of earlier shells.
     #[must_use]
-    pub fn open() -> Self {
+    pub(crate) fn open() -> Self {
         let Some(path) = path() else { return Self { file: None, lines: Vec::new() } };
         match read(&path) {
             Ok((file, lines)) => Self { file: Some(file), lines },
@@ -40,12 +40,12 @@ impl HistoryFile {
     }
 
     /// The lines of earlier shells, oldest first.
-    pub fn lines(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
         self.lines.iter().map(String::as_str)
     }
 
     /// Adds a line, unless it may hold credentials.
-    pub fn add(&mut self, line: &str) {
+    pub(crate) fn add(&mut self, line: &str) {
         let Some(file) = self.file.as_mut().filter(|_| may_be_kept(line)) else { return };
         // Use a single write, so that lines from concurrent shells do not interleave.
         if file.write_all(format!("{line}\n").as_bytes()).is_err() {

@@ -15,7 +15,7 @@ mod complete;
 mod helper;
 mod hint;
 mod history;
-pub mod mode;
+pub(crate) mod mode;
 
 use std::env;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,7 +42,7 @@ const FIRST_PROMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether the terminal supports cursor movement. The excluded names are those that rustyline treats as unsupported.
 #[must_use]
-pub fn is_capable() -> bool {
+pub(crate) fn is_capable() -> bool {
     env::var("TERM").is_ok_and(|name| !matches!(name.as_str(), "" | "dumb" | "cons25" | "emacs"))
 }
 
@@ -50,7 +50,7 @@ pub fn is_capable() -> bool {
 ///
 /// # Errors
 /// When the terminal or the line editor cannot be set up.
-pub fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
+pub(crate) fn run(shell: &mut Shell) -> Result<(), ReadlineError> {
     let _mode = mode::QuietMode::enter()?;
     let (asked, questions) = mpsc::channel();
     let (answers, answered) = mpsc::channel();

@@ -9,14 +9,14 @@ use rustix::termios::{InputModes, LocalModes, OptionalActions, Termios, tcgetatt
 static ORIGINAL: Mutex<Option<Termios>> = Mutex::new(None);
 
 /// A guard that keeps terminal echo off until it is dropped.
-pub struct QuietMode(());
+pub(crate) struct QuietMode(());
 
 impl QuietMode {
     /// Changes the mode.
     ///
     /// # Errors
     /// When standard input is not a terminal.
-    pub fn enter() -> io::Result<Self> {
+    pub(crate) fn enter() -> io::Result<Self> {
         let original = tcgetattr(io::stdin())?;
         set(&quiet(&original))?;
         *ORIGINAL.lock() = Some(original);
@@ -34,7 +34,7 @@ impl Drop for QuietMode {
 }
 
 /// Calls `run` with the original terminal mode restored, for example to start another program or ask a question.
-pub fn lend<T>(run: impl FnOnce() -> T) -> T {
+pub(crate) fn lend<T>(run: impl FnOnce() -> T) -> T {
     let original = ORIGINAL.lock().clone();
     let Some(original) = original else { return run() };
     let _ = set(&original);

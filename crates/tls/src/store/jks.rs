@@ -15,7 +15,7 @@ const DIGEST_BYTES: usize = 20;
 const DIGEST_SALT: &[u8] = b"Mighty Aphrodite";
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 
-pub fn decode(bytes: &[u8], password: &Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
+pub(crate) fn decode(bytes: &[u8], password: &Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
     let password = password.utf16();
     let mut input = Cursor(bytes);
     let _magic = input.take(4).intact()?;

@@ -11,7 +11,7 @@ use crate::crl::Crl;
 use password::Password;
 
 /// The maximum total number of key derivation rounds for one file, which take a few seconds. keytool uses at most 350,000 per key.
-pub const ROUNDS_MAX: u32 = 10_000_000;
+pub(crate) const ROUNDS_MAX: u32 = 10_000_000;
 
 /// Why a file or a key cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,9 +60,9 @@ pub struct Contents {
     /// The certificates that are trusted if the file is a trust store. As in ZooKeeper, this excludes the whole chain of a key entry.
     pub trusted: Vec<Vec<u8>>,
     /// The first certificate of each key entry.
-    pub of_keys: Vec<Vec<u8>>,
+    pub(crate) of_keys: Vec<Vec<u8>>,
     /// Revocation lists.
-    pub crls: Vec<Crl>,
+    pub(crate) crls: Vec<Crl>,
 }
 
 impl Contents {

@@ -60,7 +60,7 @@ enum Material {
     Mac = 3,
 }
 
-pub struct Password<'a> {
+pub(crate) struct Password<'a> {
     text: &'a str,
     /// PKCS#12 terminates a password with a null character, but some implementations omit it if the password is empty.
     terminator: &'static [u8],
@@ -68,11 +68,11 @@ pub struct Password<'a> {
 }
 
 impl<'a> Password<'a> {
-    pub fn new(text: &'a str, rounds_left: u32) -> Self {
+    pub(crate) fn new(text: &'a str, rounds_left: u32) -> Self {
         Self { text, terminator: &[0, 0], rounds_left }
     }
 
-    pub fn utf16(&self) -> Vec<u8> {
+    pub(crate) fn utf16(&self) -> Vec<u8> {
         self.text.encode_utf16().flat_map(u16::to_be_bytes).collect()
     }
 
@@ -85,12 +85,12 @@ impl<'a> Password<'a> {
     }
 
     /// Decrypts an `EncryptedPrivateKeyInfo`.
-    pub fn decrypt_key(&mut self, mut der: Reader<'_>) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn decrypt_key(&mut self, mut der: Reader<'_>) -> Result<Vec<u8>, Fault> {
         self.decrypt(der.sequence().intact()?)
     }
 
     /// Decrypts `fields`: an algorithm and the encrypted bytes.
-    pub fn decrypt(&mut self, mut fields: Reader<'_>) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn decrypt(&mut self, mut fields: Reader<'_>) -> Result<Vec<u8>, Fault> {
         let (scheme, mut rest) = fields.identified().intact()?;
         let mut parameters = rest.sequence().intact()?;
         let data = fields.octets().intact()?;
@@ -130,7 +130,7 @@ impl<'a> Password<'a> {
     }
 
     /// Decrypts a PEM block as its `DEK-Info` header specifies. The key is derived as in OpenSSL's `EVP_BytesToKey`.
-    pub fn decrypt_traditional(&self, info: &str, data: Vec<u8>) -> Result<Vec<u8>, Fault> {
+    pub(crate) fn decrypt_traditional(&self, info: &str, data: Vec<u8>) -> Result<Vec<u8>, Fault> {
         let (name, iv) = info.split_once(',').intact()?;
         let iv = from_hex(iv).intact()?;
         let salted = [self.text.as_bytes(), iv.get(..8).intact()?].concat();
@@ -140,7 +140,7 @@ impl<'a> Password<'a> {
     }
 
     /// Checks `data` against the `fields` of a `MacData`.
-    pub fn check_mac(&mut self, mut fields: Reader<'_>, data: &[u8]) -> Result<(), Fault> {
+    pub(crate) fn check_mac(&mut self, mut fields: Reader<'_>, data: &[u8]) -> Result<(), Fault> {
         let mut info = fields.sequence().intact()?;
         let algorithm = match info.identified().intact()?.0.as_str() {
             "1.3.14.3.2.26" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,

@@ -8,7 +8,7 @@ use super::{Contents, Fault, Place};
 use crate::asn1::Reader;
 use crate::crl::Crl;
 
-pub fn decode(bytes: &[u8], password: &mut Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
+pub(crate) fn decode(bytes: &[u8], password: &mut Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
     // PowerShell writes UTF-16, which becomes ASCII when its zero bytes are removed.
     let text = String::from_utf8_lossy(bytes).replace('\0', "").replace('\u{a0}', " ");
     let mut blocks = text.split("-----BEGIN ").skip(1).zip(1..).peekable();

@@ -14,7 +14,7 @@ const LOCAL_KEY_ID: &str = "1.2.840.113549.1.9.21";
 const TRUSTED_USAGE: &str = "2.16.840.1.113894.746875.1.1";
 
 /// Decodes the `fields` of a `PFX` that follow its version.
-pub fn decode(mut fields: Reader<'_>, password: &mut Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
+pub(crate) fn decode(mut fields: Reader<'_>, password: &mut Password<'_>, contents: &mut Contents) -> Result<(), Fault> {
     let safe = content(&mut fields, password)?;
     if !fields.is_empty() {
         password.check_mac(fields.sequence().intact()?, &safe)?;

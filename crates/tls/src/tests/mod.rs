@@ -3,7 +3,7 @@
 mod client_tests;
 mod direction_tests;
 mod handshake_tests;
-pub mod issuing;
+pub(crate) mod issuing;
 mod name_tests;
 mod path_tests;
 mod revocation_tests;

@@ -25,7 +25,7 @@ const USUAL_DIRS: [&str; 6] = [
     "/opt/kafka",
 ];
 const DEBIAN_DIR: &str = "/usr/share/zookeeper";
-pub const DEBIAN_CONF: &str = "/etc/zookeeper/conf";
+pub(crate) const DEBIAN_CONF: &str = "/etc/zookeeper/conf";
 const DEBIAN_INIT_SCRIPT: &str = "/etc/init.d/zookeeper";
 /// Only some releases of the `zookeeperd` package include a systemd unit.
 const DEBIAN_UNIT: &str = "/lib/systemd/system/zookeeper.service";
@@ -35,7 +35,7 @@ const NAMED_CONFS: &str = ".paddock-config-dirs";
 const KAFKA_NAMES: [&str; 2] = [scripts::OF_KAFKA, "zookeeper-server-start"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Layout {
+pub(crate) enum Layout {
     /// Apache's tarball, and Bigtop and Ambari, whose wrappers call its scripts.
     Apache,
     /// The service runs Java itself, and `zkEnv.sh` is a link to `conf/environment`.
@@ -44,7 +44,7 @@ pub enum Layout {
 }
 
 #[derive(Debug)]
-pub struct Installation {
+pub(crate) struct Installation {
     pub layout: Layout,
     /// The canonical path of the script directory.
     pub bin: PathBuf,
@@ -61,7 +61,7 @@ pub struct Installation {
 
 impl Installation {
     /// Finds the installation in `dir`, or else the only installation in the usual directories.
-    pub fn find(dir: Option<&Path>, conf: Option<&Path>) -> io::Result<Self> {
+    pub(crate) fn find(dir: Option<&Path>, conf: Option<&Path>) -> io::Result<Self> {
         let bin = match dir {
             Some(dir) => bin_of(dir).ok_or_else(|| {
                 let names = format!("neither bin/{} nor bin/{}", scripts::OF_ZOOKEEPER[0], scripts::OF_KAFKA);
@@ -100,7 +100,7 @@ impl Installation {
     }
 
     /// The ZooKeeper releases of the installed jars, which have names such as `zookeeper-3.4.6.2.6.5.0-292.jar`.
-    pub fn releases(&self) -> BTreeSet<Release> {
+    pub(crate) fn releases(&self) -> BTreeSet<Release> {
         let dirs: &[&str] = match self.layout {
             Layout::Apache => &["..", "../lib", "../share/zookeeper"],
             Layout::Debian => &["/usr/share/java"],
@@ -115,22 +115,22 @@ impl Installation {
     }
 
     /// Whether an earlier switch has replaced the start script. The saved copy survives an update of ZooKeeper, but not a rollback.
-    pub fn was_switched(&self) -> bool {
+    pub(crate) fn was_switched(&self) -> bool {
         self.scripts.first().is_some_and(|(path, _)| exists(&step::kept(path)))
     }
 
     /// The file that lists the directories passed to `--config-dir`, so that a rollback finds all of them.
-    pub fn named_confs(&self) -> PathBuf {
+    pub(crate) fn named_confs(&self) -> PathBuf {
         self.bin.join(NAMED_CONFS)
     }
 
     /// The `java.env` files that ZooKeeper's scripts source before they start Java. Symlinks are skipped, because their targets may be
     /// shared with other software.
-    pub fn java_envs(&self) -> impl Iterator<Item = PathBuf> {
+    pub(crate) fn java_envs(&self) -> impl Iterator<Item = PathBuf> {
         self.confs.iter().map(|conf| conf.join("java.env")).filter(|path| self.layout == Layout::Apache && !path.is_symlink())
     }
 
-    pub fn effect_of_update(&self) -> &'static str {
+    pub(crate) fn effect_of_update(&self) -> &'static str {
         if self.is_of_dpkg {
             "A package upgrade updates only the saved ZooKeeper scripts, and Paddock stays in place."
         } else if self.java_envs().next().is_some() {
@@ -141,13 +141,13 @@ impl Installation {
     }
 
     /// The environment files that Paddock reads. Those of a named directory come last, so that their values take precedence.
-    pub fn env_files(&self) -> impl Iterator<Item = PathBuf> {
+    pub(crate) fn env_files(&self) -> impl Iterator<Item = PathBuf> {
         let files = self.confs.iter().rev().flat_map(|conf| env_files::names_in(conf).into_iter().map(|name| conf.join(name)));
         files.chain((self.layout == Layout::Debian).then(|| "/etc/default/zookeeper".into()))
     }
 
     /// The files that may give ZooKeeper flags that Paddock does not get. Some may not exist.
-    pub fn bypassed_scripts(&self) -> impl Iterator<Item = PathBuf> {
+    pub(crate) fn bypassed_scripts(&self) -> impl Iterator<Item = PathBuf> {
         let sourced = match self.layout {
             Layout::Apache => &["zkEnv.sh", "../libexec/zkEnv.sh"][..],
             Layout::Debian => &[],
@@ -158,13 +158,13 @@ impl Installation {
     }
 
     /// The saved copy of Debian's init script, if the package was purged. Restoring the copy would bring back a removed service.
-    pub fn orphaned_copy(&self) -> Option<PathBuf> {
+    pub(crate) fn orphaned_copy(&self) -> Option<PathBuf> {
         let script = Path::new(DEBIAN_INIT_SCRIPT);
         (self.layout == Layout::Debian && !exists(script)).then(|| step::kept(script))
     }
 
     /// Fails if a script that will no longer run contains a setting, which could be the one that requires authentication.
-    pub fn check_edited_flags(&self) -> io::Result<()> {
+    pub(crate) fn check_edited_flags(&self) -> io::Result<()> {
         let mut known = BTreeSet::new();
         for file in self.env_files() {
             known.extend(settings_in(&file)?);
@@ -181,7 +181,7 @@ impl Installation {
     }
 
     /// Returns the process id of a running Paddock server that these scripts started.
-    pub fn running_paddock(&self) -> Option<String> {
+    pub(crate) fn running_paddock(&self) -> Option<String> {
         // `Process::cmdline` fails if any argument, such as the path of zoo.cfg, is not UTF-8.
         let is_server = |process: &Process| {
             let mut words = Vec::new();

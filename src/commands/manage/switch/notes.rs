@@ -14,7 +14,7 @@ use crate::console::guarded;
 use crate::migrate::{self, admin_commands_warning};
 
 /// The lines that follow the list of changes.
-pub fn text(installation: &Installation, paddock: &Paddock) -> String {
+pub(crate) fn text(installation: &Installation, paddock: &Paddock) -> String {
     let words = script_words(installation);
     let examined = examine(installation, &words);
     let mut lines = vec![installation.effect_of_update().to_owned(), paddock.dependency(), server_log(installation.layout, &words)];
@@ -70,7 +70,7 @@ fn config_files(installation: &Installation) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Describes the settings in the configuration files, the scripts and the running JVM that may protect ZooKeeper, but not Paddock.
-pub fn lost_protections(installation: &Installation, accepted: &[String]) -> BTreeSet<String> {
+pub(crate) fn lost_protections(installation: &Installation, accepted: &[String]) -> BTreeSet<String> {
     let words = script_words(installation);
     let flags = words.iter().filter_map(|word| word.split_once("-D")).map(|(_, flag)| flag.trim_end_matches(['}', ';', ')', '\\']));
     let properties: BTreeMap<String, String> = flags

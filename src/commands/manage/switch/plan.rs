@@ -10,7 +10,7 @@ use super::scripts::{Paddock, is_ours, without_hook};
 use super::step::{FileStep, kept, unfinished};
 use super::{at, dpkg, exists, read};
 
-pub fn to_paddock(installation: &Installation, paddock: &Paddock) -> io::Result<Vec<FileStep>> {
+pub(crate) fn to_paddock(installation: &Installation, paddock: &Paddock) -> io::Result<Vec<FileStep>> {
     installation.check_edited_flags()?;
     let mut steps = remove_leftovers(installation);
     for (path, name) in &installation.scripts {
@@ -31,7 +31,7 @@ pub fn to_paddock(installation: &Installation, paddock: &Paddock) -> io::Result<
 }
 
 /// Undoes the steps of `to_paddock` in reverse order, so that Paddock's service files never call ZooKeeper's scripts.
-pub fn to_java(installation: &Installation) -> io::Result<Vec<FileStep>> {
+pub(crate) fn to_java(installation: &Installation) -> io::Result<Vec<FileStep>> {
     let mut steps = remove_leftovers(installation);
     for path in installation.java_envs() {
         steps.extend(remove_hook(path)?);

@@ -7,7 +7,7 @@ use std::{env, io};
 use super::installation::{DEBIAN_CONF, Layout};
 
 /// The ZooKeeper scripts that are replaced, starting with the server's. `zkEnv.sh` is not replaced, because other scripts source it.
-pub const OF_ZOOKEEPER: [&str; 8] = [
+pub(crate) const OF_ZOOKEEPER: [&str; 8] = [
     "zkServer.sh",
     "zkServer-initialize.sh",
     "zkCleanup.sh",
@@ -17,7 +17,7 @@ pub const OF_ZOOKEEPER: [&str; 8] = [
     "zkSnapshotRecursiveSummaryToolkit.sh",
     "zkTxnLogToolkit.sh",
 ];
-pub const OF_KAFKA: &str = "zookeeper-server-start.sh";
+pub(crate) const OF_KAFKA: &str = "zookeeper-server-start.sh";
 /// The location of Paddock's scripts relative to the binary's directory: in the tarball, in a Debian package or RPM, and in a git clone.
 const SCRIPT_DIRS: [&str; 3] = [".", "../share/paddock/bin", "../../bin"];
 
@@ -26,7 +26,7 @@ const MARK: &str = "# Written by paddock switch.";
 const HOOK_BEGIN: &str = "# Begin of the lines of paddock switch.";
 const HOOK_END: &str = "# End of the lines of paddock switch.\n";
 
-pub const DROP_IN: &str = "\
+pub(crate) const DROP_IN: &str = "\
 # Written by paddock switch. \"paddock switch --to java\" removes it.
 [Service]
 ExecStart=
@@ -34,14 +34,14 @@ ExecStart=/usr/share/zookeeper/bin/zkServer.sh start-foreground ${ZOOCFG}
 ";
 
 /// The shell-quoted paths of Paddock's binary and script directory.
-pub struct Paddock {
+pub(crate) struct Paddock {
     program: String,
     scripts: String,
 }
 
 impl Paddock {
     /// Locates this binary and its scripts. Every user who can run the scripts in `bin` must also be able to run these.
-    pub fn find(bin: &Path) -> io::Result<Self> {
+    pub(crate) fn find(bin: &Path) -> io::Result<Self> {
         let program = env::current_exe()?;
         let mut dirs = SCRIPT_DIRS.iter().filter_map(|dir| program.with_file_name(dir).canonicalize().ok());
         let Some(scripts) = dirs.find(|dir| ["zkEnv.sh", OF_KAFKA].iter().all(|name| dir.join(name).is_file())) else {
@@ -68,16 +68,16 @@ impl Paddock {
     }
 
     /// Tells the operator which paths must continue to exist.
-    pub fn dependency(&self) -> String {
+    pub(crate) fn dependency(&self) -> String {
         format!("The new scripts need {} and the scripts in {}. If these paths change, run this command again.", self.program, self.scripts)
     }
 
-    pub fn new(program: &Path, scripts: &Path) -> io::Result<Self> {
+    pub(crate) fn new(program: &Path, scripts: &Path) -> io::Result<Self> {
         Ok(Self { program: quoted(program)?, scripts: quoted(scripts)? })
     }
 
     /// Returns a wrapper script that runs Paddock's script `name`.
-    pub fn stub(&self, name: &str, layout: Layout) -> String {
+    pub(crate) fn stub(&self, name: &str, layout: Layout) -> String {
         let Self { program, scripts } = self;
         let conf = if layout == Layout::Debian { format!("export ZOOCFGDIR=\"${{ZOOCFGDIR:-{DEBIAN_CONF}}}\"\n") } else { String::new() };
         format!(
@@ -89,7 +89,7 @@ impl Paddock {
 
     /// Returns the lines for `java.env` that redirect ZooKeeper's scripts to Paddock's. They do nothing under Paddock's `zkEnv.sh`, which
     /// sets `paddock_file`. They export `ZOOCFGDIR`, because ZooKeeper's `zkEnv.sh` has already consumed `--config`.
-    pub fn hook(&self) -> String {
+    pub(crate) fn hook(&self) -> String {
         let Self { program, scripts } = self;
         let names = OF_ZOOKEEPER.map(|name| format!(":{name}")).join(" | ");
         format!(
@@ -101,12 +101,12 @@ impl Paddock {
     }
 }
 
-pub fn is_ours(text: &[u8]) -> bool {
+pub(crate) fn is_ours(text: &[u8]) -> bool {
     text.split(|byte| *byte == b'\n').any(|line| line.starts_with(MARK.as_bytes()))
 }
 
 /// Returns the text of `java.env` without the hook, or `None` if it has no hook.
-pub fn without_hook(text: &[u8]) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn without_hook(text: &[u8]) -> io::Result<Option<Vec<u8>>> {
     let find = |mark: &str| text.windows(mark.len()).position(|window| window == mark.as_bytes());
     match (find(HOOK_BEGIN), find(HOOK_END)) {
         (None, None) => Ok(None),
@@ -116,7 +116,7 @@ pub fn without_hook(text: &[u8]) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Whether the switch created this `java.env`, and nobody has added to it. `bin/zkEnv.sh` has the same test.
-pub fn is_only_hook(text: &[u8]) -> bool {
+pub(crate) fn is_only_hook(text: &[u8]) -> bool {
     without_hook(text).is_ok_and(|rest| rest.is_some_and(|rest| rest.trim_ascii().is_empty()))
 }
 

@@ -11,7 +11,7 @@ use crate::console::guarded;
 use crate::console::new_file::NewFile;
 
 #[derive(Debug)]
-pub enum FileStep {
+pub(crate) enum FileStep {
     /// Saves the file as a hard link, so that restoring it also restores its owner, timestamps and attributes.
     Keep(PathBuf),
     Divert(PathBuf),
@@ -27,12 +27,12 @@ pub enum FileStep {
 }
 
 /// The path of the saved original. The file is hidden, because systemd would treat a saved init script as another service.
-pub fn kept(path: &Path) -> PathBuf {
+pub(crate) fn kept(path: &Path) -> PathBuf {
     beside(path, "before-paddock")
 }
 
 /// The temporary path of a new file while it is being written.
-pub fn unfinished(path: &Path) -> PathBuf {
+pub(crate) fn unfinished(path: &Path) -> PathBuf {
     beside(path, "paddock-new")
 }
 
@@ -42,7 +42,7 @@ fn beside(path: &Path, ending: &str) -> PathBuf {
 }
 
 impl FileStep {
-    pub fn take(&self) -> io::Result<()> {
+    pub(crate) fn take(&self) -> io::Result<()> {
         let path = match self {
             Self::Divert(path) => return dpkg::change("--add", path, &kept(path)),
             Self::Undivert(path) => return dpkg::change("--remove", path, &kept(path)),

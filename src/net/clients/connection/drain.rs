@@ -6,7 +6,7 @@ use super::{Connection, Pending, Phase};
 impl Connection {
     /// Closes the connection after answering the requests in progress. Later requests are ignored. Returns false if the caller must try
     /// again, because the session is still being opened or a disk read is in progress.
-    pub fn close_between_requests(&self) -> bool {
+    pub(crate) fn close_between_requests(&self) -> bool {
         let mut state = self.state.lock();
         if state.phase == Phase::Connecting || state.pause == Some(Pause::Disk) {
             return false;
@@ -30,7 +30,7 @@ impl Connection {
 
     /// Whether the connection has a session or is opening one, and is not closed.
     #[must_use]
-    pub fn has_client(&self) -> bool {
+    pub(crate) fn has_client(&self) -> bool {
         let state = self.state.lock();
         state.phase == Phase::Connecting || (state.session.is_some() && state.phase != Phase::Closed)
     }

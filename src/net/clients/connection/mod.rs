@@ -201,20 +201,20 @@ impl Connection {
 
     /// The session of the client, once it is open.
     #[must_use]
-    pub fn session(&self) -> Option<Arc<SessionCell>> {
+    pub(crate) fn session(&self) -> Option<Arc<SessionCell>> {
         self.state.lock().session.clone()
     }
 
     /// Returns the client's authenticated identities. The first is its IP address.
     #[must_use]
-    pub fn identities(&self) -> Arc<[Identity]> {
+    pub(crate) fn identities(&self) -> Arc<[Identity]> {
         Arc::clone(&self.state.lock().identities)
     }
 
     /// Returns this connection's statistics for four-letter words such as `cons`. A connection without a handshake, such as the one that
     /// sent the word, reports an `interest_ops` of 0.
     #[must_use]
-    pub fn view(&self) -> ConnectionView {
+    pub(crate) fn view(&self) -> ConnectionView {
         let state = self.state.lock();
         let interest_ops = if state.phase == Phase::AwaitingConnect { 0 } else { 1 };
         let session = state.session.as_ref().map(|session| (session.id(), session.timeout_ms()));
@@ -222,7 +222,7 @@ impl Connection {
     }
 
     /// Resets this connection's statistics (`crst`).
-    pub fn reset_stats(&self) {
+    pub(crate) fn reset_stats(&self) {
         self.state.lock().stats.reset();
     }
 
@@ -269,7 +269,7 @@ impl Connection {
 
     /// Called when the server stops serving clients. Closes the connection if it has or is opening a session, unless it is being kept open
     /// during a leader change. Returns true if it closed the connection; the caller must then call [`Self::leave`].
-    pub fn end_service(&self) -> bool {
+    pub(crate) fn end_service(&self) -> bool {
         let mut state = self.state.lock();
         if state.is_suspended || state.handshake == Handshake::Held || !matches!(state.phase, Phase::Connecting | Phase::Open) {
             return false;
@@ -281,7 +281,7 @@ impl Connection {
     }
 
     /// Removes a closed connection from the connection table, and starts to remove its watches. Repeated calls do nothing.
-    pub fn leave(&self) {
+    pub(crate) fn leave(&self) {
         if self.context.table.unregister(self.id, self.address.ip()) {
             self.context.release_slot(self.id.slot);
         }

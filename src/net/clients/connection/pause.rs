@@ -58,7 +58,7 @@ impl Connection {
     /// Holds an open connection through a leader change. No request is executed, and newly queued output is held back, because it may
     /// reflect txns that are never committed. If the connection is not open, closes it and returns false; the caller must then call
     /// [`Self::leave`].
-    pub fn suspend(&self) -> bool {
+    pub(crate) fn suspend(&self) -> bool {
         let mut state = self.state.lock();
         if !std::mem::replace(&mut state.is_suspended, true) {
             state.output.hold();
@@ -71,7 +71,7 @@ impl Connection {
     }
 
     /// Resumes a connection that was suspended for a leader change. The caller must then call [`Self::flush`] to send the held-back output.
-    pub fn unsuspend(&self) {
+    pub(crate) fn unsuspend(&self) {
         let mut state = self.state.lock();
         if state.phase != Phase::Closed && std::mem::take(&mut state.is_suspended) {
             state.output.release();

@@ -16,7 +16,7 @@ use crate::tree::acl::{Identity, SASL_GROUP};
 impl Context {
     /// Enables SASL authentication for clients if `login` is set.
     #[must_use]
-    pub fn with_sasl(mut self, login: Option<Arc<ClientLogin>>) -> Self {
+    pub(crate) fn with_sasl(mut self, login: Option<Arc<ClientLogin>>) -> Self {
         self.sasl = login;
         self
     }

@@ -330,7 +330,7 @@ impl Context {
     }
 
     /// Applies the tenant configuration and wakes throttled connections. The caller must hold no lock.
-    pub fn set_tenants(&self, settings: &TenantSettings) {
+    pub(crate) fn set_tenants(&self, settings: &TenantSettings) {
         self.tenants().configure(settings, self.limits.outstanding_max.get());
         for connection in self.table.all() {
             let account = &mut connection.state.lock().account;

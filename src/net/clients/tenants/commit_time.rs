@@ -38,7 +38,7 @@ impl WindowedMin {
 /// Estimates the commit latency as the larger of two minimums: the log sync time, which is measured precisely, and the end-to-end write
 /// latency, which includes the network.
 #[derive(Debug, Default)]
-pub struct CommitTime {
+pub(crate) struct CommitTime {
     sync: WindowedMin,
     write: WindowedMin,
     period: AtomicI64,
@@ -46,7 +46,7 @@ pub struct CommitTime {
 
 impl CommitTime {
     /// Records how long the log thread took to write and sync a batch.
-    pub fn record_sync(&self, took: Duration) {
+    pub(crate) fn record_sync(&self, took: Duration) {
         self.sync.record(took.as_micros() as u64);
     }
 

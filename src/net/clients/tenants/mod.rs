@@ -265,7 +265,7 @@ impl Table {
 }
 
 /// All tenants of a server. Its internal locks may be acquired while holding any other lock.
-pub struct Tenants {
+pub(crate) struct Tenants {
     table: Mutex<Table>,
     next_review_ms: AtomicI64,
     /// Incremented when tenants are reconfigured or removed, so that connections determine their tenant again.
@@ -360,7 +360,7 @@ impl Tenants {
 
     /// Whether any tenant currently writes so much that its outstanding writes are limited.
     #[must_use]
-    pub fn has_heavy_writers(&self) -> bool {
+    pub(crate) fn has_heavy_writers(&self) -> bool {
         self.has_heavy_writers.load(Relaxed)
     }
 
@@ -425,7 +425,7 @@ impl Tenants {
 
     /// Returns each tenant's metrics. `now_ms` is the monotonic time.
     #[must_use]
-    pub fn views(&self, now_ms: i64) -> Vec<TenantView> {
+    pub(crate) fn views(&self, now_ms: i64) -> Vec<TenantView> {
         self.keep_current(now_ms);
         let view = |TenantLoad { tenant, .. }: &TenantLoad| TenantView {
             name: tenant.name.to_string(),
@@ -443,11 +443,11 @@ impl Tenants {
 /// Charges tenants for one batch of writes submitted through other members. A txn carries no client identity, so its path determines the
 /// tenant.
 #[derive(Default)]
-pub struct ForeignWrites(Option<(Arc<TenantRules>, Arc<Tenant>)>);
+pub(crate) struct ForeignWrites(Option<(Arc<TenantRules>, Arc<Tenant>)>);
 
 impl ForeignWrites {
     /// Charges a txn whose encoded size is `bytes` to the tenant of its path.
-    pub fn count(&mut self, tenants: &Tenants, body: &Body<'_>, bytes: usize, now_ms: i64) {
+    pub(crate) fn count(&mut self, tenants: &Tenants, body: &Body<'_>, bytes: usize, now_ms: i64) {
         let Some((path, cost)) = cost::of_txn(body, bytes) else { return };
         let path = path.as_bytes();
         let (rules, automatic) = self.0.get_or_insert_with(|| {

@@ -71,7 +71,7 @@ pub(in crate::net::peers) enum InquirySupport {
 
 /// Why there is no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoAnswer {
+pub(crate) enum NoAnswer {
     /// There is no connection to the member.
     Unreachable,
     /// The member did not answer in time, or its connection is stalled.
@@ -81,7 +81,7 @@ pub enum NoAnswer {
 }
 
 /// A question received from another member.
-pub struct MemberQuestion {
+pub(crate) struct MemberQuestion {
     from: Arc<Peer>,
     number: u64,
     /// The payload of the question.
@@ -90,7 +90,7 @@ pub struct MemberQuestion {
 
 impl MemberQuestion {
     /// Sends the answer, unless the connection is full or gone.
-    pub fn answer(self, body: Bytes) {
+    pub(crate) fn answer(self, body: Bytes) {
         self.from.write(&|out| Inquiry { is_answer: true, number: self.number, body: body.clone() }.put(out));
     }
 }

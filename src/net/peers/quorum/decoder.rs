@@ -40,7 +40,7 @@ impl PacketDecoder {
     }
 
     /// Changes the limit on the content of a packet.
-    pub fn set_limit(&mut self, data_bytes_max: usize) {
+    pub(crate) fn set_limit(&mut self, data_bytes_max: usize) {
         self.data_bytes_max = data_bytes_max;
     }
 

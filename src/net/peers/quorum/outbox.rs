@@ -55,7 +55,7 @@ impl Outbox {
 
     /// Whether there are no packets.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.bytes == 0
     }
 

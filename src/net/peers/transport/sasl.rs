@@ -24,7 +24,7 @@ const OPTIONAL_LOGIN_WAIT: Duration = Duration::from_secs(2);
 const READ_BYTES: usize = 4 << 10;
 
 /// Called whenever a connecting server fails authentication.
-pub type OnRefusal = Box<dyn Fn(IpAddr, &Error) + Send + Sync>;
+pub(crate) type OnRefusal = Box<dyn Fn(IpAddr, &Error) + Send + Sync>;
 
 /// The SASL credentials and authorization state for connections to other servers.
 pub struct PeerSasl {
@@ -49,7 +49,7 @@ pub(in crate::net::peers) struct Channel<'a> {
 impl PeerSasl {
     /// Creates the SASL state from the credentials in `login`.
     #[must_use]
-    pub fn new(login: Arc<QuorumLogin>, on_refusal: OnRefusal) -> Self {
+    pub(crate) fn new(login: Arc<QuorumLogin>, on_refusal: OnRefusal) -> Self {
         Self { login, member_hosts: Mutex::default(), on_refusal }
     }
 

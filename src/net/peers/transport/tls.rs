@@ -34,7 +34,7 @@ pub struct PeerTls {
 impl PeerTls {
     /// Creates the configuration from the `ssl.quorum.*` key store, trust store and settings.
     #[must_use]
-    pub fn new(stores: Arc<Tls>, settings: &TlsSettings) -> Self {
+    pub(crate) fn new(stores: Arc<Tls>, settings: &TlsSettings) -> Self {
         let incoming = if settings.quorum_port_unification { Incoming::Unified } else { Incoming::Tls };
         Self { endpoint: Arc::new(TlsEndpoint::new(stores, &settings.quorum)), incoming, connects_with_tls: settings.ssl_quorum }
     }

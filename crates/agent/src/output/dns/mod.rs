@@ -1,6 +1,6 @@
 //! An authoritative name server for one zone, whose names resolve to services, their current masters, and individual hosts.
 
-pub mod powerdns;
-pub mod server;
+pub(crate) mod powerdns;
+pub(crate) mod server;
 mod stream;
 mod zone;

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Answers PowerDNS's pipe backend on standard input and output.
 #[derive(Args, Debug)]
-pub struct Arguments {
+pub(crate) struct Arguments {
     /// The agent's zone. Other names are left to other backends.
     #[arg(value_parser = domain)]
     zone: Name,
@@ -29,7 +29,7 @@ pub struct Arguments {
 }
 
 /// Answers PowerDNS's queries until standard input ends.
-pub fn run(arguments: &Arguments) -> io::Result<()> {
+pub(crate) fn run(arguments: &Arguments) -> io::Result<()> {
     let mut input = io::stdin().lock();
     let mut connection = None;
     let mut version = 0;

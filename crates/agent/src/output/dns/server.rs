@@ -25,7 +25,7 @@ struct Server {
 }
 
 /// Binds the port and starts threads that end with the process.
-pub fn start(agent: &Arc<Agent>, settings: &Dns) -> io::Result<()> {
+pub(crate) fn start(agent: &Arc<Agent>, settings: &Dns) -> io::Result<()> {
     let socket = listen::udp(settings.listen)?;
     let listener = listen::tcp(settings.listen)?;
     agent.read_hosts();

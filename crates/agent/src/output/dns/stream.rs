@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::system::clock::Moment;
 
 /// Reads one message. `time` limits the whole message, so that a slow sender cannot keep the connection busy.
-pub fn read(mut stream: &TcpStream, bytes_max: u16, time: Duration) -> io::Result<Vec<u8>> {
+pub(crate) fn read(mut stream: &TcpStream, bytes_max: u16, time: Duration) -> io::Result<Vec<u8>> {
     let deadline = Moment::now() + time;
     let mut take = |count: u16| {
         let mut bytes = vec![0; count.into()];
@@ -28,7 +28,7 @@ pub fn read(mut stream: &TcpStream, bytes_max: u16, time: Duration) -> io::Resul
     if length > bytes_max { Err(io::ErrorKind::InvalidData.into()) } else { take(length) }
 }
 
-pub fn write(mut stream: &TcpStream, message: &[u8], time: Duration) -> io::Result<()> {
+pub(crate) fn write(mut stream: &TcpStream, message: &[u8], time: Duration) -> io::Result<()> {
     let length = u16::try_from(message.len()).map_err(io::Error::other)?;
     stream.set_write_timeout(Some(time))?;
     stream.write_all(&[&length.to_be_bytes(), message].concat())

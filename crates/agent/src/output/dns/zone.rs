@@ -21,13 +21,13 @@ use crate::system::clock::Moment;
 const UDP_BYTES_MAX: u16 = 512;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Transport {
+pub(crate) enum Transport {
     Udp,
     Tcp,
 }
 
 /// The DNS zone. Its records are derived from `view`, the status of services and hosts that the agent read from the ensemble.
-pub struct Zone<'a> {
+pub(crate) struct Zone<'a> {
     pub settings: &'a Dns,
     /// This host's name.
     pub host: &'a str,
@@ -40,7 +40,7 @@ type Records = Result<Vec<RData>, ResponseCode>;
 
 impl Zone<'_> {
     /// Returns the encoded response, or `None` if `bytes` is not a DNS query.
-    pub fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    pub(crate) fn answer(&self, bytes: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let Header { metadata, counts } =
             Header::from_bytes(bytes).ok().filter(|header| header.metadata.message_type == MessageType::Query)?;
         let mut response = Message::response(metadata.id, metadata.op_code);

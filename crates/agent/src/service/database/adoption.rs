@@ -203,7 +203,7 @@ impl Database {
     }
 
     /// Returns the output of `paddock agent adopt`: the steps that remain before the agents can manage this database and its peers.
-    pub fn adoption_steps(&self) -> Result<String, String> {
+    pub(crate) fn adoption_steps(&self) -> Result<String, String> {
         let survey = self.survey(self.role.hook_timeout)?;
         let own = &survey.own;
         let name = self.role.address.as_ref().map(ToString::to_string).unwrap_or_default();

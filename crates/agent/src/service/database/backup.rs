@@ -67,7 +67,7 @@ struct Sending {
 
 impl OutgoingCopy {
     /// Ends the backup, if it still runs.
-    pub fn abort(&self, why: &'static str) {
+    pub(crate) fn abort(&self, why: &'static str) {
         let mut state = self.state.lock();
         state.abort_reason.get_or_insert(why);
         state.backup.iter().for_each(|backup| backup.signal(Signal::KILL));
@@ -75,7 +75,7 @@ impl OutgoingCopy {
 
     /// Briefly enlarges the send buffer, so that the backup can finish and release its locks without waiting for the network. From
     /// `abort_at` on, ends the backup instead.
-    pub fn hurry(&self, abort_at: Moment) {
+    pub(crate) fn hurry(&self, abort_at: Moment) {
         if Moment::now() >= abort_at {
             self.abort("it blocked writes for too long");
         } else {

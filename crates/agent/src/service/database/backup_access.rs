@@ -46,7 +46,7 @@ impl Drop for BackupAccess {
 
 impl BackupAccess {
     /// Creates `dir`, and returns a command for `program` that uses the option file text `options` and reaches the server at `socket`.
-    pub fn grant(user: User, program: &str, dir: PathBuf, options: &str, socket: &Path) -> io::Result<(Self, Command)> {
+    pub(crate) fn grant(user: User, program: &str, dir: PathBuf, options: &str, socket: &Path) -> io::Result<(Self, Command)> {
         // A link to another service's socket would give the user root's access to that service.
         let server = open_entry(guarded::pin(guarded::canonicalize(socket)?)?.as_ref())?;
         if !server.metadata()?.file_type().is_socket() {

@@ -39,21 +39,21 @@ impl Row {
     }
 
     /// Returns a column's value, or an empty string if the column is missing or NULL.
-    pub fn text(&self, name: &str) -> &str {
+    pub(crate) fn text(&self, name: &str) -> &str {
         self.0.get(name).filter(|value| *value != "NULL").map_or("", String::as_str)
     }
 
     /// Returns a column as a number, or 0 if it is missing or not numeric.
-    pub fn count(&self, name: &str) -> u64 {
+    pub(crate) fn count(&self, name: &str) -> u64 {
         self.text(name).parse().unwrap_or(0)
     }
 
-    pub fn position(&self, name: &str) -> Result<Position, String> {
+    pub(crate) fn position(&self, name: &str) -> Result<Position, String> {
         // MySQL separates the UUIDs in a GTID set with line breaks, which the client prints as `\n`.
         Position::from_gtids(&self.text(name).replace("\\n", ""))
     }
 
-    pub fn number(&self, name: &str) -> Result<u64, String> {
+    pub(crate) fn number(&self, name: &str) -> Result<u64, String> {
         self.text(name).parse().map_err(|_| format!("the database gave {:?} for {name}, not a number", self.text(name)))
     }
 }
@@ -87,7 +87,7 @@ pub(super) enum QueryError {
 
 impl QueryError {
     /// Whether the cause is the agent's configuration, and not an unhealthy server.
-    pub fn is_misconfiguration(&self) -> bool {
+    pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
             Self::LoginRefused { code, .. } | Self::Sql { code, .. } => code.is_some_and(|code| MISCONFIGURATION_CODES.contains(&code)),
             Self::Locked(_) | Self::ClientSettings(_) => true,
@@ -96,16 +96,16 @@ impl QueryError {
     }
 
     /// Whether the schema or the table does not exist.
-    pub fn is_missing_object(&self) -> bool {
+    pub(crate) fn is_missing_object(&self) -> bool {
         matches!(self, Self::Sql { code: Some(UNKNOWN_SCHEMA | UNKNOWN_TABLE), .. })
     }
 
-    pub fn is_lock_timeout(&self) -> bool {
+    pub(crate) fn is_lock_timeout(&self) -> bool {
         matches!(self, Self::Sql { code: Some(LOCK_WAIT_TIMEOUT), .. })
     }
 
     /// Whether the account lacks a privilege on a table.
-    pub fn is_table_access_denied(&self) -> bool {
+    pub(crate) fn is_table_access_denied(&self) -> bool {
         matches!(self, Self::Sql { code: Some(TABLE_ACCESS_DENIED), .. })
     }
 }
@@ -134,7 +134,7 @@ pub(super) struct Client {
 
 impl Client {
     /// Starts the client. `command` must already contain the connection options.
-    pub fn start(mut command: Command, product: &'static str) -> Result<Self, QueryError> {
+    pub(crate) fn start(mut command: Command, product: &'static str) -> Result<Self, QueryError> {
         command.args(["--batch", "--column-names", "--unbuffered", "--skip-reconnect", "--skip-force", "--delimiter=;;"]);
         command.args([NO_LOCAL_FILES, "--binary-mode", "--default-character-set=utf8mb4"]);
         let mut group = Group::spawn_io(command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped())).map_err(|why| {
@@ -147,13 +147,13 @@ impl Client {
     }
 
     /// Sends statements without waiting for their results. Any error is reported by `receive`.
-    pub fn send(&mut self, statements: &str) {
+    pub(crate) fn send(&mut self, statements: &str) {
         let input = &mut self.group.child().stdin;
         input.take_if(|input| input.write_all(format!("{statements}\nSELECT 'paddock_end';;\n").as_bytes()).is_err());
     }
 
     /// Polls briefly for the results. Returns `None` if they are not complete yet.
-    pub fn receive(&mut self) -> Result<Option<Row>, QueryError> {
+    pub(crate) fn receive(&mut self) -> Result<Option<Row>, QueryError> {
         let mut buffer = [0; 4096];
         while !self.output.ends_with(END) {
             let pipe = self.group.child().stdout.as_mut().expect("piped");
@@ -169,7 +169,7 @@ impl Client {
         Ok(Some(Row::parse(&String::from_utf8_lossy(&std::mem::take(&mut self.output)))))
     }
 
-    pub fn query(&mut self, statements: &str, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Row, QueryError> {
+    pub(crate) fn query(&mut self, statements: &str, limit: Duration, cancelled: &dyn Fn() -> bool) -> Result<Row, QueryError> {
         let deadline = Moment::now() + limit;
         self.send(statements);
         loop {
@@ -183,7 +183,7 @@ impl Client {
 
     /// Like `query`, but if this client is slow or cannot connect, the clients from `alternative` run the statements too. The first client
     /// that succeeds replaces this one.
-    pub fn query_any(
+    pub(crate) fn query_any(
         &mut self,
         statements: &str,
         limit: Duration,

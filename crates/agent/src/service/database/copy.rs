@@ -62,13 +62,13 @@ pub(super) struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     /// Creates a progress reporter for the copy step `what`. `total_bytes` is the estimated size of the data, or 0 if unknown.
-    pub fn new(call: &'a Call<'a>, what: String, total_bytes: u64) -> Self {
+    pub(crate) fn new(call: &'a Call<'a>, what: String, total_bytes: u64) -> Self {
         (call.progress)(&what);
         Self { call, what, total_bytes, due: Cell::new(Moment::now() + PROGRESS_INTERVAL) }
     }
 
     /// Reports progress if a report is due. Returns whether the step is cancelled, so that this can serve as a cancellation callback.
-    pub fn poll(&self, bytes: &dyn Fn() -> u64) -> bool {
+    pub(crate) fn poll(&self, bytes: &dyn Fn() -> u64) -> bool {
         if Moment::now() >= self.due.get() {
             let bytes = bytes();
             let total = if self.total_bytes > bytes { format!(" of about {}", size::format(self.total_bytes)) } else { String::new() };

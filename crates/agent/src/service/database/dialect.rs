@@ -85,27 +85,27 @@ const MYSQL: Dialect = Dialect {
 };
 
 impl Dialect {
-    pub fn of(flavor: Flavor) -> &'static Self {
+    pub(crate) fn of(flavor: Flavor) -> &'static Self {
         match flavor {
             Flavor::MariaDb => &MARIADB,
             Flavor::MySql => &MYSQL,
         }
     }
 
-    pub fn statements(&self) -> String {
+    pub(crate) fn statements(&self) -> String {
         [self.statements, include_str!("shared.sql")].concat()
     }
 
-    pub fn peer_session(&self) -> String {
+    pub(crate) fn peer_session(&self) -> String {
         format!("{SESSION}, {} = 0", self.time_limit)
     }
 
-    pub fn session(&self) -> String {
+    pub(crate) fn session(&self) -> String {
         format!("{}, {}", self.peer_session(), self.own_session)
     }
 
     /// Fails if the server's `@@version` is unsupported. Returns a warning if the version is supported but untested.
-    pub fn check_version(&self, version: &str) -> Result<Option<String>, String> {
+    pub(crate) fn check_version(&self, version: &str) -> Result<Option<String>, String> {
         let product = self.product;
         let found = if version.contains("MariaDB") { &MARIADB } else { &MYSQL };
         if found.product != product {
@@ -159,7 +159,7 @@ fn substitute(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
 }
 
 impl Sections {
-    pub fn load(dialect: &Dialect, file: Option<&Path>) -> Result<Self, String> {
+    pub(crate) fn load(dialect: &Dialect, file: Option<&Path>) -> Result<Self, String> {
         let mut all = split(&dialect.statements());
         if let Some(file) = file {
             let own = split(&read_text(file)?);
@@ -177,12 +177,12 @@ impl Sections {
     }
 
     /// Whether a custom event, written for version 0.6.0 or earlier, looks for renewals only in the table `lease`.
-    pub fn need_lease_table(&self) -> bool {
+    pub(crate) fn need_lease_table(&self) -> bool {
         ["event", "watchdog"].into_iter().filter_map(|name| self.0.get(name)).any(|body| !body.contains("{renewed}"))
     }
 
     /// Returns warnings about custom sections that were written for an earlier version.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let is_defined = |name: &str| self.0.get(name).is_some_and(|body| !body.is_empty());
         let is_included = |name: &str| self.0.values().any(|body| body.contains(&format!("{{{name}}}")));
         let remedy = "compare the file with `paddock agent hooks`, and move any SQL that you still need to another section";
@@ -197,7 +197,7 @@ impl Sections {
 
     /// Joins the blocks of SQL statements named in the space-separated list `names`, and fills in their placeholders. Names that are not
     /// defined for this database product are skipped. `values` are inserted verbatim, so the caller must validate or escape them.
-    pub fn sql(&self, names: &str, values: &[(&str, &dyn ToString)]) -> String {
+    pub(crate) fn sql(&self, names: &str, values: &[(&str, &dyn ToString)]) -> String {
         let text = names.split(' ').filter_map(|name| self.0.get(name).cloned()).collect::<Vec<_>>().join("\n");
         let value = |name: &str| values.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
         let section = |name: &str| self.0.get(name).filter(|_| value(name).is_none()).cloned();

@@ -28,7 +28,7 @@ pub(super) struct Events {
 }
 
 impl Events {
-    pub fn ask_again(&mut self) {
+    pub(crate) fn ask_again(&mut self) {
         self.ask_at = Moment(0);
     }
 }

@@ -62,7 +62,7 @@ pub(super) struct Scripted {
 
 impl Scripted {
     /// Creates a healthy, empty standby on port 1, with a peer on port 2. See `respond` for `responses`.
-    pub fn new(recipe: &str, responses: &str) -> Self {
+    pub(crate) fn new(recipe: &str, responses: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let script = CLIENT.replace("VERSION", if recipe == "mysql" { "8.4.2" } else { "10.11.9-MariaDB" });
@@ -92,20 +92,20 @@ impl Scripted {
     }
 
     /// Sets the arms of a shell `case` that matches each statement. A statement for a peer starts with the port, as in `2:facts`.
-    pub fn respond(&self, responses: &str) {
+    pub(crate) fn respond(&self, responses: &str) {
         let dir = &self.database.dir;
         fs::write(dir.join("next"), format!("case $port$1 in {responses}\nesac")).unwrap();
         fs::rename(dir.join("next"), dir.join("responses")).unwrap();
     }
 
     /// Returns the statements so far that start with any of `prefixes`.
-    pub fn ran(&self, prefixes: &[&str]) -> Vec<String> {
+    pub(crate) fn ran(&self, prefixes: &[&str]) -> Vec<String> {
         let log = fs::read_to_string(self.database.dir.join("log")).unwrap_or_default();
         log.lines().filter(|line| prefixes.iter().any(|prefix| line.starts_with(prefix))).map(String::from).collect()
     }
 
     /// Starts a process that the agent recognizes as the server by its name and pid file.
-    pub fn start_server(&self) -> Client {
+    pub(crate) fn start_server(&self) -> Client {
         let mut command = Command::new(&self.database.settings.client);
         command.arg("--no-defaults");
         let mut server = Client::start(command, "MySQL").unwrap();
@@ -114,7 +114,7 @@ impl Scripted {
     }
 
     /// Returns a term in which the peer is the master.
-    pub fn term(&self, start: &str) -> Term {
+    pub(crate) fn term(&self, start: &str) -> Term {
         let address = self.database.role.peers.first().cloned();
         Term { host: "b".to_owned(), address, origin: 2, start: Position::from_gtids(start).unwrap(), ..Term::default() }
     }

@@ -67,14 +67,14 @@ impl Database {
     }
 
     /// Fails if an agent that started with this configuration could not run its health check. A reload calls this first.
-    pub fn try_configuration(&mut self) -> Result<(), String> {
+    pub(crate) fn try_configuration(&mut self) -> Result<(), String> {
         self.password()?;
         self.read_status_within(TRIAL_LIMIT, &Call::PLAIN)?;
         Ok(())
     }
 
     /// Returns the reason why the client cannot log in to a running database, after `prepare` has set the client's environment.
-    pub fn refused_login(&self, prepare: &dyn Fn(&mut Command)) -> Option<String> {
+    pub(crate) fn refused_login(&self, prepare: &dyn Fn(&mut Command)) -> Option<String> {
         if self.listener().is_err() && ServerProcess::load(&self.process_file()).is_none() {
             return None;
         }

@@ -117,7 +117,7 @@ pub(crate) struct Database {
 
 /// Connections to the local database and its peers.
 impl Database {
-    pub fn new(role: &Role, dir: &Path, run_dir: &Path) -> Result<Self, String> {
+    pub(crate) fn new(role: &Role, dir: &Path, run_dir: &Path) -> Result<Self, String> {
         let Recipe::Database(settings) = &role.recipe else { return Err(format!("role {} has no recipe for a database", role.name)) };
         let dialect = Dialect::of(settings.flavor);
         Ok(Self {

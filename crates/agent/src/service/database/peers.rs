@@ -42,7 +42,7 @@ impl Answer {
         }
     }
 
-    pub fn facts(&self) -> Option<&Row> {
+    pub(crate) fn facts(&self) -> Option<&Row> {
         if let Self::Accepted(_, facts) = self { Some(facts) } else { None }
     }
 }

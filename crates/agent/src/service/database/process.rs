@@ -25,47 +25,47 @@ pub(super) struct ServerProcess {
 }
 
 impl ServerProcess {
-    pub fn find(pid: i32) -> Option<Self> {
+    pub(crate) fn find(pid: i32) -> Option<Self> {
         let stat = Process::new(pid).ok()?.stat().ok()?;
         let is_server = ["mariadbd", "mysqld"].contains(&stat.comm.as_str()) && stat.state != 'Z';
         Pid::from_raw(pid).filter(|_| is_server).map(|pid| Self { pid, started: stat.starttime })
     }
 
-    pub fn from_pid_file(path: &str) -> Option<Self> {
+    pub(crate) fn from_pid_file(path: &str) -> Option<Self> {
         Self::find(super::files::last_line(path)?.trim().parse().ok()?)
     }
 
-    pub fn save(self, file: &Path) -> Result<(), String> {
+    pub(crate) fn save(self, file: &Path) -> Result<(), String> {
         SharedFile::open(file, 0o600)?.write(&(self.pid.as_raw_pid(), self.started))
     }
 
     /// Clears the record. The file stays, because it also shows that an agent has managed the database.
-    pub fn forget(file: &Path) -> Result<(), String> {
+    pub(crate) fn forget(file: &Path) -> Result<(), String> {
         SharedFile::open(file, 0o600)?.write(&())
     }
 
     /// Returns the database process that is recorded in `file`, if that process is still running.
-    pub fn load(file: &Path) -> Option<Self> {
+    pub(crate) fn load(file: &Path) -> Option<Self> {
         let (pid, started): (i32, u64) = SharedFile::read(file)?;
         Self::find(pid).filter(|found| found.started == started)
     }
 
     /// Whether `file` records a database process that has since exited.
-    pub fn has_ended(file: &Path) -> bool {
+    pub(crate) fn has_ended(file: &Path) -> bool {
         SharedFile::read::<(i32, u64)>(file).is_some() && Self::load(file).is_none()
     }
 
-    pub fn kill(self) -> rustix::io::Result<()> {
+    pub(crate) fn kill(self) -> rustix::io::Result<()> {
         kill_process(self.pid, Signal::KILL)
     }
 
     /// The process's user, unless it is root.
-    pub fn user(self) -> std::io::Result<Option<User>> {
+    pub(crate) fn user(self) -> std::io::Result<Option<User>> {
         let process = fs::metadata(format!("/proc/{}", self.pid.as_raw_pid()))?;
         Ok(User::owning(&process))
     }
 
-    pub fn is_running(self) -> bool {
+    pub(crate) fn is_running(self) -> bool {
         Self::find(self.pid.as_raw_pid()).is_some_and(|found| found.started == self.started)
     }
 
@@ -77,7 +77,7 @@ impl ServerProcess {
     }
 
     /// Returns the units to stop: first any active sockets that would restart the server, as on Debian, and then the service itself.
-    pub fn units(self, limit: Duration) -> Option<Vec<String>> {
+    pub(crate) fn units(self, limit: Duration) -> Option<Vec<String>> {
         let systemctl = |words: &[&str]| process::run(Command::new("systemctl").args(words).stdin(Stdio::null()), limit, &|| false).ok();
         let unit = self.unit()?;
         let triggers = systemctl(&["show", "--value", "--property=TriggeredBy", &unit])?.success().ok()?;
@@ -86,18 +86,18 @@ impl ServerProcess {
     }
 
     /// Whether `path` is the same file for the server and the agent. This may be false if the server runs in a container.
-    pub fn shares(self, path: &Path) -> bool {
+    pub(crate) fn shares(self, path: &Path) -> bool {
         let identity = |path: &Path| fs::metadata(path).map(|file| (file.dev(), file.ino())).ok();
         let inside = format!("/proc/{}/root{}", self.pid.as_raw_pid(), fs::canonicalize(path).unwrap_or_default().display());
         identity(path).is_some() && identity(path) == identity(Path::new(&inside))
     }
 
     /// Returns the options that the server would get if it restarted with the current option files, or `None` if they are unknown.
-    pub fn options(self, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
+    pub(crate) fn options(self, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
         self.options_within(PRINT_DEFAULTS_LIMIT, dialect, cancelled)
     }
 
-    pub fn options_within(self, limit: Duration, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
+    pub(crate) fn options_within(self, limit: Duration, dialect: &Dialect, cancelled: &dyn Fn() -> bool) -> Option<Options> {
         let words = Process::new(self.pid.as_raw_pid()).ok()?.cmdline().ok()?;
         let mut command = Command::new("my_print_defaults");
         command.args(words.iter().filter(|word| word.starts_with("--defaults-") || *word == "--no-defaults"));
@@ -117,7 +117,7 @@ impl Options {
     }
 
     /// Whether the boolean option `name` is enabled. The last occurrence wins, and the default is off.
-    pub fn is_on(&self, name: &str) -> bool {
+    pub(crate) fn is_on(&self, name: &str) -> bool {
         let last = self.0.lines().rev().find_map(|option| {
             let (key, value) = option.split_once('=').unwrap_or((option, "1"));
             match key.strip_suffix(name)? {

@@ -19,7 +19,7 @@ fn invalid<T>(_: T) -> io::Error {
 
 impl FrameCipher {
     /// `key` must be 32 bytes long.
-    pub fn new(key: Option<&str>) -> io::Result<Self> {
+    pub(crate) fn new(key: Option<&str>) -> io::Result<Self> {
         let key = key.map(|key| UnboundKey::new(&AES_256_GCM, key.as_bytes())).transpose().map_err(|_| ErrorKind::InvalidInput)?;
         Ok(Self { key: key.map(LessSafeKey::new), count: 0 })
     }
@@ -31,7 +31,7 @@ impl FrameCipher {
         Nonce::assume_unique_for_key(bytes)
     }
 
-    pub fn close(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
+    pub(crate) fn close(&mut self, plain: &[u8]) -> io::Result<Vec<u8>> {
         let nonce = self.next_nonce();
         let mut frame = plain.to_vec();
         if let Some(key) = &self.key {
@@ -40,7 +40,7 @@ impl FrameCipher {
         Ok(frame)
     }
 
-    pub fn open<'a>(&mut self, frame: &'a mut [u8]) -> io::Result<&'a [u8]> {
+    pub(crate) fn open<'a>(&mut self, frame: &'a mut [u8]) -> io::Result<&'a [u8]> {
         let nonce = self.next_nonce();
         match &self.key {
             Some(key) => Ok(key.open_in_place(nonce, Aad::empty(), frame).map_err(invalid)?),

@@ -40,7 +40,7 @@ impl Survey {
     }
 
     /// Whether this `my.cnf` line matters only at the next start, and `setup` can verify it without a restart.
-    pub fn is_for_next_start(&self, line: &str) -> bool {
+    pub(crate) fn is_for_next_start(&self, line: &str) -> bool {
         line == READ_ONLY_LINE && self.knows_options
     }
 }
@@ -128,7 +128,7 @@ impl Database {
     }
 
     /// Returns the warnings for `paddock agent check`. Errors become warnings too, because the database may not be set up yet.
-    pub fn inspect(&self) -> Vec<String> {
+    pub(crate) fn inspect(&self) -> Vec<String> {
         let Survey { own, peers, lines, mut warnings, starts_writable, .. } = match self.survey(CHECK_LIMIT) {
             Ok(survey) => survey,
             Err(why) => return [vec![why], self.sections.warnings()].concat(),
@@ -216,7 +216,7 @@ impl Database {
     }
 
     /// Runs `paddock agent setup`, and returns a summary for the operator. `read_role` reads the role's state from the ensemble.
-    pub fn setup(&mut self, replaces_data: bool, read_role: &dyn Fn() -> Option<RoleView>) -> Result<String, String> {
+    pub(crate) fn setup(&mut self, replaces_data: bool, read_role: &dyn Fn() -> Option<RoleView>) -> Result<String, String> {
         let call = Call { progress: &|text| paddock_console::message(text), ..Call::PLAIN };
         self.resume_swap(&call)?;
         let survey = self.settled_survey()?;

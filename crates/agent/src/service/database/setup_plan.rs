@@ -71,7 +71,7 @@ pub(super) enum Plan {
 }
 
 impl Facts<'_> {
-    pub fn plan(&self) -> Result<Plan, String> {
+    pub(crate) fn plan(&self) -> Result<Plan, String> {
         let has_rival = matches!(&self.peer, Peer::SetUp(_, peer) if peer.has_data && (peer.is_writable || !self.own.has_data));
         let is_master = self.holder == Holder::ThisHost || (self.holder == Holder::Unknown && self.is_managed && !has_rival);
         match &self.peer {

@@ -47,7 +47,7 @@ fn log_bytes(row: &Row) -> Option<u64> {
 impl Stall {
     /// Records the result of a health check. Fails if commits are stalled on the local disk, and returns true if they are stalled waiting
     /// for the standby.
-    pub fn observe(&mut self, now: Moment, row: &Row, position: &Position, timeout: Duration) -> Result<bool, String> {
+    pub(crate) fn observe(&mut self, now: Moment, row: &Row, position: &Position, timeout: Duration) -> Result<bool, String> {
         self.follow(now, row, position, log_bytes(row), timeout)
     }
 
