@@ -219,7 +219,7 @@ pub(crate) fn with_server(tls: Option<(Arc<ClientTls>, Incoming)>, clients: impl
         let words = Arc::clone(&bench) as _;
         let context =
             Context::new(Arc::clone(&shared), inbox, words, Arc::clone(&table), Arc::clone(&bench.stats), settings(), bench.clock);
-        tokio::spawn(listener.accept_with(Arc::new(context), tls));
+        tokio::spawn(listener.accept(Arc::new(context), tls));
         clients(address).await;
     });
     drop(runtime);

@@ -250,15 +250,11 @@ impl Seconds {
 pub(crate) struct Load(Mutex<Seconds>);
 
 impl Load {
-    /// Records work for which [`Sampler::is_due`] returned true. `bytes` counts request and reply. The caller may hold any lock.
-    pub(crate) fn record(&self, sampler: &mut Sampler, work: Work<'_>, cost: u32, bytes: usize, client: Client<'_>, now_ms: i64) {
-        self.record_with_outcome(sampler, (work, None), cost, bytes, client, now_ms);
-    }
-
-    /// Like [`Self::record`], for a request that may fail or change the number of znodes.
+    /// Records work for which [`Sampler::is_due`] returned true, with the outcome of a request that may fail or change the number of
+    /// znodes. `bytes` counts request and reply. The caller may hold any lock.
     #[cold]
     #[inline(never)]
-    pub(crate) fn record_with_outcome(
+    pub(crate) fn record(
         &self,
         sampler: &mut Sampler,
         (work, outcome): (Work<'_>, Option<SharedOutcome>),

@@ -15,17 +15,17 @@ use crate::replica::CloseCause;
 
 /// A struct of metrics of one kind whose fields are listed, in order, with their names.
 macro_rules! registry {
-    ($(#[$doc:meta])* pub struct $group:ident: $kind:ident { $($(#[$field_doc:meta])* $field:ident,)+ }) => {
+    ($(#[$doc:meta])* struct $group:ident: $kind:ident { $($(#[$field_doc:meta])* $field:ident,)+ }) => {
         $(#[$doc])*
         #[derive(Default, Debug)]
-        pub struct $group {
+        pub(crate) struct $group {
             $($(#[$field_doc])* pub $field: $kind,)+
         }
 
         impl $group {
             /// Every metric with its name, in the order of printing.
             #[must_use]
-            pub fn all(&self) -> Vec<(&'static str, &$kind)> {
+            pub(crate) fn all(&self) -> Vec<(&'static str, &$kind)> {
                 vec![$((stringify!($field), &self.$field),)+]
             }
         }
@@ -34,7 +34,7 @@ macro_rules! registry {
 
 registry! {
     /// Everything that is only counted, in the order in which `mntr` prints it.
-    pub struct Counters: Counter {
+    struct Counters: Counter {
         /// Bytes of watch events sent.
         watch_bytes,
         /// Stale requests dropped.
@@ -142,7 +142,7 @@ registry! {
 
 registry! {
     /// Basic summaries: average, minimum, maximum, count, sum.
-    pub struct Summaries: Summary {
+    struct Summaries: Summary {
         /// Ms to close learner sockets.
         socket_closing_time,
         /// Ms in the proposal stage.
@@ -232,7 +232,7 @@ registry! {
 
 registry! {
     /// Summaries that also have percentiles.
-    pub struct PercentileSummaries: PercentileSummary {
+    struct PercentileSummaries: PercentileSummary {
         /// Wait before the first write stage.
         prep_processor_queue_time_ms,
         /// Stop-the-world pauses seen by the monitor.
@@ -284,7 +284,7 @@ registry! {
 
 registry! {
     /// Counters that ZooKeeper 3.10 has added.
-    pub struct NewerCounters: Counter {
+    struct NewerCounters: Counter {
         /// Answered requests of all the kinds below.
         op_count_total,
         /// Requests for addWatch.
@@ -376,7 +376,7 @@ impl NewerCounters {
 
 registry! {
     /// Metrics that ZooKeeper does not have. They are printed last, so that the lines before them are ZooKeeper's.
-    pub struct OwnCounters: Counter {
+    struct OwnCounters: Counter {
         /// Values not recorded because a labelled metric had its limit of labels.
         paddock_metric_labels_refused,
         /// Connections closed because their clients did not read their replies.

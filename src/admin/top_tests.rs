@@ -21,7 +21,7 @@ impl Server {
     fn work(&mut self, work: Work<'_>, cost: u32, now_ms: i64) {
         if self.sampler.is_due(cost) {
             let client = Client { session: SessionId(7), address: [192, 0, 2, 1].into(), identities: &self.identities };
-            self.load.record(&mut self.sampler, work, cost, 100 * cost as usize, client, now_ms);
+            self.load.record(&mut self.sampler, (work, None), cost, 100 * cost as usize, client, now_ms);
         }
     }
 

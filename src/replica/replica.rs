@@ -264,19 +264,9 @@ impl Replica {
     }
 
     /// Switches to a restored tree, ends all sessions, and returns the old tree. The new tree must be durable and all clients disconnected.
-    /// An ensemble leader steps down ([`Zab::restored`]). `accepted` is the new accepted epoch, or `None` when standalone.
-    pub(crate) fn restored(&mut self, tree: DataTree, accepted: Option<Epoch>, now: Now) -> DataTree {
-        self.restored_with_sessions(tree, &[], accepted, now)
-    }
-
-    /// Like [`Self::restored`], but the ephemerals of `sessions` remain until their clients reconnect or time out.
-    pub(crate) fn restored_with_sessions(
-        &mut self,
-        tree: DataTree,
-        sessions: &[(SessionId, i32)],
-        accepted: Option<Epoch>,
-        now: Now,
-    ) -> DataTree {
+    /// The ephemerals of `sessions` remain until their clients reconnect or time out. An ensemble leader steps down ([`Zab::restored`]).
+    /// `accepted` is the new accepted epoch, or `None` when standalone.
+    pub(crate) fn restored(&mut self, tree: DataTree, sessions: &[(SessionId, i32)], accepted: Option<Epoch>, now: Now) -> DataTree {
         // Flag the sessions as closing, so that any of their requests that are still queued will be rejected.
         self.common.sessions.cells().for_each(|cell| cell.set_closing());
         self.common.sessions.reload(sessions, now.monotonic_ms);

@@ -236,7 +236,7 @@ impl Node {
     pub(super) fn restore(&self, replica: &mut Replica, (tree, sessions): crate::database::State, epoch: Epoch) -> DataTree {
         self.reload_count.fetch_add(1, SeqCst);
         self.table.all().iter().filter(|connection| connection.end_service()).for_each(|connection| connection.leave());
-        let old = replica.restored_with_sessions(tree, &sessions, self.ensemble.as_ref().map(|_| epoch), self.clock.now());
+        let old = replica.restored(tree, &sessions, self.ensemble.as_ref().map(|_| epoch), self.clock.now());
         self.update_replay_window(replica);
         self.inbox.with_inputs(|inbox| {
             inbox.retain(|input| !matches!(input, Input::Request(_) | Input::Reap { .. } | Input::Zab(zab::Input::Persisted(_))));

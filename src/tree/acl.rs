@@ -453,6 +453,7 @@ impl AclTable {
 
     /// Whether the table has no ACLs.
     #[must_use]
+    #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

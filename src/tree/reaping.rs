@@ -60,6 +60,7 @@ impl DataTree {
     /// Returns up to `most` paths, and about 8 MiB, of containers and TTL znodes that may be due for removal at `now_ms`. A container that
     /// never had a child is kept for `never_used_ms`, or forever if that is 0.
     #[must_use]
+    #[cfg(test)]
     pub(crate) fn reapable(&self, now_ms: i64, never_used_ms: i64, most: usize) -> Vec<String> {
         if let Some(frozen) = self.freeze() {
             return frozen.reapable(now_ms, never_used_ms, most);

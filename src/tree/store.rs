@@ -548,12 +548,6 @@ impl Store {
         self.nodes.len()
     }
 
-    /// Always false: the root is never removed.
-    #[must_use]
-    pub(crate) fn is_empty(&self) -> bool {
-        self.nodes.len() == 0
-    }
-
     /// Bytes of all paths and data (`approximate_data_size`).
     #[must_use]
     pub(crate) fn data_size(&self) -> u64 {

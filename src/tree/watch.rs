@@ -696,16 +696,6 @@ impl WatchTable {
             })
         })
     }
-
-    /// The data table: each connection with the paths it watches.
-    pub(crate) fn data_watches(&self) -> impl Iterator<Item = (Watcher, Vec<&str>)> {
-        self.by_watcher.iter().filter_map(|(&watcher, held)| {
-            let watched = held.ids.iter().filter_map(|&id| self.paths.get(id));
-            let in_table = watched.filter(|watched| watched.watchers.modes(&self.crowds, watcher) & modes::DATA_TABLE != 0);
-            let paths: Vec<&str> = in_table.map(|watched| self.path(watched)).collect();
-            (!paths.is_empty()).then_some((watcher, paths))
-        })
-    }
 }
 
 impl Watchers {

@@ -6,19 +6,17 @@
 
 use std::borrow::Cow;
 
-use jute::{Decode, Encode, Reader};
 use paddock_proto::create_mode::{PERSISTENT_SEQUENTIAL_WITH_TTL, PERSISTENT_WITH_TTL};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
 use paddock_proto::records::client::{
     AddWatchRequest, Create2Response, CreateTtlRequest, GetAclRequest, GetAclResponse, GetAllChildrenNumberRequest,
-    GetAllChildrenNumberResponse, GetChildren2Request, GetChildren2Response, GetChildrenRequest, GetChildrenResponse, GetDataResponse,
-    GetEphemeralsRequest, GetEphemeralsResponse, ReconfigRequest, RemoveWatchesRequest, SetAclRequest, SetAclResponse, WhoAmIResponse,
+    GetAllChildrenNumberResponse, GetChildren2Request, GetChildren2Response, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse,
+    ReconfigRequest, RemoveWatchesRequest, SetAclRequest, SetAclResponse, WhoAmIResponse,
 };
 use paddock_proto::records::data::{Acl, Stat};
 
 use super::event::below;
-use super::frames;
 use super::session::{ANY_VERSION, Session, SessionError};
 use super::watches::Kind;
 use crate::multi::Encoded;
@@ -50,33 +48,6 @@ impl Session {
             self.watched(Kind::Children, full);
         }
         Ok((children, stat))
-    }
-
-    /// The names of the children of several znodes, each with the error code of its request.
-    ///
-    /// # Errors
-    /// When the connection breaks.
-    pub(crate) fn children_of(&mut self, paths: &[String], watch: bool) -> Result<Vec<Result<Vec<String>, ErrorCode>>, SessionError> {
-        let full: Vec<String> = paths.iter().map(|path| self.full_path(path)).collect();
-        let mut lists = Vec::with_capacity(paths.len());
-        let encode = |number: u64, out: &mut Vec<u8>, xid| {
-            let request = GetChildrenRequest { path: Some(full[number as usize].as_str().into()), watch };
-            frames::encode_request(out, xid, OpCode::GET_CHILDREN, |out| request.encode(out));
-        };
-        self.pipeline(paths.len() as u64, encode, |_, reply| {
-            let names = GetChildrenResponse::decode(&mut Reader::new(reply.body)).map(|response| response.children.unwrap_or_default());
-            lists.push(match (reply.err, names) {
-                (ErrorCode::OK, Ok(names)) => Ok(names.into_iter().flatten().map(String::from).collect()),
-                (ErrorCode::OK, Err(_)) => Err(ErrorCode::MARSHALLING_ERROR),
-                (code, _) => Err(code),
-            });
-        })?;
-        for (path, list) in full.into_iter().zip(&lists) {
-            if watch && list.is_ok() {
-                self.watched(Kind::Children, path);
-            }
-        }
-        Ok(lists)
     }
 
     /// Records a child watch that a request of [`Session::pipeline`] has set, so that a reconnect restores the watch.

@@ -67,23 +67,6 @@ impl Socket {
         self.interrupted = Some(interrupted);
     }
 
-    /// Completes the TLS handshake, if any. Until then, `send` can buffer only a limited amount of data.
-    ///
-    /// # Errors
-    /// When the handshake fails, or does not end before the deadline.
-    pub(crate) fn handshake(&mut self, deadline: Instant) -> io::Result<()> {
-        while self.stream.is_handshaking() {
-            self.flush(deadline)?;
-            self.stream.tcp().set_read_timeout(Some(left(deadline)?))?;
-            match self.stream.read(&mut [0; CHUNK_BYTES]) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(in_time(error)),
-                Ok(_) => return Err(io::Error::other("it sent data before the request was sent")),
-            }
-        }
-        Ok(())
-    }
-
     /// Sends all bytes.
     ///
     /// # Errors

@@ -88,10 +88,6 @@ impl Stream {
         &self.tcp
     }
 
-    pub(crate) fn is_handshaking(&self) -> bool {
-        self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
-    }
-
     /// Whether `flush` has something to send.
     #[must_use]
     pub fn wants_flush(&self) -> bool {

@@ -82,7 +82,7 @@ impl MemoryPlan {
         let own_bytes = (memory - memory / 64).saturating_sub(SYSTEM_BYTES).max(memory / 2);
         let budget_bytes = own_bytes.saturating_sub(IN_TRANSIT_BYTES).max(memory / 2);
         let buffer_bytes_min = (memory / 12).clamp(6 * MIB, 16 * MIB + memory / 128);
-        let cache_bytes = if store.on_disk { store.cache_bytes_within(memory_bytes) } else { 0 };
+        let cache_bytes = if store.on_disk { store.cache_bytes(memory_bytes) } else { 0 };
         let beside_tree = BESIDE_TREE_BYTES + memory / 32 + limits.watch_replay_bytes + cache_bytes;
         let tree_bytes = memory_bytes.map(|memory| memory.saturating_sub(beside_tree).max(memory / 4).max(MIB));
         let sessions = |bytes: u64| (bytes / SESSION_BYTES).clamp(1000, DEFAULT_SESSIONS_MAX.into()) as u32;

@@ -31,12 +31,7 @@ pub struct ZnodeStoreSettings {
 
 impl ZnodeStoreSettings {
     /// The disk store's total memory: the configured value, or else a quarter of the process's memory limit.
-    #[must_use]
-    pub(crate) fn cache_bytes(&self) -> u64 {
-        self.cache_bytes_within(memory::limit_bytes())
-    }
-
-    pub(super) fn cache_bytes_within(&self, memory_bytes: Option<u64>) -> u64 {
+    pub(super) fn cache_bytes(&self, memory_bytes: Option<u64>) -> u64 {
         self.configured_cache_bytes.unwrap_or(memory_bytes.unwrap_or(MEMORY_BYTES_ASSUMED) / 4)
     }
 }
@@ -134,7 +129,7 @@ pub(crate) mod tests {
         let lines = "paddock.store=disk\npaddock.storeDir=/ssd\npaddock.storeCache=32M\npaddock.storeSnapshotInterval=2m";
         let storage = load(lines).unwrap().config.storage;
         assert_eq!((storage.store.on_disk, storage.store_dir()), (true, "/ssd".into()));
-        assert_eq!((storage.store.cache_bytes(), storage.store.snapshot_interval_ms), (32 << 20, Some(120_000)));
+        assert_eq!((storage.store.cache_bytes(None), storage.store.snapshot_interval_ms), (32 << 20, Some(120_000)));
         for (lines, remark) in [("paddock.storeCache=1G", "no effect"), ("paddock.store=disk\npaddock.storeCache=512", "512 bytes")] {
             assert!(load(lines).unwrap().notices.iter().any(|notice| notice.text.contains(remark)), "{lines}");
         }

@@ -86,6 +86,7 @@ impl Objects {
     ///
     /// # Errors
     /// When the store cannot be reached, or refuses.
+    #[cfg(test)]
     pub(crate) fn list(&self) -> Result<Vec<(String, u64)>, Error> {
         let mut found = Vec::new();
         self.visit("", "", &mut |name, bytes| {

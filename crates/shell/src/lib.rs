@@ -22,7 +22,6 @@ mod context;
 mod failure;
 mod interrupt;
 mod keep_alive;
-mod new_file;
 mod options;
 mod output;
 mod properties;

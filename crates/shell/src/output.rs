@@ -68,6 +68,7 @@ impl Output {
 
     /// Creates an output that captures both streams in memory, for tests.
     #[must_use]
+    #[cfg(test)]
     pub(crate) fn captured(format: Format, is_terminal: bool) -> Self {
         Self {
             is_terminal,
@@ -79,6 +80,7 @@ impl Output {
 
     /// Returns the captured standard output and standard error.
     #[must_use]
+    #[cfg(test)]
     pub(crate) fn into_captured(self) -> (String, String) {
         let (out, err) = self.captured.unwrap_or_default();
         (String::from_utf8_lossy(&out).into_owned(), String::from_utf8_lossy(&err).into_owned())
@@ -93,12 +95,6 @@ impl Output {
     #[must_use]
     pub(crate) fn is_json(&self) -> bool {
         self.format == Format::Json
-    }
-
-    /// Whether standard output is a terminal.
-    #[must_use]
-    pub(crate) fn is_terminal(&self) -> bool {
-        self.is_terminal
     }
 
     /// Whether a person reads the messages. Otherwise a script may match them, and they keep the wording of zkCli.

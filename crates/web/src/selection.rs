@@ -33,13 +33,9 @@ impl Selection {
         name.contains(&self.contains)
     }
 
-    /// Counts a name, and keeps it if it belongs on the page.
-    pub(crate) fn offer(&mut self, name: &str, child_count: u32) {
-        self.offer_with(name, || Some(child_count));
-    }
-
-    /// Like `offer`, but calls `child_count` only if the name is inserted. It returns `None` for a znode that the caller may not read.
-    pub fn offer_with(&mut self, name: &str, child_count: impl FnOnce() -> Option<u32>) {
+    /// Counts a name, and keeps it if it belongs on the page. Only then is `child_count` called, which
+    /// returns `None` for a znode that the caller may not read.
+    pub fn offer(&mut self, name: &str, child_count: impl FnOnce() -> Option<u32>) {
         self.count += 1;
         if name <= self.after.as_str() || self.upper_bound.as_deref().is_some_and(|upper_bound| name >= upper_bound) {
             return;
@@ -75,7 +71,7 @@ mod tests {
         let mut seen: Vec<String> = Vec::new();
         loop {
             let mut page = Selection::new("", seen.last().map_or("", String::as_str), 7);
-            names.iter().for_each(|name| page.offer(name, 0));
+            names.iter().for_each(|name| page.offer(name, || Some(0)));
             assert!(page.count == 50 && page.names.len() <= 7 && (page.bytes <= BYTES_MAX || page.names.len() == 1));
             seen.extend(page.names.keys().cloned());
             if !page.has_more() {

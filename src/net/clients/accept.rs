@@ -36,14 +36,9 @@ const ACCEPT_FLAGS: i32 = OFlags::NONBLOCK.union(OFlags::CLOEXEC).bits() as i32;
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 impl Listener {
-    /// Accepts connections until the task is aborted.
-    pub(crate) async fn accept(self, context: Arc<Context>) {
-        self.accept_with(context, None).await;
-    }
-
     /// Accepts connections, optionally with TLS, until the task is aborted. The [`Incoming`] value says whether this port accepts
     /// plaintext, TLS or both.
-    pub async fn accept_with(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) {
+    pub async fn accept(self, context: Arc<Context>, tls: Option<(Arc<ClientTls>, Incoming)>) {
         match self.open(context, tls) {
             Ok(_port) => std::future::pending().await,
             Err(error) => tracing::error!(%error, "cannot poll the client port, so it is closed: restart the server"),

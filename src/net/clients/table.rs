@@ -158,6 +158,7 @@ impl ConnectionTable {
 
     /// Whether there are no connections.
     #[must_use]
+    #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }

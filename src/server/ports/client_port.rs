@@ -64,7 +64,7 @@ impl ClientPorts<Listener> {
         }
         let acceptor = |tls: Option<(Arc<ClientTls>, Incoming)>| -> Acceptor {
             let context = Arc::clone(&context);
-            Box::new(move |listener| tokio::spawn(listener.accept_with(Arc::clone(&context), tls.clone())))
+            Box::new(move |listener| tokio::spawn(listener.accept(Arc::clone(&context), tls.clone())))
         };
         let incoming = if settings.tls.client_port_unification { Incoming::Unified } else { Incoming::Plain };
         let of_plain = acceptor(tls.clone().filter(|_| settings.tls.serves_clients()).map(|tls| (tls, incoming)));

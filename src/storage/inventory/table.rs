@@ -61,7 +61,8 @@ table! {
     REPLAY = "paddock-replay-" "*", [DataDir], Temporary, [RestoreKeeps], HARMLESS, "A command's scratch store";
     STORE = "paddock-store", [DataDir], Lasting, [], HARMLESS, "Default `storeDir`";
 
-    CORRUPT = "version-2.damaged", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS, "Files that the last repair replaced";
+    CORRUPT = "version-2.damaged", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
+        "Files that the last repair replaced";
     REPLACED = "version-2.replaced", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
         "Files [replaced without confirmation](docs/internals/recovery.md#files-replaced-during-synchronization)";
     MOVED_AWAY = "version-2." "*", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,

@@ -161,7 +161,10 @@ impl CorruptFiles<'_> {
         for ((dir, kept), directory) in [(&options.snap_dir, &names), (&options.log_dir, &kept_logs)].into_iter().zip(dirs) {
             if !kept.is_empty() {
                 link_all(fs, dir, kept, &directory)?;
-                tracing::warn!(folder = %directory.display(), "snapshots and logs that are no longer used were quarantined in this directory");
+                tracing::warn!(
+                    folder = %directory.display(),
+                    "snapshots and logs that are no longer used were quarantined in this directory"
+                );
             }
         }
         remove_files(fs, &options.log_dir, later.iter().map(|name| options.log_dir.join(name)))?;

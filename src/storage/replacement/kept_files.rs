@@ -178,7 +178,10 @@ pub(crate) fn begin_repair(
         } else {
             "may be the only copy of some writes, and no repair removes them"
         };
-        tracing::warn!(folder = %directory.display(), "the leader's snapshot replaces the files of this server; the quarantined files {fate}");
+        tracing::warn!(
+            folder = %directory.display(),
+            "the leader's snapshot replaces the files of this server; the quarantined files {fate}"
+        );
     }
     if !fs.exists(&log_dir.join(LOCK_NAME)).context("look for", log_dir)? {
         open_one(fs, log_dir, true)?;

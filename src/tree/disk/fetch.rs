@@ -85,18 +85,6 @@ impl Fetch {
         self.source.as_ref().is_some_and(|source| Arc::ptr_eq(&source.identity, identity))
     }
 
-    /// Adds the lookups of a later fetch to this fetch. Neither fetch may have run yet.
-    pub(crate) fn append(&mut self, mut later: Self) {
-        match &later.source {
-            Some(source) if self.is_for(&source.identity) => {
-                self.wants.append(&mut later.wants);
-                self.steps.append(&mut later.steps);
-            }
-            Some(_) => *self = later,
-            None => {}
-        }
-    }
-
     /// Splits a fetch that has not run yet into at most `parts` fetches, each for a range of adjacent keys.
     #[must_use]
     pub(crate) fn split(mut self, parts: usize) -> Vec<Self> {

@@ -852,6 +852,7 @@ impl Zab {
     /// # Panics
     /// If this server is not a leader that may propose now ([`Self::can_propose`]).
     #[must_use]
+    #[cfg(test)]
     pub(crate) fn last_proposed(&self) -> Zxid {
         self.leader().last_proposed
     }

@@ -113,6 +113,7 @@ fn client_readings() -> impl Iterator<Item = (&'static str, Result<Reading, Stri
 }
 
 /// Extracts the properties from `flags` as (name, value), honoring quotes. To parse an environment variable, use [`read`] instead.
+#[cfg(test)]
 pub(crate) fn properties(flags: &str, has_escapes: bool) -> Vec<(String, String)> {
     let words = words::quoted(flags, has_escapes).words;
     words.iter().filter_map(|word| property(word)).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()

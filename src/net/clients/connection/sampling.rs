@@ -17,7 +17,7 @@ impl Connection {
     pub(super) fn record_sample(&self, state: &mut State, work: Work<'_>, cost: u32, bytes: usize, outcome: Option<SharedOutcome>) {
         let client = Client { session: state.session_id(), address: self.address().ip(), identities: &state.identities };
         let load = &self.context.stats.metrics.load;
-        load.record_with_outcome(&mut state.sampler, (work, outcome), cost, bytes, client, self.context.now_ms());
+        load.record(&mut state.sampler, (work, outcome), cost, bytes, client, self.context.now_ms());
     }
 
     /// Records a read whose reply is the last `reply_bytes` of the output queue.

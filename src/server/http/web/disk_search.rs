@@ -67,7 +67,7 @@ impl<'a> DiskSearch<'a> {
         }
         self.tree.children(path, after.take().as_deref(), &mut |name, child| {
             if selection.matches(name) {
-                selection.offer_with(name, || self.child_count(child));
+                selection.offer(name, || self.child_count(child));
             }
             has_step_budget(&mut units, name, after)
         });
@@ -81,7 +81,7 @@ impl<'a> DiskSearch<'a> {
             let is_owned = |owner| znode.stat.visible(0, 0, self.rules).ephemeral_owner == owner as i64 && self.may_read(znode);
             if path::split(path).is_some_and(|(_, name)| selection.matches(name) || owner.is_some_and(is_owned)) && self.may_discover(path)
             {
-                selection.offer_with(path, || self.child_count(znode));
+                selection.offer(path, || self.child_count(znode));
             }
             has_step_budget(&mut units, path, after)
         });

@@ -36,7 +36,7 @@ pub(super) async fn children(caller: HttpCaller, path: String, selection: Select
         let mut offer = |id| {
             let name = tree.name(id);
             if selection.matches(name) {
-                selection.offer_with(name, || child_count(&caller, &tree, id));
+                selection.offer(name, || child_count(&caller, &tree, id));
             }
             1 + name.len() / BYTES_PER_UNIT
         };
@@ -69,7 +69,7 @@ pub(super) async fn find(caller: HttpCaller, text: String) -> Result<Value, Erro
             }
             let path = tree.path(id);
             if caller.may_discover(&tree, id) {
-                selection.offer_with(&path, || child_count(&caller, &tree, id));
+                selection.offer(&path, || child_count(&caller, &tree, id));
             }
             // Return the cost of this visit, estimated as the maximum number of ancestors that a path of this length can have.
             path.len() / 2

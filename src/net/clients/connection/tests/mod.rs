@@ -654,7 +654,7 @@ impl Fixture {
             let mut peer = std::net::TcpStream::connect(address).expect("it listens");
             peer.set_read_timeout(Some(Duration::from_secs(30))).expect("an option");
             peer.write_all(&early).and_then(|()| peer.shutdown(std::net::Shutdown::Write)).expect("the socket takes it");
-            let accepting = tokio::spawn(listener.accept(Arc::clone(&self.context)));
+            let accepting = tokio::spawn(listener.accept(Arc::clone(&self.context), None));
             let read = tokio::task::spawn_blocking(move || {
                 let mut replies = Vec::new();
                 peer.read_to_end(&mut replies).map(|_| replies)
