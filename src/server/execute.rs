@@ -439,7 +439,7 @@ mod tests {
         );
         let listener = net::reserve(([127, 0, 0, 1], 0).into()).and_then(|port| port.listen(1)).expect("a free port");
         let address = listener.address().expect("bound");
-        runtime.spawn(listener.accept(Arc::new(context)));
+        runtime.spawn(listener.accept(Arc::new(context), None));
         address
     }
 

@@ -33,7 +33,7 @@ const SAMPLES: [&str; 20] = [
 const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
 fn defaults() -> Config {
-    Config::new(Path::new(""), 0).into()
+    Config::new(Path::new(""), 0)
 }
 
 fn spelled() -> impl Iterator<Item = (&'static Key, String)> {

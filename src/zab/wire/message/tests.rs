@@ -41,7 +41,7 @@ fn failover() -> Vec<Golden> {
         (Message::TreeMemoryLimit(PEER, Some(TreeMemoryLimit { bytes: 90, on_disk: false })), ROUTES, 20, [7, 0, 90, 3]),
         (Message::TreeMemoryLimit(PEER, Some(TreeMemoryLimit { bytes: 90, on_disk: true })), ROUTES, 20, [7, 0, -90, 3]),
         (Message::TreeMemoryLimit(PEER, None), ROUTES, 20, [7, 0, 0, 3]),
-        (Message::HealthReport { report: report, sent_ms: 12 }, ROUTES, 27, [7, 12, 0x1_0600_0015, 0x0002_0003_0004_ffff]),
+        (Message::HealthReport { report, sent_ms: 12 }, ROUTES, 27, [7, 12, 0x1_0600_0015, 0x0002_0003_0004_ffff]),
         (Message::Resigns, ROUTES, 28, [7, 0, 0, 0]),
         (Message::Check { is_large: true, sent_ms: 12 }, ROUTES, 29, [7, 12, 1, 0]),
         (Message::Checked { silence_ms: 400, asked_ms: 12 }, ROUTES, 30, [7, 12, 400, 0]),
