@@ -73,11 +73,10 @@ impl Upload {
             let (generation, state) = store.load_upload(path, compression, last_zxid, skips_sessions).map_err(explain)?;
             (Some(generation), state)
         } else if totals.tree_bytes > free_bytes {
+            let [needed, free] = size::format_shortage(totals.tree_bytes, free_bytes);
             return Err(format!(
-                "the snapshot needs at least {} of memory in addition to the current data, but only {} are free. Give the server \
-                 more memory, or stop the servers and use `paddock restore`",
-                size::format(totals.tree_bytes),
-                size::format(free_bytes)
+                "the snapshot needs at least {needed} of memory in addition to the current data, but only {free} are free. Give the server \
+                 more memory, or stop the servers and use `paddock restore`"
             ));
         } else {
             let mut target = settings.empty_state(seed);

@@ -8,6 +8,15 @@ pub fn format(bytes: u64) -> String {
     ByteSize(bytes).to_string().replace(".0 ", " ")
 }
 
+/// Formats a need and the amount that falls short of it. Close sizes are rounded apart, so that the message does not contradict itself.
+#[must_use]
+pub fn format_shortage(needed: u64, available: u64) -> [String; 2] {
+    match [needed, available].map(format) {
+        texts if needed > available && texts[0] != texts[1] => texts,
+        _ => [needed.div_ceil(1 << 20), available >> 20].map(|mib| format!("{mib} MiB")),
+    }
+}
+
 /// Parses a size such as `4096`, `512MiB`, `512 MB` or `1.5g` into bytes. Units are powers of 1024 in every spelling, as in the JVM's `-Xmx`.
 ///
 /// # Errors
@@ -44,6 +53,13 @@ mod tests {
     fn a_size_is_formatted_in_a_fitting_unit() {
         let texts = [0, 900, 1536, 512 << 20, 3 << 29].map(format);
         assert_eq!(texts, ["0 B", "900 B", "1.5 KiB", "512 MiB", "1.5 GiB"]);
+    }
+
+    #[test]
+    fn a_shortage_never_shows_equal_sizes() {
+        assert_eq!(format_shortage(3 << 30, 900), ["3 GiB", "900 B"]);
+        assert_eq!(format_shortage((2 << 30) + 1, 2 << 30), ["2049 MiB", "2048 MiB"]);
+        assert_eq!(format_shortage(2060 << 10, 2100 << 10), ["3 MiB", "2 MiB"]);
     }
 
     #[test]

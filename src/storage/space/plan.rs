@@ -374,7 +374,7 @@ impl<'a> Planner<'a> {
         };
         self.is_short(balance).then(|| {
             let needed = balance.needed.max(balance.space - balance.available + balance.work + balance.margin);
-            let [needed, usable] = [needed, balance.space].map(|bytes| size::format(bytes.max(0) as u64));
+            let [needed, usable] = size::format_shortage(needed.max(0) as u64, balance.space.max(0) as u64);
             let needs = format!("This server needs {needed} to keep running, and can use {usable}");
             format!("{volume} is nearly full: it has {sizes}. {needs}. {effect}. Remedies: {remedies}enlarge the volume{last}")
         })

@@ -92,12 +92,8 @@ pub(super) fn used_bytes(path: &Path) -> u64 {
 
 pub(super) fn require_free_space(dir: &Path, bytes: u64) -> Result<(), String> {
     let Some(free) = free_bytes(dir).filter(|free| *free < bytes) else { return Ok(()) };
-    Err(format!(
-        "the copy needs about {} in {}, and {} are free; free up disk space",
-        size::format(bytes),
-        dir.display(),
-        size::format(free)
-    ))
+    let [needed, free] = size::format_shortage(bytes, free);
+    Err(format!("the copy needs about {needed} in {}, and {free} are free; free up disk space", dir.display()))
 }
 
 impl Database {
