@@ -48,6 +48,7 @@ mod zab;
 
 pub use core::{Recovered, Settings};
 pub use disk_op::{AdoptedEpoch, Discarded, DiskOp, KeepReason};
+pub use election::RestoreWait;
 pub(crate) use eligibility::LossEstimate;
 pub(crate) use eligibility::data_loss;
 pub use eligibility::{ReadableCopy, RecoveryCause, RestoreRecord, StartFindings};

@@ -80,15 +80,13 @@ fn a_confirmed_rollback_discards_the_newer_writes() {
         let dirs = ["intact", "confirmed", "confirmed"].map(|name| unpack(&confirmed.with_file_name(name)));
         let mut members = launch_lazily(&dirs);
         let mut servers = vec![members.next().expect("the intact member")];
-        // The restored members would not wait for a member whose election port is still closed.
-        servers[0].await_condition("the client port", || !servers[0].ask("srvr").is_empty());
         servers.extend(members);
         await_serving(&mut servers);
         assert_eq!(sorted_children(&servers[0]), ["saved", "zookeeper"]);
     }
 }
 
-/// Server 3 does not run, so only `newer-voter` in `paddock.rollback` keeps the other two from forming a quorum.
+/// Server 3 does not run, and `newer-voter` in `paddock.rollback` must not be taken for consent.
 #[test]
 fn restored_members_still_wait_for_the_recorded_newer_voter() {
     for member in recorded("restore/waiting") {
@@ -96,12 +94,12 @@ fn restored_members_still_wait_for_the_recorded_newer_voter() {
         let waiting = dirs[0].path().join("data/paddock.waiting");
         fs::remove_file(&waiting).expect("the released server was waiting");
         launch(&dirs)[0].await_condition("the wait for server 3", || {
-            fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("member 3 has newer writes"))
+            fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains("waits for a vote from member 3"))
         });
     }
 }
 
-/// The voter in `paddock.rollback` returns empty and the other stays down, so only `paddock.newer-voters` prolongs the wait.
+/// The voter in `paddock.rollback` returns empty and the other stays down, as `paddock.newer-voters` records.
 #[test]
 fn restored_members_still_wait_for_the_second_newer_voter() {
     for member in recorded("newer-voters") {
@@ -112,7 +110,7 @@ fn restored_members_still_wait_for_the_second_newer_voter() {
         fs::write(&waiting, "").expect("the directory is writable");
         let servers: Vec<Server> = [1, 2, 3, emptied].into_iter().zip(&directories).map(launcher(5)).collect();
         servers[0].await_condition("the wait for the absent server", || {
-            fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains(&format!("member {absent} has newer writes")))
+            fs::read_to_string(&waiting).is_ok_and(|reason| reason.contains(&format!("waits for a vote from member {absent},")))
         });
     }
 }

@@ -45,8 +45,6 @@ impl World {
             || matches!(op, FailoverOp::Signal { signal, .. } if !matches!(signal.message, PreVote { .. } | Agree { .. }));
         assert!(is_other_work || self.timing_of(node).leader_timeout_ms > 0, "fast failover is off: {op:?}");
         match op {
-            FailoverOp::Signal { signal, .. }
-                if self.network.drops_newer_voters && matches!(signal.message, Message::NewerVoter { .. }) => {}
             FailoverOp::Signal { to, signal } => {
                 let (from, to) = (self.nodes[node].id, to.0 as usize - 1);
                 let late = if self.random.chance(self.network.late_percent) { self.random.between(20, 250) } else { 0 };

@@ -221,32 +221,18 @@ fn a_restored_quorum_waits_for_consent_if_one_member_has_heard_the_newer_voter()
 }
 
 #[test]
-fn a_restored_quorum_remembers_a_second_newer_voter_when_the_first_is_restored() {
+fn a_restored_quorum_waits_for_a_second_newer_voter_when_the_first_is_restored() {
     check_seed_count(60, world::survivor::restores::run_with_two_newer_voters);
 }
 
 #[test]
-fn a_restored_quorum_waits_for_a_silent_voter_while_its_port_is_open() {
+fn a_restored_quorum_waits_for_a_silent_voter() {
     check_seed_count(30, world::survivor::restores::run_beside_a_silent_voter);
 }
 
 #[test]
 fn a_forced_recovery_keeps_the_txns_of_a_voter_that_only_some_restored_members_hear() {
     check_seed_count(30, world::survivor::restores::run_with_a_partly_heard_voter);
-    check_seed_count(30, world::survivor::restores::run_with_an_unreported_voter);
-}
-
-/// With the first seed, the other members' reports overtake the vote of the newer voter. With the second, that vote is blocked.
-#[test]
-fn a_restored_member_that_hears_the_newer_voter_last_does_not_lead() {
-    world::survivor::restores::run_beside_a_silent_voter(61_019_233_834_946, false);
-    world::survivor::restores::run_with_an_unreported_voter(110_726_751_128_011, false);
-}
-
-/// With this seed, two members that have just elected a leader stop between a repeated vote and the signals of their restore.
-#[test]
-fn a_member_of_the_same_restore_is_not_stored_as_a_newer_voter() {
-    world::survivor::restores::run_with_least_consent(173_361_427_902_217, false);
 }
 
 #[test]

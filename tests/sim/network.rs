@@ -60,8 +60,6 @@ pub(crate) struct Network {
     pub lost_signal_percent: i64,
     /// A server finds a peer unreachable if the path to it is cut, as behind a firewall that rejects connections.
     pub rejects_connections: bool,
-    /// The signals that name a newer voter do not arrive.
-    pub drops_newer_voters: bool,
     /// No vote overtakes a signal, as on a real connection.
     pub keeps_order: bool,
     /// Extra one-way latency to and from each server.
@@ -87,7 +85,6 @@ impl Network {
             late_percent,
             lost_signal_percent: 0,
             rejects_connections: false,
-            drops_newer_voters: false,
             keeps_order: false,
             distance_ms: vec![0; count],
             filtered: Vec::new(),

@@ -1,7 +1,7 @@
 //! An operator restores, wipes or forgets each server, twice in a row. Servers then crash at any disk write, and election messages get lost.
 //!
 //! The outcome must depend only on the disks: a quorum's identical restore wins, and otherwise the intact voters do. Without consent to a
-//! rollback, a restored quorum that meets an intact voter waits for the operator.
+//! rollback, a restored quorum waits until every voter has answered, and for the operator if one has later txns.
 
 use paddock::ids::{Epoch, Zxid};
 use paddock::zab::{Discarded, Input, KeepReason};
@@ -23,7 +23,7 @@ pub(crate) fn run(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_incidents(seed, trace, true)
 }
 
-/// The same, but the operator consents to a rollback only if a restored quorum must win against an intact server.
+/// The same, but the operator consents to a rollback only if a restored quorum must win against a server with other data.
 pub(crate) fn run_with_least_consent(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_incidents(seed, trace, false)
 }
@@ -61,7 +61,7 @@ pub(crate) fn run_with_two_newer_voters(seed: u64, trace: bool) -> (u64, usize, 
     run_seeding(seed, trace, World::play_two_newer_voters)
 }
 
-/// A quorum is restored from an old backup without consent to a rollback. The remaining voter's port is open, but no vote arrives.
+/// A quorum is restored from an old backup without consent to a rollback. The remaining voter is stopped or partitioned.
 pub(crate) fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_silence)
 }
@@ -69,14 +69,6 @@ pub(crate) fn run_beside_a_silent_voter(seed: u64, trace: bool) -> (u64, usize, 
 /// The operator forces a recovery while a restored quorum waits for a silent voter. That voter then reaches all members but one.
 pub(crate) fn run_with_a_partly_heard_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
     run_seeding(seed, trace, World::play_partial_return)
-}
-
-/// The same, but the members do not tell each other of that voter, like those that run 0.8.0.
-pub(crate) fn run_with_an_unreported_voter(seed: u64, trace: bool) -> (u64, usize, usize) {
-    run_seeding(seed, trace, |world, silent, seeded, backups| {
-        world.network.drops_newer_voters = true;
-        world.play_partial_return(silent, seeded, backups);
-    })
 }
 
 /// All servers return to a backup, but one is restored only after the others have started. Its high epoch leaves a gap for another server,
@@ -129,7 +121,7 @@ fn run_incidents(seed: u64, trace: bool, always_consents: bool) -> (u64, usize, 
     for _ in 0..2 {
         world.await_writes();
         let actions = world.choose_actions(backups.len());
-        let is_rollback = always_consents || (actions.contains(&Action::Keep) && !world.is_quorum(&nodes_with(&actions, Action::Keep)));
+        let is_rollback = always_consents || world.needs_consent(&actions);
         let winner = world.play_restores(&actions, &backups, &all, is_rollback);
         origin = Some(winner).filter(|&winner| winner != Action::Keep).or(origin);
         // A member that was restored to the start of the served history only logs that fact.
@@ -214,12 +206,10 @@ impl World {
         self.expect_no_service(&all, 4000);
         all.iter().for_each(|&node| self.crash(node, true));
         faults::heal(self);
-        let named = self.nodes[informed].disk.restore.and_then(|record| record.newer_voter);
-        let (lost, kept) = if named == Some(self.nodes[survivor].id) { (survivor, second) } else { (second, survivor) };
+        let (lost, kept) = if self.random.chance(50) { (survivor, second) } else { (second, survivor) };
         let history = self.nodes[kept].disk.readable();
         assert!(history.len() > backups[0].len(), "the second voter has later txns");
         self.nodes[lost].disk = Disk::restored(&backups[0], &self.nodes[lost].disk, 0, self.now);
-        // The other members must know the second voter even if the informed member is absent.
         let absent = self.random.chance(50).then_some(informed);
         seeded.iter().filter(|&&node| Some(node) != absent).for_each(|&node| self.restart(node));
         self.run_until(self.now + 2000);
@@ -254,10 +244,7 @@ impl World {
         self.crash(survivor, true);
         self.restart_some_of(seeded);
         self.expect_no_service(&all, 6000);
-        for node in seeded.iter().filter(|&&node| self.may_lead(node)) {
-            let newer_voter = self.nodes[*node].disk.restore.and_then(|record| record.newer_voter);
-            assert_eq!(newer_voter, Some(self.nodes[survivor].id), "server index {node} can name the newer voter to the operator");
-        }
+        self.expect_wait_for(survivor, seeded);
         faults::heal(self);
         match self.random.between(0, 2) {
             0 => {
@@ -288,7 +275,7 @@ impl World {
         self.restore_all_but(silent, backups, false);
         self.crash(silent, true);
         let history = self.nodes[silent].disk.readable();
-        // Either the voter runs but does not connect back, or each connection to its port fails after it was accepted.
+        // Either the voter runs but does not connect back, or its port is closed.
         let is_running = self.random.chance(50);
         if is_running {
             self.network.cut_paths(&[silent], seeded);
@@ -298,13 +285,10 @@ impl World {
         for _ in 0..2 {
             seeded.iter().for_each(|&node| self.crash(node, true));
             seeded.iter().for_each(|&node| self.restart(node));
-            self.report_port(silent, seeded, true);
             self.expect_no_service(&all, 20_000);
         }
-        for &node in seeded.iter().filter(|&&node| self.may_lead(node)) {
-            assert_eq!(self.nodes[node].zab.as_ref().expect("it runs").silent_voters(), [self.nodes[silent].id]);
-        }
-        let outcome = self.random.between(0, 2);
+        self.expect_wait_for(silent, seeded);
+        let outcome = self.random.between(0, 1);
         if let Some(first) = self.random.pick(seeded).filter(|&first| outcome == 1 && !self.is_quorum(&[first])) {
             // The consent of a minority is not enough.
             self.crash(first, true);
@@ -320,17 +304,8 @@ impl World {
             faults::heal(self);
         } else {
             self.checkers.restore(&backups[0]);
-            if outcome == 1 {
-                self.restore_all_but(silent, backups, true);
-                seeded.iter().for_each(|&node| self.restart(node));
-                self.report_port(silent, seeded, true);
-            } else {
-                self.crash(silent, true);
-                // A vote that is still in flight must not arrive.
-                self.run_until(self.now + 300);
-                faults::heal(self);
-                self.report_port(silent, seeded, false);
-            }
+            self.restore_all_but(silent, backups, true);
+            seeded.iter().for_each(|&node| self.restart(node));
             self.await_service(seeded);
             self.crash(silent, true);
             self.nodes[silent].disk.wipe();
@@ -347,7 +322,6 @@ impl World {
         self.crash(silent, true);
         self.checkers.forget_all_but(&[self.nodes[silent].disk.readable()]);
         seeded.iter().for_each(|&node| self.restart(node));
-        self.report_port(silent, seeded, true);
         self.expect_no_service(&all, 5000);
         self.accept_loss_on_one_of(seeded);
         self.expect_no_service(&all, 5000);
@@ -361,9 +335,18 @@ impl World {
         self.await_writes();
     }
 
-    fn report_port(&mut self, of: usize, to: &[usize], is_open: bool) {
-        let sid = self.nodes[of].id;
-        to.iter().for_each(|&node| self.nodes[node].zab.as_mut().expect("it runs").note_election_port(sid, is_open));
+    /// Each restored voter can name the `silent` voter to the operator.
+    fn expect_wait_for(&self, silent: usize, seeded: &[usize]) {
+        for &node in seeded.iter().filter(|&&node| self.may_lead(node)) {
+            let wait = self.nodes[node].zab.as_ref().and_then(|zab| zab.restore_wait());
+            assert_eq!(wait.map(|wait| &wait.silent[..]), Some(&[self.nodes[silent].id][..]), "server index {node}");
+        }
+    }
+
+    /// Whether the restore that wins may have to replace later txns, of an intact server or of another backup.
+    fn needs_consent(&self, actions: &[Action]) -> bool {
+        let with_data = || actions.iter().filter(|&&action| action != Action::Wipe);
+        !self.is_quorum(&nodes_with(actions, Action::Keep)) && with_data().any(|action| Some(action) != with_data().next())
     }
 
     fn accept_loss_on_one_of(&mut self, nodes: &[usize]) {
@@ -407,7 +390,8 @@ impl World {
         intact.iter().for_each(|&node| self.nodes[node].disk.was_lost |= winner != Action::Keep);
         self.start_with_faults(all);
         let winners = nodes_with(actions, winner);
-        if self.is_quorum(&winners) {
+        // Without consent, a restore needs the answers of all voters.
+        if self.is_quorum(&winners) && (is_rollback || winner == Action::Keep) {
             self.serve_with_a_quorum_of(&winners);
         }
         all.iter().for_each(|&node| self.restart(node));

@@ -237,57 +237,18 @@ fn only_an_earlier_point_or_the_option_consents_to_a_rollback() {
         matches!(stored, Stored::Intact(record) if record.is_rollback)
     };
     let older = older.display();
-    for line in ["@backups", "@backups --to-zxid 9", &format!("{older}"), &format!("{older} --to-zxid 5")] {
+    for line in [
+        "@backups",
+        "@backups --to-zxid 9",
+        "@backups --to-zxid 8",
+        "@backups --to-zxid 5",
+        &format!("{older}"),
+        &format!("{older} --to-zxid 5"),
+    ] {
         assert!(!is_rollback(line), "{line}");
     }
-    for options in ["--rollback", "--to-zxid 8", "--to-zxid 5", "--before-zxid 9", "--to-time 2026-01-01T00:00:07Z"] {
+    for options in ["--rollback", "--to-zxid 8 --rollback", "--before-zxid 9", "--to-time 2026-01-01T00:00:07Z"] {
         assert!(is_rollback(&format!("@backups {options}")), "{options}");
-    }
-}
-
-#[test]
-fn a_repeated_restore_keeps_the_newer_voters_unless_the_wait_has_ended() {
-    use crate::ids::ServerId;
-    use crate::storage::restore_record::{self, Stored};
-    let place = Place::new(3);
-    place.join();
-    let [older, same, later] = [(4, 5), (6, 7), (8, 9)].map(|(first, last)| {
-        place.append(first, last);
-        place.back_up(None).expect("an intact source");
-        place.newest().display().to_string()
-    });
-    let own = place.path("new/version-2");
-    let record = || match restore_record::read(&RealFileSystem, &own).expect("readable") {
-        Stored::Intact(record) => record,
-        other => panic!("{other:?}"),
-    };
-    let restore = |line: &str| {
-        if own.exists() {
-            let count = fs::read_dir(place.path("new")).expect("readable").count();
-            fs::rename(&own, own.with_extension(format!("before-{count}"))).expect("movable");
-        }
-        // The restore time orders the records, and has a resolution of one millisecond.
-        std::thread::sleep(std::time::Duration::from_millis(2));
-        let report = restore::restore(&place.parse(&format!("{line} --data-dir @new"))).expect("restored");
-        let voters = record().newer_voters().map(|voter| voter.0).collect::<Vec<_>>();
-        assert_eq!(report.notes.iter().filter(|note| note.contains("had newer writes")).count(), voters.len(), "{line}");
-        voters
-    };
-    assert_eq!(restore(&same), [0; 0]);
-    restore_record::store(&RealFileSystem, &own, &record().with_newer_voters([5, 4].map(ServerId))).expect("writable");
-    // The result of `mv version-2 version-2.before` if that directory exists.
-    fs::create_dir(place.path("new/version-2.before")).expect("writable");
-    fs::rename(&own, place.path("new/version-2.before/version-2")).expect("movable");
-    for line in [&same, &older, &same] {
-        assert_eq!(restore(line), [5, 4], "{line}");
-    }
-    for line in [format!("{same} --rollback"), format!("{same} --to-zxid 6"), later] {
-        assert_eq!(restore(&line), [0; 0], "{line}");
-        assert_eq!(restore(&same), [5, 4], "the restore with {line} never took effect");
-    }
-    place.write("new/version-2/currentEpoch", "1000");
-    for _ in 0..2 {
-        assert_eq!(restore(&same), [0; 0], "the member has synchronized");
     }
 }
 

@@ -58,8 +58,8 @@ pub struct RestoreArguments {
     /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks.
     #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
     pub(crate) keep_sessions: bool,
-    /// Lets a majority of restored members discard the newer writes of the other members. A point before the source's last transaction
-    /// implies this. Otherwise restored members wait if they reach a voter that may have newer writes.
+    /// Lets a majority of restored members discard the newer writes of the other members. --to-time and --before-zxid imply this if they
+    /// leave out a transaction. Otherwise restored members serve only after every voter has answered, and none has newer writes.
     #[arg(long, conflicts_with_all = ["keep_sessions", "path"])]
     pub(crate) rollback: bool,
     /// Prints the result as JSON.

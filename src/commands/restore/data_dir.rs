@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use serde_json::json;
 
 use super::RestoreArguments;
-use super::earlier_wait;
 use super::intent::RestoreIntent;
 use super::new_epoch::NewEpoch;
 use super::running_server::{self, old_data};
@@ -34,7 +33,7 @@ use crate::console::identity::{User, as_caller, as_user, assumed_user, creator_o
 use crate::console::named_files::as_author;
 use crate::history::Moment;
 use crate::history::records::quoted;
-use crate::ids::{Epoch, ServerId, Zxid};
+use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{RESTORE_DIR, VERSION_DIR, noted_log_dir};
 use crate::storage::inventory::Treatment;
 use crate::storage::{
@@ -70,15 +69,12 @@ pub(super) fn restore(arguments: &RestoreArguments, source: &Path, limit: Moment
     let epoch = new.as_ref().map_or(of_backup, |new| new.epoch);
     let is_member = target.is_member.unwrap_or_else(|| epochs.accepted.is_some() || target.data_dir.join("myid").exists());
     console::status(format_args!("writing {}", target.data_dir.display()));
-    let intent = RestoreIntent::of(arguments, limit != Moment::End && has_later_txns);
-    let can_wait = is_member && intent == RestoreIntent::Latest;
-    let newer = if can_wait { as_caller(|| earlier_wait::newer_voters(&target.data_dir, summary.last)) } else { Vec::new() };
+    let intent = RestoreIntent::of(arguments, matches!(limit, Moment::Time(_) | Moment::Before(_)) && has_later_txns);
     match is_member {
-        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, intent, &newer, umask, &target)?,
-        false => write(state, epoch.zxid().max(summary.last), &epochs, intent, &newer, umask, &target)?,
+        true => write(state, summary.last, &SavedEpochs { accepted: Some(epoch.0), ..epochs }, intent, umask, &target)?,
+        false => write(state, epoch.zxid().max(summary.last), &epochs, intent, umask, &target)?,
     }
     let mut notes = notes(&target, summary.last, intent);
-    notes.extend(newer.into_iter().map(earlier_wait::note));
     notes.extend(new.map(|new| epoch_note(new.epoch, new.record())));
     notes.extend(remarks);
     if let Moment::Zxid(asked) = limit
@@ -277,15 +273,7 @@ fn names(dir: &Path) -> Result<Vec<String>> {
 }
 
 /// Writes the database to a temporary directory, verifies it by reading it back, and renames it into place.
-fn write(
-    state: Chosen,
-    at: Zxid,
-    epochs: &SavedEpochs,
-    intent: RestoreIntent,
-    newer: &[ServerId],
-    umask: u32,
-    target: &DataPaths,
-) -> Result<()> {
+fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, umask: u32, target: &DataPaths) -> Result<()> {
     let keeps_sessions = intent == RestoreIntent::Move;
     let final_dir = target.options().snap_dir;
     let temporary = target.data_dir.join(RESTORE_DIR);
@@ -310,7 +298,7 @@ fn write(
         loss_record::store(&RealFileSystem, &prepared.snap_dir, (!keeps_sessions).then_some(at))?;
         if !keeps_sessions {
             let data = TreeDigest { zxid: at, value: expected.digest };
-            let record = RestoreRecord::new(data, Epoch(epochs.current.unwrap_or(0)), now_ms()).with_newer_voters(newer.iter().copied());
+            let record = RestoreRecord::new(data, Epoch(epochs.current.unwrap_or(0)), now_ms());
             restore_record::store(&RealFileSystem, &prepared.snap_dir, &RestoreRecord { is_rollback: intent.is_rollback(), ..record })?;
         }
         let found = summarize(&prepared, expected.last)?;

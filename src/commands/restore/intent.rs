@@ -1,7 +1,7 @@
 //! Derives from a restore's options whether the operator accepts the loss of newer writes, and advises the next steps accordingly.
 //!
-//! Old data that was moved aside shows no such intent, and neither does `--to-zxid` with the source's last txn, because both also occur
-//! when an operator only repairs failed members (`zab/election/newer_voter.rs`).
+//! Old data that was moved aside shows no such intent, and neither does `--to-zxid`, because both also occur when an operator only repairs
+//! failed members (`zab/election/consent.rs`). The source may have grown since that zxid was printed.
 
 use super::args::RestoreArguments;
 use crate::ids::Zxid;
@@ -11,26 +11,24 @@ use crate::ids::Zxid;
 pub(super) enum RestoreIntent {
     /// `--keep-sessions`: the backup has every write.
     Move,
-    /// The latest state of the source, which may be meant as a repair.
-    Latest,
-    /// A point before the source's last txn.
-    EarlierPoint,
-    /// `--rollback`.
-    Confirmed,
+    /// A restore that may be meant as a repair.
+    Repair,
+    /// `--rollback`, or a point before the source's last txn that was chosen with `--to-time` or `--before-zxid`.
+    Rollback,
 }
 
 impl RestoreIntent {
     pub(super) fn of(arguments: &RestoreArguments, is_earlier_point: bool) -> Self {
         match arguments {
             RestoreArguments { keep_sessions: true, .. } => Self::Move,
-            RestoreArguments { rollback: true, .. } => Self::Confirmed,
-            _ if is_earlier_point => Self::EarlierPoint,
-            _ => Self::Latest,
+            RestoreArguments { rollback: true, .. } => Self::Rollback,
+            _ if is_earlier_point => Self::Rollback,
+            _ => Self::Repair,
         }
     }
 
     pub(super) fn is_rollback(self) -> bool {
-        matches!(self, Self::EarlierPoint | Self::Confirmed)
+        self == Self::Rollback
     }
 
     pub(super) fn sessions_note(self) -> &'static str {
@@ -46,17 +44,17 @@ impl RestoreIntent {
     pub(super) fn members_note(self, member_count: usize, last: Zxid) -> String {
         let option = match self {
             Self::Move => "--keep-sessions".to_owned(),
-            Self::Latest | Self::EarlierPoint => format!("--to-zxid {last}"),
-            Self::Confirmed => format!("--to-zxid {last} --rollback"),
+            Self::Repair => format!("--to-zxid {last}"),
+            Self::Rollback => format!("--to-zxid {last} --rollback"),
         };
         let steps = format!("restore the same backup with {option} on every other member, and then start them");
         let advice = match self {
             Self::Move => format!("{steps}. Start no member with other data"),
-            Self::Latest => format!(
+            Self::Repair => format!(
                 "if another member still has the data that you want, restore no further member, because empty members copy that data. \
-                 Otherwise {steps}. Restored members wait if a running voter has newer writes"
+                 Otherwise {steps}. Without --rollback, they serve only after every voter has answered, and none has newer writes"
             ),
-            Self::EarlierPoint | Self::Confirmed => format!(
+            Self::Rollback => format!(
                 "{steps}. A majority with this restore discards the newer writes of the other members. Intact members replace a restore \
                  that no majority has"
             ),

@@ -2,7 +2,6 @@
 
 mod args;
 mod data_dir;
-mod earlier_wait;
 mod intent;
 mod new_epoch;
 mod running_server;

@@ -11,10 +11,9 @@ use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
 use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WAITING_NAME};
-use crate::storage::restore_record::{self, Stored};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
-use crate::zab::{self, LossEstimate, ReadableCopy, RecoveryCause, RestoreRecord, ServerState};
+use crate::zab::{self, LossEstimate, ReadableCopy, RecoveryCause, RestoreWait, ServerState};
 
 /// Polling intervals of the thread that reports why this server does not vote: without a leader, and with one.
 const POLL: Duration = Duration::from_millis(100);
@@ -33,24 +32,25 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     let estimate = replica.ordering().loss_estimate();
     let loss = forced_loss(&estimate, replica.ordering().own_id(), &awaited);
     let accept_loss = format!("`{repair_command} --give-up`");
-    if newer_voter(replica).is_some() && replica.ordering().state() == ServerState::Following {
+    if replica.ordering().has_pending_restore() && replica.ordering().state() == ServerState::Following {
         let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
         return Some(("lost", WaitingNote::new(text.to_owned(), None)));
     }
-    if let Some(newer) = blocking_voter(replica) {
-        return Some(("lost", rollback_advice(newer, &awaited, &estimate, &accept_loss, loss)));
-    }
-    if let silent @ [_, ..] = replica.ordering().silent_voters() {
-        return Some(("lost", silent_voter_advice(silent, estimate.own)));
+    if let Some(wait) = replica.ordering().restore_wait() {
+        return Some(("lost", restore_advice(wait, &estimate, &accept_loss, loss)));
     }
     let (reason, why) = match replica.ordering().recovery_cause()? {
         RecoveryCause::Empty => ("empty", "it has no data, though the ensemble has a history".to_owned()),
         RecoveryCause::Restored => {
             let why = format!(
-                "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore and none of them \
-                 reports newer writes. Without that majority, the data of any member that was not restored replaces it",
+                "it was restored to transaction {}. The restore takes effect when a majority runs with the same restore. Without that \
+                 majority, the data of any member that was not restored replaces it",
                 estimate.own
             );
+            // Forcing the recovery would not help, and `restore_advice` follows if the wait lasts.
+            if replica.ordering().restore_record().is_some_and(|record| !record.is_rollback) {
+                return Some(("lost", WaitingNote::new(format!("this member has no vote: {why}"), None)));
+            }
             ("lost", why)
         }
         RecoveryCause::Lost if awaited.is_empty() && estimate.best.or(estimate.hidden).is_none() => {
@@ -90,48 +90,25 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
     Some((reason, WaitingNote::new(format!("this member has no vote: {why}. {advice}"), loss)))
 }
 
-fn newer_voter(replica: &Replica) -> Option<ServerId> {
-    replica.ordering().restore_record().filter(|_| replica.ordering().has_pending_restore())?.newer_voter
-}
-
-/// The newer voter, if it is the reason for the wait. Otherwise starting the absent voters may suffice, and needs no forced recovery.
-fn blocking_voter(replica: &Replica) -> Option<ServerId> {
-    newer_voter(replica).filter(|_| replica.ordering().is_held_by_newer_voter())
-}
-
-/// Whether the stored restore record does not name all newer voters of `known` yet.
-fn lacks_newer_voter(snap_dir: &Path, known: &RestoreRecord) -> bool {
-    let Ok(Stored::Intact(stored)) = restore_record::read(&RealFileSystem, snap_dir) else { return false };
-    known.newer_voters().any(|voter| stored.newer_voters().all(|named| named != voter))
-}
-
-/// Names both ways forward for a restored member whose restore would discard the writes of the voter `newer`.
-fn rollback_advice(newer: ServerId, awaited: &[ServerId], estimate: &LossEstimate, accept_loss: &str, loss: String) -> WaitingNote {
-    let keep = match estimate.best {
-        _ if awaited.contains(&newer) => format!("start member {newer} or repair the connection to it, and run {accept_loss}"),
-        Some((_, last)) if last > estimate.own => format!("run {accept_loss}"),
-        // The voter cannot become the leader, because it has no weight.
-        _ => format!("back up member {newer}, and restore that backup; do not run {accept_loss}"),
+/// Names the ways forward for a member whose restore could discard the writes of other voters.
+fn restore_advice(wait: &RestoreWait, estimate: &LossEstimate, accept_loss: &str, loss: String) -> WaitingNote {
+    let restored = estimate.own;
+    let start = format!("this member has no vote: it was restored to transaction {restored}");
+    let roll_back = format!("restore a majority of the members again with `--to-zxid {restored} --rollback`");
+    let Some(&newer) = wait.newer.first() else {
+        let members = name_members(&wait.silent);
+        let text = format!(
+            "{start}, and waits for a vote from {members}, which may have newer writes. To keep those writes, start {members}, or check \
+             DNS, firewalls and TLS in both directions. If they are lost, or to discard them, {roll_back}."
+        );
+        return WaitingNote::new(text, None);
     };
-    let text = format!(
-        "this member has no vote: it was restored to transaction {}, but member {newer} has newer writes. To roll back, repeat the \
-         restore with --rollback on each restored member. To keep the newer writes, {keep}.",
-        estimate.own
-    );
-    let loss = if awaited.contains(&newer) { format!("any write that member {newer} does not have") } else { loss };
-    WaitingNote::new(text, Some(loss))
-}
-
-/// Names both ways forward for a member that was restored to `restored`, and waits for voters that accept connections but have not voted.
-fn silent_voter_advice(silent: &[ServerId], restored: Zxid) -> WaitingNote {
-    let members = name_members(silent);
-    let text = format!(
-        "this member has no vote: it was restored to transaction {restored}, and waits for a vote from {members}, whose election port \
-         accepts connections and which may have newer writes. To keep those writes, check DNS, firewalls and TLS in both directions. Stop \
-         the restored members before you restart {members}, because a closed port ends the wait. If only a proxy answers, or to discard \
-         the newer writes, stop each restored member, move its data aside, and repeat its restore with `--to-zxid {restored} --rollback`."
-    );
-    WaitingNote::new(text, None)
+    let start = format!("{start}, but member {newer} has newer writes. To roll back, {roll_back}. To keep the newer writes");
+    match estimate.best {
+        Some((_, last)) if last > restored => WaitingNote::new(format!("{start}, run {accept_loss}."), Some(loss)),
+        // The voter cannot become the leader, because it has no weight or cannot read those writes.
+        _ => WaitingNote::new(format!("{start}, repair member {newer} if necessary, back it up, and restore that backup."), None),
+    }
 }
 
 fn name_members(sids: &[ServerId]) -> String {
@@ -215,9 +192,7 @@ fn watch(node: &Node, data_dir: &Path) {
         }
         // `repair --give-up` acts on the divergence marker, so the advice to run that command must wait until the log thread has stored it.
         let is_unmarked = waiting.as_ref().is_some_and(|(reason, _)| *reason == DIVERGED) && !has_marker();
-        // Likewise, the advice about a newer voter promises a wait that survives a restart.
-        let blocked = node.view_replica(|replica| blocking_voter(replica).and(replica.ordering().restore_record()));
-        if is_unmarked || blocked.is_some_and(|known| lacks_newer_voter(&snap_dir, &known)) {
+        if is_unmarked {
             thread::sleep(POLL);
             continue;
         }

@@ -88,7 +88,7 @@ table! {
     REPAIRING = "paddock.repairing", [Snapshots], Lasting, [], HARMLESS, "Unfinished repair";
     RESTORED = "paddock.restored", [Snapshots], Lasting, [], "`paddock.loss` decides", "Describes a restore";
     ROLLBACK = "paddock.rollback", [Snapshots], Lasting, [], IGNORED, "Whether the restore may discard writes";
-    NEWER_VOTERS = "paddock.newer-voters", [Snapshots], Lasting, [], IGNORED, "Voters with such writes";
+    "paddock.newer-voters", [Snapshots], Lasting, [], IGNORED, "Unused after 0.9.0";
     FIRST_START = "paddock.first-start", [Snapshots], Temporary, [StartupDeletes], IGNORED, "Rejects an old log after a restore";
     "paddock.restore-replaced", [Snapshots], Lasting, [], HARMLESS, "Stored finding";
     "paddock.data-loss", [Snapshots], Lasting, [], HARMLESS, "Stored finding";

@@ -60,7 +60,7 @@ fn data_and_records_are_never_deleted_as_leftovers_or_overlooked_by_a_restore() 
     let data = ["snapshot.5", "snapshot.5.gz", "log.5", "paddock-install.5", "paddock-truncate.5", "paddock-store", "generation.1"];
     let records =
         [VERSION, SYNCED, MARKED, STORE_LINK, ACCEPTED_EPOCH, CURRENT_EPOCH, LOSS, DIVERGED, REPAIRING, RESTORED, ROLLBACK, ALONE];
-    for name in data.into_iter().chain(records).chain([NEWER_VOTERS]) {
+    for name in data.into_iter().chain(records) {
         for treatment in [StartupDeletes, RestoreDeletes, RestoreKeeps, BlankForRestore, BlankForInitialize] {
             assert!(!treatment.applies_to(name), "{treatment:?} {name}");
         }

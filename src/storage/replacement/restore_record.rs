@@ -2,12 +2,12 @@
 //!
 //! The file names the data that the restore wrote. Any synchronization changes that data or its epoch, so the file never needs to be deleted.
 //!
-//! Whether the restore may roll back other voters is in a second file, because version 0.7.0 takes any further field for corruption. If
-//! several voters have later txns, a third file lists them all, because version 0.8.0 ignores a second file that names more than one.
+//! Whether the restore may roll back other voters is in a second file. Release 0.9.0 also stored the voters with later txns there and in
+//! `paddock.newer-voters`. Neither needs to be read, because a member without consent waits for every voter.
 
 use std::path::Path;
 
-use crate::ids::{Epoch, ServerId, Zxid};
+use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::epoch_file::{self, CURRENT_EPOCH};
 use crate::storage::error::{IoContext, StorageError};
@@ -18,9 +18,7 @@ use crate::zab::{RestoreRecord, TreeDigest};
 
 pub(crate) const NAME: &str = inventory::RESTORED;
 const ROLLBACK_NAME: &str = inventory::ROLLBACK;
-const NEWER_VOTERS_NAME: &str = inventory::NEWER_VOTERS;
 const CONFIRMED: &str = "confirmed";
-const NEWER_VOTER: &str = "newer-voter ";
 const BYTES_MAX: usize = 256;
 
 /// The content of the file.
@@ -33,20 +31,9 @@ pub(crate) enum Stored {
 
 pub(crate) fn store(fs: &dyn FileSystem, snap_dir: &Path, record: &RestoreRecord) -> Result<(), StorageError> {
     whole_file::write(fs, &snap_dir.join(NAME), line(record).as_bytes())?;
-    let rollback = match record.newer_voter {
-        _ if record.is_rollback => Some(format!("{CONFIRMED}\n")),
-        voter => voter.map(|sid| format!("{NEWER_VOTER}{sid}\n")),
-    };
-    write_or_remove(fs, snap_dir, ROLLBACK_NAME, rollback)?;
-    // The list changes last, so that after a crash between the two steps it still names the voters that remain.
-    let list = (record.newer_voters().count() > 1).then(|| record.newer_voters().map(|sid| format!("{sid}\n")).collect());
-    write_or_remove(fs, snap_dir, NEWER_VOTERS_NAME, list)
-}
-
-fn write_or_remove(fs: &dyn FileSystem, snap_dir: &Path, name: &str, text: Option<String>) -> Result<(), StorageError> {
-    match text {
-        Some(text) => whole_file::write(fs, &snap_dir.join(name), text.as_bytes()),
-        None => remove_if_there(fs, snap_dir, name).map(drop),
+    match record.is_rollback {
+        true => whole_file::write(fs, &snap_dir.join(ROLLBACK_NAME), format!("{CONFIRMED}\n").as_bytes()),
+        false => remove_if_there(fs, snap_dir, ROLLBACK_NAME).map(drop),
     }
 }
 
@@ -59,11 +46,7 @@ pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Stored, Stora
     let Some(record) = parse(&text(&path)) else { return Ok(Stored::Corrupt) };
     // A missing or corrupt file gives no consent.
     let rollback = text(&snap_dir.join(ROLLBACK_NAME));
-    let first = rollback.trim_end().strip_prefix(NEWER_VOTER);
-    // Version 0.8.0 leaves the list behind when the wait ends.
-    let list = first.map(|_| text(&snap_dir.join(NEWER_VOTERS_NAME))).unwrap_or_default();
-    let voters = first.into_iter().chain(list.lines()).filter_map(|sid| sid.parse().ok()).map(ServerId);
-    Ok(Stored::Intact(RestoreRecord { is_rollback: rollback.trim_end() == CONFIRMED, ..record.with_newer_voters(voters) }))
+    Ok(Stored::Intact(RestoreRecord { is_rollback: rollback.trim_end() == CONFIRMED, ..record }))
 }
 
 /// Whether data that was moved aside beside `snap_dir` has already run on an earlier restore of the same data. The operator then meant to
@@ -94,8 +77,6 @@ fn parse(text: &str) -> Option<RestoreRecord> {
         restored_ms: restored.parse().ok()?,
         started_ms: started.parse().ok(),
         is_rollback: false,
-        newer_voter: None,
-        further_newer_voters: Default::default(),
     };
     (line(&record).trim_end() == text.trim_end()).then_some(record)
 }
@@ -105,36 +86,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn consent_and_the_newer_voter_read_back_and_leave_the_released_file_unchanged() {
+    fn consent_reads_back_and_leaves_the_released_file_unchanged() {
         let dir = tempfile::tempdir().expect("a directory");
         let fs = &crate::storage::RealFileSystem;
         let plain = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 5);
-        for record in [RestoreRecord { is_rollback: true, ..plain }, RestoreRecord { newer_voter: Some(ServerId(3)), ..plain }, plain] {
+        for record in [RestoreRecord { is_rollback: true, ..plain }, plain] {
             store(fs, dir.path(), &record).expect("writable");
             assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(record));
             assert_eq!(std::fs::read_to_string(dir.path().join(NAME)).expect("readable"), line(&plain));
         }
         std::fs::write(dir.path().join(ROLLBACK_NAME), "confirmeb").expect("writable");
-        assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(plain));
-    }
-
-    #[test]
-    fn several_newer_voters_read_back_until_the_released_file_names_none() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let fs = &crate::storage::RealFileSystem;
-        let plain = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 5);
-        let with = |voters: &[i64]| plain.with_newer_voters(voters.iter().copied().map(ServerId));
-        let longest = plain.with_newer_voters((i64::MIN..).map(ServerId));
-        for record in [longest, with(&[4]), plain, with(&[5, 4])] {
-            store(fs, dir.path(), &record).expect("writable");
-            assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(record));
-        }
-        let rollback = dir.path().join(ROLLBACK_NAME);
-        assert_eq!(std::fs::read_to_string(&rollback).expect("readable"), "newer-voter 5\n");
-        // A crash between the two files, or version 0.8.0, changes only the released file.
-        std::fs::write(&rollback, "newer-voter 3\n").expect("writable");
-        assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(with(&[3, 5, 4])));
-        std::fs::remove_file(&rollback).expect("removable");
         assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(plain));
     }
 

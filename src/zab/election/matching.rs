@@ -44,9 +44,7 @@ impl Election {
         let matching: Vec<_> = looking
             .filter(|(sid, ballot)| self.has_same_restore(*sid, ballot, context) || self.keeps_restore(*sid, ballot, context))
             .collect();
-        // With weights, this server alone can be a quorum, even after the operator has told it to keep another voter's txns.
-        let wants_restore = context.eligibility.is_pending() && !context.eligibility.yields_restore();
-        (wants_restore && is_quorum(&matching, context)).then_some(matching)
+        (context.eligibility.is_pending() && is_quorum(&matching, context)).then_some(matching)
     }
 
     /// Starts to vote as soon as enough of the `matching` voters have reached this round.
@@ -57,9 +55,6 @@ impl Election {
         context: &mut ElectionContext<'_>,
         outputs: &mut Vec<Output>,
     ) -> Option<Elected> {
-        if self.withholds_restore(&matching, now_ms, context, outputs) {
-            return None;
-        }
         if self.initial.zxid == UNINITIALIZED {
             self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
             self.begin_round(*context.round, self.initial, now_ms, context, outputs);

@@ -16,14 +16,15 @@
 //! voters are LOOKING, no better history can appear, so the server supports the voter with the most data
 //! (`eligibility/most_recent_replica.rs`).
 
+mod consent;
 mod matching;
-mod newer_voter;
 mod ranking;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use smart_default::SmartDefault;
 
+pub use self::consent::RestoreWait;
 use super::eligibility::{EMPTY, UNINITIALIZED, VoteEligibility, outranks};
 use super::membership::Membership;
 use super::output::{NetworkOp, Output};
@@ -163,10 +164,9 @@ pub(super) struct Election {
     pub(super) is_best: bool,
     /// The voter that was found to have the most recent data may still lack acknowledged txns.
     pub(super) may_lose_txns: bool,
-    /// The voters that keep this restored server from voting, because they accept connections but have not voted.
-    pub(super) silent_voters: Vec<ServerId>,
-    /// This restored server waits because of its newer voter, and not merely for a quorum or for other voters.
-    pub(super) is_held_by_newer_voter: bool,
+    restore_wait: RestoreWait,
+    /// The election has lasted so long that the operator is told what it waits for.
+    is_overdue: bool,
     round_began_ms: i64,
     pub(super) started_ms: i64,
     interval_ms: i64,
@@ -233,14 +233,8 @@ impl Election {
         {
             outputs.push(message.output_before_vote(to, round));
         }
-        outputs.extend(context.eligibility.newer_voter_signals().map(|message| message.output(to, Epoch(0))));
         outputs.extend(context.restore_claim.map(|claim| Message::Restored(claim).output(to, Epoch(0))));
         outputs.push(Output::Network(NetworkOp::Notify { to, notification: self.notification(context) }));
-    }
-
-    /// Resends the vote with the next tick, because the signals that precede it have changed.
-    pub(super) fn resend_now(&mut self, now_ms: i64) {
-        self.resend_at_ms = now_ms;
     }
 
     fn broadcast(&mut self, context: &ElectionContext<'_>, outputs: &mut Vec<Output>) {
@@ -257,6 +251,7 @@ impl Election {
 
     /// Finalizes the vote if the wait for a better one is over, or else resends the vote when that is due.
     pub(super) fn tick(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
+        self.is_overdue = now_ms - self.started_ms >= consent::REPORT_AFTER_MS;
         self.expire_match(now_ms, context, outputs);
         let elected = self.decide(now_ms, context, outputs);
         if elected.is_none() && now_ms >= self.resend_at_ms {
@@ -293,7 +288,7 @@ impl Election {
         let awaits_signals =
             context.eligibility.is_pending() && !self.heard.contains_key(&from) && !context.eligibility.is_continued_by(&ballot.vote);
         self.heard.entry(from).or_insert((ballot.election_epoch, ballot)).1 = ballot;
-        if self.matched_ms.is_some() && !self.newer_voters(None, context).is_empty() {
+        if self.must_withdraw_restore(context) {
             self.begin_round(*context.round + 1, self.initial, now_ms, context, outputs);
         }
         // Members that cannot reach the newer voter may have chosen this server, which must not lead without its own consent.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::{Ballot, Elected, Election, ElectionContext};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::eligibility::data_loss::{may_have_lost_txns, reveals_loss};
-use crate::zab::eligibility::{ABANDONED_UNUSED, Candidacy, HOLDS_COPY, LossEstimate, UNINITIALIZED, Winner, has_restored_quorum, judge};
+use crate::zab::eligibility::{ABANDONED_UNUSED, Candidacy, HOLDS_COPY, LossEstimate, UNINITIALIZED, Winner, judge};
 use crate::zab::membership::Membership;
 use crate::zab::output::Output;
 use crate::zab::wire::message::Message;
@@ -134,24 +134,28 @@ impl Election {
     }
 
     pub(super) fn rank_replicas(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
-        self.silent_voters.clear();
-        self.is_held_by_newer_voter = false;
-        if let Some(matching) = self.matching_quorum(context) {
+        self.restore_wait = self.find_restore_wait(context);
+        let matching = self.matching_quorum(context);
+        let has_matching_quorum = matching.is_some();
+        if let Some(matching) = matching
+            && !self.withholds_restore(&matching, now_ms, context, outputs)
+        {
             return self.vote_for_restore(matching, now_ms, context, outputs);
-        }
-        if self.waits_for_newer_voter(now_ms, context, outputs) {
-            return None;
         }
         let report = context.eligibility.report(context.last_logged)?;
         let claim = report.claim;
+        // A quorum with the same restore abandons it only if the operator says so, and a voter with later txns has answered.
+        if has_matching_quorum && (!claim.has_accepted_loss || self.restore_wait.newer.is_empty()) {
+            return None;
+        }
         let own_claim = (context.own, Candidacy::of_report(context.own, report));
         let others = self.voters_to_rank(claim.has_accepted_loss, now_ms, context)?;
         let claims: Vec<_> = others.iter().map(|other| (other.sid, other.claim)).chain([own_claim]).collect();
-        if has_restored_quorum(&claims, context.membership) {
-            return None;
-        }
         let (verdict, estimate) = judge(&claims, context.membership);
         let verdict = verdict.filter(|_| estimate.hidden.is_none() || claim.has_accepted_loss)?;
+        if !context.eligibility.accepts_ranking(context.own, &claims, context.membership) {
+            return None;
+        }
         let voting: BTreeSet<_> = others.iter().filter(|other| other.ballot.has_history()).map(|other| other.sid).collect();
         if matches!(verdict, Winner::Back(_)) && context.membership.committed().verifier.contains_quorum(&voting) {
             return None;
@@ -180,13 +184,8 @@ impl Election {
                 let is_told = |other: &Present| {
                     self.data_reports.get(&other.sid).is_none_or(|(of, theirs)| *of != round || theirs.claim.has_accepted_loss)
                 };
-                // The voter to whose txns another member yields must be among those that this ranking has left out.
-                let yields = |other: &Present| match other.claim {
-                    Candidacy::Copy(theirs) => context.eligibility.is_yielded_by(other.sid, &theirs),
-                    Candidacy::Vote(_) => false,
-                };
-                let lacks_newer_voter = claims.len() < context.membership.participants().len() && others.iter().any(yields);
-                self.is_best = sid == context.own && !lacks_newer_voter && (!claim.has_accepted_loss || others.iter().all(is_told));
+                let awaits_voter = !self.restore_wait.silent.is_empty();
+                self.is_best = sid == context.own && !awaits_voter && (!claim.has_accepted_loss || others.iter().all(is_told));
                 None
             }
             Winner::Back(_) if context.eligibility.is_diverged() => None,

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 pub(super) use digest_vote::{DigestCount, DigestVote, Mismatch, TreeState};
 pub use most_recent_replica::ReadableCopy;
-pub(super) use most_recent_replica::{Candidacy, Winner, has_restored_quorum, judge, outranks};
+pub(super) use most_recent_replica::{Candidacy, Winner, judge, outranks};
 pub use restore::RestoreRecord;
 
 use super::core::Recovered;
@@ -351,7 +351,7 @@ impl VoteEligibility {
             (_, None) => (EMPTY, Zxid::ZERO),
         };
         let current_epoch = match self.restore_record() {
-            Some(record) if self.is_pending() && !self.yields_restore() => record.identity(),
+            Some(record) if self.is_pending() => record.identity(),
             _ => self.copy().map_or(Epoch(0), |copy| copy.current_epoch),
         };
         Some(DataReport { claim: RecoveryClaim { last, hidden, has_accepted_loss: self.has_accepted_loss }, current_epoch })

@@ -56,6 +56,15 @@ impl DataReport {
         self.current_epoch < Epoch(0) && self.current_epoch == other.current_epoch && self.claim.hidden == other.claim.hidden
     }
 
+    /// The last txn that this voter may have. That includes txns after a corrupt record, and those of a diverged or restored history.
+    pub(super) fn newest_txn(&self) -> Zxid {
+        match self.claim {
+            RecoveryClaim { last, .. } if last == EMPTY => last,
+            RecoveryClaim { last: Zxid(1), hidden, .. } if hidden <= Zxid::ZERO => Zxid(hidden.0.saturating_neg()),
+            RecoveryClaim { last, hidden, .. } => last.max(hidden),
+        }
+    }
+
     /// Orders the voters that cannot vote. All diverged voters report the same `last`, so their real last zxid breaks the tie.
     fn order(&self) -> (Zxid, Reverse<Zxid>) {
         (self.claim.last, Reverse(self.claim.hidden.min(Zxid::ZERO)))
@@ -98,12 +107,13 @@ pub(in crate::zab) fn outranks(report: &DataReport, vote: &Vote) -> bool {
     last > Zxid::ZERO && hidden <= last && report.exceeds(last, rank(vote.peer_epoch, vote.zxid))
 }
 
-/// Whether a quorum of the `claims` has the same restore. That quorum elects the leader, so no ranking may compete with it.
-pub(in crate::zab) fn has_restored_quorum(claims: &[(ServerId, Candidacy)], membership: &Membership) -> bool {
-    reports(claims).any(|(_, report)| {
+/// The last txn of the restore that a quorum of the `claims` has, if there is one.
+pub(super) fn restore_of_quorum(claims: &[(ServerId, Candidacy)], membership: &Membership) -> Option<Zxid> {
+    let has_quorum = |(_, report): &(ServerId, &DataReport)| {
         let matching = reports(claims).filter(|(_, other)| report.has_same_restore(other));
         membership.committed().verifier.contains_quorum(&matching.map(|(sid, _)| sid).collect())
-    })
+    };
+    reports(claims).find(has_quorum).map(|(_, report)| report.newest_txn())
 }
 
 fn reports(claims: &[(ServerId, Candidacy)]) -> impl Iterator<Item = (ServerId, &DataReport)> + Clone {

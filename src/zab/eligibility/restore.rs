@@ -2,23 +2,21 @@
 //!
 //! One restored member may be a mistake, so it is *pending*: it has no ordinary vote, and ranks below every intact member. A majority with
 //! the same restore elects a leader (`election/matching.rs`), unless that would discard later txns without consent
-//! (`election/newer_voter.rs`).
+//! (`election/consent.rs`).
 //!
 //! A pending member may also support a history that started from its restore, but only one that started after this member was restored.
 //! Otherwise the restore may have erased txns of that history which this member had acknowledged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::super::core::Core;
+use super::super::membership::Membership;
 use super::super::output::Output;
-use super::super::wire::message::Message;
 use super::super::wire::notification::Vote;
+use super::most_recent_replica::{judge, restore_of_quorum};
 use super::{Candidacy, Eligibility, HOLDS_COPY, VoteEligibility};
 use crate::ids::{Epoch, ServerId, Zxid};
-use crate::zab::wire::payloads::{DataReport, RestoreClaim, TreeDigest};
-
-/// How many newer voters a record holds: all that are outside a restored majority of up to 17 voters.
-const NEWER_VOTERS_MAX: usize = 8;
+use crate::zab::wire::payloads::{RestoreClaim, TreeDigest};
 
 /// What a restore left in a member's data directory. Times are wall clock times in ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,9 +31,6 @@ pub struct RestoreRecord {
     pub(crate) started_ms: Option<i64>,
     /// The operator has shown that the restore may discard the later txns of other voters.
     pub is_rollback: bool,
-    /// The first of [`Self::newer_voters`]. A forced recovery waits for this voter.
-    pub newer_voter: Option<ServerId>,
-    pub(crate) further_newer_voters: [Option<ServerId>; NEWER_VOTERS_MAX - 1],
 }
 
 impl RestoreRecord {
@@ -43,22 +38,7 @@ impl RestoreRecord {
     #[must_use]
     pub fn new(data: TreeDigest, current_epoch: Epoch, restored_ms: i64) -> Self {
         let current_epoch = current_epoch.max(data.zxid.epoch());
-        let further_newer_voters = Default::default();
-        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false, newer_voter: None, further_newer_voters }
-    }
-
-    /// The voters that are known to have later txns. They are stored, so that no restart ends the wait for consent.
-    pub(crate) fn newer_voters(&self) -> impl Iterator<Item = ServerId> + use<> {
-        self.newer_voter.into_iter().chain(self.further_newer_voters.into_iter().flatten())
-    }
-
-    /// This record with other newer voters. It keeps the first eight that are distinct.
-    #[must_use]
-    pub(crate) fn with_newer_voters(self, voters: impl IntoIterator<Item = ServerId>) -> Self {
-        let mut seen = BTreeSet::new();
-        let mut distinct = voters.into_iter().filter(|&voter| seen.insert(voter)).fuse();
-        let newer_voter = distinct.next();
-        Self { newer_voter, further_newer_voters: std::array::from_fn(|_| distinct.next()), ..self }
+        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false }
     }
 
     /// Whether a member with this history has not synchronized since the restore. The answer must follow from the data, because ZooKeeper
@@ -107,52 +87,37 @@ impl VoteEligibility {
         self.restore_record().filter(|record| self.is_pending() && !record.is_rollback)
     }
 
-    /// Whether the operator has ended the wait for consent with `repair --give-up`. The member then matches no other, so that the ranking
-    /// chooses the most recent data.
-    pub(in crate::zab) fn yields_restore(&self) -> bool {
-        self.has_accepted_loss && self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_some())
-    }
-
-    /// Whether the voter `sid` has this member's pending restore, but yields it. That voter has met a newer voter, but the signal
-    /// that names it has not arrived.
-    pub(in crate::zab) fn is_yielded_by(&self, sid: ServerId, report: &DataReport) -> bool {
-        let is_unaware = self.unconfirmed_restore().is_some_and(|record| record.newer_voter.is_none());
-        let claim = self.restored.as_ref().and_then(|restore| restore.peers.get(&sid));
-        is_unaware
-            && claim.is_some_and(|claim| claim.started_ms.is_none())
-            && report.current_epoch >= Epoch(0)
-            && report.claim.hidden < Zxid::ZERO
-    }
-
-    /// The voters whose txns an unconfirmed restore would discard. `claims` are the voters' last claims, and `reported` is a newer
-    /// voter of another member. A voter that was newer before remains so until it is reachable and its own claim shows otherwise.
+    /// Whether an unconfirmed restore would discard txns of the voter with this claim.
     ///
     /// Any higher zxid counts, because only the voter's old logs could show that its history is unrelated to the restore.
-    pub(in crate::zab) fn newer_voters(
-        &self,
-        own: ServerId,
-        claims: &[(ServerId, Candidacy)],
-        reported: Option<ServerId>,
-        unreachable: &BTreeSet<ServerId>,
-    ) -> Vec<ServerId> {
-        let Some(record) = self.unconfirmed_restore() else { return Vec::new() };
-        let holder = |(sid, claim): &(ServerId, Candidacy)| match claim {
-            Candidacy::Vote(vote) => (vote.zxid > record.data.zxid && !self.is_continued_by(vote)).then_some(vote.leader),
-            // Diverged and restored voters report the zxid 1.
-            Candidacy::Copy(report) => (report.claim.last > record.data.zxid.max(Zxid(1))).then_some(*sid),
-        };
-        let is_disproved =
-            |voter: &ServerId| !unreachable.contains(voter) && claims.iter().any(|claim| claim.0 == *voter && holder(claim).is_none());
-        // A vote may name a candidate that has lost its data since, such as this member. It hides the sender's txns, which may be later too.
-        let holders = claims.iter().filter_map(|claim| Some([holder(claim)?, claim.0])).flatten();
-        let newer = record.newer_voters().chain(holders).chain(reported).filter(|voter| *voter != own && !is_disproved(voter));
-        record.with_newer_voters(newer).newer_voters().collect()
+    pub(in crate::zab) fn is_newer(&self, claim: &Candidacy) -> bool {
+        self.unconfirmed_restore().is_some_and(|record| match claim {
+            Candidacy::Vote(vote) => vote.zxid > record.data.zxid && !self.is_continued_by(vote),
+            Candidacy::Copy(report) => report.newest_txn() > record.data.zxid,
+        })
     }
 
-    /// The signals that make the other members with this restore wait for this member's newer voters too.
-    pub(in crate::zab) fn newer_voter_signals(&self) -> impl Iterator<Item = Message> + use<> {
-        let signals = |record: RestoreRecord| record.newer_voters().map(move |voter| Message::NewerVoter { restore: record.data, voter });
-        self.unconfirmed_restore().into_iter().flat_map(signals)
+    /// Whether the rules for restores let this voter act on the ranking of `claims`, which include its own.
+    pub(in crate::zab) fn accepts_ranking(&self, own: ServerId, claims: &[(ServerId, Candidacy)], membership: &Membership) -> bool {
+        let (_, estimate) = judge(claims, membership);
+        let Some((winner, last)) = estimate.best else { return true };
+        // A restored quorum elects its own leader. Only a forced recovery may compete with it, and only for later txns.
+        if restore_of_quorum(claims, membership).is_some_and(|restored| !self.has_accepted_loss || last <= restored) {
+            return false;
+        }
+        let Some(record) = self.unconfirmed_restore() else { return true };
+        let has_all = claims.len() == membership.participants().len();
+        match winner == own {
+            true => has_all && !claims.iter().any(|(_, claim)| self.is_newer(claim)),
+            // Forcing a recovery is no consent to replace the restore with older data either.
+            false => has_all || last >= record.data.zxid,
+        }
+    }
+
+    /// Whether the voter `sid`, which has elected the leader in `vote`, did so for this member's restore.
+    pub(in crate::zab) fn has_joined_restore(&self, sid: ServerId, vote: &Vote) -> bool {
+        let Some(RestoreState { record, peers, .. }) = &self.restored else { return false };
+        vote.zxid == HOLDS_COPY && peers.get(&sid).is_some_and(|claim| claim.started_ms.is_none_or(|ms| ms >= record.restored_ms))
     }
 
     /// Withdraws the vote if the data is still as the restore left it. Must precede every election, because the members that matched in the
@@ -216,13 +181,6 @@ impl Core {
         record.is_pending(self.history.last(), self.current_epoch).then_some(record.data)
     }
 
-    /// Stores the voters that keep this member from voting for its restore, or that there are none any more.
-    pub(in crate::zab) fn store_newer_voters(&mut self, voters: Vec<ServerId>, outputs: &mut Vec<Output>) {
-        if let Some(record) = self.eligibility.unconfirmed_restore() {
-            self.store_restore(record.with_newer_voters(voters), outputs);
-        }
-    }
-
     fn store_restore(&mut self, record: RestoreRecord, outputs: &mut Vec<Output>) {
         let loss = self.pending_loss().unwrap_or(self.history.last());
         let Some(restore) = &mut self.eligibility.restored else { return };
@@ -236,8 +194,7 @@ impl Core {
     pub(in crate::zab) fn settle_restore(&mut self, takes_effect: bool, now_ms: i64, outputs: &mut Vec<Output>) {
         let Some(restore) = &self.eligibility.restored else { return };
         let started_ms = takes_effect.then_some(now_ms + restore.wall_offset_ms);
-        let record = if takes_effect { restore.record.with_newer_voters([]) } else { restore.record };
-        self.store_restore(RestoreRecord { started_ms, ..record }, outputs);
+        self.store_restore(RestoreRecord { started_ms, ..restore.record }, outputs);
         if takes_effect {
             self.eligibility.enter(Eligibility::Eligible);
         }
@@ -246,50 +203,61 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{DataReport, EMPTY, RecoveryClaim};
+    use super::super::{ABANDONED_UNUSED, DataReport, EMPTY, ReadableCopy, RecoveryClaim};
     use super::*;
-    use crate::zab::Recovered;
+    use crate::zab::{Recovered, fixture};
 
     const OWN: ServerId = ServerId(1);
 
-    #[test]
-    fn a_record_keeps_the_first_distinct_newer_voters_in_order() {
-        let record = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0);
-        let record = record.with_newer_voters([5, 5, 4, 5].into_iter().chain(1..).map(ServerId));
-        assert_eq!(record.newer_voter, Some(ServerId(5)));
-        assert_eq!(record.newer_voters().collect::<Vec<_>>(), [5, 4, 1, 2, 3, 6, 7, 8].map(ServerId));
+    /// A member that was restored to zxid 9 without consent to a rollback.
+    fn restored(has_accepted_loss: bool) -> VoteEligibility {
+        let mut eligibility = VoteEligibility::new(&Recovered::default());
+        eligibility.note_restore(RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0), 0);
+        eligibility.enter(Eligibility::Pending);
+        VoteEligibility { has_accepted_loss, ..eligibility }
     }
 
-    /// Voter 5 had the newest txns and was replaced by an empty server. Voter 4 still proposes voter 5.
-    #[test]
-    fn a_vote_for_a_lost_newer_voter_makes_its_sender_the_newer_voter() {
-        let record = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0);
-        let mut eligibility = VoteEligibility::new(&Recovered::default());
-        eligibility.note_restore(RestoreRecord { newer_voter: Some(ServerId(5)), ..record }, 0);
-        eligibility.enter(Eligibility::Pending);
-        let claim = RecoveryClaim { last: EMPTY, hidden: Zxid::ZERO, has_accepted_loss: false };
-        let empty = (ServerId(5), Candidacy::Copy(DataReport { claim, current_epoch: Epoch(0) }));
-        let vote = |leader, zxid| (ServerId(4), Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) }));
-        let newer_voters = |claims: &[_]| eligibility.newer_voters(OWN, claims, None, &BTreeSet::new());
-        assert_eq!(newer_voters(&[vote(5, 20)]), [ServerId(5), ServerId(4)]);
-        assert_eq!(newer_voters(&[vote(5, 20), empty]), [ServerId(4)]);
-        assert_eq!(newer_voters(&[vote(4, 20), empty]), [ServerId(4)]);
-        assert_eq!(newer_voters(&[vote(OWN.0, 20), empty]), [ServerId(4)], "a member never waits for its own lost txns");
-        assert_eq!(newer_voters(&[vote(4, 9), empty]), []);
+    fn vote(leader: i64, zxid: i64) -> Candidacy {
+        Candidacy::Vote(Vote { leader: ServerId(leader), zxid: Zxid(zxid), peer_epoch: Epoch(0) })
+    }
+
+    fn report(last: Zxid, hidden: Zxid) -> Candidacy {
+        Candidacy::Copy(DataReport { claim: RecoveryClaim { last, hidden, has_accepted_loss: false }, current_epoch: Epoch(0) })
     }
 
     #[test]
-    fn only_a_reachable_voter_can_disprove_that_it_is_newer() {
-        let record = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 0);
-        let mut eligibility = VoteEligibility::new(&Recovered::default());
-        eligibility.note_restore(record, 0);
-        eligibility.enter(Eligibility::Pending);
-        let voter = ServerId(5);
-        let vote = |zxid| [(voter, Candidacy::Vote(Vote { leader: voter, zxid: Zxid(zxid), peer_epoch: Epoch(0) }))];
-        let unreachable = BTreeSet::from([voter]);
-        assert_eq!(eligibility.newer_voters(OWN, &vote(9), Some(voter), &BTreeSet::new()), []);
-        assert_eq!(eligibility.newer_voters(OWN, &vote(9), Some(voter), &unreachable), [voter]);
-        assert_eq!(eligibility.newer_voters(OWN, &vote(9), None, &unreachable), []);
-        assert_eq!(eligibility.newer_voters(OWN, &vote(20), None, &unreachable), [voter]);
+    fn any_later_txn_makes_a_voter_newer() {
+        for (claim, is_newer) in [
+            (vote(3, 10), true),
+            (vote(3, 9), false),
+            (vote(3, EMPTY.0), false),
+            (report(Zxid(10), Zxid::ZERO), true),
+            (report(Zxid(9), Zxid::ZERO), false),
+            (report(Zxid(5), Zxid(10)), true),
+            (report(Zxid(5), ReadableCopy::UNKNOWN), true),
+            (report(Zxid(1), Zxid(-10)), true),
+            (report(Zxid(1), Zxid(-9)), false),
+            (report(EMPTY, ABANDONED_UNUSED), false),
+        ] {
+            assert_eq!(restored(false).is_newer(&claim), is_newer, "{claim:?}");
+        }
+    }
+
+    #[test]
+    fn a_forced_recovery_abandons_a_restore_only_for_data_that_is_not_older_and_never_serves_it() {
+        let membership = Membership::new(fixture::voters(3));
+        let same = Candidacy::Copy(restored(false).report(Zxid(9)).expect("it is pending"));
+        let accepts = |is_forced, others: &[Candidacy]| {
+            let claims: Vec<_> = (1..).map(ServerId).zip([same].into_iter().chain(others.iter().copied())).collect();
+            restored(is_forced).accepts_ranking(OWN, &claims, &membership)
+        };
+        assert!(accepts(true, &[same, vote(3, 10)]));
+        assert!(!accepts(false, &[same, vote(3, 10)]), "a restored quorum waits for the operator");
+        assert!(!accepts(true, &[same, vote(3, 8)]), "the restore is newer");
+        assert!(!accepts(true, &[vote(2, EMPTY.0)]), "the third voter has not answered");
+        assert!(!accepts(true, &[vote(2, 8)]), "the restore is newer");
+        assert!(accepts(true, &[vote(2, 9)]));
+        assert!(accepts(false, &[vote(2, EMPTY.0), vote(3, EMPTY.0)]));
+        assert!(accepts(false, &[vote(2, 8), vote(3, EMPTY.0)]), "one restored member does not outvote an intact one");
     }
 }

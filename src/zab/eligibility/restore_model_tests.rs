@@ -26,7 +26,7 @@ const QUORUMS: [&[usize]; 4] = [ALL, &[0, 1], &[0, 2], &[1, 2]];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Violation {
     MajorityLosesWrite,
-    /// An intact disk loses a write, although the operator has not consented and the disk's server was not absent.
+    /// An intact disk loses a write, although the operator has not consented.
     SurvivorLosesWrite,
     RestoreIsUndone,
     SessionsSurviveLoss,
@@ -53,10 +53,9 @@ enum Mistake {
     TrustsEqualLossRecord,
     WithdrawsLossEarly,
     MajorityIsConsent,
-    ForgetsNewerVoter,
-    AwaitsEveryVoter,
+    SilenceIsConsent,
     ForcingRollsBack,
-    ForcingSkipsNewerVoter,
+    ForcingSkipsSilentVoter,
     RestartsOwnHistory,
 }
 
@@ -70,9 +69,6 @@ struct Member {
     restore: Option<(Zxid, i64)>,
     started: Option<i64>,
     is_rollback: bool,
-    /// The restore record names a newer voter. Members have no ids here, so that voter is the one with `is_newer_voter`.
-    has_newer_voter: bool,
-    is_newer_voter: bool,
     /// Only for the checks: the incident that restored this disk, until a leader has synchronized it.
     restored_in: Option<i64>,
 }
@@ -92,15 +88,11 @@ impl Member {
 
     /// Starts the production code on this member's files.
     fn eligibility(&self) -> VoteEligibility {
-        self.eligibility_with(None)
-    }
-
-    fn eligibility_with(&self, newer_voter: Option<ServerId>) -> VoteEligibility {
         let mut eligibility = VoteEligibility::new(&Recovered { last_zxid: self.last(), may_be_wiped: true, ..Recovered::default() });
         eligibility.hears_of_history();
         if let Some((zxid, time)) = self.restore {
             let record = RestoreRecord::new(TreeDigest { zxid, value: 7 }, zxid.epoch(), time);
-            eligibility.note_restore(RestoreRecord { started_ms: self.started, is_rollback: self.is_rollback, newer_voter, ..record }, 0);
+            eligibility.note_restore(RestoreRecord { started_ms: self.started, is_rollback: self.is_rollback, ..record }, 0);
             eligibility.review_restore(self.last(), self.current);
         }
         eligibility
@@ -121,22 +113,10 @@ struct State {
     on_survivor: usize,
     /// A majority's restore that has not served yet.
     wanted: Vec<Zxid>,
-    /// A restored majority without consent has started to wait beside a member that has later txns.
-    has_met_newer: bool,
     may_end_sessions: bool,
     top_epoch: Epoch,
     /// The highest epoch of at least ten hours ago, which the clock must protect.
     old_epoch: Epoch,
-}
-
-fn knows_newer_voter(members: &[Member; 3]) -> bool {
-    members.iter().any(|member| member.has_newer_voter)
-}
-
-fn forget_unnamed_voter(members: &mut [Member; 3]) {
-    if !knows_newer_voter(members) {
-        members.iter_mut().for_each(|member| member.is_newer_voter = false);
-    }
 }
 
 fn common(one: &[Zxid], other: &[Zxid]) -> usize {
@@ -169,8 +149,6 @@ impl State {
         self.on_majority = held[1];
         let has_consent = of_majority(0).is_some() && !self.lacks_consent();
         self.on_survivor = if has_consent || self.on_survivor == 0 { 0 } else { held[0] };
-        // Restoring both members again erases what they knew.
-        self.has_met_newer &= self.lacks_consent() && knows_newer_voter(&self.members);
         self.wanted = of_majority(self.incidents).unwrap_or_default();
         self.may_end_sessions |= intact.len() < 2;
     }
@@ -190,10 +168,6 @@ impl State {
         violations.extend(checks.into_iter().filter_map(|(violation, is_found)| is_found.then_some(violation)));
         self.may_end_sessions &= self.members.iter().any(|member| member.restored_in.is_some() || member.pending_loss().is_some());
         self.acknowledged.extend(log);
-        self.has_met_newer = false;
-        // Only a pending member reads its newer voter.
-        self.members.iter_mut().for_each(|member| member.has_newer_voter &= member.restored_in.is_some());
-        forget_unnamed_voter(&mut self.members);
         Self { served: log.to_vec(), on_majority: log.len(), on_survivor: log.len(), wanted: Vec::new(), ..self }
     }
 }
@@ -294,30 +268,12 @@ impl Model {
         own.is_continued_by(&vote) && !self.makes(Mistake::MatchesNoStartedMember)
     }
 
-    /// Lets each running member look for a voter with later txns.
-    fn review_newer_voters(&self, members: &mut [Member; 3], running: &[usize]) {
-        let sid = |index: usize| ServerId(index as i64 + 1);
-        let before = members.clone();
-        // The running members name their newer voters again below. An obsolete name must not stand in for another member's newer voter.
-        if (0..3).all(|index| running.contains(&index) || !before[index].has_newer_voter) {
-            members.iter_mut().for_each(|member| member.is_newer_voter = false);
-        }
-        for &own in running {
-            let member = &before[own];
-            let others = || running.iter().copied().filter(move |&other| other != own);
-            let partners: Vec<_> = others().filter(|&other| self.matches(member, &before[other])).collect();
-            let remembers = member.has_newer_voter && !self.makes(Mistake::ForgetsNewerVoter);
-            let stored = (0..3).find(|&other| other != own && remembers && before[other].is_newer_voter);
-            let absent = (0..3).find(|other| !running.contains(other) && self.makes(Mistake::AwaitsEveryVoter));
-            let claims: Vec<_> = others().map(|other| (sid(other), self.claim(&before[other], other))).collect();
-            let has_started = partners.iter().any(|&other| !before[other].eligibility().is_pending());
-            let looks = !has_started && !self.makes(Mistake::MajorityIsConsent);
-            let voters = member.eligibility_with(stored.or(absent).map(sid)).newer_voters(sid(own), &claims, None, &BTreeSet::new());
-            let newer = voters.first().filter(|_| looks);
-            members[own].has_newer_voter = newer.is_some();
-            newer.into_iter().for_each(|newer| members[newer.0 as usize - 1].is_newer_voter = true);
-        }
-        forget_unnamed_voter(members);
+    /// Whether the member `own` has no consent to a rollback, and another voter is silent or has later txns.
+    fn withholds(&self, members: &[Member; 3], running: &[usize], own: usize) -> bool {
+        let eligibility = members[own].eligibility();
+        let misses_voter = running != ALL && !self.makes(Mistake::SilenceIsConsent);
+        let meets_newer = running.iter().any(|&other| other != own && eligibility.is_newer(&self.claim(&members[other], other)));
+        eligibility.unconfirmed_restore().is_some() && (misses_voter || meets_newer)
     }
 
     fn claim(&self, member: &Member, index: usize) -> Candidacy {
@@ -337,9 +293,13 @@ impl Model {
             members.each_ref().map(|member| member.eligibility().recovery_cause().is_none().then(|| (member.current, member.last())));
         let is_best = |leader: usize| running.iter().all(|&index| rank[index] <= rank[leader]);
         let mut found = elections(&|index, leader| rank[index].is_some() && is_best(leader), false);
-        let may_vote = |index: usize| !members[index].has_newer_voter || (is_forced && self.makes(Mistake::ForcingRollsBack));
         let matches = |index: usize, leader: usize| self.matches(&members[index], &members[leader]);
         let has_started = |index: usize| !members[index].eligibility().is_pending();
+        let may_vote = |index: usize| {
+            let is_joining = running.iter().any(|&other| has_started(other) && matches(index, other));
+            let is_excused = self.makes(Mistake::MajorityIsConsent) || (is_forced && self.makes(Mistake::ForcingRollsBack));
+            is_joining || is_excused || !self.withholds(members, running, index)
+        };
         let prefers_history = |index: usize| {
             let knows_history = running.iter().any(|&other| has_started(other) && matches(index, other));
             knows_history && !members[index].is_rollback && !self.makes(Mistake::RestartsOwnHistory)
@@ -354,24 +314,28 @@ impl Model {
             Some(Mistake::RanksOnlyAQuorum) if has_pending => true,
             _ => running == ALL && elections(&matches, false).is_empty(),
         };
-        let misses_newer_voter = running.iter().any(|&index| members[index].has_newer_voter)
-            && !running.iter().any(|&index| members[index].is_newer_voter)
-            && !self.makes(Mistake::ForcingSkipsNewerVoter);
-        if found.is_empty() && (may_rank || is_forced) && !misses_newer_voter {
-            found = elections(&|_, leader| self.wins_ranking(members, running, leader), true);
+        if found.is_empty() && (may_rank || is_forced) {
+            found = elections(&|_, leader| self.wins_ranking(members, running, leader, is_forced), true);
         }
         found
     }
 
     /// The candidate gets the highest id, so that it wins any tie.
-    fn wins_ranking(&self, members: &[Member; 3], running: &[usize], candidate: usize) -> bool {
+    fn wins_ranking(&self, members: &[Member; 3], running: &[usize], candidate: usize, is_forced: bool) -> bool {
         let claim = |&index: &usize| {
             let position = (index + 2 - candidate) % 3;
             (members[index].vote(position).leader, self.claim(&members[index], position))
         };
-        let (winner, _) = judge(&running.iter().map(claim).collect::<Vec<_>>(), &self.membership);
+        let claims: Vec<_> = running.iter().map(claim).collect();
+        let (winner, _) = judge(&claims, &self.membership);
+        let accepts = |index: &usize| {
+            let eligibility = VoteEligibility { has_accepted_loss: is_forced, ..members[*index].eligibility() };
+            eligibility.recovery_cause().is_none() || eligibility.accepts_ranking(claim(index).0, &claims, &self.membership)
+        };
+        let is_unchecked = [Mistake::ForcingSkipsSilentVoter, Mistake::RanksOnlyAQuorum].iter().any(|mistake| self.makes(*mistake));
+        let is_accepted = is_unchecked || (accepts(&candidate) && running.iter().filter(|index| accepts(index)).count() >= 2);
         let has_won = matches!(winner, Some(Winner::Copy(ServerId(3)) | Winner::Back(Vote { leader: ServerId(3), .. })));
-        has_won && !members[candidate].log.is_empty()
+        has_won && is_accepted && !members[candidate].log.is_empty()
     }
 
     /// Returns the new epoch and the leader's loss record, as `leader/rollback.rs` chooses them.
@@ -408,7 +372,6 @@ impl Model {
         }
         if member.eligibility().is_pending() {
             disk.started = self.matches(member, leader).then_some(state.incidents);
-            disk.has_newer_voter &= disk.started.is_none();
         }
         disks.push((Stage::Records, disk.clone()));
         if member.log != leader.log {
@@ -466,26 +429,18 @@ impl Model {
         let mut states = vec![state.clone()];
         for running in QUORUMS {
             let mut before = state.clone();
-            self.review_newer_voters(&mut before.members, running);
-            // A member may have stored the intact voter while no other seeded member was running.
-            let is_intact_and_named = |member: &Member| member.is_newer_voter && member.restored_in.is_none() && !member.log.is_empty();
-            let has_met = running == ALL || (knows_newer_voter(&state.members) && state.members.iter().any(is_intact_and_named));
-            before.has_met_newer |= has_met && state.lacks_consent() && knows_newer_voter(&before.members);
-            let are_seeded = state.lacks_consent() && running.iter().all(|&index| state.members[index].restored_in.is_some());
-            let is_unopposed = are_seeded && !before.has_met_newer;
             let mut elections = self.elect(&before.members, running, false);
-            let must_serve = any_two_serve || is_unopposed || (running == ALL && !before.has_met_newer);
+            let awaits_operator = ALL.iter().any(|&index| self.withholds(&state.members, ALL, index));
+            let must_serve = any_two_serve || (running == ALL && !awaits_operator);
             if elections.is_empty() && must_serve && state.members.iter().any(|member| !member.log.is_empty()) {
                 self.violations.push(Violation::NeedsOperator);
             }
-            if is_unopposed {
-                before.on_survivor = 0;
-            }
-            if elections.is_empty() {
-                states.push(before.clone());
-            }
             if elections.is_empty() && may_force {
-                let on_survivor = if running == ALL || before.has_met_newer { before.on_survivor } else { 0 };
+                // A forced recovery may skip an absent voter's txns, but not in favor of a restore without consent.
+                let is_seeded = |index: &usize| {
+                    state.members[*index].log.is_empty() || state.members[*index].eligibility().unconfirmed_restore().is_some()
+                };
+                let on_survivor = if running == ALL || running.iter().all(is_seeded) { before.on_survivor } else { 0 };
                 before = State { wanted: Vec::new(), on_survivor, may_end_sessions: true, ..before };
                 elections = self.elect(&before.members, running, true);
             }
@@ -497,7 +452,7 @@ impl Model {
     fn change_disk(&self, state: &State, old: &Member, action: Action) -> Member {
         let log = match action {
             Action::Keep => return old.clone(),
-            Action::Wipe => return Member { is_newer_voter: old.is_newer_voter, ..Member::default() },
+            Action::Wipe => return Member::default(),
             Action::Early | Action::Seed | Action::EarlyByOldRelease => HISTORY[..1].to_vec(),
             Action::Late => HISTORY[..2].to_vec(),
             Action::Foreign => vec![Zxid::new(Epoch(5), 9)],
@@ -507,9 +462,8 @@ impl Model {
         let accepted = beyond_lost_history(last.epoch(), state.now_ms()).max(after_gap(moved_away));
         let current = if self.makes(Mistake::RestoreRaisesCurrentEpoch) { accepted } else { last.epoch() };
         let restore = (action != Action::EarlyByOldRelease && !self.makes(Mistake::RestoredMemberVotes)).then_some((last, state.incidents));
-        let empty = self.change_disk(state, old, Action::Wipe);
         let is_rollback = action != Action::Seed;
-        Member { log, accepted, current, loss: Some(last), restore, is_rollback, restored_in: Some(state.incidents), ..empty }
+        Member { log, accepted, current, loss: Some(last), restore, is_rollback, restored_in: Some(state.incidents), started: None }
     }
 
     fn incident(&self, state: &State, hours: i64, actions: &[Action]) -> Vec<State> {
@@ -578,7 +532,7 @@ const TWO_INCIDENTS: Scenario =
 const SAME_BACKUP_TWICE: Scenario = (&[Incident(1, &[Keep, Early]), Run(1), Incident(1, &[Keep, Early]), Run(0)], false);
 /// The operator seeds members, and may then restore or wipe any member again.
 const SEEDED: Scenario = (&[Incident(1, &[Keep, Seed]), Run(0), Incident(1, &[Keep, Wipe, Seed, Early]), Run(1), ForcedRun(0)], false);
-const ALL_RESTORED: Scenario = (&[Incident(1, &[Seed]), Run(2), Run(2), Run(0)], true);
+const ALL_RESTORED: Scenario = (&[Incident(1, &[Early]), Run(2), Run(2), Run(0)], true);
 const OLD_RELEASE: Scenario = (&[Incident(1, &[Keep, EarlyByOldRelease]), Run(1), Incident(10, &[Keep, EarlyByOldRelease]), Run(0)], true);
 /// `make recovery-model` also checks these scenarios, which need an optimized build.
 const LARGE: [Scenario; 3] = [
@@ -614,10 +568,9 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::TrustsEqualLossRecord, OLD_RELEASE, Violation::SessionsSurviveLoss),
         (Mistake::WithdrawsLossEarly, OLD_RELEASE, Violation::SessionsSurviveLoss),
         (Mistake::MajorityIsConsent, SEEDED, Violation::SurvivorLosesWrite),
-        (Mistake::ForgetsNewerVoter, SEEDED, Violation::SurvivorLosesWrite),
-        (Mistake::AwaitsEveryVoter, SEEDED, Violation::NeedsOperator),
+        (Mistake::SilenceIsConsent, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::ForcingRollsBack, SEEDED, Violation::SurvivorLosesWrite),
-        (Mistake::ForcingSkipsNewerVoter, SEEDED, Violation::SurvivorLosesWrite),
+        (Mistake::ForcingSkipsSilentVoter, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::RestartsOwnHistory, SEEDED, Violation::SurvivorLosesWrite),
     ] {
         assert!(explore(Some(mistake), scenario, |found| *found == expected).is_err(), "{mistake:?} must cause {expected:?}");

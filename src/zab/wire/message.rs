@@ -121,8 +121,6 @@ pub enum Message {
     UnusedRestore(TreeDigest),
     /// A voter names the restore from which its history starts.
     Restored(RestoreClaim),
-    /// A pending member reports that its restore would discard the later txns of `voter`.
-    NewerVoter { restore: TreeDigest, voter: ServerId },
     /// The sender's digest differs from its leader's.
     DigestMismatch(Difference),
     /// A server's memory limit for the tree, or `None` if it has no limit.
@@ -241,7 +239,8 @@ impl Message {
             (23, _) => Self::SoleVoter { round: stamp },
             (24, Route::FromLeader) => Self::SupportsDigestVote,
             (24, _) => Self::DigestVoteRequest,
-            (25, Route::ElectionPort) => Self::NewerVoter { restore: digest, voter: ServerId(stamp) },
+            // Release 0.9.0 names a voter with later txns than a restore in this way.
+            (25, Route::ElectionPort) => return None,
             (25 | 26, _) => Self::RejectsDigest(DigestRejection { digest, is_suspect: code == 26 }),
             (27, _) => Self::HealthReport { report: HealthReport::decode(value, zxid.0), sent_ms: stamp },
             (28, _) => Self::Resigns,
@@ -278,7 +277,6 @@ impl Message {
             Self::Restored(RestoreClaim { data, epoch, started_ms }) => {
                 SignalFields { epoch, ..digest(8, started_ms.unwrap_or(NOT_STARTED), data) }
             }
-            Self::NewerVoter { restore, voter } => digest(25, voter.0, restore),
             Self::DigestMismatch(Difference { own, leader }) => digest(9, leader as i64, own),
             Self::Willing(is_willing) => number(11, 0, is_willing.into()),
             Self::Transfer(Some(successor)) => number(12, 0, successor.0),
@@ -323,8 +321,8 @@ impl Message {
 
     /// Whether this message describes the data behind the sender's next vote. That vote can end an election, so it must be handled later.
     pub(crate) fn precedes_vote(&self) -> bool {
-        use Message::{Holds, Loss, NewerVoter, Restored, SoleVoter, WasStandalone};
-        matches!(self, Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | NewerVoter { .. })
+        use Message::{Holds, Loss, Restored, SoleVoter, WasStandalone};
+        matches!(self, Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_))
     }
 
     /// Wraps the message in a packet for the quorum port.

@@ -428,9 +428,6 @@ impl Zab {
                 return self.vote_changed(now_ms);
             }
             Message::Restored(claim) => self.core.eligibility.hears_of_restore(from, claim),
-            Message::NewerVoter { restore, voter } if self.core.unused_restore() == Some(restore) && voter != self.core.own => {
-                self.review_newer_voters(Some(voter), now_ms, outputs);
-            }
             Message::DigestMismatch(_) => self.core.digest_vote.note_report(),
             // An operator has told the sender to stop waiting for absent voters (`repair --give-up`). Restart the election, because a voter
             // may be skipped only if it stays silent after that command.
@@ -537,21 +534,11 @@ impl Zab {
     /// Dispatches a Paddock-specific message that arrived on the election port.
     #[cold]
     fn signalled(&mut self, from: ServerId, message: Message, epoch: Epoch, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
-        use Message::{
-            Check, Checked, DigestMismatch, Diverged, HealthReport, Holds, Loss, NewerVoter, Resigns, Restored, SoleVoter, WasStandalone,
-        };
+        use Message::{Check, Checked, DigestMismatch, Diverged, HealthReport, Holds, Loss, Resigns, Restored, SoleVoter, WasStandalone};
         if let HealthReport { .. } | Resigns | Check { .. } | Checked { .. } = message {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
-        if let Holds { .. }
-        | SoleVoter { .. }
-        | WasStandalone
-        | Loss(_)
-        | Restored(_)
-        | NewerVoter { .. }
-        | Diverged { .. }
-        | DigestMismatch(_) = message
-        {
+        if let Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | Diverged { .. } | DigestMismatch(_) = message {
             return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
         }
         if let Message::PreVote { leader, sent_ms } = message {
@@ -735,7 +722,6 @@ impl Zab {
     }
 
     fn conclude_election(&mut self, elected: Option<Elected>, now_ms: i64, outputs: &mut Vec<Output>) {
-        self.review_newer_voters(None, now_ms, outputs);
         let ZabRole::Looking(election) = &self.role else { unreachable!("only an election elects") };
         self.core.eligibility.clock.now_ms = now_ms;
         let is_pending = self.core.eligibility.is_pending();

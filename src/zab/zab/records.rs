@@ -8,6 +8,7 @@ use super::{Zab, ZabRole};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::core::{Core, Recovered, Settings};
 use crate::zab::disk_op::AdoptedEpoch;
+use crate::zab::election::RestoreWait;
 use crate::zab::eligibility::{RecoveryCause, RestoreRecord, StartFindings};
 use crate::zab::leader::Leader;
 use crate::zab::output::{Output, Reason, RoleChange};
@@ -118,25 +119,6 @@ impl Zab {
         zab
     }
 
-    /// Stores the voters that keep this restored member from voting, or that there are none. `reported` is another member's newer voter.
-    pub(super) fn review_newer_voters(&mut self, reported: Option<ServerId>, now_ms: i64, outputs: &mut Vec<Output>) {
-        let Some(record) = self.core.eligibility.unconfirmed_restore() else { return };
-        let voters = match &mut self.role {
-            ZabRole::Looking(election) => {
-                let found = election.newer_voters(reported, &self.core.election_context());
-                // The other members may be about to elect a leader.
-                if found.iter().any(|&voter| record.newer_voters().all(|stored| stored != voter)) {
-                    election.resend_now(now_ms);
-                }
-                found
-            }
-            // The next election replays the vote that follows this report, but not the report.
-            ZabRole::Pausing { .. } => record.newer_voters().chain(reported).collect(),
-            ZabRole::Leading(_) | ZabRole::Learning(_) | ZabRole::Stopped => return,
-        };
-        self.core.store_newer_voters(voters, outputs);
-    }
-
     /// Whether acknowledged txns may have been lost after the last logged txn.
     pub(crate) fn has_pending_loss(&self) -> bool {
         self.core.pending_loss().is_some()
@@ -164,15 +146,10 @@ impl Zab {
         }
     }
 
-    /// The voters that keep this restored member from voting, because they accept connections but have not voted.
+    /// The voters that keep this member from using its restore, if the wait has lasted for a while.
     #[must_use]
-    pub fn silent_voters(&self) -> &[ServerId] {
-        if let ZabRole::Looking(election) = &self.role { &election.silent_voters } else { &[] }
-    }
-
-    /// Whether this restored member cannot proceed until its newer voter returns, or the operator decides about that voter's txns.
-    pub(crate) fn is_held_by_newer_voter(&self) -> bool {
-        matches!(&self.role, ZabRole::Looking(election) if election.is_held_by_newer_voter)
+    pub fn restore_wait(&self) -> Option<&RestoreWait> {
+        if let ZabRole::Looking(election) = &self.role { election.restore_wait() } else { None }
     }
 
     /// The voters that were found to have a conflicting history since this server last synchronized.

@@ -7,10 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::inquiries::Inquiry;
 use crate::net::peers::limits::ELECTION_FRAME_BYTES_MAX;
-use crate::zab::{Message, Notification, NotificationError, Route, Signal};
-
-/// Bounds the work for one buffer. A correct peer sends fewer distinct signals.
-const SIGNALS_MAX: usize = 64;
+use crate::zab::{Notification, NotificationError, Route, Signal};
 
 /// The messages that [`take_notifications`] decoded from a buffer.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -42,9 +39,8 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
         buffer.advance(4);
         let frame = buffer.split_to(size).freeze();
         if let Some(signal) = Signal::decode(&frame, Route::ElectionPort) {
-            taken.signals.retain(|earlier| !replaces(&signal, earlier));
+            taken.signals.retain(|earlier| discriminant(&earlier.message) != discriminant(&signal.message));
             taken.signals.push(signal);
-            taken.signals.truncate(SIGNALS_MAX);
             continue;
         }
         if let Some(inquiry) = Inquiry::decode(&frame) {
@@ -57,14 +53,6 @@ pub fn take_notifications(buffer: &mut BytesMut) -> Notifications {
         }
     }
     taken
-}
-
-/// Only the last signal of each kind counts, except that a restored member sends one for each newer voter.
-fn replaces(later: &Signal, earlier: &Signal) -> bool {
-    match (later.message, earlier.message) {
-        (Message::NewerVoter { voter: later, .. }, Message::NewerVoter { voter: earlier, .. }) => later == earlier,
-        (later, earlier) => discriminant(&later) == discriminant(&earlier),
-    }
 }
 
 /// Encodes a notification as a length-prefixed frame.
@@ -88,7 +76,7 @@ pub(super) fn put_signal(signal: &Signal, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::ids::{Epoch, ServerId, Zxid};
-    use crate::zab::{NOTIFICATION_VERSION, ServerState, TreeDigest, Vote};
+    use crate::zab::{Message, NOTIFICATION_VERSION, ServerState, Vote};
 
     fn notification(round: i64) -> Notification {
         Notification {
@@ -111,17 +99,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_last_heartbeat_is_returned_but_every_newer_voter() {
+    fn only_the_last_signal_of_each_kind_is_returned() {
         let heartbeat = |sent_ms| Signal::new(Message::Heartbeat { window_ms: 100, sent_ms }, Epoch(0));
-        let restore = TreeDigest { zxid: Zxid(9), value: 1 };
-        let voter = |id| Signal::new(Message::NewerVoter { restore, voter: ServerId(id) }, Epoch(0));
-        let take = |signals: &[Signal]| {
-            let mut bytes = Vec::new();
-            signals.iter().for_each(|signal| put_signal(signal, &mut bytes));
-            take_notifications(&mut BytesMut::from(&bytes[..])).signals
-        };
-        assert_eq!(take(&[heartbeat(1), voter(5), voter(4), heartbeat(2), voter(5), voter(4)]), [heartbeat(2), voter(5), voter(4)]);
-        assert_eq!(take(&(0..1000).map(voter).collect::<Vec<_>>()).len(), SIGNALS_MAX);
+        let resigns = Signal::new(Message::Resigns, Epoch(0));
+        let mut bytes = Vec::new();
+        [heartbeat(1), resigns, heartbeat(2)].iter().for_each(|signal| put_signal(signal, &mut bytes));
+        assert_eq!(take_notifications(&mut BytesMut::from(&bytes[..])).signals, [resigns, heartbeat(2)]);
     }
 
     #[test]

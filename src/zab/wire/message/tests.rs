@@ -76,7 +76,6 @@ fn recovery() -> Vec<Golden> {
         (Message::SoleVoter { round: 6 }, ROUTES, 23, [7, 6, 0, 0]),
         (Message::SupportsDigestVote, &[FromLeader], 24, [7, 0, 0, 0]),
         (Message::DigestVoteRequest, &[FromLearner, ElectionPort], 24, [7, 0, 0, 0]),
-        (Message::NewerVoter { restore: DIGEST, voter: PEER }, &[ElectionPort], 25, [7, 3, -1, 5]),
         (Message::RejectsDigest(DigestRejection { digest: DIGEST, is_suspect: false }), &[FromLearner, FromLeader], 25, [7, 0, -1, 5]),
         (Message::RejectsDigest(DigestRejection { digest: DIGEST, is_suspect: true }), ROUTES, 26, [7, 0, -1, 5]),
         (Message::Loss(Zxid(5)), ROUTES, 31, [7, 0, 0, 5]),
