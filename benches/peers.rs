@@ -65,7 +65,7 @@ fn start(runtime: &Runtime, sid: i64, members: &Addresses) -> (Arc<Peers>, Arc<C
     settings.silence_limit_ms = 60_000;
     settings.leader_connect_timeout_ms = 10_000;
     let inbox = Arc::new(Counter::default());
-    let peers = runtime.block_on(Peers::start(settings, inbox.clone(), Arc::new(NoSnapshots))).expect("the port is free");
+    let peers = runtime.block_on(Peers::start(settings, Vec::new(), inbox.clone(), Arc::new(NoSnapshots))).expect("the port is free");
     (peers, inbox)
 }
 

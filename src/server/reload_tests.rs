@@ -137,7 +137,8 @@ impl Member {
         let reloader = configure(&server, &credentials, &config, Source { running, file: Some(file) }).expect("a valid configuration");
         let ensemble = server.node.ensemble.as_ref().expect("a member");
         let snapshots = server.received_snapshots.clone().expect("a member");
-        runtime.block_on(join::join(&server.node, ensemble, &config, snapshots, None, None, None)).expect("a free port");
+        let port = join::open_election_port(&config, runtime.handle()).expect("a member");
+        runtime.block_on(join::join(&server.node, (ensemble, port), &config, snapshots, None, None, None)).expect("a free port");
         Self { server: Some(server), reloader, election_port, base, dir }
     }
 

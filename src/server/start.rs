@@ -1,6 +1,7 @@
 //! Starts and stops a server.
 //!
-//! Startup has four steps. `open` reserves the client ports and locks the data directories. `recover` loads the tree, sessions and epochs.
+//! Startup has four steps. `open` reserves the client ports and locks the data directories, and a member opens its election port.
+//! `recover` loads the tree, sessions and epochs.
 //! `assemble` creates the replica, writes the first snapshot and starts the log thread. `serve` applies the reloadable keys, joins the
 //! ensemble, starts the timers and accepts clients until a signal arrives.
 
@@ -86,12 +87,13 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>, engine: &mut Option<
     let credentials = Credentials::load(&settings)?;
     let (ports, data) = open(&settings, repairs)?;
     findings::file::create(&settings.storage.data_dir);
+    let election_port = join::open_election_port(&settings, runtime.handle());
     let server = load(data, &settings, runtime.handle(), started)?;
     pacing.abort();
     let mut stopped = stop.subscribe();
     let served = runtime.block_on(async {
         tokio::select! {
-            served = serve(&server, ports, &credentials, &settings, started, &view, reload) => served,
+            served = serve(&server, (ports, election_port), &credentials, &settings, started, &view, reload) => served,
             () = until_stopped(&mut stopped, &server.node, &view) => Ok(()),
         }
     });
@@ -320,7 +322,7 @@ fn configure(
 /// Opens the ports and serves until the returned future is dropped.
 async fn serve(
     server: &Server,
-    ports: ClientPorts<ReservedPort>,
+    (ports, election_port): (ClientPorts<ReservedPort>, Option<peers::EarlyPort>),
     credentials: &Credentials,
     settings: &Config,
     started: Instant,
@@ -339,9 +341,9 @@ async fn serve(
     let _http = http::start(&server.snapshots, &reloader, settings)?;
     // Subscribe before joining, because the leader may immediately send a configuration that moves the client port.
     let moves = node.client_ports.subscribe();
-    if let (Some(ensemble), Some(received_snapshots)) = (&node.ensemble, received_snapshots) {
+    if let (Some(member), Some(received_snapshots)) = (node.ensemble.as_ref().zip(election_port), received_snapshots) {
         let sasl = credentials.peer_sasl(node);
-        join::join(node, ensemble, settings, Arc::clone(received_snapshots), certificates.quorum(), sasl, fetcher.clone()).await?;
+        join::join(node, member, settings, Arc::clone(received_snapshots), certificates.quorum(), sasl, fetcher.clone()).await?;
         local_health::start(Arc::clone(node), join::timing(settings).report_interval_ms)?;
         waiting::start(Arc::clone(node), settings.storage.data_dir.clone())?;
     }

@@ -119,6 +119,9 @@ pub enum Input {
     /// An operator accepts data loss (`repair --give-up`), so the reachable voter with the most data leads without waiting for absent
     /// voters. If this server's history has diverged from the ensemble's, this input abandons the local history instead.
     AcceptLoss,
+    /// An operator declares this empty server new (`paddock initialize`), so that it no longer waits for a running voter that is silent.
+    /// This has no effect once the server has learned that the ensemble has data.
+    Initialize,
     /// An operator asks any member to transfer leadership to the given server, or to any follower if `None`. Success is reported as
     /// `Reason::HandedOver`, and refusal as `FailoverEvent::TransferRefused`. On a learner, the request may also go unanswered.
     TransferLeader(Option<ServerId>),

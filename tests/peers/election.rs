@@ -243,7 +243,7 @@ async fn a_port_that_is_taken_is_an_error_with_its_address() {
     let factory = std::sync::Arc::new(Factory(Default::default()));
     let mut settings = settings(1, &members);
     settings.election_bind_attempts = 1;
-    let error = paddock::net::peers::Peers::start(settings, inbox, factory).await.err().expect("taken");
+    let error = paddock::net::peers::Peers::start(settings, Vec::new(), inbox, factory).await.err().expect("taken");
     assert!(matches!(error, PeersError::Bind { attempts: 1, .. }));
     assert!(error.to_string().contains(&election_port(&members, 1).to_string()), "{error}");
 }

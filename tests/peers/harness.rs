@@ -203,7 +203,8 @@ pub(crate) async fn start_with(settings: PeerSettings) -> Server {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("any process may raise its soft limit");
     let (inbox, shelf) = (Arc::new(Inbox::default()), Arc::new(Shelf::default()));
-    let peers = Peers::start(settings, inbox.clone(), Arc::new(Factory(shelf.clone()))).await.expect("the election port is free");
+    let peers =
+        Peers::start(settings, Vec::new(), inbox.clone(), Arc::new(Factory(shelf.clone()))).await.expect("the election port is free");
     Server { peers, inbox, shelf }
 }
 

@@ -250,6 +250,48 @@ fn empty_members_wait_for_a_member_with_data_that_starts_at_the_same_time() {
     });
 }
 
+/// Servers 1 and 2 start empty. The port of server 0 accepts connections from `reaching`, but no vote arrives.
+fn empty_beside_an_open_port(world: &mut World, reaching: &[usize]) {
+    [1, 2].into_iter().for_each(|node| world.restart(node));
+    reaching.iter().for_each(|&node| world.nodes[node].zab.as_mut().expect("it runs").note_election_port(ServerId(1), true));
+    world.pass(20_000);
+    world.expect_no_leader();
+    reaching.iter().for_each(|&node| assert_eq!(world.nodes[node].zab.as_ref().expect("it runs").silent_running_voters(), [ServerId(1)]));
+}
+
+#[test]
+fn empty_members_found_no_ensemble_beside_a_running_voter() {
+    for reaching in [&[1, 2][..], &[1], &[2]] {
+        play(3, |world| {
+            world.stop_all_after(500);
+            [1, 2].into_iter().for_each(|node| world.harm_disk(node, Harm::LoseEverything, true));
+            world.checkers.forget_all_but(&[world.nodes[0].disk.readable()]);
+            empty_beside_an_open_port(world, reaching);
+            world.input(1, Input::AcceptLoss);
+            world.expect_no_leader();
+            world.expect_equal_trees();
+        });
+    }
+}
+
+#[test]
+fn a_first_start_beside_an_open_port_proceeds_when_the_port_closes_or_a_quorum_is_initialized() {
+    for is_initialized in [false, true] {
+        play(3, |world| {
+            empty_beside_an_open_port(world, &[1, 2]);
+            for node in [1, 2] {
+                world.expect_no_leader();
+                match is_initialized {
+                    true => world.input(node, Input::Initialize),
+                    false => world.nodes[node].zab.as_mut().expect("it runs").note_election_port(ServerId(1), false),
+                }
+            }
+            world.pass(3000);
+            world.serve(&[1, 2]);
+        });
+    }
+}
+
 #[test]
 fn the_only_voter_serves_with_one_of_two_new_ones() {
     play(3, |world| {

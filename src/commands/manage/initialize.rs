@@ -13,11 +13,14 @@ use crate::console::guarded;
 use crate::console::identity::{as_user, creator_of};
 use crate::storage::directory::{MARKER_NAME, VERSION_DIR, is_in_use};
 use crate::storage::inventory::Treatment;
+use crate::storage::waiting_note::WaitingNote;
 use crate::storage::{FileSystem, LOCK_NAME, RealFileSystem};
 
 /// Creates the data directories of a new server.
 ///
 /// It writes `myid`, and the file `initialize`, with which a server starts from an empty database although db.autocreate=false is set.
+///
+/// On an empty member that waits for a voter whose port is open, it ends that wait, and deletes nothing. The member may be running.
 #[derive(Args, Clone, Debug)]
 pub struct Initialize {
     /// The server's zoo.cfg.
@@ -37,6 +40,9 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
     if storage.data_dir.as_os_str().is_empty() {
         return console::finish(format_args!("Unable to determine dataDir from {}\n", arguments.config.display()), ExitCode::FAILURE);
     }
+    if !arguments.force && arguments.myid.is_none() && WaitingNote::read(&storage.data_dir).is_some_and(|note| note.is_first_start) {
+        return declare_new(&storage.data_dir);
+    }
     let mut said = String::new();
     if arguments.force {
         said.push_str("Force enabled, data/txnlog directories will be re-initialized\n");
@@ -53,6 +59,17 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
         }
     }
     console::finish(said, code)
+}
+
+/// Ends the wait of an empty member for running voters. The member may be running, and then reads the marker within a moment.
+fn declare_new(data_dir: &Path) -> ExitCode {
+    match as_user(creator_of(data_dir), || guarded::write(data_dir.join(MARKER_NAME), String::new())) {
+        Ok(()) => console::finish(
+            "This empty member no longer waits for silent voters. Do the same on a quorum of the members.\n",
+            ExitCode::SUCCESS,
+        ),
+        Err(error) => console::fail(format_args!("cannot write {}: {error}", data_dir.join(MARKER_NAME).display()), ExitCode::FAILURE),
+    }
 }
 
 /// Like `make`, but also removes the disk store. Only the store's own files are deleted, because its directory may be a mount point.

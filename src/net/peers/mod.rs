@@ -15,6 +15,7 @@
 mod check_connection;
 mod diagnosis;
 mod driver;
+mod early_port;
 mod election;
 mod fetching_inbox;
 pub mod limits;
@@ -38,6 +39,7 @@ use tokio::time::sleep;
 pub(crate) use self::fetching_inbox::{FetchingInbox, QueueingInbox};
 pub(crate) use check_connection::CheckedPort;
 pub use driver::{PeerInbox, SnapshotFactory, SnapshotSink, SnapshotSource};
+pub(crate) use early_port::EarlyPort;
 pub use election::frame::{Notifications, notification_frame, take_notifications};
 pub use election::handshake::{ANONYMOUS, Greeting};
 pub(crate) use election::inquiries::{MemberQuestion, NoAnswer};
@@ -100,12 +102,13 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Binds the election port and begins to connect to the other servers, on the runtime of the caller.
+    /// Begins to connect to the other servers, on the runtime of the caller. Binds the election port, unless `bound` has its listeners.
     ///
     /// # Errors
     /// When the election port cannot be bound.
     pub async fn start(
         settings: PeerSettings,
+        bound: Vec<TcpListener>,
         inbox: Arc<dyn PeerInbox>,
         snapshots: Arc<dyn SnapshotFactory>,
     ) -> Result<Arc<Self>, PeersError> {
@@ -116,7 +119,7 @@ impl Peers {
         names.set_members(hosts(&settings.members));
         names.keep_fresh();
         settings.sasl.iter().for_each(|sasl| sasl.set_members(hosts(&settings.members)));
-        let bound = bind_election_port(&names, &settings, &addresses).await?;
+        let bound = if bound.is_empty() { bind_election_port(&names, &settings, &addresses).await? } else { bound };
         let event_loop = event_loop::start("links", LINK_THREADS, |_| || ()).map_err(PeersError::Threads)?;
         let election = Arc::new(ElectionLinks::new(Arc::clone(&settings), names, Arc::clone(&inbox), event_loop));
         let mut local = bound.iter().filter_map(|listener| listener.local_addr().ok());

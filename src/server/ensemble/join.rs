@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::database::RestoredDatabase;
 use crate::ids::{ServerId, Zxid};
 use crate::net::Fetcher;
-use crate::net::peers::{FetchingInbox, PeerInbox, PeerSasl, PeerSettings, PeerTls, Peers, PeersError};
+use crate::net::peers::{EarlyPort, FetchingInbox, PeerInbox, PeerSasl, PeerSettings, PeerTls, Peers, PeersError};
 use crate::replica::{self, Input};
 use crate::server::node::Node;
 use crate::server::settings::kept_history;
@@ -43,6 +43,11 @@ pub(crate) fn zab_settings(settings: &Config, seed: u64, succeeded: Option<Confi
         has_observer_masters: settings.peers.observer_master_port.is_some(),
         seed,
     }
+}
+
+/// Opens the election port of an ensemble member, so that empty members wait for it while it loads its data.
+pub(crate) fn open_election_port(settings: &Config, runtime: &tokio::runtime::Handle) -> Option<EarlyPort> {
+    settings.ensemble.is_member.then(|| EarlyPort::open(PeerSettings::new(settings, server_id(settings)), runtime))
 }
 
 /// The zxid up to which the configured `server.N` lines take precedence over logged reconfigurations.
@@ -155,7 +160,7 @@ pub(crate) fn history_reader(fs: &Arc<dyn FileSystem>, directories: &Directories
 /// When the election port cannot be bound.
 pub(crate) async fn join(
     node: &Arc<Node>,
-    ensemble: &Ensemble,
+    (ensemble, port): (&Ensemble, EarlyPort),
     settings: &Config,
     received_snapshots: Arc<ReceivedSnapshots>,
     stores: Option<Arc<paddock_tls::Tls>>,
@@ -171,7 +176,7 @@ pub(crate) async fn join(
         Some(fetcher) => FetchingInbox::new(Arc::clone(&inbox) as _, fetcher),
         None => Arc::clone(&inbox) as _,
     };
-    let peers = Peers::start(peer_settings, first_inbox, received_snapshots).await?;
+    let peers = Peers::start(peer_settings, port.into_listeners().await, first_inbox, received_snapshots).await?;
     assert!(ensemble.peers.set(Arc::clone(&peers)).is_ok(), "a server joins once");
     inbox.open(vec![Input::Zab(zab::Input::Tick)]);
     ensemble.wake.start(peers.add_handler(Box::new(CoreTicks(Arc::clone(node)))));

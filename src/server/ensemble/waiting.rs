@@ -10,7 +10,7 @@ use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
-use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, VERSION_DIR, WAITING_NAME};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, MARKER_NAME, VERSION_DIR, WAITING_NAME, take_marker};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
 use crate::zab::{self, LossEstimate, ReadableCopy, RecoveryCause, RestoreWait, ServerState};
@@ -28,6 +28,9 @@ pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option
 
 /// Returns the [`WaitingView::reason`] and the explanation.
 fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
+    if let silent @ [_, ..] = replica.ordering().silent_running_voters() {
+        return Some(("empty", first_start_advice(silent, repair_command)));
+    }
     let awaited = replica.ordering().voters_awaited()?;
     let estimate = replica.ordering().loss_estimate();
     let loss = forced_loss(&estimate, replica.ordering().own_id(), &awaited);
@@ -109,6 +112,18 @@ fn restore_advice(wait: &RestoreWait, estimate: &LossEstimate, accept_loss: &str
         // The voter cannot become the leader, because it has no weight or cannot read those writes.
         _ => WaitingNote::new(format!("{start}, repair member {newer} if necessary, back it up, and restore that backup."), None),
     }
+}
+
+/// Names both ways forward for an empty member that waits for running voters.
+fn first_start_advice(silent: &[ServerId], repair_command: &str) -> WaitingNote {
+    let members = name_members(silent);
+    let initialize = repair_command.replacen("repair --config", "initialize", 1);
+    let text = format!(
+        "this member has no data, and waits for a vote from {members}, whose election port accepts connections and which may have the \
+         ensemble's data. Wait until the data is loaded, or check DNS, firewalls and TLS in both directions. If this is a new ensemble and \
+         only a proxy answers, run `{initialize}` on each running member."
+    );
+    WaitingNote { is_first_start: true, ..WaitingNote::new(text, None) }
 }
 
 fn name_members(sids: &[ServerId]) -> String {
@@ -219,6 +234,11 @@ fn watch(node: &Node, data_dir: &Path) {
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {
                 let _ = remove_if_there(&RealFileSystem, data_dir, ACCEPT_LOSS_NAME);
+            }
+        } else if waiting.as_ref().is_some_and(|(_, note)| note.is_first_start) {
+            if data_dir.join(MARKER_NAME).exists() && take_marker(&RealFileSystem, data_dir).is_ok() {
+                tracing::warn!("an operator has declared this member new: it no longer waits for silent voters");
+                node.submit(vec![Input::Zab(zab::Input::Initialize)]);
             }
         } else if let Some((reason, _)) = waiting.filter(|(reason, _)| is_recovery_forced(&accept_loss, reason)) {
             // Submit each `--give-up` only once. Zab then stops waiting for unreachable servers; a repeat could skip further servers.

@@ -17,6 +17,7 @@
 //! (`eligibility/most_recent_replica.rs`).
 
 mod consent;
+mod first_start;
 mod matching;
 mod ranking;
 
@@ -165,6 +166,8 @@ pub(super) struct Election {
     /// The voter that was found to have the most recent data may still lack acknowledged txns.
     pub(super) may_lose_txns: bool,
     restore_wait: RestoreWait,
+    /// As of the last tick.
+    silent_running_voters: Vec<ServerId>,
     /// The election has lasted so long that the operator is told what it waits for.
     is_overdue: bool,
     round_began_ms: i64,
@@ -252,11 +255,13 @@ impl Election {
     /// Finalizes the vote if the wait for a better one is over, or else resends the vote when that is due.
     pub(super) fn tick(&mut self, now_ms: i64, context: &mut ElectionContext<'_>, outputs: &mut Vec<Output>) -> Option<Elected> {
         self.is_overdue = now_ms - self.started_ms >= consent::REPORT_AFTER_MS;
+        self.silent_running_voters = self.find_silent_running_voters(context);
         self.expire_match(now_ms, context, outputs);
         let elected = self.decide(now_ms, context, outputs);
         if elected.is_none() && now_ms >= self.resend_at_ms {
             self.broadcast(context, outputs);
-            let must_poll = context.eligibility.recovery_cause().is_some() || context.membership.observes(context.own);
+            let is_waiting = context.eligibility.recovery_cause().is_some() || !self.silent_running_voters.is_empty();
+            let must_poll = is_waiting || context.membership.observes(context.own);
             let max_ms = if must_poll { WAITING_INTERVAL_MAX_MS } else { i64::MAX };
             self.interval_ms = (2 * self.interval_ms).min(context.timing.notification_max_ms).min(max_ms);
             self.resend_at_ms = now_ms + self.interval_ms;
@@ -301,6 +306,7 @@ impl Election {
             }
             ServerState::Observing => None,
             ServerState::Following | ServerState::Leading if awaits_signals || declines_lead => None,
+            ServerState::Following | ServerState::Leading if self.withholds_first_start(&ballot.vote, context) => None,
             // This ballot replaces the sender's previous one, and may complete a quorum in the current round.
             ServerState::Following | ServerState::Leading => {
                 self.out_of_election(from, ballot, now_ms, context).or_else(|| self.conclude(now_ms, context))
@@ -386,7 +392,8 @@ impl Election {
         let backs = |ballot: &Ballot| ballot.vote == self.proposal && ballot.election_epoch == *context.round;
         let backers: BTreeSet<ServerId> = self.received.iter().filter(|(_, ballot)| backs(ballot)).map(|(&sid, _)| sid).collect();
         let has_candidate = self.proposal.zxid >= EMPTY || self.matched_ms.is_some();
-        let abstains = context.uses_observer_master || self.is_ranking() || !has_candidate;
+        let abstains =
+            context.uses_observer_master || self.is_ranking() || !has_candidate || self.withholds_first_start(&self.proposal, context);
         if abstains || !context.membership.committed().verifier.contains_quorum(&backers) {
             self.final_at_ms = None;
             return None;
@@ -404,7 +411,7 @@ impl Election {
 
     /// Why a vote that a quorum backs should not become final yet.
     fn reason_to_wait(&self, context: &ElectionContext<'_>) -> Option<DelayReason> {
-        let is_first = (self.proposal.peer_epoch, self.proposal.zxid) == (Epoch(0), Zxid::ZERO);
+        let is_first = first_start::founds_ensemble(&self.proposal);
         if is_first && !context.membership.participants().iter().all(|sid| self.heard.contains_key(sid) || *sid == context.own) {
             return Some(DelayReason::FirstStart);
         }

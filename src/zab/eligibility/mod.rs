@@ -215,7 +215,8 @@ impl VoteEligibility {
         is_new
     }
 
-    /// Turns a new, empty server into an ordinary voter, because it is storing the history or epoch of its first leader.
+    /// Turns a new, empty server into an ordinary voter, because it is storing the history or epoch of its first leader, or
+    /// an operator has declared it new.
     pub(super) fn begins_history(&mut self) {
         if self.state == Eligibility::New {
             self.enter(Eligibility::Eligible);
@@ -319,6 +320,11 @@ impl VoteEligibility {
             Eligibility::Pending => Some(RecoveryCause::Restored),
             Eligibility::Restarting => Some(RecoveryCause::Corrupt),
         }
+    }
+
+    /// Whether this server is empty, and does not know whether it is new or has lost its data.
+    pub(super) fn is_new(&self) -> bool {
+        self.state == Eligibility::New
     }
 
     pub(super) fn is_diverged(&self) -> bool {

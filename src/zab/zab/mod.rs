@@ -91,6 +91,10 @@ impl Zab {
             }
             Input::DigestMismatch(own) => self.note_digest_mismatch(own, now_ms, outputs),
             Input::AcceptLoss if self.core.eligibility.accept_loss() => self.vote_changed(now_ms),
+            Input::Initialize => {
+                self.core.eligibility.begins_history();
+                self.dispatch(Input::Tick, now_ms, outputs)
+            }
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
             Input::LocalHealth(local_health) => self.measured(local_health, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),
@@ -422,7 +426,7 @@ impl Zab {
     }
 
     /// Handles a voter's report of data loss, divergence or a digest mismatch.
-    fn recovery_signal(&mut self, from: ServerId, message: Message, now_ms: i64, outputs: &mut Vec<Output>) -> Result<(), Reason> {
+    fn recovery_signal(&mut self, from: ServerId, message: Message, now_ms: i64) -> Result<(), Reason> {
         match message {
             Message::Diverged { .. } if self.core.membership.counts(from) && self.core.eligibility.abandon_if_unused() => {
                 return self.vote_changed(now_ms);
@@ -539,7 +543,7 @@ impl Zab {
             return self.health_signal(from, message, epoch, now_ms, outputs);
         }
         if let Holds { .. } | SoleVoter { .. } | WasStandalone | Loss(_) | Restored(_) | Diverged { .. } | DigestMismatch(_) = message {
-            return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms, outputs) } else { Ok(()) };
+            return if self.core.membership.is_participant(from) { self.recovery_signal(from, message, now_ms) } else { Ok(()) };
         }
         if let Message::PreVote { leader, sent_ms } = message {
             if self.core.timing.leader_timeout_ms > 0 && self.has_lost(leader, epoch) {

@@ -146,6 +146,12 @@ impl Zab {
         }
     }
 
+    /// The running voters that keep this empty server from founding an ensemble, because they have not voted for a while.
+    #[must_use]
+    pub fn silent_running_voters(&self) -> &[ServerId] {
+        if let ZabRole::Looking(election) = &self.role { election.silent_running_voters() } else { &[] }
+    }
+
     /// The voters that keep this member from using its restore, if the wait has lasted for a while.
     #[must_use]
     pub fn restore_wait(&self) -> Option<&RestoreWait> {

@@ -32,6 +32,9 @@ pub(super) fn run(
     }
     let path = data_dir.join(ACCEPT_LOSS_NAME);
     let note = WaitingNote::read(data_dir);
+    if let Some(note) = note.as_ref().filter(|note| note.is_first_start) {
+        return Err(ToolError::Arguments(format!("--give-up does not end this wait: {}", note.line)));
+    }
     let leaves_history = divergence::is_stored(fs, &data_dir.join(VERSION_DIR), ServerId(settings.ensemble.server_id))?;
     let (problem, loss) = match (leaves_history, note.as_ref()) {
         // The line may be older than the marker, and name a smaller loss.

@@ -121,7 +121,7 @@ async fn wait(election: &ElectionLinks, peer: &Peer, schedule: &mut Schedule) ->
     }
 }
 
-/// Informs the replica whether a member's election port accepts connections, if that has changed. Restored members wait for such a voter.
+/// Informs the replica whether a member's election port accepts connections, if that has changed. Empty members wait for such a voter.
 fn report_port(election: &ElectionLinks, peer: &Peer, is_open: bool) {
     let mut state = peer.state.lock();
     let is_news = state.is_member() && state.is_port_open.replace(is_open) != Some(is_open);
