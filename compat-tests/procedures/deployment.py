@@ -127,9 +127,7 @@ class Deployment:
         """Returns one of the restored voters, once all of them offer to keep another member's newer writes or to roll back."""
         def offers_both(machine):
             line = cluster.waiting_line(machine)
-            # A restarted member reports the stored wait at once, and revises the possible loss when it has reached the running voter.
-            is_current = not any(f"start member {other.sid} " in line for other in self.members if other.running())
-            return is_current and "has newer writes" in line and "--rollback" in line and "--give-up" in line
+            return "has newer writes" in line and "--rollback" in line and "--give-up" in line
         wait_for(lambda: all(map(offers_both, restored)), "the reason for the wait", SECONDS)
         assert not self.leader(), "a restored majority serves without consent"
         return restored[0]

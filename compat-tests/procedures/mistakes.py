@@ -128,6 +128,11 @@ class Operator:
         return state, backup
 
 
+def with_consent(source):
+    """An earlier time shows by itself that the operator intends a rollback, but a zxid does not."""
+    return source if "--to-time" in source.options else source._replace(options=(*source.options, "--rollback"))
+
+
 def restore_the_wrong_state_everywhere(site, operator):
     """Only the output of `restore` can reveal this mistake. Clients write before the operator restores again."""
     right, wrong = operator.right_and_wrong()
@@ -141,8 +146,7 @@ def forget_hosts(site, operator):
     before = site.state
     if operator.maybe():
         site.kill(forgotten)
-    # An earlier point shows by itself that the operator intends a rollback.
-    operator.restore(majority, right._replace(options=right.options or ("--rollback",)))
+    operator.restore(majority, with_consent(right))
     operator.start()
     site.expect(right.state, keeps_sessions=False, may_diverge=forgotten)
     for machine in forgotten:
@@ -165,7 +169,8 @@ def seed_a_failed_majority(site, operator):
 def restore_the_wrong_state_on_a_minority(site, operator):
     right, wrong = operator.right_and_wrong()
     minority, majority = operator.split()
-    operator.restore(majority, right)
+    # The minority's state may be the later one.
+    operator.restore(majority, with_consent(right))
     operator.restore(minority, wrong)
     operator.start()
     site.expect(right.state, keeps_sessions=False)

@@ -1,4 +1,5 @@
 """Which data an ensemble serves after a complete or partial restore, also with ZooKeeper and the last release."""
+import contextlib
 import re
 import shutil
 import socket
@@ -28,7 +29,7 @@ def outdated_backup(site):
 @pytest.mark.parametrize("late", range(3))
 def test_any_majority_of_restored_members_serves_even_after_a_leader_crash(site, late):
     backup = outdated_backup(site)
-    site.restore(site.members, backup)
+    site.restore(site.members, backup._replace(options=("--rollback",)))
     site.start(machine for machine in site.members if machine is not site.members[late])
     site.await_service()
     site.kill([wait_for(site.leader, "a leader", SECONDS)])
@@ -64,6 +65,15 @@ def seed(site, count):
     return backup, intact, failed
 
 
+def await_vote_of(silent, restored):
+    advice = f"waits for a vote from member {silent.sid},"
+    wait_for(lambda: all(advice in cluster.waiting_line(machine) for machine in restored), "the reason for the wait", SECONDS)
+
+
+def printed_options(machine):
+    return tuple(re.search("`(--to-zxid .*?)`", cluster.waiting_line(machine))[1].split())
+
+
 @pytest.mark.parametrize("choice", ["keep", "keep_while_absent", "rollback", "restore_all", "never_returns"])
 def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
     backup, intact, seeded = seed(site, 2)
@@ -73,20 +83,19 @@ def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
     site.kill(site.members)
     site.start(seeded)
     cluster.expect_no_service(*seeded, seconds=6)
-    assert all(f"start member {intact.sid}" in cluster.waiting_line(machine) for machine in seeded)
+    await_vote_of(intact, seeded)
     if choice == "never_returns":
         site.restore(seeded, backup._replace(options=("--rollback",)))
         site.start(seeded)
         site.expect(backup.state, keeps_sessions=False)
         return
     if choice == "keep_while_absent":
-        cluster.give_up(seeded[0])
+        site.repair(seeded[0], "--give-up")
         cluster.expect_no_service(*seeded, seconds=10)
         site.start([intact])
         site.expect(before, keeps_sessions=False)
         return
     site.start([intact])
-    wait_for(lambda: not any("start member" in cluster.waiting_line(machine) for machine in seeded), "the intact member", SECONDS)
     waiting = site.await_newer_writes(seeded)
     if choice == "keep":
         cluster.give_up(waiting)
@@ -98,30 +107,6 @@ def test_two_seeded_members_wait_beside_a_running_intact_member(site, choice):
     site.expect(backup.state, keeps_sessions=False, may_diverge=[intact])
 
 
-@pytest.mark.parametrize("choice", ["keep", "rollback", "restore_all"])
-def test_two_seeded_members_wait_for_an_intact_member_that_only_one_has_heard(site, choice):
-    backup, intact, seeded = seed(site, 2)
-    before = site.state
-    first, second = seeded
-    site.start([first])
-    loss = first.data_dir / "paddock.waiting-loss"
-    wait_for(lambda: f"(member {intact.sid})" in loss.read_text(), "the intact member's vote", SECONDS, errors=(FileNotFoundError,))
-    assert "has newer writes" not in cluster.waiting_line(first), "starting the absent member may suffice"
-    site.kill([intact])
-    site.await_newer_writes([first])
-    site.kill([first])
-    site.start(seeded)
-    site.await_newer_writes(seeded)
-    if choice == "keep":
-        cluster.give_up(second)
-        site.start([intact])
-        site.expect(before, keeps_sessions=False)
-        return
-    site.restore(*((seeded, backup._replace(options=("--rollback",))) if choice == "rollback" else ([intact], backup)))
-    site.start(seeded if choice == "rollback" else [intact])
-    site.expect(backup.state, keeps_sessions=False)
-
-
 @pytest.mark.parametrize("choice", ["keep", "restore_all"])
 def test_a_repeated_restore_waits_for_an_intact_member_that_has_stopped_since(site, choice):
     backup, intact, seeded = seed(site, 2)
@@ -131,76 +116,51 @@ def test_a_repeated_restore_waits_for_an_intact_member_that_has_stopped_since(si
     site.kill(site.members)
     site.restore(seeded, backup)
     site.start(seeded)
-    waiting = site.await_newer_writes(seeded)
-    if choice == "keep":
-        cluster.give_up(waiting)
-    else:
+    await_vote_of(intact, seeded)
+    if choice == "restore_all":
         site.restore([intact], backup)
     site.start([intact])
+    if choice == "keep":
+        cluster.give_up(site.await_newer_writes(seeded))
     site.expect(before if choice == "keep" else backup.state, keeps_sessions=False)
 
 
-def test_seeded_members_remember_a_second_intact_member_when_the_first_is_lost(tmp_path):
+def test_seeded_members_wait_for_a_second_intact_member_when_the_first_is_lost(tmp_path):
     with Deployment(tmp_path, voters=5) as site:
         site.begin()
         backup = outdated_backup(site)
         site.expect(site.state, keeps_sessions=True)
         before = site.state
-        seeded, intact = site.members[:3], site.members[3:]
+        *seeded, lost, kept = site.members
         site.restore(seeded, backup)
-        site.start(seeded)
-        site.await_newer_writes(seeded)
-        for machine in seeded:
-            wait_for((machine.data_dir / "version-2/paddock.newer-voters").exists, "both intact members in the record", SECONDS)
-        named = re.search(r"member (\d) has newer writes", cluster.waiting_line(seeded[0]))[1]
-        lost, kept = sorted(intact, key=lambda machine: str(machine.sid) != named)
         site.kill(site.members)
         site.lose_disks([lost])
         site.start([*seeded, lost])
-        advice = f"member {kept.sid} has newer writes"
-        for machine in seeded:
-            wait_for(lambda machine=machine: advice in cluster.waiting_line(machine), "the wait for the second intact member", SECONDS)
-        cluster.give_up(seeded[0])
+        await_vote_of(kept, seeded)
         site.start([kept])
+        cluster.give_up(site.await_newer_writes(seeded))
         site.expect(before, keeps_sessions=False)
 
 
-@pytest.mark.parametrize("intact_is", ["later", "gone"])
-def test_two_seeded_members_do_not_wait_for_an_absent_member(site, intact_is):
+@pytest.mark.parametrize("port", ["closed", "proxy"])
+@pytest.mark.parametrize("choice", ["keep", "rollback"])
+def test_two_seeded_members_wait_for_a_stopped_member(site, port, choice):
     backup, intact, seeded = seed(site, 2)
     before = site.state
     site.kill([intact])
-    site.start(seeded)
-    site.expect(backup.state, keeps_sessions=False)
-    if intact_is == "later":
-        site.start([intact])
-        site.expect(site.state, keeps_sessions=True, may_diverge=[intact])
-        site.expect_finding("data-loss", [intact], before)
-
-
-@pytest.mark.parametrize("choice", ["keep", "rollback", "close"])
-def test_two_seeded_members_wait_for_a_port_that_accepts_connections(site, choice):
-    """The listener acts like a proxy for the stopped member."""
-    backup, intact, seeded = seed(site, 2)
-    before = site.state
-    site.kill([intact])
-    with socket.create_server(("127.0.0.1", intact.ports[1]), backlog=1000):
+    with socket.create_server(("127.0.0.1", intact.ports[1]), backlog=1000) if port == "proxy" else contextlib.nullcontext():
         site.start(seeded)
         cluster.expect_no_service(*seeded, seconds=8)
-        wait_for(lambda: all(f"a vote from member {intact.sid}" in cluster.waiting_line(machine) for machine in seeded), "advice", SECONDS)
+        await_vote_of(intact, seeded)
         if choice == "rollback":
-            options = re.search("`(.*)`", cluster.waiting_line(seeded[0]))[1].split()
-            site.restore(seeded, backup._replace(options=tuple(options)))
+            site.restore(seeded, backup._replace(options=printed_options(seeded[0])))
             site.start(seeded)
             site.await_service()
-        if choice == "keep":
+        else:
             site.repair(seeded[0], "--give-up")
             cluster.expect_no_service(*seeded, seconds=6)
-            site.kill(seeded)
     if choice == "keep":
         site.start([intact])
-        wait_for(lambda: findings(intact, "no-quorum"), "the intact member", SECONDS)
-        site.start(seeded)
     site.expect(before if choice == "keep" else backup.state, keeps_sessions=False)
 
 
@@ -213,7 +173,11 @@ def test_a_seeded_and_an_empty_member_keep_the_writes_of_an_intact_member(site, 
     if intact_is != "running":
         cluster.expect_no_service(*failed)
     if intact_is == "gone":
-        cluster.give_up(failed[0])
+        site.repair(failed[1], "--give-up")
+        cluster.expect_no_service(*failed, seconds=6)
+        await_vote_of(intact, failed[:1])
+        site.restore(failed, backup._replace(options=printed_options(failed[0])))
+        site.start(failed)
     else:
         site.start([intact])
     site.expect(backup.state if intact_is == "gone" else site.state, keeps_sessions=False)
@@ -238,7 +202,7 @@ def test_members_that_are_restored_and_started_in_turn_report_no_replaced_restor
     backup = outdated_backup(site)
     site.kill(site.members)
     for count, machine in enumerate(site.members, 1):
-        site.restore([machine], backup)
+        site.restore([machine], backup._replace(options=("--rollback",)))
         site.start([machine])
         if count > 1:
             site.await_service()
@@ -260,12 +224,12 @@ def test_an_intact_majority_keeps_its_data_and_sessions_while_each_member_is_res
 
 @pytest.mark.parametrize("gives_up", [False, True], ids=["third", "give_up"])
 def test_a_restored_and_an_intact_member_wait(site, gives_up):
-    backup = site.foreign_backup()
+    backup = outdated_backup(site)
     intact, absent, restored = site.members
     site.kill(site.members)
     site.restore([restored], backup)
     site.start([restored, intact])
-    wait_for(lambda: f"waits for member {absent.sid}" in cluster.waiting_line(restored), "the reason for the wait", SECONDS)
+    site.await_newer_writes([restored])
     cluster.expect_no_service(restored, intact, seconds=6)
     if gives_up:
         cluster.give_up(restored)
@@ -331,7 +295,7 @@ def test_a_restore_works_if_the_last_release_has_restored_some_members(site, cou
     backup = outdated_backup(site)
     restore_with_release(site, site.members[:count], backup)
     site.restore(site.members[count:], backup)
-    site.start(site.members[:2] if count == 3 else site.members)
+    site.start(site.members)
     site.expect(backup.state, keeps_sessions=False)
 
 
