@@ -83,7 +83,7 @@ pub(crate) fn run_late_restores(seed: u64, trace: bool) -> (u64, usize, usize) {
     world.await_writes();
     let [down, late, early @ ..] = &all[..] else { return world.finish_restores(&all) };
     if world.is_quorum(early) {
-        world.change_disks(&vec![Action::Restore(0); all.len()], std::slice::from_ref(&backup), false);
+        world.change_disks(&vec![Action::Restore(0); all.len()], std::slice::from_ref(&backup), true);
         world.checkers.restore(&backup);
         let first = [early, &[*down]].concat();
         first.iter().for_each(|&node| world.restart(node));

@@ -91,7 +91,7 @@ impl Election {
             self.initial = Vote { leader: context.own, zxid: HOLDS_COPY, peer_epoch: Epoch(0) };
             self.begin_round(round + 1, self.initial, now_ms, context, outputs);
         }
-        needs_round || lags || self.restore_wait != RestoreWait::default()
+        (needs_round && !self.heard.is_empty()) || lags || self.restore_wait != RestoreWait::default()
     }
 
     /// Whether a voter with later txns has answered since this server began to vote for its restore.

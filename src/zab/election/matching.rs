@@ -41,9 +41,12 @@ impl Election {
     pub(super) fn matching_quorum(&self, context: &ElectionContext<'_>) -> Option<Vec<(ServerId, Ballot)>> {
         let looking =
             self.heard.iter().map(|(&sid, &(_, ballot))| (sid, ballot)).filter(|(_, ballot)| ballot.state == ServerState::Looking);
-        let matching: Vec<_> = looking
-            .filter(|(sid, ballot)| self.has_same_restore(*sid, ballot, context) || self.keeps_restore(*sid, ballot, context))
-            .collect();
+        // A member that backs another history has abandoned its restore, although it still reports it.
+        let is_match = |(sid, ballot): &(ServerId, Ballot)| match ballot.has_history() {
+            true => self.keeps_restore(*sid, ballot, context),
+            false => self.has_same_restore(*sid, ballot, context),
+        };
+        let matching: Vec<_> = looking.filter(is_match).collect();
         (context.eligibility.is_pending() && is_quorum(&matching, context)).then_some(matching)
     }
 

@@ -556,7 +556,7 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::RestoredMemberVotes, ONE_INCIDENT, Violation::MajorityLosesWrite),
         (Mistake::RestoredMemberVotes, ONE_INCIDENT, Violation::RestoreIsUndone),
         (Mistake::RestoreRaisesCurrentEpoch, ONE_INCIDENT, Violation::MajorityLosesWrite),
-        (Mistake::MatchesNoPendingMember, ONE_INCIDENT, Violation::RestoreIsUndone),
+        (Mistake::MatchesNoPendingMember, ONE_INCIDENT, Violation::NeedsOperator),
         (Mistake::MatchesNoStartedMember, ALL_RESTORED, Violation::NeedsOperator),
         (Mistake::MatchesEmptyMember, ONE_INCIDENT, Violation::SurvivorLosesWrite),
         (Mistake::IgnoresTimes, SAME_BACKUP_TWICE, Violation::RestoreIsUndone),
