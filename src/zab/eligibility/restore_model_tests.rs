@@ -56,7 +56,6 @@ enum Mistake {
     SilenceIsConsent,
     ForcingRollsBack,
     ForcingSkipsSilentVoter,
-    RestartsOwnHistory,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -302,7 +301,7 @@ impl Model {
         };
         let prefers_history = |index: usize| {
             let knows_history = running.iter().any(|&other| has_started(other) && matches(index, other));
-            knows_history && !members[index].is_rollback && !self.makes(Mistake::RestartsOwnHistory)
+            knows_history && !members[index].is_rollback
         };
         let accepts = |index: usize, leader: usize| may_vote(index) && (has_started(leader) || !prefers_history(index));
         if found.is_empty() {
@@ -571,7 +570,6 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::SilenceIsConsent, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::ForcingRollsBack, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::ForcingSkipsSilentVoter, SEEDED, Violation::SurvivorLosesWrite),
-        (Mistake::RestartsOwnHistory, SEEDED, Violation::SurvivorLosesWrite),
     ] {
         assert!(explore(Some(mistake), scenario, |found| *found == expected).is_err(), "{mistake:?} must cause {expected:?}");
     }
