@@ -97,16 +97,19 @@ fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, Wai
 fn restore_advice(wait: &RestoreWait, estimate: &LossEstimate, accept_loss: &str, loss: String) -> WaitingNote {
     let restored = estimate.own;
     let start = format!("this member has no vote: it was restored to transaction {restored}");
-    let roll_back = format!("restore a majority of the members again with `--to-zxid {restored} --rollback`");
     let Some(&newer) = wait.newer.first() else {
         let members = name_members(&wait.silent);
         let text = format!(
             "{start}, and waits for a vote from {members}, which may have newer writes. To keep those writes, start {members}, or check \
-             DNS, firewalls and TLS in both directions. If they are lost, or to discard them, {roll_back}."
+             DNS, firewalls and TLS in both directions. If they are lost, or to discard them, restore a majority of the members again with \
+             `--to-zxid {restored} --rollback`."
         );
         return WaitingNote::new(text, None);
     };
-    let start = format!("{start}, but member {newer} has newer writes. To roll back, {roll_back}. To keep the newer writes");
+    let start = format!(
+        "{start}, but member {newer} has newer writes. To roll back, repeat the restore with --rollback on a majority of the members. To \
+         keep the newer writes"
+    );
     match estimate.best {
         Some((_, last)) if last > restored => WaitingNote::new(format!("{start}, run {accept_loss}."), Some(loss)),
         // The voter cannot become the leader, because it has no weight or cannot read those writes.
