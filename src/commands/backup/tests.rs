@@ -1,5 +1,7 @@
 //! Backups and restores of small databases on a real disk.
 
+mod source_tests;
+
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener};
