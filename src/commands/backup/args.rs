@@ -29,7 +29,7 @@ const SERVER_HELP: &str = "Source: the ensemble with these client addresses. Its
 
 const EXAMPLES: &str = "\
 EXAMPLES
-  Nightly, on the host of a running or stopped server:
+  Nightly, on the host of a server:
     paddock backup --config /etc/paddock/zoo.cfg --keep 7 /var/backups/zookeeper
   An ensemble, from any host:
     paddock backup --server zk1:2181,zk2:2181,zk3:2181 /var/backups/zookeeper
@@ -41,13 +41,14 @@ ZooKeeper can start. `paddock restore` restores it.
 
 A standalone server without an AdminServer can only be backed up on its own machine, by --config or --data-dir.
 
-With --config, the backup fails if the ensemble member reports on its client port that it is not in sync with the leader.
+With --config, the backup fails if the ensemble member reports on its client port that it is not in sync with the leader. A stopped
+member may lack acknowledged writes: its backup is written, but deletes no other backup, and the exit code is 3.
 
 Without a source, PADDOCK_SERVER is used for --server, or else PADDOCK_ADMIN_SERVER for --admin-server.
 
 With --server, the TLS options apply to both client and quorum ports. If their TLS settings differ, use --quorum.
 
-Exit codes: 0 done, 1 failed, 2 wrong arguments.";
+Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 written from a stopped member.";
 
 /// Backs up a Paddock or ZooKeeper server or ensemble, running or stopped.
 #[derive(Args, Clone, Debug)]
@@ -73,10 +74,13 @@ pub struct Arguments {
     /// Source: the AdminServer of Paddock or ZooKeeper 3.9, through its `snapshot` command. The first reachable URL is used.
     #[arg(long, value_name = "URL,…", conflicts_with_all = ["data_dir", "quorum"])]
     pub(crate) admin_server: Option<String>,
-    /// After a successful backup, permanently deletes all but the N newest backups in FOLDER. An older backup is kept if it may have
-    /// writes that were lost since, as after a restore or a recovery.
+    /// After a successful backup, permanently deletes all but the N newest backups of the same server or ensemble in FOLDER. An older
+    /// backup is kept if it may have writes that were lost since, as after a restore, a recovery or a wipe.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: Option<u32>,
+    /// Accepts the backup of a stopped ensemble member, although it may lack acknowledged writes: exits with 0, and applies --keep.
+    #[arg(long)]
+    pub(crate) accept_stale: bool,
     #[command(flatten)]
     pub(crate) history: HistoryOption,
     /// Prints the result as JSON.
@@ -144,6 +148,8 @@ pub(crate) struct DataPaths {
     pub(crate) member_count: usize,
     /// Whether the server is a member of an ensemble; `None` without a configuration.
     pub(crate) is_member: Option<bool>,
+    /// The members in the configuration. They are empty for a standalone server, and `None` without a configuration.
+    pub(super) members: Option<config::Members>,
     settings: Option<Box<config::Config>>,
     /// Whether the leader accepts clients (`leaderServes`).
     pub(crate) leader_serves: bool,
@@ -186,7 +192,8 @@ impl DataPaths {
             },
             ..Self::new(&storage.data_dir, Some(&storage.data_log_dir))
         };
-        Ok(Self { settings: Some(Box::new(examined.config)), ..paths })
+        let members = if ensemble.is_member { examined.members } else { config::Members::default() };
+        Ok(Self { members: Some(members), settings: Some(Box::new(examined.config)), ..paths })
     }
 
     pub(crate) fn given(config: Option<&Path>, data_dir: Option<&Path>, data_log_dir: Option<&Path>) -> Result<Option<Self>> {

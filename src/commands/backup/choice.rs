@@ -1,16 +1,19 @@
-//! Chooses the backup that a restore reads. Every newer backup that is passed over causes an error or a note.
+//! Chooses the backup that a restore reads, and never chooses between sources. Every newer backup that is passed over causes an error or a note.
 //!
 //! After a recovery, a backup's log spans the zxids and times of the lost writes without containing them. A backup's range therefore does
 //! not prove that it has the requested state.
 
 use std::path::{Path, PathBuf};
 
+use super::comparison::{Kinship, compare};
 use super::directory::{containing, list, time_in_name};
 use super::lost_writes::{StoredBackup, skips_epochs};
 use super::manifest;
+use super::series::by_source;
 use super::sources::log_copy::around;
 use crate::commands::outcome::{BackupError, Result};
 use crate::history::Moment;
+use crate::history::records::quoted;
 use crate::history::time_search::{ClockStep, TimeCandidate, TxnStamp, require_one};
 use crate::ids::Zxid;
 
@@ -25,7 +28,12 @@ pub(crate) struct BackupChoice {
 
 /// Chooses among the backups in the directory `path`, which may also be one backup.
 pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
-    let (mut backups, mut notes) = candidates(path, moment)?;
+    let (backups, mut notes) = candidates(path, moment)?;
+    let mut sources = by_source(backups);
+    if sources.len() > 1 {
+        return Err(several_sources(path, &sources, moment));
+    }
+    let mut backups = sources.pop().unwrap_or_default();
     let Some((index, zxid)) = best(&backups, moment)? else {
         let ranges = backups.iter().rev().map(|backup| format!("{} has {}", backup.path.display(), backup.manifest.range()));
         return Err(BackupError::new(format!(
@@ -42,12 +50,45 @@ pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
         let evidence = other.loss_evidence(&backups[position + 1..]);
         notes.extend(evidence.map(|evidence| format!("{} is not used, but {}", other.path.display(), evidence.describe())));
     }
+    if may_end_early(&backups[index], zxid, moment) {
+        notes.push(format!(
+            "{} is from a member that was stopped or could not be asked, and may lack writes that were acknowledged before it was taken",
+            backups[index].path.display()
+        ));
+    }
     let source_end = backups[index].manifest.last.max(backups[backups.len() - 1].manifest.last);
     let backup = backups.swap_remove(index);
     let dir = if backup.path == path { containing(path) } else { Some(path) };
     let newest = dir.and_then(|dir| list(dir).ok()?.pop()).filter(|newest| *newest != backup.path);
     notes.extend(newest.map(|newest| format!("the newest backup, {}, is not used", newest.display())));
     Ok(BackupChoice { backup, zxid, source_end, notes })
+}
+
+/// The error for a directory with several sources. It names the backup that would be chosen from each.
+fn several_sources(dir: &Path, sources: &[Vec<StoredBackup>], moment: Moment) -> BackupError {
+    let line = |backups: &Vec<StoredBackup>| {
+        let index = best(backups, moment).ok().flatten().map_or(backups.len() - 1, |(index, _)| index);
+        let StoredBackup { path, manifest } = &backups[index];
+        format!("\n  {}: {}, {}", quoted(&path.to_string_lossy()), manifest.describe_source(), manifest.range())
+    };
+    BackupError::new(format!(
+        "{} has backups of {} sources, and the command does not choose between them. Give the path of one of these backups instead of the \
+         directory, or move the backups of the other sources elsewhere:{}",
+        dir.display(),
+        sources.len(),
+        sources.iter().rev().map(line).collect::<String>()
+    ))
+}
+
+/// Whether `backup`, restored up to `zxid`, may lack writes from before `moment`, because its member may have lagged.
+fn may_end_early(backup: &StoredBackup, zxid: Zxid, moment: Moment) -> bool {
+    backup.manifest.may_lack_writes && zxid == backup.manifest.last && matches!(moment, Moment::End | Moment::Time(_))
+}
+
+/// Whether one of the `earlier` backups has later txns of the same history.
+fn is_outdated(backup: &StoredBackup, earlier: &[StoredBackup]) -> bool {
+    let ahead = earlier.iter().rfind(|other| other.manifest.last > backup.manifest.last);
+    ahead.is_some_and(|ahead| compare(backup, ahead).is_ok_and(|kinship| kinship != Kinship::Diverged))
 }
 
 /// Fails if a wrong clock makes `time_ms` ambiguous. `backups` starts with the chosen backup, which would be restored up to `zxid`, and
@@ -104,6 +145,8 @@ fn best(backups: &[StoredBackup], moment: Moment) -> Result<Option<(usize, Zxid)
     let mut closest = None;
     for (index, backup) in backups.iter().enumerate().rev() {
         match reach(backup, moment) {
+            Ok(Some(BackupReach::Exact(zxid) | BackupReach::Earlier { zxid, .. }))
+                if may_end_early(backup, zxid, moment) && is_outdated(backup, &backups[..index]) => {}
             Ok(Some(BackupReach::Exact(zxid))) => return Ok(Some((index, zxid))),
             Ok(Some(BackupReach::Earlier { written_ms, zxid })) => closest = closest.max(Some((written_ms, zxid, index))),
             Ok(Some(BackupReach::Ambiguous(why))) => return Err(BackupError::Other(why)),

@@ -10,6 +10,7 @@ use rustix::fs::statvfs;
 
 use super::lost_writes::{KEEP_NAME, LossEvidence, StoredBackup};
 use super::manifest::{self, Manifest};
+use super::series::by_source;
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
 use crate::console::identity;
@@ -87,8 +88,13 @@ impl BackupDirectory {
         as_writer(self.is_of_server, work)
     }
 
-    /// Removes all but the newest `count` backups. Never removes `newest`, a renamed or unreadable backup, or a backup that may hold lost
-    /// writes. Returns the removed backups, and notes on the backups that were kept in addition.
+    /// The backups with a readable manifest, oldest first.
+    pub(super) fn readable(&self) -> Result<Vec<StoredBackup>> {
+        Ok(list(&self.path)?.iter().filter_map(|path| StoredBackup::read(path).ok()).collect())
+    }
+
+    /// Removes all but the newest `count` backups of the source of `newest`. Never removes `newest`, a renamed or unreadable backup, or a
+    /// backup that may hold lost writes. Returns the removed backups, and notes on the backups that were kept in addition.
     pub(crate) fn keep(&self, count: Option<u32>, newest: &Path) -> Result<(Vec<PathBuf>, Vec<String>)> {
         let Some(count) = count else { return Ok(Default::default()) };
         let mut notes = Vec::new();
@@ -100,10 +106,19 @@ impl BackupDirectory {
             }
         }
         backups.push(StoredBackup::read(newest)?);
+        // Another source may have a longer retention, so only its own job removes its backups.
+        let backups = by_source(backups).pop().unwrap_or_default();
         let mut old = Vec::new();
         for (index, backup) in backups.iter().enumerate().take(backups.len().saturating_sub(count.max(1) as usize)) {
             let path = &backup.path;
-            let Some(evidence) = backup.loss_evidence(&backups[index + 1..]) else {
+            let evidence = match backup.thorough_loss_evidence(&backups[index + 1..]) {
+                Ok(evidence) => evidence,
+                Err(error) => {
+                    notes.push(format!("{} is not removed, since it cannot be compared with the next backup ({error})", path.display()));
+                    continue;
+                }
+            };
+            let Some(evidence) = evidence else {
                 let neighbours = &backups[index.saturating_sub(1)..=index + 1];
                 match neighbours.iter().zip(&neighbours[1..]).find_map(|(earlier, later)| earlier.order_note(later)) {
                     Some(why) => notes.push(format!("{} is not removed, since {why}. Remove it once you do not need it", path.display())),
@@ -112,7 +127,7 @@ impl BackupDirectory {
                 continue;
             };
             let marker = path.join(KEEP_NAME);
-            if matches!(evidence, LossEvidence::LowerZxids | LossEvidence::OtherTxns) && !marker.exists() {
+            if matches!(evidence, LossEvidence::LowerZxids | LossEvidence::OtherTxns) {
                 let created = guarded::create_new(&marker, 0o666).and_then(|_| RealFileSystem.sync_dir(path));
                 created.map_err(|error| BackupError::io("create", &marker, &error))?;
             }

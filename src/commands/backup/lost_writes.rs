@@ -5,13 +5,15 @@
 
 use std::path::{Path, PathBuf};
 
+use super::comparison::{Kinship, compare, compare_logs};
 use super::manifest::Manifest;
+use crate::commands::outcome::Result;
 use crate::ids::Zxid;
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::{RealFileSystem, read_txn, txn_time_ms};
 use crate::zab::data_loss::suggests_loss;
 
-/// An empty file in a backup. It records that a later backup had lower zxids, because retention eventually removes that evidence.
+/// An empty file in a backup. It records that a later backup had lower zxids or other txns, because retention eventually removes that evidence.
 pub(crate) const KEEP_NAME: &str = "keep";
 
 /// Whether a restore or a recovery may lie between two zxids.
@@ -35,6 +37,8 @@ pub(crate) enum LossEvidence {
     /// The servers have passed the backup's zxids with other txns.
     OtherTxns,
     SkippedEpochs,
+    /// An earlier retention has found lower zxids or other txns.
+    Marked,
 }
 
 impl LossEvidence {
@@ -43,13 +47,14 @@ impl LossEvidence {
         match self {
             Self::Lag | Self::LowerZxids => "has later transactions than the backup that followed it",
             Self::OtherTxns => "has transactions that the backup that followed it lacks",
+            Self::Marked => "has transactions that newer backups lack",
             Self::SkippedEpochs => "is the last backup before a restore or recovery, and may have writes that newer backups lack",
         }
     }
 }
 
 impl StoredBackup {
-    pub(crate) fn read(path: &Path) -> crate::commands::outcome::Result<Self> {
+    pub(crate) fn read(path: &Path) -> Result<Self> {
         Ok(Self { path: path.to_path_buf(), manifest: Manifest::read(path)? })
     }
 
@@ -62,27 +67,51 @@ impl StoredBackup {
         read_txn(&RealFileSystem, &self.log_dir(), zxid).map(|payload| txn_time_ms(&payload))
     }
 
-    /// Compares this backup with the `later` backups, oldest first. Returns `None` if they continue its history, or if there are none.
+    /// Compares this backup with the `later` backups of its source, oldest first, without reading a snapshot. Returns `None` if they seem
+    /// to continue its history, or if there are none.
     pub(crate) fn loss_evidence(&self, later: &[Self]) -> Option<LossEvidence> {
         let own = &self.manifest;
-        let is_marked = self.path.join(KEEP_NAME).exists();
-        if is_marked {
-            return Some(LossEvidence::LowerZxids);
+        if self.path.join(KEEP_NAME).exists() {
+            return Some(LossEvidence::Marked);
         }
-        if later.is_empty() || later.iter().any(|other| other.manifest.has_state_of(own)) {
+        if later.is_empty() || self.is_repeated_in(later) {
             return None;
         }
-        let lags = |other: &Self| {
-            // Timestamps are no evidence if the dates of the two backups show that a clock was wrong.
-            let are_dates_in_order = own.started_ms() <= other.manifest.started_ms();
-            are_dates_in_order && other.manifest.last < own.last && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms))
-        };
-        match later.iter().find(|other| !lags(other)) {
+        let has_diverged = own.sequence.is_some()
+            && later.iter().any(|other| other.manifest.series.as_ref().is_some_and(|series| series.diverges_from == own.sequence));
+        match self.successor(later) {
+            None if has_diverged => Some(LossEvidence::OtherTxns),
             None => Some(LossEvidence::Lag),
             Some(next) if next.manifest.last <= own.last => Some(LossEvidence::LowerZxids),
             Some(next) if skips_epochs(own.last, next.manifest.last) => Some(LossEvidence::SkippedEpochs),
-            Some(next) => next.contradicts(self).then_some(LossEvidence::OtherTxns),
+            Some(next) => (has_diverged || compare_logs(self, next) == Some(Kinship::Diverged)).then_some(LossEvidence::OtherTxns),
         }
+    }
+
+    /// Like [`Self::loss_evidence`], but also compares the snapshots. That is needed before a deletion, because the next backup may come
+    /// from another directory or an earlier release, or may have been compared only with a member that lags.
+    pub(super) fn thorough_loss_evidence(&self, later: &[Self]) -> Result<Option<LossEvidence>> {
+        match (self.loss_evidence(later), self.successor(later)) {
+            (None, Some(next)) if !self.is_repeated_in(later) => {
+                Ok((compare(self, next)? == Kinship::Diverged).then_some(LossEvidence::OtherTxns))
+            }
+            (evidence, _) => Ok(evidence),
+        }
+    }
+
+    fn is_repeated_in(&self, later: &[Self]) -> bool {
+        later.iter().any(|other| other.manifest.has_state_of(&self.manifest))
+    }
+
+    /// The first of the `later` backups that is not merely an older state of the source.
+    fn successor<'a>(&self, later: &'a [Self]) -> Option<&'a Self> {
+        let own = &self.manifest;
+        let is_older_state = |other: &Self| {
+            // Timestamps are no evidence if the dates of the two backups show that a clock was wrong.
+            let are_dates_in_order = own.started_ms() <= other.manifest.started_ms();
+            are_dates_in_order && other.time_of(other.manifest.last).is_some_and(|ms| own.follows(ms))
+        };
+        later.iter().find(|other| other.manifest.last >= own.last || !(other.manifest.may_lack_writes || is_older_state(other)))
     }
 
     /// Explains why it is unknown whether this backup precedes `next`. Backups without sequence numbers are ordered by their dates alone.
@@ -95,12 +124,5 @@ impl StoredBackup {
                 self.path.display()
             )
         })
-    }
-
-    /// Whether this backup has another history than an `earlier` backup with a lower zxid.
-    fn contradicts(&self, earlier: &Self) -> bool {
-        let last = earlier.manifest.last;
-        let spans_last = self.manifest.first < last && last.counter() > 0;
-        spans_last && self.time_of(last).is_none_or(|ours| earlier.time_of(last).is_some_and(|theirs| theirs != ours))
     }
 }

@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use super::Completeness;
 use super::directory::Partial;
+use super::names::SourceNames;
+use super::series::Series;
 use super::state::StateSummary;
 use crate::commands::outcome::{BackupError, Result};
 use crate::console::guarded;
@@ -86,12 +89,23 @@ pub(crate) struct Manifest {
     znodes: u64,
     sessions: u64,
     digest: String,
+    /// The path or the addresses that the command was given.
     pub(crate) source: String,
     pub(crate) started: String,
     finished: String,
     /// Orders the backups of a directory (`BackupDirectory::next_sequence`). Versions up to 0.7.0 write none.
     #[serde(default)]
     pub(crate) sequence: Option<i64>,
+    /// Versions up to 0.9.0 neither write nor read this field and the next three.
+    #[serde(default)]
+    pub(super) origin: Option<SourceNames>,
+    #[serde(default)]
+    pub(super) series: Option<Series>,
+    /// Whether the source is a member that was not confirmed to be in sync with a leader.
+    #[serde(default)]
+    pub(super) may_lack_writes: bool,
+    #[serde(default)]
+    is_fuzzy: Option<bool>,
     files: Vec<Entry>,
 }
 
@@ -115,8 +129,26 @@ impl Manifest {
             started: times::utc(started_ms),
             finished: times::utc(finished_ms),
             sequence: Some(sequence),
+            origin: None,
+            series: None,
+            may_lack_writes: false,
+            is_fuzzy: None,
             files: entries(partial.path())?,
         })
+    }
+
+    pub(super) fn set_completeness(&mut self, completeness: Completeness) {
+        self.may_lack_writes = matches!(completeness, Completeness::Unverified | Completeness::Stopped);
+        self.is_fuzzy = Some(completeness == Completeness::Fuzzy);
+    }
+
+    /// Whether the snapshot may include its last txns only in part. For versions up to 0.9.0, only the text of the source shows that.
+    pub(super) fn is_fuzzy(&self) -> bool {
+        self.is_fuzzy.unwrap_or_else(|| self.source.starts_with("AdminServer "))
+    }
+
+    pub(crate) fn describe_source(&self) -> String {
+        self.origin.as_ref().map_or_else(|| self.source.clone(), SourceNames::to_string)
     }
 
     /// Reads the manifest of a backup, and checks that it is one that this version can restore.

@@ -1,28 +1,35 @@
 //! `paddock backup`: verified copies of the data of one server or ensemble, Paddock's or ZooKeeper's.
 //!
 //! One of the `sources` gives the state at one zxid. `state` writes it as a snapshot of exactly that zxid, reads
-//! the result back as a start of the server would, and compares. `folder` gives the backup its name when everything is durable, and
+//! the result back as a start of the server would, and compares. `directory` gives the backup its name when everything is durable, and
 //! `manifest` lists its files with their checksums. `log_copy` adds an older snapshot and the log since then, so that `restore` can also
-//! go back to any transaction in between. `replay` rebuilds such a state in bounded memory.
+//! go back to any transaction in between. `replay` rebuilds such a state in bounded memory. `series` sorts the backups of a directory by
+//! their source, from their `names` and a `comparison` of their data.
 
 pub(super) mod args;
 pub(super) mod choice;
+mod comparison;
 pub(super) mod directory;
 pub(super) mod large_snapshot;
 pub(super) mod lost_writes;
 pub(super) mod manifest;
+mod names;
 pub(super) mod replay;
+mod series;
 pub(super) mod sources;
 pub(super) mod state;
 #[cfg(test)]
 pub(super) mod tests;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 pub(crate) use args::Arguments;
 use args::BackupSource;
 use directory::{BackupDirectory, Partial};
+use lost_writes::StoredBackup;
 use manifest::{Manifest, SavedEpochs};
+use names::SourceNames;
 use rustix::fs::Mode;
 use state::{LoadedState, StateSummary};
 
@@ -31,30 +38,50 @@ use crate::commands::outcome::{BackupError, BackupReport, Result, finish};
 use crate::console;
 use crate::times::now_ms;
 
+/// The exit status if a backup was written from a stopped member.
+const STOPPED_MEMBER: u8 = 3;
+
+/// Whether a state has every write that was acknowledged before the backup began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Completeness {
+    Complete,
+    /// The state has them, but may include later txns only in part.
+    Fuzzy,
+    /// The source is a member that could not be asked.
+    Unverified,
+    /// The source is a member that is stopped or does not answer.
+    Stopped,
+}
+
 /// The data read from a backup source.
 pub(crate) struct SourceDetails {
     /// The state at one zxid.
     state: LoadedState,
     /// The epochs of the source; none for a standalone server.
     epochs: SavedEpochs,
+    names: SourceNames,
+    completeness: Completeness,
     /// What the operator must know about the result.
     notes: Vec<String>,
 }
 
-/// Makes a backup and prints where it is. Exit codes: 0 done, 1 failed, 2 wrong arguments.
+/// Makes a backup and prints where it is. Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 written from a stopped member.
 pub fn run(arguments: &Arguments) -> ExitCode {
     // Znode data often contains secrets, so only the owner may read the backup.
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    finish(back_up(arguments), arguments.json)
+    match take(arguments) {
+        Ok((report, status)) => report.print(arguments.json, status),
+        Err(error) => finish(Err(error), arguments.json),
+    }
 }
 
-fn has_pending_loss(snap_dir: &std::path::Path, last: crate::ids::Zxid) -> bool {
+fn has_pending_loss(snap_dir: &Path, last: crate::ids::Zxid) -> bool {
     use crate::storage::{RealFileSystem, loss_record};
     let record = loss_record::read(&RealFileSystem, snap_dir).ok().flatten();
     record.is_some_and(|record| record == loss_record::UNKNOWN_END || crate::zab::data_loss::applies(record, last))
 }
 
-fn back_up(arguments: &Arguments) -> Result<BackupReport> {
+fn take(arguments: &Arguments) -> Result<(BackupReport, ExitCode)> {
     let source = arguments.source()?;
     let started_ms = now_ms();
     let dir = BackupDirectory::open(&arguments.dir)?;
@@ -87,21 +114,60 @@ fn back_up(arguments: &Arguments) -> Result<BackupReport> {
     } else if arguments.history.is_requested() {
         origin.notes.push("the backup has no history (transaction log): --history needs --config or --data-dir as the source".to_owned());
     }
-    let (path, manifest) = dir.write(|| {
+    let mut manifest = dir.write(|| {
         partial.add_exact()?;
         origin.epochs.store(&options.snap_dir, summary.last)?;
         console::status("verifying the backup");
         summary = verify(&partial, &summary)?;
-        let manifest = Manifest::new(&partial, source.to_string(), (started_ms, now_ms()), sequence, first, &summary)?;
-        Result::Ok((partial.finish(&manifest, started_ms)?, manifest))
+        Manifest::new(&partial, source.to_string(), (started_ms, now_ms()), sequence, first, &summary)
     })?;
-    let (removed, kept) = console::identity::as_caller(|| dir.keep(arguments.keep, &path))?;
+    manifest.set_completeness(origin.completeness);
+    console::status("comparing with the earlier backups");
+    let is_stopped = origin.completeness == Completeness::Stopped;
+    let new = StoredBackup { path: partial.path().to_owned(), manifest };
+    let (manifest, note) = console::identity::as_caller(|| identify(new, origin.names, is_stopped, &dir))?;
+    origin.notes.extend(note);
+    let path = dir.write(|| partial.finish(&manifest, started_ms))?;
+    let is_rejected = is_stopped && !arguments.accept_stale;
+    origin.notes.extend(is_rejected.then(|| stopped_member_note(&path)));
+    let (removed, kept) = console::identity::as_caller(|| dir.keep(arguments.keep.filter(|_| !is_rejected), &path))?;
     origin.notes.extend(kept);
     let mut text = format!("{}: {}\n", path.display(), manifest.describe());
     text.extend(removed.iter().map(|path| format!("{}: removed, an older backup\n", path.display())));
     let mut json = manifest.to_json();
     json["path"] = path.display().to_string().into();
-    Ok(BackupReport { text, json, notes: origin.notes })
+    let status = if is_rejected { ExitCode::from(STOPPED_MEMBER) } else { ExitCode::SUCCESS };
+    Ok((BackupReport { text, json, notes: origin.notes }, status))
+}
+
+fn stopped_member_note(backup: &Path) -> String {
+    format!(
+        "{} may lack acknowledged writes, so no other backup was deleted, and the exit status is {STOPPED_MEMBER}. Back up a running \
+         member instead. If this member is known to have all writes, as the leader that stopped last does, add --accept-stale",
+        backup.display()
+    )
+}
+
+/// Completes the manifest of a `new` backup with its source. Also returns a note if that source is new to a directory with other backups.
+fn identify(new: StoredBackup, names: SourceNames, is_stopped: bool, dir: &BackupDirectory) -> Result<(Manifest, Option<String>)> {
+    let mut backups = dir.readable()?;
+    let series = series::join(&new, &names, is_stopped, &backups);
+    let mut manifest = new.manifest;
+    manifest.series = Some(series);
+    manifest.origin = Some(names);
+    backups.push(StoredBackup { path: new.path, manifest: manifest.clone() });
+    let note = match &series::by_source(backups)[..] {
+        [.., other, own] if own.len() == 1 => other.last().map(|other| {
+            format!(
+                "this is the first backup of {} in a directory that has backups of {}. --keep counts each source separately, and \
+                 `paddock restore` needs the path of one backup while the directory has several sources",
+                manifest.describe_source(),
+                other.manifest.describe_source()
+            )
+        }),
+        _ => None,
+    };
+    Ok((manifest, note))
 }
 
 /// Reads the backup as a start of the server would, and compares it with the state that was written.

@@ -4,9 +4,11 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::names::members_in;
 use super::replay::Workspace;
 use super::replay::scratch::ScratchDirectory;
 use crate::commands::outcome::BackupError;
+use crate::config::Members;
 use crate::console::identity::as_caller;
 use crate::database::{self, DatabaseSettings, Extent, RestoredDatabase};
 use crate::ids::{SessionId, Zxid};
@@ -17,6 +19,7 @@ use crate::storage::{
 };
 use crate::tree::data_tree::DataTree;
 use crate::tree::digest::DIGEST_VERSION;
+use crate::tree::path::CONFIG;
 use crate::tree::snapshot_walk::Walked;
 
 /// Bytes of znodes written at once.
@@ -126,6 +129,12 @@ impl LoadedState {
     pub(crate) fn summary(&self) -> StateSummary {
         let Self { tree, sessions, .. } = self;
         StateSummary { last: tree.last_zxid(), znodes: tree.node_count(), sessions: sessions.len(), digest: tree.digest() }
+    }
+
+    /// The members in `/zookeeper/config`.
+    pub(super) fn members(&self) -> Members {
+        let text = self.tree.get(CONFIG).and_then(|znode| znode.data().map(|data| String::from_utf8_lossy(&data).into_owned()));
+        members_in(&text.unwrap_or_default())
     }
 
     pub(crate) fn is_on_disk(&self) -> bool {

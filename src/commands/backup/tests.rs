@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::args::{Arguments, DataPaths};
-use super::back_up;
 use super::sources::in_step::{self, Currency};
 use super::state::{self, LOG_OPTIONS};
 use crate::client::admin_server::Address;
@@ -33,6 +32,10 @@ fn create(zxid: i64, data: &[u8]) -> Vec<u8> {
     let body = Body::Create(CreateTxn { path, data: Some(data.into()), acl: Some(vec![anyone]), ephemeral: false, parent_c_version: -1 });
     let time = times::parse("2026-01-01T00:00:00Z").expect("a time") - 999 + ((zxid >> 32) + (zxid & 0xffff_ffff)) * 1000;
     txn::encode(&TxnHeader { client_id: 1, cxid: 1, zxid, time, type_: OpCode::CREATE.0 }, &body, None)
+}
+
+fn back_up(arguments: &Arguments) -> Result<BackupReport> {
+    super::take(arguments).map(|(report, _)| report)
 }
 
 struct Place {
@@ -78,6 +81,7 @@ impl Place {
             quorum: None,
             admin_server: None,
             keep,
+            accept_stale: false,
             history: Default::default(),
             connect: Default::default(),
             json: false,

@@ -9,19 +9,26 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::client::admin_server::{Address, Exchange};
-use crate::commands::backup::SourceDetails;
 use crate::commands::backup::directory::Partial;
 use crate::commands::backup::manifest::SavedEpochs;
+use crate::commands::backup::names::SourceNames;
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::LoadedState;
+use crate::commands::backup::{Completeness, SourceDetails};
 use crate::commands::locate::{AdminFailure, explain};
 use crate::commands::outcome::{BackupError, Result};
+use crate::config::Members;
 use crate::history::parse_zxid;
 use crate::ids::Zxid;
+use crate::storage::directory::VERSION_DIR;
 
 /// The server writes its snapshot before it sends the first byte.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
+/// The read timeout for a report.
+const REPORT_SILENCE_MAX: Duration = Duration::from_secs(15);
 /// The number of attempts to get a snapshot without concurrent writes.
 const ATTEMPTS: u32 = 5;
 /// The pause between attempts. ZooKeeper rejects a snapshot request within 0.3 s of the previous one.
@@ -55,7 +62,9 @@ pub(crate) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetail
                 }
                 if (last == begun && !differs) || attempt == ATTEMPTS {
                     let notes = if last == begun { Vec::new() } else { vec![note(begun, last)] };
-                    return Ok(SourceDetails { state, epochs: SavedEpochs::default(), notes });
+                    let completeness = if last == begun { Completeness::Complete } else { Completeness::Fuzzy };
+                    let names = names(address, &state);
+                    return Ok(SourceDetails { state, epochs: SavedEpochs::default(), names, completeness, notes });
                 }
             }
             Err(DownloadError::TooSoon(_)) if attempt < ATTEMPTS => {}
@@ -64,6 +73,24 @@ pub(crate) fn fetch(address: &Address, partial: &Partial) -> Result<SourceDetail
         attempt += 1;
         thread::sleep(PAUSE);
     }
+}
+
+/// Asks the server for its host and directory, because a URL may lead to another server each time. The URL is used instead if a proxy
+/// passes only the `snapshot` command.
+fn names(address: &Address, state: &LoadedState) -> SourceNames {
+    let report = |command| {
+        let (_, body) = Exchange::open(address, "GET", command, REPORT_SILENCE_MAX).and_then(Exchange::finish).ok()?;
+        serde_json::from_slice::<Value>(&body).ok()
+    };
+    let configuration = report("configuration").unwrap_or_default();
+    let environment = report("environment").unwrap_or_default();
+    // A standalone ZooKeeper server keeps listing the members of an ensemble whose data it has taken over.
+    let members = if configuration["server_id"] == 0 { Members::default() } else { state.members() };
+    let Some((host, snap_dir)) = environment["host.name"].as_str().zip(configuration["data_dir"].as_str()) else {
+        return SourceNames::new(&members, address.to_string(), None);
+    };
+    let data_dir = snap_dir.strip_suffix(VERSION_DIR).and_then(|dir| dir.strip_suffix('/')).unwrap_or(snap_dir);
+    SourceNames::new(&members, host.to_owned(), Some(data_dir.to_owned()))
 }
 
 fn note(begun: Zxid, ended: Zxid) -> String {

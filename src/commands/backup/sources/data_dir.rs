@@ -8,12 +8,15 @@ use std::thread;
 use std::time::Duration;
 
 use super::in_step::{self, Access, Currency};
-use crate::commands::backup::SourceDetails;
 use crate::commands::backup::args::DataPaths;
+use crate::commands::backup::lost_writes::skips_epochs;
 use crate::commands::backup::manifest::SavedEpochs;
+use crate::commands::backup::names::SourceNames;
 use crate::commands::backup::state::{self, LoadedState};
+use crate::commands::backup::{Completeness, SourceDetails};
 use crate::commands::outcome::{BackupError, Result};
-use crate::ids::Zxid;
+use crate::config::Members;
+use crate::ids::{Epoch, Zxid};
 use crate::storage::directory::{check_log_dir, require_latest_log};
 use crate::storage::{FileSystem, LOCK_NAME, RealFileSystem, StorageError, list_logs, list_snapshots};
 
@@ -32,20 +35,39 @@ pub(crate) fn read(directories: &DataPaths, access: &Access) -> Result<SourceDet
     if last == Zxid::ZERO && list_snapshots(&RealFileSystem, &options.snap_dir)?.is_empty() {
         return Err(BackupError::new(format!("{} holds no data: no snapshot or transaction was found", options.snap_dir.display())));
     }
+    let completeness = match currency {
+        Currency::Reaches(_) => Completeness::Complete,
+        // No write is acknowledged without a sole member.
+        Currency::Stopped(_) if directories.member_count > 1 => Completeness::Stopped,
+        Currency::Unknown(_) | Currency::Stopped(_) => Completeness::Unverified,
+    };
     let notes = match currency {
         Currency::Reaches(Zxid::ZERO) => Vec::from_iter(missing_log_note(directories)?),
         Currency::Reaches(_) => Vec::new(),
-        Currency::Unknown(_) if last == Zxid::ZERO => {
+        Currency::Unknown(_) | Currency::Stopped(_) if last == Zxid::ZERO => {
             return Err(BackupError::new("this member has no transaction: it is new, or has lost its data. Back up another member"));
         }
-        Currency::Unknown(why) => vec![format!(
+        Currency::Unknown(why) | Currency::Stopped(why) => vec![format!(
             "the backup contains this member's data, up to transaction {last}. Whether the ensemble has acknowledged later ones \
              is not known: {why}"
         )],
     };
     // Read the epochs after the log: a server stores an epoch before logging its first txn, and ZooKeeper checks this at startup.
     let epochs = SavedEpochs::read(&options.snap_dir)?;
-    Ok(SourceDetails { state, epochs, notes })
+    let names = SourceNames::local(&members(directories, &state, &epochs)?, &directories.data_dir);
+    Ok(SourceDetails { state, epochs, names, completeness, notes })
+}
+
+/// The members in the configuration, or else in the data. A server writes them into its tree without a txn, so a snapshot from before a
+/// restore still lists the members that the restored backup came from.
+fn members(directories: &DataPaths, state: &LoadedState, epochs: &SavedEpochs) -> Result<Members> {
+    if let Some(members) = &directories.members {
+        return Ok(members.clone());
+    }
+    let accepted = Epoch(epochs.accepted.unwrap_or(0)).zxid();
+    let snapshots = list_snapshots(&RealFileSystem, &directories.options().snap_dir)?;
+    let is_outdated = snapshots.first().is_some_and(|newest| skips_epochs(newest.zxid, accepted));
+    Ok(if directories.is_of_member() && !is_outdated { state.members() } else { Members::default() })
 }
 
 /// Loads the state, retrying until it reaches `needed`. A member can apply a committed txn before writing it to its own log.

@@ -15,7 +15,8 @@ use crate::commands::backup::args::DataPaths;
 use crate::commands::outcome::{BackupError, Result};
 use crate::ids::Zxid;
 use crate::server::is_without_leader;
-use crate::storage::directory::{WAITING_NAME, waiting_line};
+use crate::storage::directory::{WAITING_NAME, is_in_use, waiting_line};
+use crate::storage::{LOCK_NAME, RealFileSystem};
 
 /// Time that a member gets to finish an election.
 const ELECTION_WAIT: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
@@ -29,6 +30,8 @@ pub(crate) enum Currency {
     Reaches(Zxid),
     /// The source may lack acknowledged writes. The text explains why this could not be checked.
     Unknown(String),
+    /// The source may lack acknowledged writes, and is stopped or does not answer. The text says which address was tried.
+    Stopped(String),
 }
 
 /// How to connect to a member's client port, or the reason why that is impossible.
@@ -60,6 +63,9 @@ fn check_once(source: &DataPaths, access: &Access) -> std::result::Result<Curren
     };
     let (host, transport) = match access {
         Ok(access) => access,
+        Err(why) if source.config_file.is_some() && has_stopped(source) => {
+            return by_files(Ok(Currency::Stopped(format!("it is stopped, and {why}"))));
+        }
         Err(why) => return by_files(Ok(Currency::Unknown(why.clone()))),
     };
     let without_service = || match words::ask_host_with_cause(host, transport, "srvr") {
@@ -71,7 +77,8 @@ fn check_once(source: &DataPaths, access: &Access) -> std::result::Result<Curren
         (Answer::None(why), cause) if cause.is_some_and(ConnectionCause::is_tls_refusal) => {
             Some(Ok(Currency::Unknown(format!("{host} requires the TLS options of a client, such as --tls-cert: {why}"))))
         }
-        (Answer::None(why), _) => Some(Ok(Currency::Unknown(format!("it is stopped, or {host} does not answer: {why}")))),
+        (Answer::None(why), Some(_)) => Some(Ok(Currency::Unknown(format!("{host} accepts connections, but cannot be asked: {why}")))),
+        (Answer::None(why), None) => Some(Ok(Currency::Stopped(format!("it is stopped, or {host} does not answer: {why}")))),
         (Answer::Text(_) | Answer::NotAllowed, _) => None,
     };
     if let Some(found) = without_service() {
@@ -92,6 +99,11 @@ fn check_once(source: &DataPaths, access: &Access) -> std::result::Result<Curren
             )))
         })),
     }
+}
+
+/// Whether a Paddock server has used the data directory, and no longer locks it. ZooKeeper has no lock file.
+fn has_stopped(source: &DataPaths) -> bool {
+    source.options().snap_dir.join(LOCK_NAME).exists() && is_in_use(&RealFileSystem, &source.data_dir).is_ok_and(|is_in_use| !is_in_use)
 }
 
 /// Reads the mode from a response to `srvr`, whose format is ZooKeeper's.

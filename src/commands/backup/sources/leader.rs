@@ -29,15 +29,17 @@ use crate::client::cause::ConnectionCause;
 use crate::client::servers::Host;
 use crate::client::session::{Session, SessionError};
 use crate::client::socket::Socket;
+use crate::client::target::is_loopback;
 use crate::client::transport::Transport;
-use crate::commands::backup::SourceDetails;
 use crate::commands::backup::directory::Partial;
 use crate::commands::backup::manifest::SavedEpochs;
+use crate::commands::backup::names::{SourceNames, members_in, this_host};
 use crate::commands::backup::replay::Workspace;
 use crate::commands::backup::state::{self, LOG_OPTIONS};
+use crate::commands::backup::{Completeness, SourceDetails};
 use crate::commands::locate::ON_THE_HOST;
 use crate::commands::outcome::{BackupError, Result};
-use crate::config::{Members, Role};
+use crate::config::Role;
 use crate::console;
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::{Compression, RealFileSystem, RecoveryOptions, SnapshotReceiver, TxnLog};
@@ -82,7 +84,7 @@ impl fmt::Display for LeaderSearch {
 pub(crate) fn receive(ensemble: &LeaderSearch, transport: &Transport, to_leader: &Transport, partial: &Partial) -> Result<SourceDetails> {
     let workspace = Workspace::bounded(Some(partial.path()))?;
     let mut attempt = 1;
-    let epoch = loop {
+    let (epoch, leader) = loop {
         let received = quorum_addresses(ensemble, transport).and_then(|hosts| receive_once(&hosts, to_leader, partial));
         match received {
             Err(BackupError::Unavailable(_)) if attempt < ATTEMPTS => {
@@ -94,7 +96,13 @@ pub(crate) fn receive(ensemble: &LeaderSearch, transport: &Transport, to_leader:
     };
     let state = state::replay(&partial.received(), None, &workspace)?;
     let epochs = SavedEpochs { accepted: Some(epoch.0), current: Some(epoch.0) };
-    Ok(SourceDetails { state, epochs, notes: Vec::new() })
+    let host = if is_loopback(&leader.name) { this_host() } else { leader.name.clone() };
+    let mut names = SourceNames::new(&state.members(), host, None);
+    // ZooKeeper 3.4 does not list its members.
+    if names.members.is_empty() {
+        names.members.push(leader.to_string());
+    }
+    Ok(SourceDetails { state, epochs, names, completeness: Completeness::Complete, notes: Vec::new() })
 }
 
 fn quorum_addresses(ensemble: &LeaderSearch, transport: &Transport) -> Result<Vec<Host>> {
@@ -121,18 +129,14 @@ fn quorum_addresses(ensemble: &LeaderSearch, transport: &Transport) -> Result<Ve
 
 /// The quorum addresses of the participants in the text of a configuration. The address 0.0.0.0 stands for the server that was asked.
 fn voters(text: &str, asked: Option<&str>) -> Vec<Host> {
-    let mut members = Members::default();
-    for (key, value) in text.lines().filter_map(|line| line.split_once('=')).filter(|(key, _)| Members::owns(key)) {
-        // Skip a line that cannot be parsed, such as one from a later release. The leader may be among the other servers.
-        let _ = members.add(key, value.trim(), true);
-    }
+    let members = members_in(text);
     let addresses = members.servers.values().filter(|member| member.role == Role::Participant).flat_map(|member| &member.addresses);
     let host = |name: &String| if matches!(&**name, "0.0.0.0" | "::") { asked.unwrap_or(name).to_owned() } else { name.clone() };
     addresses.map(|address| Host { name: host(&address.host), port: address.quorum_port }).collect()
 }
 
-/// Downloads the leader's state into `partial.received()`, and returns the leader's epoch.
-fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Result<Epoch> {
+/// Downloads the leader's state into `partial.received()`, and returns the leader's epoch and address.
+fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Result<(Epoch, Host)> {
     let mut silent = Vec::new();
     let mut leader: Option<(Epoch, LeaderConnection)> = None;
     // A partitioned server may still act as leader, so choose the leader with the highest epoch.
@@ -153,12 +157,12 @@ fn receive_once(hosts: &[Host], transport: &Transport, partial: &Partial) -> Res
              credentials of a server: use --admin-server, or {ON_THE_HOST}"
         )));
     };
-    link.synchronize(&partial.received())
+    Ok((link.synchronize(&partial.received())?, link.host))
 }
 
 /// A connection to the leader.
 struct LeaderConnection {
-    name: String,
+    host: Host,
     socket: Socket,
     /// The receive buffer. The bytes before `start` have been consumed.
     input: Vec<u8>,
@@ -169,7 +173,7 @@ impl LeaderConnection {
     /// Connects and introduces itself as an observer. Returns the epoch of the leader too.
     fn open(host: &Host, transport: &Transport) -> io::Result<(Epoch, Self)> {
         let socket = Socket::open(host, transport, Instant::now() + CONNECT_TIMEOUT)?;
-        let mut link = Self { name: host.to_string(), socket, input: Vec::new(), start: 0 };
+        let mut link = Self { host: host.clone(), socket, input: Vec::new(), start: 0 };
         if let Some(client) = transport.sasl() {
             link.log_in(client, &host.name)?;
         }
@@ -242,7 +246,7 @@ impl LeaderConnection {
     }
 
     fn synchronize(&mut self, options: &RecoveryOptions) -> Result<Epoch> {
-        let name = self.name.clone();
+        let name = self.host.to_string();
         let lost = |error: io::Error| BackupError::Unavailable(format!("the leader {name} sent no complete backup: {error}"));
         let zxid = match self.packet().map_err(lost)? {
             Packet::Snap { zxid } => zxid,
@@ -276,7 +280,7 @@ impl LeaderConnection {
             self.start += received.consumed;
             bytes += received.consumed as u64;
             if bytes / STATUS_BYTES != (bytes - received.consumed as u64) / STATUS_BYTES {
-                console::status(format_args!("received {} MB from {}", bytes / 1_000_000, self.name));
+                console::status(format_args!("received {} MB from {}", bytes / 1_000_000, self.host));
             }
             if received.is_complete {
                 break;
