@@ -674,7 +674,7 @@ fn the_writes_that_a_recovery_has_lost_are_kept_and_can_be_restored() {
     let report = place.restore(&backups, "end", None, None).expect("restored");
     assert!(report.notes.concat().contains(&format!("{} is not used", kept.display())), "{:?}", report.notes);
     let report = place.restore(&backups, "zxid", Some("5"), None).expect("restored");
-    assert!(report.json["time"] == "2026-01-01T00:00:05Z" && report.text.contains("a backup of data directory"), "{}", report.text);
+    assert!(report.json["time"] == "2026-01-01T00:00:05Z" && report.text.contains("a backup of the server in"), "{}", report.text);
     assert!(report.notes.concat().contains("the newest backup"));
     place.restore(&backups, "time", None, Some("2026-01-01T00:00:04Z")).expect("restored");
     assert_eq!((place.last("zxid"), place.last("time")), (5, 4));

@@ -130,7 +130,7 @@ fn from_backups(source: &Path, limit: Moment, workspace: &Workspace) -> Result<R
     let state = read(&backup, manifest, zxid, workspace)?;
     let epochs = SavedEpochs::read(&options(&backup).snap_dir)?;
     let of_backup = manifest.last.epoch().max(Epoch(epochs.accepted.max(epochs.current).unwrap_or(0)));
-    let description = format!("a backup of {}, taken at {}", manifest.source, manifest.started);
+    let description = format!("a backup of {}, taken at {}", manifest.describe_source(), manifest.started);
     // Prefer the txn's time, because a recent backup of a stopped server has an old state.
     let time_ms = stored.time_of(state.summary().last).or(times::parse(&manifest.started).filter(|_| zxid == manifest.last));
     let umask = umask_for_copy(&backup.join(manifest::NAME)) | umask_for_copy(&stored.log_dir());
