@@ -139,8 +139,9 @@ class Site:
         assert not self.holder.retry(self.holder.exists, path)
         self.discarded.append((path, keeper))
 
-    def back_up(self):
-        return json.loads(run_paddock("backup", "--config", self.members[0].config_path, "--json", self.folder / "backups").stdout)
+    def back_up(self, *options):
+        source = ("--config", self.members[0].config_path)
+        return json.loads(run_paddock("backup", *source, "--json", *options, self.folder / "backups").stdout)
 
     def restore(self, backup, *options, members=None):
         for member in members or self.members:
@@ -171,7 +172,7 @@ def move_with_a_backup(site):
     site.members.sort(key=lambda member: "Mode: leader" not in status(member))
     kill(*site.members[1:])
     site.members[0].stop()
-    site.restore(site.back_up(), "--keep-sessions")
+    site.restore(site.back_up("--accept-stale"), "--keep-sessions")
     site.expect_lock_kept()
 
 

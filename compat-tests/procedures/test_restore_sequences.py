@@ -275,7 +275,7 @@ def test_one_restored_member_wins_against_empty_members_once_all_run(site, is_la
 def test_members_restored_with_their_sessions_vote_like_intact_members(site):
     # The backup of a running member may lack the end of the command's own session, and `--keep-sessions` would then be refused.
     site.kill(site.members)
-    backup = site.back_up(machine=site.members[0])
+    backup = site.back_up("--accept-stale", machine=site.members[0])
     site.restore(site.members[:1], backup._replace(options=("--keep-sessions",)))
     site.start(site.members[:2])
     site.expect(site.state, keeps_sessions=True)

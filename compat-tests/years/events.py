@@ -93,7 +93,7 @@ def roll_over(month):
 def skip_zxids(deployment, server):
     """Gives a stopped server a snapshot of its current data with a later zxid. Returns the last zxid of that epoch."""
     copies = deployment.folder / "copies"
-    deployment.run("backup", "--config", server.config_path, "--history", "0", copies)
+    deployment.run("backup", "--config", server.config_path, "--history", "0", "--accept-stale", copies)
     (backup,) = copies.glob("backup-*")
     snapshot = ledger.newest_snapshot(backup)
     last_zxid = int((server.data_dir / "version-2/currentEpoch").read_text()) << 32 | COUNTER_MAX
