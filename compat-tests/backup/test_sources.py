@@ -137,7 +137,9 @@ def test_a_standalone_server_stays_one_source_under_other_host_names_and_as_an_e
     members.start()
     with members.client(2) as client:
         sync(client)
-    assert {back_up(directory, "--server", server.address, "--keep", 1)} == backups(directory)
+    # ZooKeeper keeps the standalone server's empty /zookeeper/config, so --server would find no quorum address.
+    quorum = ",".join(f"{HOST}:{port}" for port, _ in members.ports.values())
+    assert {back_up(directory, "--quorum", quorum, "--keep", 1)} == backups(directory)
 
 
 def test_this_version_and_the_last_release_share_a_directory(tmp_path, server):
