@@ -217,7 +217,7 @@ def test_restores_reuse_no_epoch(tmp_path):
 
     try:
         run_once()
-        paddock("backup", tmp_path / "backups", "--config", members.servers[1].config_path)
+        paddock("backup", tmp_path / "backups", "--config", members.servers[1].config_path, "--accept-stale")
         run_once()
         for _ in range(2):
             for server in members.servers.values():
