@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use paddock_console::size;
 
+use super::names::log_name;
 use crate::ids::{Epoch, Zxid};
 
 /// The advice for resynchronizing an ensemble member from the leader. The epoch files must be kept: a server that has epochs but no data
@@ -45,7 +46,9 @@ pub enum StorageError {
     /// There is a gap in the log's sequence of zxids.
     #[error(
         "transactions are missing: {path} has {found} at offset {offset}, but the one before it is {last}. A log file was lost, \
-         or a snapshot. Restore it from a backup; or, if this server is one of an ensemble whose other members are healthy, {}",
+         usually {}, or a snapshot. Put it back, or restore it from a backup; or, if this server is one of an ensemble whose other \
+         members are healthy, {}",
+        log_name(last.next()),
         FETCH
     )]
     LogHole {
@@ -86,6 +89,20 @@ pub enum StorageError {
         log: PathBuf,
         /// The byte offset up to which the file `log` was durable.
         offset: u64,
+        /// The last transaction found.
+        reached: Zxid,
+        /// The last transaction that was durable.
+        needed: Zxid,
+    },
+    /// A server without other voters lacks a log file with acknowledged transactions.
+    #[error(
+        "transactions are missing: the log file {log} is missing or incomplete. Writes were acknowledged up to transaction {needed}, \
+         but the remaining files lead only to {reached}. Put the file back, and start the server again. If the file is lost, restore a \
+         backup, or accept the loss with `paddock repair`"
+    )]
+    LogFileMissing {
+        /// The log file.
+        log: PathBuf,
         /// The last transaction found.
         reached: Zxid,
         /// The last transaction that was durable.
@@ -434,6 +451,7 @@ impl StorageError {
             | Self::LogHole { .. }
             | Self::LogUnreadable { .. }
             | Self::LogMissing { .. }
+            | Self::LogFileMissing { .. }
             | Self::LogDirectoryEmpty { .. }
             | Self::TxnRejected { .. }
             | Self::HistoryLost { .. }

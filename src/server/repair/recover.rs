@@ -1,8 +1,9 @@
 //! Loads the data at startup, and chooses the repair if the data is corrupt.
 //!
 //! Lossless repairs are tried first: an older snapshot with its log, or a rebuilt disk store. If they fail, a sole voter continues with the
-//! txns before the corruption, provided that none follow it. Any other server starts with an empty tree and does not vote. Its files must
-//! stay untouched until a leader's snapshot replaces them, because the ensemble needs their readable part if no other voter has newer data.
+//! txns before the corruption, provided that none follow it and no log file is missing. Any other server starts with an empty tree and does
+//! not vote. Its files must stay untouched until a leader's snapshot replaces them, because the ensemble needs their readable part if no
+//! other voter has newer data.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,7 +17,8 @@ use crate::server::ensemble::join::{self, Emptiness};
 use crate::server::{disk_store, settings};
 use crate::storage::salvage::Survey;
 use crate::storage::{
-    Directories, FileSystem, RealFileSystem, StorageError, directory, divergence, epoch_file, kept_files, loss_record, restored_epoch,
+    Directories, FileSystem, RealFileSystem, StorageError, directory, divergence, epoch_file, kept_files, loss_record, missing_log,
+    restored_epoch,
 };
 use crate::zab::{self, ReadableCopy, StartFindings};
 
@@ -90,14 +92,25 @@ pub(in crate::server) fn recover(data: &Data, settings: &Config, started: Instan
 
 /// Logs the repair command for corruption that prevents startup, and returns the error.
 fn refusal(corruption: StorageError, repairs: &Repairs) -> StorageError {
-    tracing::error!("acknowledged writes may follow the corrupt data: `{}` shows what can be saved", repairs.command());
+    let command = repairs.command();
+    match corruption {
+        StorageError::LogFileMissing { .. } => tracing::error!("a log file is missing: put it back, or accept the loss with `{command}`"),
+        _ => tracing::error!("acknowledged writes may follow the corrupt data: `{command}` shows what can be saved"),
+    }
     corruption
 }
 
 /// Whether a server with corrupt data may start without voting and wait for the leader's data, instead of exiting.
 fn may_wait(settings: &Config) -> bool {
-    let has_accepted_loss = settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists();
-    has_accepted_loss || (is_on(settings) && !join::is_only_voter(settings))
+    has_accepted_loss(settings) || (is_on(settings) && has_other_voters(settings))
+}
+
+fn has_accepted_loss(settings: &Config) -> bool {
+    settings.ensemble.is_member && settings.storage.data_dir.join(directory::ACCEPT_LOSS_NAME).exists()
+}
+
+fn has_other_voters(settings: &Config) -> bool {
+    settings.ensemble.is_member && !join::is_only_voter(settings)
 }
 
 impl Recovery<'_> {
@@ -107,9 +120,21 @@ impl Recovery<'_> {
         Salvage::new(fs, directories, database, store)
     }
 
+    /// Fails if a log file with acknowledged txns is missing and no other voter can supply them. Must precede every change to the history,
+    /// so that the file can still be put back.
+    fn require_log_files(&self, readable: &Readable) -> Result<(), StorageError> {
+        let Data { fs, directories, settings: database, repairs, .. } = self.data;
+        if has_other_voters(self.settings) || has_accepted_loss(self.settings) || !database.log.force_sync {
+            return Ok(());
+        }
+        missing_log::find(fs.as_ref(), directories.log_dir(), readable.survey.last)?
+            .map_or(Ok(()), |missing| Err(refusal(missing, repairs)))
+    }
+
     /// Handles a server whose database has disappeared. Parts of it may survive in the disk store or the log.
     fn after_loss(&self, lost: RecoveredData) -> Result<RecoveredData, StorageError> {
         let readable = self.salvage().survey()?;
+        self.require_log_files(&readable)?;
         if readable.survey.last.max(readable.survey.hidden) == Zxid::ZERO && self.data.accepted.is_none() {
             return Ok(lost);
         }
@@ -149,16 +174,19 @@ impl Recovery<'_> {
             tracing::error!(damage = %corruption, readable = %last, "the data is corrupt or incomplete: this member has no vote");
             return self.as_member(readable);
         }
-        let needs_operator = matches!(
-            corruption,
+        let needs_operator = match corruption {
             StorageError::DigestMismatch { .. }
-                | StorageError::SnapshotNoTree { .. }
-                | StorageError::RepairUnfinished { .. }
-                | StorageError::InstallCorrupt { .. }
-        );
+            | StorageError::SnapshotNoTree { .. }
+            | StorageError::RepairUnfinished { .. }
+            | StorageError::InstallCorrupt { .. } => true,
+            // `paddock.synced` has disappeared together with the log files, so their last txn is unknown.
+            StorageError::LogDirectoryEmpty { .. } => self.data.settings.log.force_sync,
+            _ => false,
+        };
         if needs_operator || hidden > Zxid::ZERO {
             return Err(refusal(corruption, &self.data.repairs));
         }
+        self.require_log_files(&readable)?;
         tracing::warn!(damage = %corruption, "the data files are incomplete, and no other server can supply the missing transactions");
         if readable.survey.expected > last {
             loss_record::store(self.data.fs.as_ref(), self.data.directories.snap_dir(), Some(loss_record::UNKNOWN_END))?;

@@ -17,14 +17,14 @@
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::reader::{LogEnd, LogEntry, LogReader};
+use super::reader::{LogEnd, LogEntry, LogReader, SECTOR_BYTES, is_padding};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
-use crate::storage::fs::{File, FileFacts, FileSystem};
+use crate::storage::fs::{File, FileFacts, FileIdentity, FileSystem};
 use crate::storage::inventory;
 use crate::storage::layout::{
-    MARK_BYTES, MARKED_FILES_BYTES, Mark, MarkedFiles, STAMPED_MARK_BYTES, mark_stamp, marked_files_bytes, parse_mark, parse_marked_files,
-    rest_bytes, stamped_mark_bytes,
+    FILE_HEADER_BYTES, MARK_BYTES, MARKED_FILES_BYTES, Mark, MarkedFiles, STAMPED_MARK_BYTES, mark_stamp, marked_files_bytes, parse_mark,
+    parse_marked_files, rest_bytes, stamped_mark_bytes,
 };
 use crate::storage::names::{MARK_NAME, log_name};
 
@@ -50,12 +50,17 @@ const STAMP_TOLERANCE_NS: u64 = 1_000_000_000;
 /// # Errors
 /// When the file exists but cannot be read.
 pub(in crate::storage) fn read_mark(fs: &dyn FileSystem, dir: &Path) -> Result<Option<Mark>, StorageError> {
+    Ok(read_stamped_mark(fs, dir)?.map(|(mark, _)| mark))
+}
+
+/// Like [`read_mark`], but also returns when the position was written.
+pub(in crate::storage) fn read_stamped_mark(fs: &dyn FileSystem, dir: &Path) -> Result<Slot, StorageError> {
     let path = dir.join(MARK_NAME);
     if !fs.exists(&path).context("look for", &path)? {
         return Ok(None);
     }
     let file = fs.open(&path).context("open", &path)?;
-    Ok(read_slots(file.as_ref(), &path)?.into_iter().flatten().max().map(|(mark, _)| mark))
+    Ok(read_slots(file.as_ref(), &path)?.into_iter().flatten().max())
 }
 
 /// Returns the last durable zxid according to `paddock.synced`.
@@ -126,20 +131,66 @@ pub(crate) fn is_of_other_files(fs: &dyn FileSystem, dir: &Path) -> Result<bool,
     let file = fs.open(&path).context("open", &path)?;
     let facts = file.facts().context("stat", &path)?;
     let newest = read_slots(file.as_ref(), &path)?.into_iter().flatten().max();
+    let files = read_marked_files(file.as_ref(), &path)?;
+    // No copy explains that the original `paddock.synced` has lost its log file, whatever the modification time says.
+    let is_original = facts.identity != FileIdentity::default() && files.is_some_and(|files| files.mark == facts.identity);
+    if is_original && lacks_named_log(fs, dir)? {
+        return Ok(false);
+    }
     if let Some((_, Some(written_ns))) = newest
         && facts.modified_ns > written_ns.saturating_add(STAMP_TOLERANCE_NS)
     {
         return Ok(true);
     }
-    let mut bytes = [0; MARKED_FILES_BYTES];
-    let n = file.read_at(&mut bytes, FILES_OFFSET).context("read", &path)?;
-    let Some(files) = parse_marked_files(&bytes[..n]) else { return Ok(false) };
+    let Some(files) = files else { return Ok(false) };
     let log = dir.join(log_name(files.log_name));
     // Older Paddock versions do not update the stored identities when they start a new log file. Compare the log's identity only if the
     // last synced position is still in the same file.
     let is_log_named = newest.is_some_and(|(mark, _)| mark.log == files.log_name) && fs.exists(&log).context("look for", &log)?;
     let is_log_other = is_log_named && !fs.open(&log).and_then(|log| log.facts()).context("stat", &log)?.may_be(files.log);
     Ok(is_log_other || !facts.may_be(files.mark))
+}
+
+/// Whether the files in `dir` may have been copied while their server was writing them.
+///
+/// # Errors
+/// When a file exists but cannot be read.
+pub(in crate::storage) fn is_live_copy(fs: &dyn FileSystem, dir: &Path) -> Result<bool, StorageError> {
+    Ok(is_of_other_files(fs, dir)? && read_mark(fs, dir)?.map(|mark| is_at_rest(fs, dir, mark)).transpose()? == Some(false))
+}
+
+/// Whether `paddock.synced` records durable txns in a log file that is absent, emptied, or only partly copied back.
+///
+/// # Errors
+/// When a file exists but cannot be read.
+pub(in crate::storage) fn lacks_named_log(fs: &dyn FileSystem, dir: &Path) -> Result<bool, StorageError> {
+    let Some(mark) = read_mark(fs, dir)?.filter(|mark| mark.offset > 0) else { return Ok(false) };
+    let path = dir.join(log_name(mark.log));
+    if !fs.exists(&path).context("look for", &path)? {
+        return Ok(true);
+    }
+    let log = fs.open(&path).context("open", &path)?;
+    let len = log.len().context("stat", &path)?;
+    if len >= mark.offset {
+        return Ok(false);
+    }
+    if len <= FILE_HEADER_BYTES as u64 {
+        return Ok(true);
+    }
+    let mark_path = dir.join(MARK_NAME);
+    let files = read_marked_files(fs.open(&mark_path).context("open", &mark_path)?.as_ref(), &mark_path)?;
+    let facts = log.facts().context("stat", &path)?;
+    let is_other_file = files.is_some_and(|files| files.log_name == mark.log && !facts.may_be(files.log));
+    // A complete copy of an earlier state of the file ends in preallocated zeros.
+    let mut end = [0; SECTOR_BYTES as usize];
+    let count = log.read_at(&mut end, len.saturating_sub(SECTOR_BYTES)).context("read", &path)?;
+    Ok(is_other_file && !is_padding(&end[..count]))
+}
+
+fn read_marked_files(file: &dyn File, path: &Path) -> Result<Option<MarkedFiles>, StorageError> {
+    let mut bytes = [0; MARKED_FILES_BYTES];
+    let count = file.read_at(&mut bytes, FILES_OFFSET).context("read", path)?;
+    Ok(parse_marked_files(&bytes[..count]))
 }
 
 /// A log position from `paddock.synced` and its write time in Unix nanoseconds, or `None` if the stored bytes are invalid.

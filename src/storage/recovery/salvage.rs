@@ -13,7 +13,7 @@ use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
 use crate::storage::layout::FILE_HEADER_BYTES;
-use crate::storage::log::mark::{is_at_rest, is_of_other_files, read_mark};
+use crate::storage::log::mark::{is_live_copy, read_mark};
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{MARK_NAME, list_logs, list_snapshots, remove_files};
 use crate::storage::replacement::kept_files::{check_repair, link_all, unused_name};
@@ -48,9 +48,7 @@ impl CorruptFiles<'_> {
 
     /// Whether the files were copied while their server was writing them.
     pub(crate) fn is_live_copy(&self) -> Result<bool, StorageError> {
-        let fs = self.fs;
-        let dir = &self.options.log_dir;
-        Ok(is_of_other_files(fs, dir)? && read_mark(fs, dir)?.map(|mark| is_at_rest(fs, dir, mark)).transpose()? == Some(false))
+        is_live_copy(self.fs, &self.options.log_dir)
     }
 
     /// Replays as much of the log as possible into `target`, starting after `base` or else from the newest intact snapshot. Modifies no

@@ -12,7 +12,10 @@ use crate::proto::txn::Txn;
 use crate::storage::directory::check_log_dir;
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
 use crate::storage::inventory::Treatment;
-use crate::storage::{FileSystem, IoContext, LogEntry, LogReader, MARK_NAME, RawEntry, StorageError, last_marked, list_logs, log_header};
+use crate::storage::{
+    FileSystem, IoContext, LogEntry, LogReader, MARK_NAME, RawEntry, StorageError, last_marked, list_logs, list_snapshots, log_header,
+    missing_log,
+};
 use crate::zab::follows;
 
 /// State of the files.
@@ -76,7 +79,7 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
     let options = &place.options;
     let found = match check_log_dir(fs, &place.data_dir, &options.snap_dir, &options.log_dir).and_then(|()| place.inspect(fs)) {
         Ok(found) => found.compared_with_log(fs, options),
-        Err(error) => return explain(fs, place, error),
+        Err(error) => return explain(fs, place, error).and_then(|diagnosis| require_log_files(fs, place, diagnosis)),
     };
     let last = found.report.last_zxid;
     if let Some(Err(reason)) = found.tree.freeze().map(|store| store.verify()) {
@@ -93,6 +96,16 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
         }
         (None, None) => Diagnosis::Intact(Box::new(found)),
     })
+}
+
+/// A server without other voters does not continue from its disk store by itself while a later log file is missing.
+fn require_log_files(fs: &dyn FileSystem, place: &DataDirectories, diagnosis: Diagnosis) -> Result<Diagnosis, ToolError> {
+    match diagnosis {
+        Diagnosis::Salvageable(_, last) if !place.has_other_voters && place.is_synced => {
+            missing_log::find(fs, &place.options.log_dir, last)?.map_or(Ok(diagnosis), |missing| explain(fs, place, missing))
+        }
+        _ => Ok(diagnosis),
+    }
 }
 
 fn corrupt_store(fs: &dyn FileSystem, place: &DataDirectories, last: Zxid, problem: String) -> Diagnosis {
@@ -190,7 +203,7 @@ fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) ->
         },
         StorageError::LogHole { path, offset, last, .. } => unreadable_after(fs, place, &path, offset, last, problem),
         StorageError::TxnRejected { path, offset, zxid, .. } => unreadable_after(fs, place, &path, offset, zxid.previous(), problem),
-        StorageError::LogMissing { reached, needed, .. } => {
+        StorageError::LogMissing { reached, needed, .. } | StorageError::LogFileMissing { reached, needed, .. } => {
             let loss = format!("transactions after {reached} up to {needed}, unless the log was restored from a backup on purpose");
             without_mark(reached, loss)
         }
@@ -203,12 +216,20 @@ fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) ->
                 .map_or(hopeless, |last| Diagnosis::Salvageable(problem.clone(), last)),
             diagnosis => diagnosis,
         }),
+        StorageError::Store { .. } if !place.has_other_voters && has_only_store(fs, place)? => {
+            let end = end_of_most_recent_replica(&place.options, &place.settings);
+            Ok(end.map_or_else(|| Diagnosis::Hopeless(problem.clone()), |last| Diagnosis::Salvageable(problem.clone(), last)))
+        }
         StorageError::InstallCorrupt { path } => {
             aside(path, "the file is moved away; the server continues with the previous snapshots and logs".to_owned(), None)
         }
         error @ (StorageError::Io { .. } | StorageError::LogUnreadable { .. }) => Err(error.into()),
         _ => Ok(Diagnosis::Hopeless(problem)),
     }
+}
+
+fn has_only_store(fs: &dyn FileSystem, place: &DataDirectories) -> Result<bool, StorageError> {
+    Ok(list_snapshots(fs, &place.options.snap_dir)?.is_empty() && list_logs(fs, &place.options.log_dir)?.is_empty())
 }
 
 /// Finds a repair that keeps a corrupt but complete record, by correcting the file header, end marker, checksum or a flipped bit.

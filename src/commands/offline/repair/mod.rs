@@ -43,6 +43,8 @@ pub(super) struct DataDirectories {
     store_dir: Option<PathBuf>,
     /// Whether another server can supply the data.
     has_other_voters: bool,
+    /// Whether `forceSync` is enabled, which is assumed without a configuration.
+    is_synced: bool,
 }
 
 impl DataDirectories {
@@ -68,7 +70,8 @@ impl DataDirectories {
             directory::require(dir, if_missing).map_err(ToolError::Arguments)?;
         }
         let has_other_voters = configured.map_or_else(|| ran_with_other_voters(&options.snap_dir), lists_other_voters);
-        Ok(Self { data_dir, data_log_dir, options, settings, store_dir, has_other_voters })
+        let is_synced = configured.is_none_or(|settings| settings.storage.force_sync);
+        Ok(Self { data_dir, data_log_dir, options, settings, store_dir, has_other_voters, is_synced })
     }
 
     /// Returns the alternative to a step that loses data, or what is known about a step that is not expected to lose any.
