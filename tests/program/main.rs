@@ -10,6 +10,7 @@ mod inventory;
 mod journal;
 mod launcher;
 mod migrate;
+mod missing_log;
 mod missing_source;
 mod offline;
 mod operator;
