@@ -152,6 +152,7 @@ class Watcher:
             self.rescue(step, view, [*view.out, *differing])
         for machine in self.fleet.up:
             machine.is_intact, machine.damaged_batch, machine.is_unmounted = True, None, False
+            machine.deleted_log = None
 
     def compare(self, record, trees):
         """Returns the members whose tree is not the leader's."""

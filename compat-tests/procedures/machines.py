@@ -51,6 +51,8 @@ class Machine(servers.Server):
         self.is_intact = True
         self.damaged_batch = None
         self.is_unmounted = False
+        # The name of the newest log file, if a step has deleted it since the last check.
+        self.deleted_log = None
 
     def __str__(self):
         return f"member {self.sid} ({self.folder.name})"

@@ -152,6 +152,7 @@ class Player:
     def delete_last_log(self, name):
         for path in directories.logs(self.harmed(name))[-1:]:
             path.unlink()
+            self.fleet[name].deleted_log = path.name
 
     def rot(self, name, batch):
         if found := directories.find_write(self.harmed(name), batch):

@@ -9,7 +9,7 @@ from . import directories
 
 REFUSED = 3
 BEGINNING = "this member has no vote:"
-ABSENT, DAMAGE, OTHER_HISTORY, UNMOUNTED = "absent", "damage", "other_history", "unmounted"
+ABSENT, DAMAGE, MISSING_LOG, OTHER_HISTORY, UNMOUNTED = "absent", "damage", "missing_log", "other_history", "unmounted"
 
 Wait = collections.namedtuple("Wait", "machine kind awaited line")
 
@@ -40,6 +40,8 @@ def allowed(fleet, machine, line, served):
     if not machine.running():
         # A single voter has nobody to get the data from, like a standalone server.
         kind = UNMOUNTED if machine.is_unmounted else machine.damaged_batch and DAMAGE
+        if machine.deleted_log and f"{machine.deleted_log} is missing" in machine.log_since_start() and fleet.layout["force_sync"]:
+            kind = MISSING_LOG
         return Wait(machine, kind, [], line) if kind and machine.process.returncode == REFUSED and len(fleet.voters) == 1 else None
     kinds, ids = claims(line)
     awaited = [voter for voter in fleet.voting if voter.sid in ids and not voter.is_up]
