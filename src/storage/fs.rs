@@ -244,6 +244,18 @@ pub struct FileIdentity {
     pub born_ns: u64,
 }
 
+impl FileIdentity {
+    /// Whether this is certainly a copy of the file `original`, and not that file after a reboot.
+    ///
+    /// One changed value proves nothing. Network and overlay file systems may renumber inodes when they are mounted, and the replay of a
+    /// journal may lose a creation time. A copy can reuse the inode number of its deleted original, but was then created later.
+    pub(in crate::storage) fn is_copy_of(self, original: Self, now_ns: u64) -> bool {
+        let is_known = ![self.inode, self.born_ns, original.inode, original.born_ns].contains(&0);
+        let is_later = (original.born_ns..=now_ns).contains(&self.born_ns);
+        is_known && self.born_ns != original.born_ns && (self.inode != original.inode || is_later)
+    }
+}
+
 /// A file's identity and modification time.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct FileFacts {
@@ -615,6 +627,23 @@ mod tests {
         assert!(is_allowed());
         let _replica_lock = ForbidFileCalls::new();
         assert!(!is_allowed());
+    }
+
+    #[test]
+    fn only_a_new_file_counts_as_a_copy() {
+        for (inode, born_ns, is_copy, cause) in [
+            (7, 500, false, "a reboot, or a volume snapshot"),
+            (8, 500, false, "a mount that renumbers inodes"),
+            (8, 0, false, "the same, without creation times"),
+            (0, 600, false, "a FUSE or 9P mount"),
+            (7, 400, false, "a rounded creation time"),
+            (7, 5000, false, "a creation time that a journal has lost"),
+            (8, 600, true, "a copy"),
+            (7, 600, true, "a copy with the inode of its deleted original"),
+            (8, 400, true, "a copy on a host with a slow clock"),
+        ] {
+            assert_eq!(FileIdentity { inode, born_ns }.is_copy_of(FileIdentity { inode: 7, born_ns: 500 }, 1000), is_copy, "{cause}");
+        }
     }
 
     /// The kernel accepts at most 1,024 slices per call, so this write has to be continued.

@@ -43,7 +43,7 @@ pub(crate) use log::cursor::{LogStep, walk_log};
 pub(crate) use log::end_marker::cut_log_at;
 pub use log::for_learners::{HistoryReader, HistoryReaderSettings};
 pub(crate) use log::mark::Checkpoint;
-pub(crate) use log::mark::{WITNESS_NAME, is_of_other_files, last_marked, torn_batch};
+pub(crate) use log::mark::{WITNESS_NAME, adopt_copy, is_of_other_files, is_proven_live_copy, last_marked, torn_batch};
 pub(crate) use log::needed::NeededLog;
 pub(crate) use log::reader::{LogEnd, RawEntry, RawRecord};
 pub use log::reader::{LogEntry, LogReader};

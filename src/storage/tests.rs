@@ -439,6 +439,43 @@ fn an_incomplete_copy_starts_only_standalone_and_only_if_copied_from_a_running_s
     }
 }
 
+#[test]
+fn a_member_stays_a_copy_of_a_running_server_across_restarts() {
+    for (is_stopped, is_member) in [(false, false), (false, true), (true, false), (true, true)] {
+        let copy = corrupted_copy(is_stopped, |_| ());
+        let is_copy = || is_proven_live_copy(&RealFileSystem, copy.path()).expect("readable");
+        assert_eq!(is_copy(), !is_stopped);
+        start(copy.path(), is_member).expect("it is whole");
+        closed_without_writes(copy.path(), Zxid::ZERO);
+        assert_eq!(is_copy(), is_member && !is_stopped, "stopped {is_stopped}, member {is_member}");
+    }
+}
+
+fn closed_without_writes(dir: &Path, last: Zxid) {
+    let options = TxnLogOptions { prealloc_size_bytes: 4096, size_limit_bytes: None, force_sync: true };
+    TxnLog::new(fs(), dir.to_path_buf(), options, last).close().expect("writable");
+}
+
+/// The power failure has kept the modification time of a lost write to `paddock.synced`.
+#[test]
+fn neither_a_power_failure_nor_a_move_after_a_clean_stop_is_a_copy_of_a_running_server() {
+    let dir = tempfile::tempdir().expect("a directory");
+    write_snapshot(dir.path(), 0, Compression::None);
+    write_log(dir.path(), 1, 3);
+    start(dir.path(), true).expect("it has crashed");
+    closed_without_writes(dir.path(), Zxid(3));
+    let moved = tempfile::tempdir().expect("a directory");
+    for (name, bytes) in super::replacement::tests::files(dir.path()) {
+        std::fs::write(moved.path().join(name), bytes).expect("writable");
+    }
+    assert!(!is_proven_live_copy(&RealFileSystem, moved.path()).expect("readable"));
+
+    write_log(dir.path(), 4, 6);
+    let later = std::time::SystemTime::now() + std::time::Duration::from_secs(3600);
+    std::fs::File::open(dir.path().join(MARK_NAME)).and_then(|mark| mark.set_modified(later)).expect("writable");
+    assert!(!is_proven_live_copy(&RealFileSystem, dir.path()).expect("readable"));
+}
+
 /// The copying tool read `paddock.synced` first, then a log file that was still being written, and then a later log file.
 #[test]
 fn a_member_refuses_a_copy_with_a_gap_between_log_files() {

@@ -3,7 +3,7 @@
 //! Lossless repairs are tried first: an older snapshot with its log, or a rebuilt disk store. If they fail, a sole voter continues with the
 //! txns before the corruption, provided that none follow it and no log file is missing. Any other server starts with an empty tree and does
 //! not vote. Its files must stay untouched until a leader's snapshot replaces them, because the ensemble needs their readable part if no
-//! other voter has newer data.
+//! other voter has newer data. The same applies to an intact copy of a running member, which may lack later acknowledged txns.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,8 +17,8 @@ use crate::server::ensemble::join::{self, Emptiness};
 use crate::server::{disk_store, settings};
 use crate::storage::salvage::Survey;
 use crate::storage::{
-    Directories, FileSystem, RealFileSystem, StorageError, directory, divergence, epoch_file, kept_files, loss_record, missing_log,
-    restored_epoch,
+    Directories, FileSystem, RealFileSystem, StorageError, adopt_copy, directory, divergence, epoch_file, is_proven_live_copy, kept_files,
+    loss_record, missing_log, restored_epoch,
 };
 use crate::zab::{self, ReadableCopy, StartFindings};
 
@@ -142,6 +142,18 @@ impl Recovery<'_> {
         self.as_member(readable)
     }
 
+    /// Handles intact files that were copied from a running member. Like an empty member, this one waits even without `paddock.selfRepair`.
+    fn after_copy(&self) -> Result<RecoveredData, StorageError> {
+        let readable = self.salvage().survey()?;
+        tracing::warn!(
+            log = %self.data.directories.log_dir().display(),
+            last = %readable.survey.last,
+            "these files were copied from a server that was running or had crashed, and may lack writes that it acknowledged later: \
+             they count as incomplete until a leader replaces them, or no other voter has newer data"
+        );
+        self.as_member(readable)
+    }
+
     fn after_corruption(&self, corruption: StorageError) -> Result<RecoveredData, StorageError> {
         if is_on(self.settings) {
             self.data.repairs.exit_if_too_often(&corruption);
@@ -248,6 +260,13 @@ impl Recovery<'_> {
             (None, database::restore(fs, directories, database_settings, seed)?)
         };
         database.check_digest(fs.as_ref(), &database_settings.recovery_options(directories))?;
+        if settings.ensemble.is_member && is_proven_live_copy(fs.as_ref(), directories.log_dir())? {
+            if has_other_voters(settings) {
+                drop((database, store));
+                return self.after_copy();
+            }
+            adopt_copy(fs.as_ref(), directories.log_dir(), database.report.last_zxid)?;
+        }
         let emptiness = match (self.is_declared_new, storage.db_autocreate) {
             (true, _) => Emptiness::New,
             (false, false) if database.is_empty() => Emptiness::Lost,

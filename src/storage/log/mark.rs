@@ -12,7 +12,8 @@
 //! * The file is recreated for each new log file and at shutdown, so these values also expose a backup copied over the original files.
 //! * Each slot stores when it was written. A later modification time means that another program wrote the file.
 //!
-//! A mark written while the log was closed is flagged as "at rest". Such a mark is valid even in a copy.
+//! A mark written while the log was closed is flagged as "at rest". Such a mark is valid even in a copy. Any other copied mark is the only
+//! evidence that an ensemble member may have acknowledged txns after the copy, so it must stay until the member has recovered.
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -157,6 +158,30 @@ pub(crate) fn is_of_other_files(fs: &dyn FileSystem, dir: &Path) -> Result<bool,
 /// When a file exists but cannot be read.
 pub(in crate::storage) fn is_live_copy(fs: &dyn FileSystem, dir: &Path) -> Result<bool, StorageError> {
     Ok(is_of_other_files(fs, dir)? && read_mark(fs, dir)?.map(|mark| is_at_rest(fs, dir, mark)).transpose()? == Some(false))
+}
+
+/// Whether the files in `dir` are certainly a copy of files whose log was open. Their server may have acknowledged further txns.
+///
+/// This costs a member its vote, so unlike [`is_live_copy`] it must never hold after a crash. It therefore ignores modification times: a
+/// power failure can keep the time of a write, but lose the write.
+///
+/// # Errors
+/// When `paddock.synced` exists but cannot be read.
+pub(crate) fn is_proven_live_copy(fs: &dyn FileSystem, dir: &Path) -> Result<bool, StorageError> {
+    let Some(mark) = read_mark(fs, dir)? else { return Ok(false) };
+    let path = dir.join(MARK_NAME);
+    let file = fs.open(&path).context("open", &path)?;
+    let identity = file.facts().context("stat", &path)?.identity;
+    let is_copy = read_marked_files(file.as_ref(), &path)?.is_some_and(|files| identity.is_copy_of(files.mark, now_ns()));
+    Ok(is_copy && !is_at_rest(fs, dir, mark)?)
+}
+
+/// Makes copied files, whose history ends at `last`, count as this server's own.
+///
+/// # Errors
+/// Any I/O error.
+pub(crate) fn adopt_copy(fs: &dyn FileSystem, dir: &Path, last: Zxid) -> Result<(), StorageError> {
+    replace_mark(fs, dir, Mark::end(last))
 }
 
 /// Whether `paddock.synced` records durable txns in a log file that is absent, emptied, or only partly copied back.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::end_marker::closed_len;
 use super::epoch_ends;
-use super::mark::{Checkpoint, MarkFile, read_mark, replace_mark};
+use super::mark::{Checkpoint, MarkFile, is_at_rest, read_mark, replace_mark};
 use super::zeroing::{Zeroing, Zeros};
 use crate::ids::Zxid;
 use crate::spliced::Spliced;
@@ -396,14 +396,25 @@ impl TxnLog {
         self.roll()?;
         // Write no checkpoint, because another thread may still be syncing the previous one.
         self.mark.as_mut().map_or(Ok(()), MarkFile::sync).or_else(|error| self.fail(error))?;
-        if let Some(mark) = self.mark.take().map(|mark| mark.mark())
-            && let Err(error) = replace_mark(self.fs.as_ref(), &self.dir, mark)
-        {
-            // The old `paddock.synced` records the same position. The only drawback is that a backup from this run, if copied over these
-            // files, may not be recognized as a copy.
-            tracing::debug!(%error, "the synced mark is not replaced");
+        if let Err(error) = self.mark_at_rest() {
+            // The old `paddock.synced` records the same position, so no txn is at risk.
+            tracing::warn!(%error, "cannot record the clean shutdown: a copy of these files will count as the copy of a running server");
         }
         Ok(())
+    }
+
+    /// Records that the log is closed, even if only an earlier process, which crashed, has written it. A member that is moved to a new disk
+    /// after this keeps its vote.
+    fn mark_at_rest(&mut self) -> Result<(), StorageError> {
+        let fs = self.fs.as_ref();
+        if let Some(own) = self.mark.take() {
+            return replace_mark(fs, &self.dir, own.mark());
+        }
+        // A server that waits for a leader's data has loaded no txn, and must not vouch for its files.
+        match read_mark(fs, &self.dir)?.filter(|mark| self.last > Zxid::ZERO && mark.last <= self.last) {
+            Some(mark) if !is_at_rest(fs, &self.dir, mark)? => replace_mark(fs, &self.dir, mark),
+            _ => Ok(()),
+        }
     }
 
     /// The last zxid appended.

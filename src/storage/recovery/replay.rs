@@ -27,7 +27,7 @@ use crate::storage::fs::{File, FileSystem};
 use crate::storage::layout::{FILE_HEADER_BYTES, Mark};
 use crate::storage::log::end_marker::{closed_len, cut_log_at};
 use crate::storage::log::epoch_ends;
-use crate::storage::log::mark::{WITNESS_NAME, ensure_witness, is_at_rest, is_of_other_files, read_mark, replace_mark};
+use crate::storage::log::mark::{WITNESS_NAME, adopt_copy, ensure_witness, is_at_rest, is_of_other_files, is_proven_live_copy, read_mark};
 use crate::storage::log::reader::{LogEnd, LogEntry, LogReader};
 use crate::storage::names::{MARK_NAME, SnapshotName, is_bridged, list_logs, list_snapshots, log_name, temporary_log_name};
 
@@ -490,8 +490,11 @@ impl CleanUp {
             }
             file.sync_data().context("sync", path)?;
         }
-        if let Some(last) = self.copied {
-            replace_mark(fs, log_dir, Mark::end(last))?;
+        // A member's copy may be outdated. Its `paddock.synced` must show that at every start, until other voters have been consulted.
+        if let Some(last) = self.copied
+            && !(self.is_member && is_proven_live_copy(fs, log_dir)?)
+        {
+            adopt_copy(fs, log_dir, last)?;
         }
         match self.is_member.then(|| ensure_witness(fs, log_dir)) {
             // Tolerate a full disk: a purge may free space later, and the next startup tries again.
