@@ -378,6 +378,17 @@ impl Journal {
         }
     }
 
+    /// Makes a copy of an idle member's files recognizable as that of a running server. `is_serving` is called only if that is still needed.
+    pub(crate) fn mark_in_use(&mut self, is_serving: impl FnOnce() -> bool) {
+        if self.options.is_member
+            && self.log.needs_mark_in_use()
+            && is_serving()
+            && let Err(error) = self.log.mark_in_use()
+        {
+            tracing::warn!(%error, "cannot record that this member is running: a copy made before its next write will not be recognized");
+        }
+    }
+
     /// Syncs `paddock.synced`, with which recovery distinguishes a torn write from corruption. Call this about once a second.
     ///
     /// # Errors

@@ -451,6 +451,30 @@ fn a_member_stays_a_copy_of_a_running_server_across_restarts() {
     }
 }
 
+#[test]
+fn a_copy_of_an_idle_server_is_recognized_until_the_server_stops() {
+    for force_sync in [true, false] {
+        let dir = tempfile::tempdir().expect("a directory");
+        let is_copy_recognized = || {
+            let copy = tempfile::tempdir().expect("a directory");
+            std::fs::copy(dir.path().join(MARK_NAME), copy.path().join(MARK_NAME)).expect("writable");
+            is_proven_live_copy(&RealFileSystem, copy.path()).expect("readable")
+        };
+        let options = TxnLogOptions { prealloc_size_bytes: 4096, size_limit_bytes: None, force_sync };
+        let mut log = TxnLog::new(fs(), dir.path().to_path_buf(), options, Zxid(3));
+        for _ in 0..2 {
+            log.settle().expect("writable");
+            assert!(log.needs_mark_in_use() && !is_copy_recognized());
+            log.mark_in_use().expect("writable");
+            // Birth times are as coarse as the kernel's timer.
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            assert!(!log.needs_mark_in_use() && is_copy_recognized());
+        }
+        log.append(Zxid(4), &payload(4)).and_then(|()| log.close()).expect("writable");
+        assert!(!is_copy_recognized());
+    }
+}
+
 fn closed_without_writes(dir: &Path, last: Zxid) {
     let options = TxnLogOptions { prealloc_size_bytes: 4096, size_limit_bytes: None, force_sync: true };
     TxnLog::new(fs(), dir.to_path_buf(), options, last).close().expect("writable");

@@ -83,6 +83,8 @@ fn run(node: &Node, state: &Mutex<LogThread>) -> Result<(), StorageError> {
         this.answer_scrub()?;
         if Instant::now() >= check_due {
             this.check_and_repair_files()?;
+            // A member without a leader must not vouch for its files, which may be a copy.
+            this.journal.mark_in_use(|| node.view_replica(Replica::is_serving));
             this.snapshots.request_bell.look(this.snapshots.directories.snap_dir());
             check_due = Instant::now() + until_next(CHECK_INTERVAL);
         }

@@ -80,6 +80,8 @@ pub struct TxnLog {
     /// The path of the newest log file, if no file is currently open.
     closed: Option<PathBuf>,
     mark: Option<MarkFile>,
+    /// Whether [`Self::mark_in_use`] has run since the log was last at rest. It makes one attempt, so that a full disk is reported once.
+    has_marked_use: bool,
     reclaim_space: Option<ReclaimSpace>,
     may_zero: bool,
     zeroing: Zeroing,
@@ -107,6 +109,7 @@ impl TxnLog {
             open: None,
             closed: None,
             mark: None,
+            has_marked_use: false,
             reclaim_space: None,
             batch: Spliced::default(),
             batch_first: None,
@@ -327,6 +330,25 @@ impl TxnLog {
         self.retry_if_full(|log| log.mark.as_mut().expect("a new file is recorded in the mark").write(mark))
     }
 
+    /// Whether `paddock.synced` may still say that the log is at rest, because no batch has been synced since.
+    pub(crate) fn needs_mark_in_use(&self) -> bool {
+        self.mark.is_none() && !self.has_marked_use
+    }
+
+    /// Records that the log is no longer at rest, as the first synced batch would. A copy of an idle server otherwise looks like the files
+    /// of a stopped one.
+    ///
+    /// # Errors
+    /// Any I/O error. The log stays usable, because the recorded position is unchanged.
+    pub(crate) fn mark_in_use(&mut self) -> Result<(), StorageError> {
+        self.has_marked_use = true;
+        if let Some(mark) = read_mark(self.fs.as_ref(), &self.dir)? {
+            // The directory needs no sync, because both versions of the file have the same position.
+            self.mark = Some(MarkFile::create(self.fs.as_ref(), &self.dir, mark)?);
+        }
+        Ok(())
+    }
+
     /// Syncs the file `paddock.synced`, so that the log position recorded there also survives a power failure.
     ///
     /// # Errors
@@ -365,6 +387,7 @@ impl TxnLog {
     pub(crate) fn settle(&mut self) -> Result<(), StorageError> {
         self.roll()?;
         self.mark = None;
+        self.has_marked_use = false;
         replace_mark(self.fs.as_ref(), &self.dir, Mark::end(self.last)).or_else(|error| self.fail(error))
     }
 
