@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 
 use super::program::{Server, await_serving, free_port, json_in, run_in};
-use super::records::{read_json, recorded, releases, unpack};
+use super::records::{read_json, recorded, releases, unpack, unpack_copy};
 
 /// Longer data is compared by its checksum.
 const DATA_BYTES_MAX: usize = 64;
@@ -94,7 +94,7 @@ fn data_directories_open() {
     for release in releases() {
         for name in ["standalone", "gzip", "snappy"] {
             let recorded = release.join(name);
-            let (dir, listing) = (unpack(&recorded), read_json(recorded.join("listing.json")));
+            let (dir, listing) = (unpack_copy(&recorded), read_json(recorded.join("listing.json")));
             let server = Server::start(dir.path(), "");
             assert_znodes(&mut open(&server), &listing);
             assert_sessions(&server, &listing);

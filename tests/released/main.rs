@@ -3,6 +3,7 @@
 mod agent;
 mod archive;
 mod clocks;
+mod copies;
 mod data;
 mod inputs;
 mod loss;

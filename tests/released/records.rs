@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{Cursor, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, OnceLock};
 
@@ -14,6 +15,8 @@ use tar::{Archive, Entry};
 use tempfile::TempDir;
 
 const DIR: &str = "tests/released";
+/// Where `paddock.synced` records the inode numbers and birth times of the original files.
+const FILE_IDENTITIES_OFFSET: u64 = 512;
 
 /// Each version's decompressed archive, once a test has needed it. The logs' preallocated zeros are stored as holes.
 static ARCHIVES: LazyLock<BTreeMap<String, OnceLock<Vec<u8>>>> = LazyLock::new(|| {
@@ -76,8 +79,17 @@ pub(crate) fn extract(recorded: &Path) -> TempDir {
 }
 
 /// Unpacks a recorded data directory into the directory `data` of a new directory.
-pub(crate) fn unpack(recorded: &Path) -> TempDir {
+pub(crate) fn unpack_copy(recorded: &Path) -> TempDir {
     extract_as(&recorded.join("data"), "data")
+}
+
+/// Like [`unpack_copy`], but erases the evidence of the copy. The recorded servers were killed, so their copies would have no vote.
+pub(crate) fn unpack(recorded: &Path) -> TempDir {
+    let dir = unpack_copy(recorded);
+    if let Ok(mark) = fs::OpenOptions::new().write(true).open(dir.path().join("data/version-2/paddock.synced")) {
+        mark.write_all_at(&[0; 8], FILE_IDENTITIES_OFFSET).expect("the file can be written");
+    }
+    dir
 }
 
 fn extract_as(recorded: &Path, name: &str) -> TempDir {
