@@ -10,6 +10,8 @@ from testkit.cluster import Cluster
 from testkit.script_helpers import reconfig
 
 RECONFIG = {"reconfigEnabled": "true", "skipACL": "yes", "standaloneEnabled": "false"}
+# Where paddock.synced records the inode numbers and birth times of the original files.
+FILE_IDENTITIES_OFFSET = 512
 
 
 def test_the_first_start_needs_only_a_quorum(tmp_path):
@@ -126,6 +128,9 @@ def test_released_members_with_the_disk_store_go_on(tmp_path):
                 for server in (owner,) if "paddock-store" in name or "paddock.store" in name else (owner, other):
                     (server.data_dir / name).parent.mkdir(parents=True, exist_ok=True)
                     shutil.copyfile(file, server.data_dir / name)
+            for server in (owner, other):
+                # The recorded member was killed. With the identities of its files, these copies would have no vote.
+                disks.overwrite(server.data_dir / "version-2/paddock.synced", FILE_IDENTITIES_OFFSET, bytes(8))
             c.start(owner, other)
             new.start()
             stats = {path: znode["stat"] for path, znode in json.loads((release / "listing.json").read_text())["znodes"].items()}
