@@ -124,7 +124,9 @@ class Player:
             self.log("it has no young snapshot, so nothing is deleted")
 
     def move(self, name, tool):
-        directories.move(self.fleet[name], tool)
+        # The files of a killed member cannot be told from those of a running one, so their copy has no vote.
+        is_copy = tool != "mv" and self.fleet[name].process.returncode == -signal.SIGKILL
+        directories.move(self.harmed(name) if is_copy else self.fleet[name], tool)
 
     def split_or_join(self, name):
         directories.split_or_join(self.fleet[name])
