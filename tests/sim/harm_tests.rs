@@ -96,6 +96,28 @@ fn a_server_that_lost_data_waits_for_the_last_intact_replica() {
     }
 }
 
+/// Unlike a lost log tail, an old copy also has old epoch files, so the server has forgotten its later promises.
+#[test]
+fn an_old_copy_waits_for_the_last_intact_replica() {
+    play(3, |world| {
+        world.serve(&[0, 1, 2]);
+        world.pass(200);
+        let mut copy = world.nodes[1].disk.clone();
+        copy.crash(&mut world.random);
+        copy.is_corrupt = true;
+        copy.was_lost = true;
+        world.stop_all_after(200);
+        world.serve(&[1, 2]);
+        world.pass(1000);
+        [1, 2].into_iter().for_each(|node| world.crash(node, true));
+        world.nodes[1].disk = copy;
+        [0, 1].into_iter().for_each(|node| world.restart(node));
+        world.expect_no_leader();
+        assert_eq!(world.waiting(1), Some((RecoveryCause::Corrupt, vec![ServerId(3)])));
+        world.expect_equal_trees();
+    });
+}
+
 /// Stale notifications from the stopped server elect a server that lacks txns, and make the wiped server follow it.
 #[test]
 fn a_server_that_lost_data_does_not_count_towards_establishing_a_leader() {
