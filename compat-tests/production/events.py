@@ -12,6 +12,7 @@ import shutil
 import signal
 import socket
 import ssl
+import subprocess
 import time
 from collections.abc import Callable
 
@@ -151,6 +152,40 @@ def corruption(world, event, member):
         else:
             flip()
             world.succeed(member.machine, "scrub", "--config", member.config_path)
+
+
+@kind(applies=is_ensemble, overlaps=False, has_member=True, destroys=True)
+def old_copy_put_back(world, event, member):
+    """The operator replaces a member's files with a copy from the running server. In the odd variants, only a bare quorum has the later
+    writes, all hosts crash, and the member returns together with the voters that have missed those writes."""
+    def await_progress():
+        now = time.monotonic()
+        world.wait(lambda: world.application.overwriter.progress_at > now, "a write after the copy")
+
+    copies = {volume: world.deployment.folder / f"copy-of-{member}-{volume.name}" for volume in member.volumes}
+    for volume, copy in copies.items():
+        # cp reports the files that vanish meanwhile.
+        subprocess.run(["cp", "-a", volume, copy], stderr=subprocess.DEVNULL, check=False)
+    voters = [other for other in world.members if other.is_voter and other is not member]
+    behind = voters[:(world.deployment.shape.voters - 1) // 2] if event.variant % 2 else []
+    ahead = [other for other in world.members if other is not member and other not in behind] if event.variant % 2 else []
+    world.effects.may_lose_history.add(member)
+    with world.disturbing(member, *behind, *ahead):
+        for other in behind:
+            stop(world, other)
+        await_progress()
+        with world.cause(member, *behind, *ahead):
+            for other in [member, *ahead]:
+                other.power_off(kill=True)
+            member.wipe()
+            for volume, copy in copies.items():
+                subprocess.run(["cp", "-a", f"{copy}/.", volume], check=True)
+                shutil.rmtree(copy)
+            for other in [member, *behind]:
+                other.power_on()
+            time.sleep(event.seconds if ahead else 0)
+            for other in ahead:
+                other.power_on()
 
 
 @kind(applies=is_ensemble, overlaps=False, has_member=True)
