@@ -65,6 +65,8 @@ table! {
         "Files that the last repair replaced";
     REPLACED = "version-2.replaced", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
         "Files [replaced without confirmation](docs/internals/recovery.md#files-replaced-during-synchronization)";
+    TRUNCATED = "version-2.truncated", [LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
+        "Transactions that the last truncations discarded";
     MOVED_AWAY = "version-2." "*", [DataDir, LogDir], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS,
         "Other old data, such as `kept.N` and `before-restore.ZXID`";
     REPAIR = "repair-" "*", [DataDir, Store], Lasting, [RestoreKeeps, HoldsOldData], HARMLESS, "Originals from `paddock repair`";

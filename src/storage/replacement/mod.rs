@@ -23,6 +23,7 @@ pub(crate) mod rewrite;
 #[cfg(test)]
 pub(super) mod tests;
 pub(super) mod truncate;
+mod truncated_tails;
 
 use std::path::Path;
 

@@ -1,16 +1,30 @@
 //! Tests truncation at every txn, refused truncations, snapshot installation and malformed snapshot streams.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::ids::Zxid;
 use crate::storage::layout::log_header;
 use crate::storage::tests::{Seen, body, fs, options, payload, recovered, write_log, write_snapshot};
 use crate::storage::*;
 
+/// A `version-2` directory with its own temporary parent, which receives the truncated txns.
+struct VersionDir {
+    _parent: tempfile::TempDir,
+    path: PathBuf,
+}
+
+impl VersionDir {
+    fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
 /// Creates snapshots at zxids 0, 4 and 7, and log files with txns 1 to 3, 4 to 6 and 7 to 9.
-fn three_files() -> tempfile::TempDir {
-    let dir = tempfile::tempdir().expect("a directory");
+fn three_files() -> VersionDir {
+    let parent = tempfile::tempdir().expect("a directory");
+    let dir = VersionDir { path: parent.path().join("version-2"), _parent: parent };
+    std::fs::create_dir(dir.path()).expect("writable");
     for zxid in [0, 4, 7] {
         write_snapshot(dir.path(), zxid, Compression::None);
     }

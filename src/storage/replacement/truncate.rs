@@ -4,7 +4,7 @@
 //! above it, and it loads snapshots from above the target again. Paddock reads the history up to the target before changing anything, and
 //! refuses a target that the history does not contain.
 
-use super::{conclude, mark_end, remove_logs_above, remove_snapshots};
+use super::{conclude, mark_end, remove_logs_above, remove_snapshots, truncated_tails};
 use crate::ids::Zxid;
 use crate::storage::error::{IoContext, StorageError};
 use crate::storage::fs::FileSystem;
@@ -71,6 +71,7 @@ pub(in crate::storage) fn decide(
 ) -> Result<Truncation, StorageError> {
     match reached {
         Ok(true) => {
+            truncated_tails::save(fs, options, to);
             begin(fs, options, to)?;
             carry_out(fs, options, to)?;
             Ok(Truncation::Done)
