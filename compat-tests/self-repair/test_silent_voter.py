@@ -54,6 +54,20 @@ def test_the_printed_command_starts_a_new_ensemble_behind_a_proxy(tmp_path):
         assert not any((server.data_dir / "initialize").exists() for server in new)
 
 
+def test_an_initialized_disk_completes_no_quorum_with_a_lagging_member(tmp_path):
+    with Cluster(tmp_path) as cluster:
+        intact, replaced, lagging = cluster.started()
+        c.kill(lagging)
+        c.wait_for(lambda: intact.serves() and replaced.serves(), "service", c.SECONDS)
+        written = c.create(intact, c.values("item", 10))
+        c.kill(intact, replaced)
+        c.succeed(replaced, "initialize", replaced.config_path, "--force", "--myid", str(replaced.sid))
+        c.launch(replaced, lagging)
+        c.expect_waiting(replaced, "empty", intact)
+        intact.launch()
+        c.expect_values(written, *cluster.all)
+
+
 @pytest.mark.parametrize("kind", ["paddock", "java"])
 def test_two_of_three_new_members_start_without_the_third(tmp_path, kind):
     with Cluster(tmp_path, "memory", [kind] * 3) as cluster:

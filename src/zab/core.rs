@@ -71,6 +71,8 @@ pub struct Recovered {
     pub is_corrupt: bool,
     /// No operator has declared this server new, so an empty data directory may mean that its data was lost.
     pub may_be_wiped: bool,
+    /// An operator has declared this server new. If it is empty, it waits for no silent voter, but still loses its vote if one has data.
+    pub is_declared_new: bool,
 }
 
 /// The state that a server keeps whether it is looking, leading, following or observing. [`Core::check`] asserts its invariants.

@@ -220,7 +220,16 @@ impl Disk {
         let (accepted_epoch, current_epoch, last_zxid) = (self.accepted_epoch, self.current_epoch, self.end);
         let recent = self.history[self.history.len().saturating_sub(recent)..].to_vec();
         let is_corrupt = self.is_corrupt;
-        Recovered { accepted_epoch, current_epoch, last_zxid, recent, is_uninitialized: is_corrupt, is_corrupt, may_be_wiped: true }
+        Recovered {
+            accepted_epoch,
+            current_epoch,
+            last_zxid,
+            recent,
+            is_uninitialized: is_corrupt,
+            is_corrupt,
+            may_be_wiped: true,
+            is_declared_new: false,
+        }
     }
 
     /// The history up to an applied txn, for use as a snapshot. Includes queued appends, because a leader may apply a txn before its own

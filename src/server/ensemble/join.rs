@@ -142,6 +142,7 @@ pub(crate) fn recovered(
         },
         is_uninitialized: is_lost || emptiness == Emptiness::Lost,
         may_be_wiped: emptiness == Emptiness::NewOrLost,
+        is_declared_new: emptiness == Emptiness::New,
         is_corrupt: false,
     })
 }

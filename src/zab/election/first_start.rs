@@ -16,7 +16,7 @@ impl Election {
     /// The running voters that have not voted, unless this server has data or an operator has declared it new.
     pub(super) fn find_silent_running_voters(&self, context: &ElectionContext<'_>) -> Vec<ServerId> {
         let is_awaited = |sid: &ServerId| *sid != context.own && context.membership.is_participant(*sid) && !self.heard.contains_key(sid);
-        let applies = context.eligibility.is_new() && context.membership.is_participant(context.own);
+        let applies = context.eligibility.may_not_be_new() && context.membership.is_participant(context.own);
         context.open_ports.iter().copied().filter(|sid| applies && is_awaited(sid)).collect()
     }
 

@@ -122,6 +122,8 @@ pub(super) struct VoteEligibility {
     sole_in: Option<Epoch>,
     /// Whether this server has not served in an ensemble since it ran standalone or as the only voter.
     pub(super) ran_alone: bool,
+    /// An operator has run `paddock initialize`.
+    pub(super) is_declared_new: bool,
     /// The voters found to have a different history since this server last synchronized.
     pub(super) diverged_peers: BTreeSet<ServerId>,
     /// Whether the disk records that this server has diverged.
@@ -137,7 +139,9 @@ pub(super) struct VoteEligibility {
 impl VoteEligibility {
     pub(super) fn new(recovered: &Recovered) -> Self {
         let has_promised = recovered.accepted_epoch > Some(Epoch(0));
-        let is_blank = recovered.may_be_wiped && recovered.current_epoch <= Some(Epoch(0)) && recovered.last_zxid == Zxid::ZERO;
+        // An operator may also initialize the replaced disk of a member, so that declaration does not make a server intact.
+        let may_have_lost = recovered.may_be_wiped || recovered.is_declared_new;
+        let is_blank = may_have_lost && recovered.current_epoch <= Some(Epoch(0)) && recovered.last_zxid == Zxid::ZERO;
         let unusable = ReadableCopy { last: LOSS_ACCEPTED, ..ReadableCopy::default() };
         let (state, copy) = match (recovered.is_uninitialized, recovered.is_corrupt) {
             (true, true) => {
@@ -150,7 +154,7 @@ impl VoteEligibility {
             _ if is_blank => (Eligibility::New, None),
             _ => (Eligibility::Eligible, None),
         };
-        Self { state, copy, ..Self::default() }
+        Self { state, copy, is_declared_new: recovered.is_declared_new, ..Self::default() }
     }
 
     /// Changes the state that decides whether this server may vote. Every transition must pass through here to be checked.
@@ -215,8 +219,7 @@ impl VoteEligibility {
         is_new
     }
 
-    /// Turns a new, empty server into an ordinary voter, because it is storing the history or epoch of its first leader, or
-    /// an operator has declared it new.
+    /// Turns a new, empty server into an ordinary voter, because it is storing the history or epoch of its first leader.
     pub(super) fn begins_history(&mut self) {
         if self.state == Eligibility::New {
             self.enter(Eligibility::Eligible);
@@ -323,8 +326,8 @@ impl VoteEligibility {
     }
 
     /// Whether this server is empty, and does not know whether it is new or has lost its data.
-    pub(super) fn is_new(&self) -> bool {
-        self.state == Eligibility::New
+    pub(super) fn may_not_be_new(&self) -> bool {
+        self.state == Eligibility::New && !self.is_declared_new
     }
 
     pub(super) fn is_diverged(&self) -> bool {
@@ -435,6 +438,14 @@ mod tests {
             eligibility.hears_of_history();
             assert_eq!(eligibility.recovery_cause(), cause);
         }
+    }
+
+    #[test]
+    fn a_server_that_was_declared_new_loses_its_vote_when_another_has_data() {
+        let mut eligibility = VoteEligibility::new(&Recovered { is_declared_new: true, ..Recovered::default() });
+        assert!(eligibility.recovery_cause().is_none() && !eligibility.may_not_be_new());
+        eligibility.hears_vote(&Vote { leader: ServerId(3), zxid: Zxid::new(Epoch(1), 5), peer_epoch: Epoch(1) }, Epoch(0));
+        assert_eq!(eligibility.recovery_cause(), Some(RecoveryCause::Empty));
     }
 
     #[test]

@@ -129,6 +129,7 @@ impl State {
             is_uninitialized: is_corrupt,
             is_corrupt,
             may_be_wiped: true,
+            is_declared_new: false,
         });
         let findings = StartFindings {
             copy: is_corrupt.then(|| ReadableCopy::new(last_zxid, None, self.last(server.hidden), true).with_current_epoch(current_epoch)),

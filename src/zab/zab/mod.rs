@@ -92,7 +92,7 @@ impl Zab {
             Input::DigestMismatch(own) => self.note_digest_mismatch(own, now_ms, outputs),
             Input::AcceptLoss if self.core.eligibility.accept_loss() => self.vote_changed(now_ms),
             Input::Initialize => {
-                self.core.eligibility.begins_history();
+                self.core.eligibility.is_declared_new = true;
                 self.dispatch(Input::Tick, now_ms, outputs)
             }
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
