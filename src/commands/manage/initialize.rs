@@ -65,7 +65,7 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
 fn declare_new(data_dir: &Path) -> ExitCode {
     match as_user(creator_of(data_dir), || guarded::write(data_dir.join(MARKER_NAME), String::new())) {
         Ok(()) => console::finish(
-            "This empty member no longer waits for silent voters. Do the same on a quorum of the members.\n",
+            "This empty member waits for no silent voter until it restarts. Do the same on a quorum of the members.\n",
             ExitCode::SUCCESS,
         ),
         Err(error) => console::fail(format_args!("cannot write {}: {error}", data_dir.join(MARKER_NAME).display()), ExitCode::FAILURE),

@@ -65,8 +65,8 @@ pub(super) fn run(
     write().or_else(|_| crate::console::named_files::as_author(write))?;
     report.done();
     let text = format!(
-        "The wait ends as soon as this member and a quorum are running. After a restore without --rollback, it ends only when a \
-         member with newer writes answers. To cancel before this member starts, remove {}. If too few \
+        "The decision is recorded. After a restore without --rollback, it takes effect only when a member with newer writes \
+         answers. Any other wait ends as soon as this member and a quorum are running. To cancel before this member starts, remove {}. If too few \
          hosts remain for a quorum, use --force-new-ensemble instead.",
         path.display()
     );
