@@ -66,7 +66,7 @@ def test_a_member_that_missed_a_restore_serves_no_dropped_write(tmp_path, store,
         before = c.contents(missed.data_dir / "version-2")
         for server in restored:
             disks.wipe(server)
-            c.succeed(server, "restore", tmp_path / "backups", "--config", server.config_path)
+            c.succeed(server, "restore", tmp_path / "backups", "--config", server.config_path, "--rollback")
         c.start(*restored)
         written |= c.create(leader, c.values("later", 30))
         missed.launch()
