@@ -72,7 +72,7 @@ def test_two_archivers_keep_the_retention_and_corruption_is_found(tmp_path):
     writer = Writes([server])
     options = (*QUICKLY, "--base-interval", "1s", "--keep", "3s")
     first, second = (Archiver(tmp_path / name, [server], target, *options).start() for name in ("first", "second"))
-    first.wait_for_log("stored a base")
+    wait_for(lambda: "stored a base" in first.log() + second.log(), "a base of either archiver", SECONDS)
     began_ms = now_ms()
     wait_for(lambda: milliseconds(first.lines()[0]["from"] or moment(0)) > began_ms, "the removal of the first base", SECONDS)
     first.stop()

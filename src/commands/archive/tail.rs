@@ -119,14 +119,18 @@ impl LineTail {
         let noted_ms = progress.complete_ms.filter(|_| progress.last() <= Some(cursor.zxid));
         tail.stored_ms = noted_ms.max(cursor.head.map(|head| head.time_ms().saturating_sub(1))).unwrap_or_default();
         tail.read_ms = tail.stored_ms;
-        if let Some(&base) = line.bases.last() {
-            let zxid = base.snapshot.zxid;
-            let parts = line.id.parts(store, zxid, zxid)?;
-            tail.base = Some((base, parts.iter().filter(|part| part.0 == base.snapshot).map(|part| part.2).sum()));
-            tail.base_steady_ms = line.manifest(store, &base)?.steady_ms;
-            tail.log_bytes = line.log(store, zxid, ZXID_MAX)?.iter().map(|(_, bytes)| bytes).sum();
-        }
+        tail.adopt_newest_base(store, line)?;
         Ok(tail)
+    }
+
+    fn adopt_newest_base(&mut self, store: &ObjectStore, line: &ArchiveLine) -> Result<()> {
+        let Some(&base) = line.bases.last() else { return Ok(()) };
+        let zxid = base.snapshot.zxid;
+        let parts = line.id.parts(store, zxid, zxid)?;
+        self.base = Some((base, parts.iter().filter(|part| part.0 == base.snapshot).map(|part| part.2).sum()));
+        self.base_steady_ms = line.manifest(store, &base)?.steady_ms;
+        self.log_bytes = line.log(store, zxid, ZXID_MAX)?.iter().map(|(_, bytes)| bytes).sum();
+        Ok(())
     }
 
     /// Buffers a page that was requested at `asked`, when the wall clock showed `asked_ms`.
@@ -246,6 +250,14 @@ impl LineTail {
     /// buffered txns are stored, because the ensemble may have been replaced while the snapshot was taken.
     pub(super) fn finish_base(&mut self, store: &ObjectStore) -> Result<Option<StoredSnapshot>> {
         let Some((snapshot, true)) = self.offered.as_ref().filter(|_| self.records.is_empty()) else { return Ok(None) };
+        // Once another archiver has stored a later base, retention may remove the log that follows this snapshot.
+        let is_overtaken = |line: &ArchiveLine| line.bases.last().is_some_and(|newest| newest.snapshot.zxid > snapshot.id.zxid);
+        if let Some(line) = catalog::line(store, self.line)?.filter(is_overtaken) {
+            // Retention later removes any parts that remain.
+            let _ = (0..snapshot.manifest.parts).try_for_each(|index| store.remove(&self.line.part(snapshot.id, index)));
+            self.offered = None;
+            return self.adopt_newest_base(store, &line).map(|()| None);
+        }
         // The leader's clock may be ahead of this one.
         let base = Base { snapshot: snapshot.id, from_ms: snapshot.id.taken_ms.max(self.cursor.head.map_or(0, |head| head.time_ms())) };
         let steady_ms = self.steady_ms();

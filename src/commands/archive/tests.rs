@@ -5,7 +5,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::base::{LocalSnapshot, Scratch};
+use super::base::{LocalSnapshot, Scratch, StoredSnapshot};
 use super::catalog::{self, LineId};
 use super::clock_check::{ClockCheck, RequestTimes};
 use super::feed::{self, FeedCursor, LogPage, MemberCopy};
@@ -106,7 +106,7 @@ impl Written {
         self
     }
 
-    fn base(mut self, zxid: Zxid) -> Self {
+    fn upload(&self, zxid: Zxid) -> StoredSnapshot {
         let scratch = Scratch::new().expect("a file");
         let dir = self.dir.path();
         let mut target = crate::replica::Restored::new(1, Default::default(), true);
@@ -117,7 +117,11 @@ impl Written {
         fs::copy(&file, scratch.path()).and_then(|_| fs::remove_file(&file)).expect("writable");
         let mut snapshot = LocalSnapshot::check(scratch, zxid).expect("sound");
         snapshot.id.taken_ms = self.time_ms;
-        self.tail.offer_base(snapshot.upload(&self.store, self.tail.line).expect("writable"));
+        snapshot.upload(&self.store, self.tail.line).expect("writable")
+    }
+
+    fn base(mut self, zxid: Zxid) -> Self {
+        self.tail.offer_base(self.upload(zxid));
         assert!(self.tail.finish_base(&self.store).expect("writable").is_none(), "the feed has not confirmed it");
         self.tail.add(&page(&[], zxid), Instant::now(), self.time_ms + 1000);
         self.tail.write(&self.store).expect("writable");
@@ -233,6 +237,22 @@ fn a_second_archiver_continues_after_the_first() {
     written.tail = second;
     let written = written.segment(7, 7);
     assert_eq!((written.count(Moment::End), written.verify(), resume(&written).cursor.zxid), (Ok(7), Ok(()), Zxid(7)));
+}
+
+#[test]
+fn a_slow_archiver_adds_no_base_whose_log_has_expired() {
+    let written = Written::new().segment(1, 2);
+    let late = written.upload(Zxid(2));
+    let written = written.segment(3, 4).segment(5, 6).base(Zxid(6)).segment(7, 8);
+    prune(&written.store, written.time_ms).expect("removable");
+    let mut second = LineTail::resume(&written.store, &written.open().lines[0].0).expect("sound");
+    second.base = None;
+    second.offer_base(late);
+    second.add(&page(&[], Zxid(8)), Instant::now(), written.time_ms);
+    second.finish_base(&written.store).expect("writable");
+    assert_eq!(written.verify(), Ok(()));
+    assert_eq!((second.base.map(|(base, _)| base.snapshot.zxid), second.has_offered_base()), (Some(Zxid(6)), false));
+    assert_eq!(LineId(1).parts(&written.store, Zxid(2), Zxid(2)).expect("readable").len(), 0);
 }
 
 #[test]
