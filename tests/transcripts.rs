@@ -187,6 +187,7 @@ impl Cluster {
             server_id: ServerId(id),
             membership: Membership::new(configuration),
             reader: None,
+            parse_configuration: |_| None,
             is_standalone: false,
             timing: Timing::new(2000, 10, 5),
             history: HistoryLimits { delivered_count_max: self.memory, delivered_bytes_max: 1 << 20 },
@@ -357,6 +358,7 @@ impl Cluster {
                 }
                 Output::Storage(DiskOp::StoreDiverged { has_diverged, .. }) => self.say(&format!("  {id} has diverged: {has_diverged}")),
                 Output::Storage(DiskOp::StoreLoss(_)) => self.say(&format!("  {id} updates its loss record")),
+                Output::Storage(DiskOp::StoreMembership(_)) => {}
                 Output::Storage(DiskOp::KeepFiles { .. }) => self.say(&format!("  {id} keeps its old files")),
                 write @ Output::Storage(_) => self.server(id).writes.push_back(write),
                 Output::Deliver { zxid, .. } => self.say(&format!("  {id} delivers {}", z(zxid))),

@@ -179,6 +179,17 @@ def test_commands_can_edit_the_configuration(tmp_path: Path) -> None:
         one.stop()
 
 
+def test_a_members_volume_serves_alone_only_after_its_myid_is_deleted(tmp_path: Path) -> None:
+    data, log = volume(files={"myid": "1\n"}), volume()
+    mounts = {"/data": data, "/datalog": log}
+    Container(tmp_path, {}, mounts).start().served().stop()
+    lines = "".join(f"server.{sid}=zk-{sid}:2888:3888:participant\n" for sid in (1, 2, 3))
+    (data / "version-2/paddock.members").write_text(f"currentEpoch=0\nmyid=1\n{lines}version=0\n")
+    Container(tmp_path, {}, mounts).start().until("grep -e --accept-membership /data/paddock.waiting").stop()
+    (data / "myid").unlink()
+    Container(tmp_path, {}, mounts).start().served().stop()
+
+
 def test_nothing_starts_empty_or_open(tmp_path: Path) -> None:
     old = volume()
     first = Container(tmp_path, {"ZOO_DATA_LOG_DIR": "/data"}, {"/data": old}).start().served()

@@ -178,7 +178,7 @@ groups:
           description: The server with the wrong data repairs itself. Identify that server in the logs, and check its memory and disk.
           runbook: docs/operating/self-repair.md#digest-mismatch-inconsistent-data-between-servers
       - alert: PaddockMemberWaits
-        expr: 'paddock_waiting{reason=~"empty|lost|damaged"} == 1'
+        expr: 'paddock_waiting{reason=~"empty|lost|damaged|membership"} == 1'
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -71,7 +71,7 @@ pub(crate) struct WaitingView {
 
 impl WaitingView {
     /// The values of the label `reason`.
-    pub(crate) const REASONS: [&'static str; 5] = ["empty", "lost", "damaged", "differs", "other_history"];
+    pub(crate) const REASONS: [&'static str; 6] = ["empty", "lost", "damaged", "differs", "other_history", "membership"];
 }
 
 /// The health of a member, and of the others as it sees them. Times are ms.

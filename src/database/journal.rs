@@ -17,6 +17,7 @@ use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::divergence;
 use crate::storage::epoch_file::{self, ACCEPTED_EPOCH, CURRENT_EPOCH};
 use crate::storage::kept_files::Keeping;
+use crate::storage::membership_file::{self, MembershipFile};
 use crate::storage::ran_alone::{self, RanAlone};
 use crate::storage::{
     Checkpoint, Directories, FileSystem, FilesLock, ReceivedSnapshot, ReclaimSpace, RecoveryOptions, StorageError, Truncation, TxnLog,
@@ -257,6 +258,10 @@ impl Journal {
 
     pub(crate) fn store_restore(&self, record: &RestoreRecord) -> Result<(), StorageError> {
         restore_record::store(self.fs.as_ref(), &self.options.snap_dir, record)
+    }
+
+    pub(crate) fn store_membership(&self, file: &MembershipFile) -> Result<(), StorageError> {
+        membership_file::store(self.fs.as_ref(), &self.options.snap_dir, file)
     }
 
     /// Records the epoch in which this server runs without other voters. `None` removes the record.

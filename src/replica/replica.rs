@@ -53,6 +53,7 @@ fn standalone(settings: &ReplicaSettings, last_zxid: Zxid, loss: Option<Zxid>, n
         server_id,
         membership: Membership::new(Configuration::alone(server_id)),
         reader: None,
+        parse_configuration: |_| None,
         is_standalone: true,
         timing: Timing::new(settings.tick_time_ms, 1, 1),
         // There is no learner to keep history for.

@@ -24,6 +24,7 @@ use super::disk::{background_sync, full, volumes};
 use super::ensemble::drain::drain;
 use super::ensemble::join::{self, server_id};
 use super::ensemble::received_snapshots::{self, ReceivedSnapshots};
+use super::ensemble::server_lines::recorded::IsolatedStart;
 use super::ensemble::{ConfigFiles, Ensemble, local_health, waiting};
 use super::error::StartError;
 use super::event_writer::EventWriter;
@@ -47,7 +48,7 @@ use crate::database::{Journal, RestoredDatabase};
 use crate::findings;
 use crate::net::{Connection, Context, Fetcher, ReservedPort, peers, thread_limits};
 use crate::replica::{Replica, Shared};
-use crate::storage::{FileSystem, ForbidFileCalls, RecoveryReport, StorageError};
+use crate::storage::{FileSystem, ForbidFileCalls, RecoveryReport, StorageError, membership_file};
 use crate::zab;
 
 /// The server id in the session ids of a standalone server, as in ZooKeeper.
@@ -68,7 +69,8 @@ pub fn run(loaded: Loaded, file: Option<PathBuf>) -> Result<(), StartError> {
 
 /// `engine` receives the disk store's engine when the server stops.
 fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>, engine: &mut Option<Arc<dyn Engine>>) -> Result<(), StartError> {
-    let settings = loaded.config.clone();
+    let mut settings = loaded.config.clone();
+    let isolation = IsolatedStart::check(&mut settings);
     configured_filter(settings.logs.level.as_deref()).map_or_else(|wrong| tracing::warn!("{wrong}"), set_filter);
     let started = Instant::now();
     open_files::raise_limit();
@@ -87,13 +89,13 @@ fn run_until_stopped(loaded: Loaded, file: Option<PathBuf>, engine: &mut Option<
     let credentials = Credentials::load(&settings)?;
     let (ports, data) = open(&settings, repairs)?;
     findings::file::create(&settings.storage.data_dir);
-    let election_port = join::open_election_port(&settings, runtime.handle());
+    let peering = isolation.map_or_else(|| Peering::open(&settings, runtime.handle()), Peering::Isolated);
     let server = load(data, &settings, runtime.handle(), started)?;
     pacing.abort();
     let mut stopped = stop.subscribe();
     let served = runtime.block_on(async {
         tokio::select! {
-            served = serve(&server, (ports, election_port), &credentials, &settings, started, &view, reload) => served,
+            served = serve(&server, (ports, peering), &credentials, &settings, started, &view, reload) => served,
             () = until_stopped(&mut stopped, &server.node, &view) => Ok(()),
         }
     });
@@ -129,12 +131,31 @@ struct Server {
     received_snapshots: Option<Arc<ReceivedSnapshots>>,
 }
 
+/// How a server relates to other servers.
+enum Peering {
+    Standalone,
+    Member(peers::EarlyPort),
+    Isolated(IsolatedStart),
+}
+
+impl Peering {
+    fn open(settings: &Config, runtime: &Handle) -> Self {
+        join::open_election_port(settings, runtime).map_or(Self::Standalone, Self::Member)
+    }
+}
+
 /// Reserves the client port before the data is touched: a process that listens there, perhaps a ZooKeeper server, may be using the data.
 fn open(settings: &Config, repairs: Arc<Repairs>) -> Result<(ClientPorts<ReservedPort>, Data), StartError> {
     disk_store::check_available(settings)?;
     let ports = ClientPorts::reserve(settings)?;
     settle_nearby(&settings.storage)?;
-    Ok((ports, Data::open(settings, repairs)?))
+    let data = Data::open(settings, repairs)?;
+    if !settings.ensemble.is_member {
+        // The data leaves its ensemble, so the recorded voters must not delay a later growth.
+        membership_file::remove(data.fs.as_ref(), data.directories.snap_dir())?;
+        waiting::publish(&settings.storage.data_dir, None);
+    }
+    Ok((ports, data))
 }
 
 /// Recovers the data and assembles the server. A member whose disk is full waits for space.
@@ -322,7 +343,7 @@ fn configure(
 /// Opens the ports and serves until the returned future is dropped.
 async fn serve(
     server: &Server,
-    (ports, election_port): (ClientPorts<ReservedPort>, Option<peers::EarlyPort>),
+    (ports, peering): (ClientPorts<ReservedPort>, Peering),
     credentials: &Credentials,
     settings: &Config,
     started: Instant,
@@ -341,11 +362,15 @@ async fn serve(
     let _http = http::start(&server.snapshots, &reloader, settings)?;
     // Subscribe before joining, because the leader may immediately send a configuration that moves the client port.
     let moves = node.client_ports.subscribe();
-    if let (Some(member), Some(received_snapshots)) = (node.ensemble.as_ref().zip(election_port), received_snapshots) {
-        let sasl = credentials.peer_sasl(node);
-        join::join(node, member, settings, Arc::clone(received_snapshots), certificates.quorum(), sasl, fetcher.clone()).await?;
-        local_health::start(Arc::clone(node), join::timing(settings).report_interval_ms)?;
-        waiting::start(Arc::clone(node), settings.storage.data_dir.clone())?;
+    match (peering, node.ensemble.as_ref().zip(received_snapshots.clone())) {
+        (Peering::Member(port), Some((ensemble, received_snapshots))) => {
+            let sasl = credentials.peer_sasl(node);
+            join::join(node, (ensemble, port), settings, received_snapshots, certificates.quorum(), sasl, fetcher.clone()).await?;
+            local_health::start(Arc::clone(node), join::timing(settings).report_interval_ms)?;
+            waiting::start(Arc::clone(node), settings.storage.data_dir.clone())?;
+        }
+        (Peering::Isolated(isolation), _) => isolation.watch(Arc::clone(node), settings.storage.data_dir.clone())?,
+        _ => {}
     }
     tokio::spawn(super::ensemble::election_lock::follow_role(Arc::clone(node), data.directories.snap_dir().to_path_buf()));
     tokio::spawn(reload_on(hangup, reloader));

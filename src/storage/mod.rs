@@ -57,7 +57,7 @@ pub(crate) use names::{log_name, parse_log_name, remove_if_there};
 pub use purge::{Retention, purge};
 pub use recovery::{RecoveryOptions, RecoveryReport, recover};
 pub(crate) use recovery::{Restore, inspect, rebuild};
-pub(crate) use recovery::{divergence, lost_members, missing_log, ran_alone, salvage, scrub, waiting_note};
+pub(crate) use recovery::{divergence, lost_members, membership_file, missing_log, ran_alone, salvage, scrub, waiting_note};
 pub use replacement::install::ReceivedSnapshot;
 pub(crate) use replacement::marker as replacement_marker;
 pub(crate) use replacement::truncate::{Truncation, truncate, truncate_and_rebuild};

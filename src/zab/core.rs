@@ -14,7 +14,8 @@ use super::health::Health;
 use super::history::History;
 use super::input::{Input, LinkId};
 use super::learner::master_rotation::MasterRotation;
-use super::membership::{ConfigurationReader, Membership};
+use super::membership::{Configuration, ConfigurationReader, Membership};
+use super::membership_record::MembershipRecord;
 use super::move_records::MoveRecords;
 use super::output::{NetworkOp, Output};
 use super::timing::Timing;
@@ -38,6 +39,8 @@ pub struct Settings {
     pub membership: Membership,
     /// The parsers for ensemble configurations, or `None` if reconfiguration is disabled (`reconfigEnabled=false`).
     pub reader: Option<ConfigurationReader>,
+    /// Parses the configuration that a leader sends, which is recorded even if reconfiguration is disabled.
+    pub parse_configuration: fn(&[u8]) -> Option<Configuration>,
     /// Whether the server is standalone. Such a server leads from startup, in the epoch of its last txn, and writes no epoch files.
     pub is_standalone: bool,
     /// Time limits.
@@ -61,6 +64,8 @@ pub struct Recovered {
     pub accepted_epoch: Option<Epoch>,
     /// The file `currentEpoch`, if there is one.
     pub current_epoch: Option<Epoch>,
+    /// The record of the last leader's membership, if there is one.
+    pub membership: Option<MembershipRecord>,
     /// The last zxid on disk. Every txn up to it has been applied.
     pub last_zxid: Zxid,
     /// The most recent txns in zxid order, for synchronizing learners from memory.
@@ -80,7 +85,9 @@ pub struct Recovered {
 pub(super) struct Core {
     pub(super) own: ServerId,
     pub(super) membership: Membership,
+    pub(super) membership_record: Option<MembershipRecord>,
     pub(super) reader: Option<ConfigurationReader>,
+    pub(super) parse_configuration: fn(&[u8]) -> Option<Configuration>,
     pub(super) timing: Timing,
     pub(super) reads_disk: bool,
     pub(super) forces_snapshot: bool,
@@ -150,11 +157,13 @@ impl Core {
     /// Builds the state at startup.
     pub(super) fn new(settings: Settings, recovered: Recovered, outputs: &mut Vec<Output>) -> Self {
         let eligibility = VoteEligibility::new(&recovered);
-        let Recovered { accepted_epoch, current_epoch, last_zxid, recent, .. } = recovered;
+        let Recovered { accepted_epoch, current_epoch, membership: membership_record, last_zxid, recent, .. } = recovered;
         let mut core = Self {
             own: settings.server_id,
             membership: settings.membership,
+            membership_record,
             reader: settings.reader,
+            parse_configuration: settings.parse_configuration,
             timing: settings.timing,
             reads_disk: settings.reads_disk,
             forces_snapshot: settings.forces_snapshot,
@@ -258,6 +267,11 @@ impl Core {
     pub(super) fn is_quiet(&self) -> bool {
         let is_writing = self.writing_accepted.is_some() || self.writing_current.is_some() || self.is_replacing();
         self.persisted == self.history.last() && !is_writing
+    }
+
+    /// The value of `currentEpoch` once the pending writes are durable.
+    pub(super) fn newest_current_epoch(&self) -> Epoch {
+        self.writing_current.unwrap_or(self.current_epoch)
     }
 
     pub(super) fn is_replacing(&self) -> bool {

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::RestoreRecord;
+use super::{MembershipRecord, RestoreRecord};
 use crate::ids::{Epoch, ServerId, Zxid};
 
 /// Disk operations, which must be executed in order. A disk error terminates the process.
@@ -48,6 +48,8 @@ pub enum DiskOp {
     StoreLoss(Option<Zxid>),
     /// Replace the record of a restore, `DurableState::restore`. No input answers this. The box keeps the queued appends small.
     StoreRestore(Box<RestoreRecord>),
+    /// Durably replace the record of the leader's membership, `Recovered::membership`. No input answers this.
+    StoreMembership(Box<MembershipRecord>),
 }
 
 /// A new `currentEpoch`, and what adopting it means for the other records in the data directory.
@@ -141,6 +143,7 @@ mod tests {
             DiskOp::StoreLoss(Some(last)),
             DiskOp::StoreRestore(Box::new(record)),
             DiskOp::StoreAcceptedEpoch(Epoch(201)),
+            DiskOp::StoreMembership(Box::new(MembershipRecord { own: ServerId(1), epoch: Epoch(201), configuration: fixture::voters(1) })),
             DiskOp::StoreCurrentEpoch(adopted),
         ];
         assert_eq!(written, expected);

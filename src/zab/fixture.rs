@@ -16,6 +16,7 @@ pub(super) fn settings(server_id: i64) -> Settings {
         server_id: ServerId(server_id),
         membership: Membership::new(voters(3)),
         reader: None,
+        parse_configuration: parse,
         is_standalone: false,
         timing: Timing::new(2000, 10, 5),
         history: HistoryLimits::default(),

@@ -1,6 +1,7 @@
 //! The quorum rules: a simple majority, or ZooKeeper's weighted groups. Any two quorums of a configuration must intersect.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use crate::ids::ServerId;
 
@@ -53,6 +54,11 @@ impl QuorumVerifier {
         }
     }
 
+    /// Whether the participants outside `others` are a quorum.
+    pub(crate) fn has_quorum_without(&self, others: &BTreeSet<ServerId>) -> bool {
+        self.contains_quorum(&(&self.participants() - others))
+    }
+
     /// Whether the participants among `acks` are a quorum. Any two quorums of one verifier share a server.
     #[must_use]
     pub fn contains_quorum(&self, acks: &BTreeSet<ServerId>) -> bool {
@@ -71,6 +77,20 @@ impl QuorumVerifier {
                 won > count / 2
             }
         }
+    }
+}
+
+/// Names the voters for an operator, as in "the voters 1, 2, 3".
+impl fmt::Display for QuorumVerifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<String> = match self {
+            Self::Majority { participants } => participants.iter().map(ServerId::to_string).collect(),
+            Self::Hierarchical { groups } => {
+                let voters = groups.iter().flat_map(|(group, weights)| weights.iter().map(move |(sid, weight)| (sid, group, weight)));
+                voters.map(|(sid, group, weight)| format!("{sid} (group {group}, weight {weight})")).collect()
+            }
+        };
+        write!(f, "{} {}", if names.len() == 1 { "the only voter" } else { "the voters" }, names.join(", "))
     }
 }
 

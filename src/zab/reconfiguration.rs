@@ -88,8 +88,9 @@ impl Core {
         heard.is_some_and(|heard| self.adopt_configuration(heard, outputs))
     }
 
-    /// Reports the committed configuration, followed by any newer configuration that is still proposed.
-    fn tell_activated(&self, outputs: &mut Vec<Output>) {
+    /// Records and reports the committed configuration, followed by any newer configuration that is still proposed.
+    fn tell_activated(&mut self, outputs: &mut Vec<Output>) {
+        self.record_activated_membership(outputs);
         outputs.push(Output::Configuration(ConfigurationChange::Activated(Box::new(self.membership.committed().clone()))));
         self.tell_proposed(outputs);
     }

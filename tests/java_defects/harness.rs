@@ -55,6 +55,7 @@ impl Server {
             server_id: ServerId(id),
             membership: Membership::new(configuration),
             reader: None,
+            parse_configuration: |_| None,
             is_standalone: false,
             timing: Timing::new(2000, 10, 5),
             history: HistoryLimits::default(),

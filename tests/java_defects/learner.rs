@@ -29,7 +29,8 @@ fn zookeeper_4643_the_epoch_is_written_after_its_history() {
     server.hear(newleader(2));
     assert_eq!(server.outputs, []);
     server.input(Input::Persisted(zxid(1, 5)));
-    assert_eq!(server.outputs, [adoption(Epoch(2))]);
+    assert!(matches!(server.outputs[0], Output::Storage(DiskOp::StoreMembership(_))), "{:?}", server.outputs);
+    assert_eq!(server.outputs[1..], [adoption(Epoch(2))]);
     assert_eq!(server.zab.current_epoch(), Epoch(1));
 }
 

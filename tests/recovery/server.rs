@@ -194,6 +194,7 @@ fn replica(
         server_id: ServerId(1),
         membership: Membership::new(Configuration::alone(ServerId(1))),
         reader: None,
+        parse_configuration: |_| None,
         is_standalone: false,
         timing: Timing::new(100, 10, 5),
         history: HistoryLimits::default(),

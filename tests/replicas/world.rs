@@ -426,6 +426,7 @@ impl World {
             server_id: id,
             membership: self.membership.clone(),
             reader: self.changes.then_some(READER),
+            parse_configuration: READER.parse,
             is_standalone: false,
             timing: self.timing,
             history: self.limits,
@@ -635,6 +636,7 @@ impl World {
                 return assert!(self.has_harm || reason == KeepReason::Unconfirmed, "no server doubts its data");
             }
             DiskOp::StoreLoss(record) => Write::Loss(record),
+            DiskOp::StoreMembership(record) => Write::Membership(*record),
             DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),
             op => panic!("{op:?} is not simulated"),
         };

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use paddock::ids::{Epoch, Zxid};
 use paddock::zab::{
-    Configuration, Discarded, HistorySlice, Input, KeepReason, ReadableCopy, Recovered, RestoreRecord, TreeDigest, follows,
+    Configuration, Discarded, HistorySlice, Input, KeepReason, MembershipRecord, ReadableCopy, Recovered, RestoreRecord, TreeDigest,
+    follows,
 };
 
 use crate::random::Random;
@@ -41,6 +42,7 @@ pub(crate) enum Write {
     File(Configuration),
     Diverged(bool),
     Loss(Option<Zxid>),
+    Membership(MembershipRecord),
     Restore(RestoreRecord),
 }
 
@@ -60,6 +62,7 @@ enum Step {
     FinishInstall,
     Diverged(bool),
     Loss(Option<Zxid>),
+    Membership(MembershipRecord),
     Restore(RestoreRecord),
 }
 
@@ -102,6 +105,7 @@ pub(crate) struct Disk {
     pub sole_in: Option<Epoch>,
     pub has_diverged: bool,
     pub loss: Option<Zxid>,
+    pub membership: Option<MembershipRecord>,
     pub restore: Option<RestoreRecord>,
     pub ran_alone: bool,
     /// A purge keeps the log from this txn on, for a learner.
@@ -301,6 +305,10 @@ impl Disk {
                 self.busy.push(Step::Loss(record));
                 self.busy_inputs.push(Input::Tick);
             }
+            Write::Membership(record) => {
+                self.busy.push(Step::Membership(record));
+                self.busy_inputs.push(Input::Tick);
+            }
             Write::Restore(record) => {
                 self.busy.push(Step::Restore(record));
                 self.busy_inputs.push(Input::Tick);
@@ -336,6 +344,7 @@ impl Disk {
             Step::CutLog(to) => self.log.retain(|(zxid, _)| *zxid <= to),
             Step::Diverged(has_diverged) => self.has_diverged = has_diverged,
             Step::Loss(record) => self.loss = record,
+            Step::Membership(record) => self.membership = Some(record),
             Step::Restore(record) => self.restore = Some(record),
             Step::File(configuration) => self.file = Some(configuration),
             Step::AddSnapshot(zxid, state) => drop(self.snapshots.insert(zxid, state)),
@@ -408,7 +417,9 @@ impl Disk {
     /// Loads the disk at startup. Completes an interrupted snapshot installation, and discards a log that ends before the newest snapshot.
     pub(crate) fn recover(&mut self, recent_count: usize) -> (Recovered, State) {
         self.finish_install();
-        let found = Recovered { accepted_epoch: self.accepted_epoch, current_epoch: self.current_epoch, ..Recovered::default() };
+        let membership = self.membership.clone();
+        let found =
+            Recovered { accepted_epoch: self.accepted_epoch, current_epoch: self.current_epoch, membership, ..Recovered::default() };
         self.keeps_files = false;
         if self.is_corrupt {
             return (Recovered { is_uninitialized: true, is_corrupt: true, ..found }, State::new());

@@ -1,5 +1,8 @@
 //! Scripted disk fault scenarios that random runs reach too rarely, or that exceed the faults that Paddock guarantees to survive.
 
+#[path = "membership_tests.rs"]
+mod membership_tests;
+
 use paddock::ids::Epoch;
 use paddock::zab::{DataReport, HistoryLimits, KeepReason, Message, Notification, RecoveryClaim, ServerState, Signal, Timing, Vote};
 

@@ -66,6 +66,7 @@ fn zab(own: ServerId, disk: &mut Disk, outputs: &mut Vec<Output>) -> (Zab, State
         server_id: own,
         membership,
         reader: None,
+        parse_configuration: crate::members::READER.parse,
         is_standalone: false,
         timing: Timing::new(100, 10, 5),
         history: HistoryLimits { delivered_count_max: 5, ..HistoryLimits::default() },
@@ -161,7 +162,9 @@ impl Follower {
                 Output::Storage(DiskOp::KeepFiles { reason: KeepReason::Diverged, .. }) if self.shown.epoch() < self.known.epoch => {
                     self.shown = Zxid::ZERO;
                 }
-                Output::FromLeader(_) | Output::Role(_) | Output::Storage(DiskOp::KeepFiles { .. } | DiskOp::StoreLoss(_)) => {}
+                Output::FromLeader(_)
+                | Output::Role(_)
+                | Output::Storage(DiskOp::KeepFiles { .. } | DiskOp::StoreLoss(_) | DiskOp::StoreMembership(_)) => {}
                 Output::Failover(FailoverOp::Signal { .. }) => {}
                 other => panic!("a learner does not ask for this: {other:?}"),
             }

@@ -108,6 +108,7 @@ fn zab(outputs: &mut Vec<Output>) -> Zab {
         server_id: OWN,
         membership,
         reader: None,
+        parse_configuration: crate::members::READER.parse,
         is_standalone: false,
         timing: Timing::new(100, 10, 5),
         history: HistoryLimits { delivered_count_max: 20, ..HistoryLimits::default() },
@@ -162,6 +163,7 @@ impl Leader {
                 Output::Storage(DiskOp::Append { zxid, payload }) => self.disk.push(Write::Append(zxid, payload)),
                 Output::Storage(DiskOp::StoreAcceptedEpoch(epoch)) => self.disk.push(Write::AcceptedEpoch(epoch)),
                 Output::Storage(DiskOp::StoreCurrentEpoch(adopted)) => self.disk.push(Write::CurrentEpoch(adopted.epoch)),
+                Output::Storage(DiskOp::StoreMembership(record)) => self.disk.push(Write::Membership(*record)),
                 Output::Deliver { zxid, .. } => self.delivered(zxid),
                 Output::Network(NetworkOp::OpenQuorumPort) => self.port_is_open = true,
                 Output::Network(NetworkOp::CloseQuorumPort) => {

@@ -377,6 +377,7 @@ impl World {
             server_id: self.nodes[node].id,
             membership,
             reader: self.changes.as_ref().map(|_| members::READER),
+            parse_configuration: members::READER.parse,
             is_standalone: false,
             timing: self.timing_of(node),
             history: self.limits,
@@ -514,6 +515,7 @@ impl World {
             }
             DiskOp::KeepFiles { reason, discarded } => return self.nodes[node].disk.keep_files(reason, discarded),
             DiskOp::StoreLoss(record) => Write::Loss(record),
+            DiskOp::StoreMembership(record) => Write::Membership(*record),
             DiskOp::StoreRestore(record) => Write::Restore(*record),
             DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),
         };

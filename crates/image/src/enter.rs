@@ -19,6 +19,8 @@ const SERVER: [&str; 2] = [SCRIPT, "start-foreground"];
 /// The variable that names a `myid` file written with the default id. `zkServer.sh` corrects that file if a command such as
 /// `sh -c 'export ZOO_MY_ID=…; …'` sets the id later.
 const DEFAULT_MYID: &str = "PADDOCK_DEFAULT_MYID";
+/// The server's record of the voters that wrote its data, relative to the data directory.
+const MEMBERSHIP_RECORD: &str = "version-2/paddock.members";
 /// A script that prints `ZOO_MY_ID` after sourcing the environment files.
 const ID_READER: &str =
     r#". "$ZOOBINDIR/zkEnv.sh" >&2; [ -z "$PADDOCK_ENV_FAULT" ] || { echo "$PADDOCK_ENV_FAULT" >&2; exit 1; }; printf %s "$ZOO_MY_ID""#;
@@ -182,6 +184,7 @@ fn prepare(container: &Container, plan: &Plan, server: Option<&OsString>, comman
             id = computed_id(first)?.or(id);
         }
     }
+    let had_myid = myid.exists();
     match (guarded::read_to_string(&myid), id) {
         (Ok(stored), Some(id)) if stored.trim() == id.trim() => {}
         (Ok(_), Some(id)) if plan.replaces_id() => files::write(&myid, &format!("{id}\n"), 0o666)?,
@@ -198,6 +201,11 @@ fn prepare(container: &Container, plan: &Plan, server: Option<&OsString>, comman
             command.env(DEFAULT_MYID, &myid);
         }
         (_, None) => {}
+    }
+    // Deleting `myid` detaches the data from its ensemble, but the server cannot see that once the file exists again. If the record cannot
+    // be deleted, the server waits and explains why.
+    if !had_myid && myid.exists() {
+        let _ = guarded::remove_file(myid.with_file_name(MEMBERSHIP_RECORD));
     }
     Ok(())
 }

@@ -279,6 +279,10 @@ pub struct RepairArguments {
     /// zoo.cfg. Acknowledged writes that this server lacks are lost, and all sessions end. Refuses while a quorum is reachable.
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up"])]
     pub(crate) force_new_ensemble: bool,
+    /// Let this server (running or stopped) serve with the server lines in zoo.cfg, although other voters wrote its data. Acknowledged
+    /// writes that only the removed servers have are lost. Changes no configuration file.
+    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up", "force_new_ensemble"])]
+    pub(crate) accept_membership: bool,
     /// Print the report as JSON.
     #[arg(long)]
     pub(crate) json: bool,

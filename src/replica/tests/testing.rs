@@ -306,6 +306,7 @@ impl Ensemble {
             server_id: id,
             membership,
             reader: None,
+            parse_configuration: crate::replica::READER.parse,
             is_standalone: false,
             timing: Timing::new(TICK_MS, 10, 5),
             history: HistoryLimits::default(),
@@ -582,7 +583,7 @@ impl Ensemble {
                 }
             }
             Output::Network(NetworkOp::CloseLearner(link, _) | NetworkOp::DisconnectLeader(link)) => self.close((index, link)),
-            Output::Role(_) => {}
+            Output::Role(_) | Output::Storage(DiskOp::StoreMembership(_)) => {}
             other => panic!("a test does without it: {other:?}"),
         }
     }

@@ -28,6 +28,7 @@ use crate::server::repair::notices::Notice;
 use crate::server::repair::rewrite::RepairState;
 use crate::storage::directory::WAITING_NAME;
 use crate::storage::kept_files::Keeping;
+use crate::storage::membership_file::MembershipFile;
 use crate::storage::scrub::is_gone;
 use crate::storage::{RealFileSystem, StorageError, restore_record};
 use crate::zab::{self, AdoptedEpoch, ConfigurationChange, Discarded, DiskOp, KeepReason};
@@ -155,6 +156,10 @@ impl LogThread {
             }
             Command::Storage(DiskOp::StoreLoss(record)) => self.write_epoch(|journal| journal.store_loss(*record))?,
             Command::Storage(DiskOp::StoreRestore(record)) => self.write_epoch(|journal| journal.store_restore(record))?,
+            Command::Storage(DiskOp::StoreMembership(record)) => {
+                let file = MembershipFile { epoch: record.epoch, own: record.own, lines: record.configuration.text.clone() };
+                self.write_epoch(|journal| journal.store_membership(&file))?;
+            }
             Command::Storage(DiskOp::KeepFiles { reason, discarded }) => self.keep_files(*reason, *discarded),
             Command::Storage(DiskOp::StoreDiverged { own, has_diverged }) => {
                 self.write_epoch(|journal| journal.store_diverged(*own, *has_diverged))?;

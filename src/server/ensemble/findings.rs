@@ -76,8 +76,7 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
     if status.serving.is_some() {
         peers.forget_join_failure();
     } else {
-        let waiting = node.view_replica(|replica| waiting::view(replica, repair_command));
-        waiting.into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
+        waiting::view(node, repair_command).into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
         let conflict = node.view_replica(|replica| {
             replica.ordering().conflicting_voters().first().copied().filter(|_| replica.ordering().recovery_cause().is_none())
         });

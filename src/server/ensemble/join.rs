@@ -35,6 +35,7 @@ pub(crate) fn zab_settings(settings: &Config, seed: u64, succeeded: Option<Confi
         server_id: server_id(settings),
         membership,
         reader: ensemble.reconfig_enabled.then_some(replica::READER),
+        parse_configuration: replica::READER.parse,
         is_standalone: false,
         timing: timing(settings),
         history: kept_history(settings),
@@ -103,7 +104,15 @@ pub(crate) enum Emptiness {
 /// Zab's initial state if the data is corrupt. Inconsistent epoch files count as missing.
 pub(crate) fn corrupt(fs: &dyn FileSystem, directories: &Directories) -> Recovered {
     let Epochs { accepted, current } = Epochs::read(fs, directories.snap_dir(), Zxid::ZERO).unwrap_or_default();
-    Recovered { accepted_epoch: accepted, current_epoch: current, is_uninitialized: true, is_corrupt: true, ..Recovered::default() }
+    let membership = server_lines::recorded::read(fs, directories.snap_dir());
+    Recovered {
+        accepted_epoch: accepted,
+        current_epoch: current,
+        membership,
+        is_uninitialized: true,
+        is_corrupt: true,
+        ..Recovered::default()
+    }
 }
 
 /// Builds Zab's initial state from intact data. A server without a database must synchronize before it votes in two cases: its epoch files
@@ -132,6 +141,7 @@ pub(crate) fn recovered(
     Ok(Recovered {
         accepted_epoch: epochs.accepted,
         current_epoch: epochs.current,
+        membership: server_lines::recorded::read(fs, directories.snap_dir()),
         last_zxid,
         recent: match std::mem::take(&mut database.recent) {
             // Zab needs the last txn to detect diverged data, even if startup did not have to replay that txn.

@@ -17,7 +17,7 @@ mod log_keeper;
 mod members;
 mod metrics;
 pub(crate) mod received_snapshots;
-mod server_lines;
+pub(super) mod server_lines;
 mod status;
 pub(crate) mod waiting;
 mod wake;
@@ -61,6 +61,8 @@ pub(crate) struct Ensemble {
     pub(crate) members: CurrentMembers,
     /// The members that `paddock repair --force-new-ensemble` has removed.
     lost_members: BTreeSet<ServerId>,
+    /// Why this server connects to no other server (`server_lines/recorded.rs`).
+    isolation: OnceLock<String>,
     status: Mutex<MemberStatus>,
     checks: checks::ConnectionChecks,
     /// Signals a role change to the task that holds a file lock while this server has no leader (`election_lock.rs`).
@@ -90,6 +92,7 @@ impl Ensemble {
             lost_members: lost_members::read(snapshots.fs.as_ref(), snapshots.directories.snap_dir()),
             snapshots,
             members: CurrentMembers::new(settings),
+            isolation: OnceLock::new(),
             status: Mutex::default(),
             checks: checks::ConnectionChecks::default(),
             role_changes: Notify::new(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
+use super::server_lines::recorded;
 use crate::admin::view::WaitingView;
 use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
@@ -20,14 +21,25 @@ const POLL: Duration = Duration::from_millis(100);
 const SERVING_POLL: Duration = Duration::from_secs(1);
 /// The [`WaitingView::reason`] of a server with diverged data.
 const DIVERGED: &str = "other_history";
+/// The [`WaitingView::reason`] of a server whose lines differ too much from the recorded membership.
+const MEMBERSHIP: &str = "membership";
 
-/// Explains to operators why this server does not vote; `None` if it does. Runs under the replica lock, so it must not use a file.
-pub(in crate::server) fn view(replica: &Replica, repair_command: &str) -> Option<WaitingView> {
-    explain(replica, repair_command).map(|(reason, note)| WaitingView { reason, text: note.line })
+/// Explains to operators why this server does not vote; `None` if it does.
+pub(in crate::server) fn view(node: &Node, repair_command: &str) -> Option<WaitingView> {
+    if let Some(text) = node.ensemble.as_ref().and_then(|ensemble| ensemble.isolation.get()) {
+        return Some(WaitingView { reason: MEMBERSHIP, text: text.clone() });
+    }
+    node.view_replica(|replica| explain(replica, repair_command)).map(|(reason, note)| WaitingView { reason, text: note.line })
 }
 
-/// Returns the [`WaitingView::reason`] and the explanation.
+/// Returns the [`WaitingView::reason`] and the explanation. Runs under the replica lock, so it must not use a file.
 fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
+    let membership = || replica.ordering().membership_wait().map(|wait| (MEMBERSHIP, recorded::advice(&wait, false, repair_command)));
+    explain_data(replica, repair_command).or_else(membership)
+}
+
+/// Explains a wait for which this server's data is the reason.
+fn explain_data(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
     if let silent @ [_, ..] = replica.ordering().silent_running_voters() {
         return Some(("empty", first_start_advice(silent, repair_command)));
     }
@@ -129,7 +141,7 @@ fn first_start_advice(silent: &[ServerId], repair_command: &str) -> WaitingNote 
     WaitingNote { is_first_start: true, ..WaitingNote::new(text, None) }
 }
 
-fn name_members(sids: &[ServerId]) -> String {
+pub(super) fn name_members(sids: &[ServerId]) -> String {
     let ids = sids.iter().map(ServerId::to_string).collect::<Vec<_>>().join(", ");
     if sids.len() == 1 { format!("member {ids}") } else { format!("members {ids}") }
 }
@@ -172,7 +184,7 @@ fn is_recovery_forced(accept_loss: &Path, reason: &str) -> bool {
 }
 
 /// Writes or removes the files that explain the wait. The loss is written first, so that a reader of the line finds it.
-fn publish(data_dir: &Path, note: Option<&WaitingNote>) {
+pub(in crate::server) fn publish(data_dir: &Path, note: Option<&WaitingNote>) {
     let line = note.map(|note| format!("{}\n", note.line).into_bytes());
     for (name, content) in [(WAITING_LOSS_NAME, note.and_then(WaitingNote::loss_record)), (WAITING_NAME, line)] {
         // Ignore write errors: recovery must continue on a read-only disk, and the text is also logged.
@@ -237,6 +249,11 @@ fn watch(node: &Node, data_dir: &Path) {
             // On a frozen file system even the removal of a missing file blocks, and a blocked thread keeps the process from exiting.
             if accept_loss.exists() {
                 let _ = remove_if_there(&RealFileSystem, data_dir, ACCEPT_LOSS_NAME);
+            }
+        } else if waiting.as_ref().is_some_and(|(reason, _)| *reason == MEMBERSHIP) {
+            if recorded::has_consent(&snap_dir) {
+                tracing::warn!("an operator has accepted the configured membership");
+                node.submit(vec![Input::Zab(zab::Input::AcceptMembership)]);
             }
         } else if waiting.as_ref().is_some_and(|(_, note)| note.is_first_start) {
             if data_dir.join(MARKER_NAME).exists() && take_marker(&RealFileSystem, data_dir).is_ok() {

@@ -220,7 +220,7 @@ impl ServerView for NodeView {
     }
 
     fn waiting(&self) -> Option<WaitingView> {
-        self.node.view_replica(|replica| waiting::view(replica, &self.repair_command))
+        waiting::view(&self.node, &self.repair_command)
     }
 
     fn repair_count(&self) -> u64 {

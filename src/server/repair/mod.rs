@@ -218,6 +218,12 @@ impl Repairs {
         self.exec(&"this member has the most up-to-date data, and will use it at its next start")
     }
 
+    /// Restarts an isolated server with its configured membership, which an operator has accepted.
+    pub(super) fn start_with_membership(&self) -> ! {
+        tracing::warn!("an operator has accepted the configured membership: restarting");
+        self.exec(&"the configured membership is accepted, and will be used at the next start")
+    }
+
     fn exec(&self, corruption: &dyn Display) -> ! {
         // The new process must read the configuration again, which is impossible if it came from a pipe.
         if !self.config_file.as_deref().is_some_and(Path::is_file) {

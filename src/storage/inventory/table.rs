@@ -82,6 +82,7 @@ table! {
     STORE_LINK = "paddock.store", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], NEEDS_REPAIR, "Link to the disk store";
     ACCEPTED_EPOCH = "acceptedEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], NEEDS_REPAIR, "Last promised epoch";
     CURRENT_EPOCH = "currentEpoch", [Snapshots], Lasting, [CopiedIfCorrupt, CopiedIfUnconfirmed], NEEDS_REPAIR, "Last adopted epoch";
+    MEMBERS = "paddock.members", [Snapshots], Lasting, [], IGNORED, "Voters that wrote the data";
     LINES = "paddock.lines", [Snapshots], Lasting, [], IGNORED, "Detects edited server lines";
     COPY_ID = "paddock-copy-id", [Snapshots], Lasting, [], IGNORED, "Identifies the directory to the archiver";
     LOSS = "paddock.loss", [Snapshots], Lasting, [], IGNORED, "Makes the next leader end all sessions";

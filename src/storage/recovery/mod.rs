@@ -6,6 +6,7 @@
 
 pub(crate) mod divergence;
 pub(crate) mod lost_members;
+pub(crate) mod membership_file;
 pub(crate) mod missing_log;
 mod overlap;
 pub(crate) mod ran_alone;

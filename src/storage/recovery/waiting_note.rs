@@ -24,17 +24,20 @@ pub(crate) struct WaitingNote {
     /// The member is empty, and `paddock initialize` ends its wait.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_first_start: bool,
+    /// The server lines have changed, and `paddock repair --accept-membership` ends the wait.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_membership_change: bool,
 }
 
 impl WaitingNote {
     pub(crate) fn new(problem: String, loss: Option<String>) -> Self {
         let line = loss.as_ref().map_or_else(|| problem.clone(), |loss| format!("{problem} That gives up {loss}"));
-        Self { line, problem, loss, is_first_start: false }
+        Self { line, problem, loss, is_first_start: false, is_membership_change: false }
     }
 
     /// The content of [`WAITING_LOSS_NAME`], or `None` if that file is not needed.
     pub(crate) fn loss_record(&self) -> Option<Vec<u8>> {
-        serde_json::to_vec(self).ok().filter(|_| self.loss.is_some() || self.is_first_start)
+        serde_json::to_vec(self).ok().filter(|_| self.loss.is_some() || self.is_first_start || self.is_membership_change)
     }
 
     /// Returns `None` if the member has not reported that it waits.
@@ -48,9 +51,7 @@ impl WaitingNote {
     /// Releases up to 0.7.0 write only the line.
     fn of_older_release(line: String) -> Self {
         match line.split_once("That gives up ") {
-            Some((problem, loss)) => {
-                Self { problem: problem.trim_end().to_owned(), loss: Some(loss.to_owned()), line, is_first_start: false }
-            }
+            Some((problem, loss)) => Self { line: line.clone(), ..Self::new(problem.trim_end().to_owned(), Some(loss.to_owned())) },
             None => Self::new(line, None),
         }
     }

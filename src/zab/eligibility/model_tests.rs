@@ -122,6 +122,7 @@ impl State {
         let current_epoch = Some(Epoch(server.current.into()));
         let last_zxid = self.last(server.log);
         let mut eligibility = VoteEligibility::new(&Recovered {
+            membership: None,
             accepted_epoch: Some(Epoch(server.accepted.into())),
             current_epoch,
             last_zxid,

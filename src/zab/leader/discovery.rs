@@ -1,6 +1,8 @@
 //! The leader's discovery phase: it collects the `acceptedEpoch` of a quorum, stores a higher epoch, and only then proposes it
 //! (LEADERINFO).
 
+use std::collections::BTreeSet;
+
 use super::epoch_count::{HistorySummary, Promise};
 use super::{Leader, LeaderPhase};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -12,7 +14,15 @@ use crate::zab::master::handler::{LearnerHandler, Stage};
 use crate::zab::output::{CloseReason, Output, Reason, RoleChange};
 use crate::zab::wire::packet::{Introduction, PROTOCOL_VERSION, Packet};
 
+/// How long voters may take to connect before the operator is told that their absence delays discovery.
+const REPORT_AFTER_MS: i64 = 1000;
+
 impl Leader {
+    /// The voters that have taken the current step of a discovery that has lasted for a while.
+    pub(in crate::zab) fn overdue_supporters(&self) -> Option<&BTreeSet<ServerId>> {
+        self.discovery.as_ref().filter(|_| self.now_ms - self.phase_began_ms >= REPORT_AFTER_MS)?.supporters()
+    }
+
     /// Once a quorum has reported its accepted epochs, stores the new epoch. The leader must accept it before any learner does.
     pub(in crate::zab) fn collect(&mut self, core: &mut Core, outputs: &mut Vec<Output>) {
         let discovery = self.discovery.as_ref().expect("an elected leader discovers");
@@ -144,6 +154,7 @@ impl Leader {
         core.stamp_configuration(self.epoch);
         core.move_records.lead(core.current_epoch, self.epoch);
         core.extend_lineage(self.epoch);
+        core.record_membership(self.epoch, core.membership.committed().clone(), outputs);
         core.store_current_epoch(self.epoch, core.history.last(), true, outputs);
         let promised: Vec<LinkId> =
             self.learners.values().filter(|handler| handler.stage == Stage::Promised).map(|handler| handler.link).collect();

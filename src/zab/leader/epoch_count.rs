@@ -7,13 +7,14 @@
 //! may already be committed elsewhere and have a leader, and the two leaders must not get the same epoch.
 //!
 //! At most one leader per epoch completes discovery: a promise counts only if it raises the sender's `acceptedEpoch`, and quorums
-//! intersect.
+//! intersect. Both steps also wait until the recorded voters that have not taken them are no quorum (`membership_record.rs`).
 
 use std::collections::BTreeSet;
 
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::zab::eligibility::UNINITIALIZED;
 use crate::zab::membership::Membership;
+use crate::zab::quorum::QuorumVerifier;
 
 /// The end of a history, by which histories are compared (`StateSummary`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,33 +32,57 @@ pub(in crate::zab) enum Promise {
 }
 
 #[derive(Debug)]
-pub(super) struct Discovery {
+pub(in crate::zab) struct Discovery {
     pub(super) epoch: Epoch,
     informed: BTreeSet<ServerId>,
     promised: BTreeSet<ServerId>,
-    pub(super) is_fixed: bool,
-    pub(super) is_over: bool,
+    pub(in crate::zab) is_fixed: bool,
+    pub(in crate::zab) is_over: bool,
     /// The leader's own history at the time of its election.
     summary: HistorySummary,
+    /// The voters that wrote the leader's data, if they are known.
+    recorded: Option<QuorumVerifier>,
 }
 
 impl Discovery {
     /// Starts discovery, counting the leader's own accepted epoch as the first report.
-    pub(in crate::zab) fn new(own: ServerId, accepted_epoch: Epoch, summary: HistorySummary, membership: &Membership) -> Self {
-        let mut discovery =
-            Self { epoch: Epoch(0), informed: BTreeSet::new(), promised: BTreeSet::new(), is_fixed: false, is_over: false, summary };
+    pub(in crate::zab) fn new(
+        own: ServerId,
+        accepted_epoch: Epoch,
+        summary: HistorySummary,
+        membership: &Membership,
+        recorded: Option<QuorumVerifier>,
+    ) -> Self {
+        let mut discovery = Self {
+            epoch: Epoch(0),
+            informed: BTreeSet::new(),
+            promised: BTreeSet::new(),
+            is_fixed: false,
+            is_over: false,
+            summary,
+            recorded,
+        };
         discovery.inform(own, accepted_epoch, membership);
         discovery
     }
 
+    fn is_enough(&self, supporters: &BTreeSet<ServerId>, membership: &Membership) -> bool {
+        membership.contains_quorum(supporters) && self.recorded.as_ref().is_none_or(|recorded| !recorded.has_quorum_without(supporters))
+    }
+
+    /// The voters that have taken the current step, or `None` once discovery is over.
+    pub(super) fn supporters(&self) -> Option<&BTreeSet<ServerId>> {
+        (!self.is_over).then_some(if self.is_fixed { &self.promised } else { &self.informed })
+    }
+
     /// Records the epoch that a learner has accepted. Only voters count towards the quorum (ZOOKEEPER-2959).
-    pub(super) fn inform(&mut self, sid: ServerId, accepted_epoch: Epoch, membership: &Membership) {
+    pub(in crate::zab) fn inform(&mut self, sid: ServerId, accepted_epoch: Epoch, membership: &Membership) {
         if self.is_fixed {
             return;
         }
         self.epoch = self.epoch.max(accepted_epoch.next());
         self.informed.insert(sid);
-        self.is_fixed = membership.contains_quorum(&self.informed);
+        self.is_fixed = self.is_enough(&self.informed, membership);
     }
 
     /// Whether a learner may help to establish the epoch: it has a database, and its history `theirs` is not ahead of the leader's.
@@ -79,7 +104,7 @@ impl Discovery {
             return Promise::Ahead;
         }
         self.promised.insert(sid);
-        self.is_over = membership.contains_quorum(&self.promised);
+        self.is_over = self.is_enough(&self.promised, membership);
         Promise::Accepted
     }
 }
@@ -88,7 +113,6 @@ impl Discovery {
 mod tests {
     use super::*;
     use crate::zab::membership::Configuration;
-    use crate::zab::quorum::QuorumVerifier;
 
     fn membership() -> Membership {
         let verifier = QuorumVerifier::majority((1..=3).map(ServerId));
@@ -102,7 +126,7 @@ mod tests {
     #[test]
     fn the_epoch_is_newer_than_what_a_quorum_accepted() {
         let members = membership();
-        let mut discovery = Discovery::new(ServerId(1), Epoch(4), summary(4, 7), &members);
+        let mut discovery = Discovery::new(ServerId(1), Epoch(4), summary(4, 7), &members, None);
         assert!(!discovery.is_fixed);
         discovery.inform(ServerId(3), Epoch(6), &members);
         assert_eq!((discovery.epoch, discovery.is_fixed), (Epoch(7), true));
@@ -114,7 +138,7 @@ mod tests {
     #[test]
     fn zookeeper_2959_observers_do_not_count() {
         let members = membership();
-        let mut discovery = Discovery::new(ServerId(1), Epoch(0), summary(0, 0), &members);
+        let mut discovery = Discovery::new(ServerId(1), Epoch(0), summary(0, 0), &members, None);
         discovery.inform(ServerId(9), Epoch(5), &members);
         assert!(!discovery.is_fixed);
         discovery.inform(ServerId(2), Epoch(0), &members);
@@ -127,7 +151,7 @@ mod tests {
     #[test]
     fn an_ackepoch_counts_unless_it_is_repeated_or_ahead_of_the_leader() {
         let members = membership();
-        let mut discovery = Discovery::new(ServerId(1), Epoch(0), summary(2, 7), &members);
+        let mut discovery = Discovery::new(ServerId(1), Epoch(0), summary(2, 7), &members, None);
         discovery.inform(ServerId(2), Epoch(0), &members);
         assert_eq!(discovery.promise(ServerId(1), Some(summary(2, 7)), &members), Promise::Accepted);
         assert_eq!(discovery.promise(ServerId(2), None, &members), Promise::Accepted);

@@ -12,7 +12,7 @@ mod acks;
 mod broadcast;
 mod digest_vote;
 mod discovery;
-mod epoch_count;
+pub(super) mod epoch_count;
 mod fitness;
 pub(super) mod lease;
 mod limits;
@@ -147,7 +147,8 @@ impl Leader {
         outputs.push(Output::Network(NetworkOp::OpenQuorumPort));
         let mut leader = Self::new(core, now_ms);
         let summary = HistorySummary { current_epoch: core.current_epoch, last_zxid: core.last_zxid() };
-        leader.discovery = Some(Discovery::new(core.own, core.accepted_epoch.max(core.epoch_floor), summary, &core.membership));
+        let accepted_epoch = core.accepted_epoch.max(core.epoch_floor);
+        leader.discovery = Some(Discovery::new(core.own, accepted_epoch, summary, &core.membership, core.recorded_voters().cloned()));
         leader.collect(core, outputs);
         leader
     }

@@ -189,6 +189,7 @@ impl Learner {
 
     pub(in crate::zab) fn adopt(&mut self, until: Zxid, core: &mut Core, outputs: &mut Vec<Output>) {
         self.phase = LearnerPhase::Adopting;
+        core.record_leader_membership(self.epoch, self.offered.as_ref(), outputs);
         if core.current_epoch == self.epoch {
             self.adopted(core, outputs);
         } else {

@@ -95,6 +95,7 @@ impl Zab {
                 self.core.eligibility.is_declared_new = true;
                 self.dispatch(Input::Tick, now_ms, outputs)
             }
+            Input::AcceptMembership => self.accept_membership(),
             Input::TransferLeader(to) => self.transfer(to, now_ms, outputs),
             Input::LocalHealth(local_health) => self.measured(local_health, now_ms, outputs),
             input => self.dispatch(input, now_ms, outputs),

@@ -10,7 +10,8 @@ use crate::zab::core::{Core, Recovered, Settings};
 use crate::zab::disk_op::AdoptedEpoch;
 use crate::zab::election::RestoreWait;
 use crate::zab::eligibility::{RecoveryCause, RestoreRecord, StartFindings};
-use crate::zab::leader::Leader;
+use crate::zab::leader::{Leader, LeaderPhase};
+use crate::zab::membership_record::MembershipWait;
 use crate::zab::output::{Output, Reason, RoleChange};
 use crate::zab::vote_delay::DelayReason;
 use crate::zab::wire::notification::ServerState;
@@ -156,6 +157,30 @@ impl Zab {
     #[must_use]
     pub fn restore_wait(&self) -> Option<&RestoreWait> {
         if let ZabRole::Looking(election) = &self.role { election.restore_wait() } else { None }
+    }
+
+    /// Why the voters that this server reaches, or that support it as their leader, cannot serve although they are a configured quorum.
+    #[must_use]
+    pub fn membership_wait(&self) -> Option<MembershipWait> {
+        if self.is_serving() {
+            return None;
+        }
+        let core = &self.core;
+        let supporters = if let ZabRole::Leading(leader) = &self.role { leader.overdue_supporters() } else { None };
+        let reachable = || core.membership.participants().into_iter().filter(|sid| !core.unreachable.contains(sid)).collect();
+        supporters.and_then(|supporters| core.membership_wait(supporters)).or_else(|| core.membership_wait(&reachable()))
+    }
+
+    /// Forgets the recorded membership, unless this server has synchronized since the operator's decision. A leader repeats its discovery.
+    pub(super) fn accept_membership(&mut self) -> Result<(), Reason> {
+        if self.membership_wait().is_none() {
+            return Ok(());
+        }
+        self.core.membership_record = None;
+        match &self.role {
+            ZabRole::Leading(leader) if leader.phase < LeaderPhase::Adopting => Err(Reason::Reconfigured { designated: None }),
+            _ => Ok(()),
+        }
     }
 
     /// The voters that were found to have a conflicting history since this server last synchronized.

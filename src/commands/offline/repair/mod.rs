@@ -3,6 +3,7 @@
 //! `diagnosis` reads the files with the server's own recovery code. Before a file is changed, it is copied to `repair-N` in the data
 //! directory. The diagnosis runs again after each change, so its last run proves that the server can start.
 
+mod accept_membership;
 mod bits;
 mod diagnosis;
 mod new_ensemble;
@@ -180,6 +181,9 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     if let Some(settings) = configured.as_ref().filter(|_| arguments.stop_waiting) {
         return stop_waiting::run(fs, settings, arguments, &mut report);
     }
+    if let Some(settings) = configured.as_ref().filter(|_| arguments.accept_membership) {
+        return accept_membership::run(fs, settings, &mut report);
+    }
     let place = DataDirectories::new(arguments, configured.as_ref())?;
     place.refuse_running_server(fs)?;
     let mut change = FileEditor { place: &place, copies: None, locks: None };
@@ -189,10 +193,21 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     if arguments.refetch {
         return refetch(fs, arguments, &mut change, &mut report);
     }
+    repair_files(fs, arguments, change, report)
+}
+
+/// Diagnoses and repairs until a server can start, or the operator declines a step.
+fn repair_files(
+    fs: &dyn FileSystem,
+    arguments: &RepairArguments,
+    mut change: FileEditor<'_>,
+    mut report: RepairReport<'_, '_>,
+) -> Result<u8, ToolError> {
+    let place = change.place;
     let mut has_discarded = false;
     let mut before = (String::new(), String::new());
     loop {
-        let step = match diagnosis::diagnose(fs, &place)? {
+        let step = match diagnosis::diagnose(fs, place)? {
             Diagnosis::Intact(found) => {
                 let last = found.report.last_zxid;
                 if has_discarded {

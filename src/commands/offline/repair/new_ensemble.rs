@@ -16,7 +16,7 @@ use crate::console::identity::as_caller;
 use crate::console::{guarded, new_file};
 use crate::ids::{Epoch, ServerId, Zxid};
 use crate::storage::epoch_file::{ACCEPTED_EPOCH, CURRENT_EPOCH, Epochs};
-use crate::storage::{FileSystem, IoContext, StorageError, loss_record, lost_members, restored_epoch, whole_file};
+use crate::storage::{FileSystem, IoContext, StorageError, loss_record, lost_members, membership_file, restored_epoch, whole_file};
 use crate::tree::path::CONFIG;
 use crate::zab::data_loss::epoch_after_loss;
 
@@ -82,6 +82,7 @@ pub(super) fn run(
     lost_members::store(fs, snap_dir, &(&others | &lost_members::read(fs, snap_dir)))?;
     loss_record::store(fs, snap_dir, Some(epoch.zxid().max(last)))?;
     change.apply(fs, &step.action)?;
+    membership_file::remove(fs, snap_dir)?;
     let alone = Members { servers: [(own, Member { role: Role::Participant, ..member.clone() })].into(), ..Members::default() };
     as_caller(|| write_members(fs, &file, &text, &alone, ensemble.reconfig_enabled.then_some(epoch)))?;
     report.done();

@@ -32,7 +32,7 @@ pub(super) fn run(
     }
     let path = data_dir.join(ACCEPT_LOSS_NAME);
     let note = WaitingNote::read(data_dir);
-    if let Some(note) = note.as_ref().filter(|note| note.is_first_start) {
+    if let Some(note) = note.as_ref().filter(|note| note.is_first_start || note.is_membership_change) {
         return Err(ToolError::Arguments(format!("--give-up does not end this wait: {}", note.line)));
     }
     let leaves_history = divergence::is_stored(fs, &data_dir.join(VERSION_DIR), ServerId(settings.ensemble.server_id))?;

@@ -1,0 +1,101 @@
+//! Compares the `server.N` lines with the membership that wrote the data, and explains the wait if they cannot lead without consent.
+//!
+//! Zab enforces the rule (`zab/membership_record.rs`). A server without other voters is checked earlier, because its startup would already
+//! change the data as if no other replica existed. Such a server is *isolated*: it loads its data as a member of the recorded ensemble,
+//! but connects to nobody. It restarts once an operator has consented.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use crate::config::{Config, Members};
+use crate::findings::{self, Code};
+use crate::ids::Epoch;
+use crate::replica::{self, READER};
+use crate::server::ensemble::{join, waiting};
+use crate::server::node::Node;
+use crate::storage::directory::VERSION_DIR;
+use crate::storage::membership_file::{self, MembershipFile};
+use crate::storage::waiting_note::WaitingNote;
+use crate::storage::{FileSystem, RealFileSystem, epoch_file, inventory};
+use crate::zab::{MembershipRecord, MembershipWait, QuorumVerifier};
+
+const POLL: Duration = Duration::from_millis(200);
+
+pub(in crate::server::ensemble) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Option<MembershipRecord> {
+    let MembershipFile { epoch, own, lines } = membership_file::read(fs, snap_dir)?;
+    Some(MembershipRecord { own, epoch, configuration: (READER.parse)(&lines)? })
+}
+
+/// Whether an operator has deleted the record, as `paddock repair --accept-membership` does. An unmounted directory is no consent.
+pub(in crate::server::ensemble) fn has_consent(snap_dir: &Path) -> bool {
+    snap_dir.join(membership_file::NAME).try_exists().is_ok_and(|exists| !exists) && snap_dir.join(inventory::LOCK).exists()
+}
+
+/// A server without other voters that must not serve.
+pub(in crate::server) struct IsolatedStart {
+    wait: MembershipWait,
+    is_standalone: bool,
+}
+
+impl IsolatedStart {
+    /// Turns `settings` into those of a member of the recorded ensemble, if the server must be isolated.
+    pub(in crate::server) fn check(settings: &mut Config) -> Option<Self> {
+        let is_standalone = !settings.ensemble.is_member;
+        // With reconfiguration, the log may name further voters, so only Zab can decide.
+        let is_sole_voter = !is_standalone && join::is_only_voter(settings) && !settings.ensemble.reconfig_enabled;
+        let data_dir = &settings.storage.data_dir;
+        let has_myid = !data_dir.join(inventory::MYID).try_exists().is_ok_and(|exists| !exists);
+        if !((is_standalone && has_myid) || is_sole_voter) {
+            return None;
+        }
+        let snap_dir = data_dir.join(VERSION_DIR);
+        let current_epoch = Epoch(epoch_file::read(&RealFileSystem, &snap_dir, epoch_file::CURRENT_EPOCH).ok().flatten().unwrap_or(0));
+        let lines = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version);
+        let record = read(&RealFileSystem, &snap_dir).filter(|record| record.is_current(current_epoch, &lines))?;
+        let own = if is_standalone { record.own } else { join::server_id(settings) };
+        let wait = MembershipWait::of(&record.configuration.verifier, &QuorumVerifier::majority([own]), &[own].into())?;
+        let ensemble = &mut settings.ensemble;
+        (ensemble.members, ensemble.config_version) = Members::parse(&record.configuration.text).ok()?;
+        ensemble.is_member = true;
+        ensemble.server_id = own.0;
+        ensemble.reconfig_enabled = false;
+        Some(Self { wait, is_standalone })
+    }
+
+    /// Reports the wait, and starts the thread that restarts the server after an operator has consented.
+    pub(in crate::server) fn watch(&self, node: Arc<Node>, data_dir: PathBuf) -> io::Result<()> {
+        let note = advice(&self.wait, self.is_standalone, &node.repairs.command());
+        tracing::warn!("{}", note.line);
+        waiting::publish(&data_dir, Some(&note));
+        node.ensemble.iter().for_each(|ensemble| _ = ensemble.isolation.set(note.line.clone()));
+        let run = move || {
+            while !node.is_stopping() {
+                findings::set(Code::NotVoting, "", Some(note.line.clone()));
+                if has_consent(&data_dir.join(VERSION_DIR)) {
+                    waiting::publish(&data_dir, None);
+                    node.repairs.start_with_membership();
+                }
+                thread::sleep(POLL);
+            }
+        };
+        thread::Builder::new().name("recovery watch".to_owned()).spawn(run).map(drop)
+    }
+}
+
+/// Names both memberships, and the ways forward.
+pub(in crate::server::ensemble) fn advice(wait: &MembershipWait, is_standalone: bool, repair_command: &str) -> WaitingNote {
+    let MembershipWait { recorded, configured, absent } = wait;
+    let now = if is_standalone { "makes it a standalone server".to_owned() } else { format!("lists {configured}") };
+    let missing = Vec::from_iter(absent.intersection(&configured.participants()).copied());
+    let start =
+        if missing.is_empty() { String::new() } else { format!(", or start {} with the same lines", waiting::name_members(&missing)) };
+    let text = format!(
+        "this server does not serve: its data belongs to an ensemble with {recorded}, but its configuration {now}. Without this server, {} \
+         could form a quorum, grant the same locks and have newer writes. Restore the server.N lines and restart{start}. If the change is \
+         intended, keep the removed servers stopped, and run `{repair_command} --accept-membership` on each remaining server.",
+        waiting::name_members(&Vec::from_iter(absent.iter().copied()))
+    );
+    WaitingNote { is_membership_change: true, ..WaitingNote::new(text, None) }
+}
