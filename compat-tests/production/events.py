@@ -188,6 +188,26 @@ def old_copy_put_back(world, event, member):
                 other.power_on()
 
 
+@kind(applies=lambda shape: shape.voters > 2, overlaps=False, has_member=True)
+def server_lines_lost(world, event, member):
+    """A member restarts with a zoo.cfg that lists no server, or only itself in the odd variants. The operator then restores the file."""
+    original = member.config_path.read_text()
+    lines = [line for line in original.splitlines() if not line.startswith(("server.", "dynamicConfigFile=", "peerType=", "clientPort="))]
+    own = [f"server.{member.sid}={member.name}:2888:3888;2181", "standaloneEnabled=false"]
+    lines += own if event.variant % 2 else ["clientPort=2181", "standaloneEnabled=true", "reconfigEnabled=false"]
+    with world.disturbing(member), world.cause(member):
+        stop(world, member)
+        member.config_path.write_text("\n".join([*lines, ""]))
+        member.power_on()
+        world.wait(lambda: member.mode() or (member.data_dir / "paddock.waiting").exists(), f"the start of {member}")
+        hold(world, event.seconds)
+        if mode := member.mode():
+            world.violate(f"{member} is a {mode} server without the other members", is_timed=False)
+        stop(world, member)
+        member.config_path.write_text(original)
+        member.power_on()
+
+
 @kind(applies=is_ensemble, overlaps=False, has_member=True)
 def new_address(world, event, member):
     """The host returns with another address, and its name follows a little later."""

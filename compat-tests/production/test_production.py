@@ -18,9 +18,9 @@ from .play import FAILED, NOT_JUDGED, PASSED
 
 # The rest of a violation's text may quote a command's output.
 COMPARED_CHARACTERS = 30
-# Wiped, crashed and full members with TLS and the disk store; leaks, a new address and an old copy with the memory store. Both have tight
-# volumes.
-GATE_SEEDS = (4172, 27605)
+# Wiped, crashed and full members with TLS and the disk store; a leak, lost server lines, an old copy and a new address with the memory
+# store. Both have tight volumes.
+GATE_SEEDS = (1897, 156266)
 REPLAYED = [int(seed) for seed in re.findall(r"\d+", os.environ.get("PRODUCTION_SEED", ""))]
 SEEDS = REPLAYED or range(SEED, SEED + int(os.environ.get("PRODUCTION_SEEDS") or 1))
 
