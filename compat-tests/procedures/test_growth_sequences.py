@@ -86,6 +86,17 @@ def test_growth_keeps_sessions_after_failed_attempts(site, order, between):
     site.expect(site.state, keeps_sessions=True)
 
 
+def test_a_standalone_server_moves_into_an_ensemble_with_its_sessions(tmp_path):
+    with Deployment(tmp_path, voters=1) as site:
+        site.fleet.declare(["A"], [], is_standalone=True)
+        site.begin()
+        site.kill(site.members)
+        backup = site.back_up(machine=site.members[0])
+        list_three_members(site)
+        site.restore(site.members[:1], backup._replace(options=("--keep-sessions",)))
+        expect_growth(site, "ABC", needs_all=True)
+
+
 def test_growth_keeps_sessions_if_all_servers_crash_repeatedly(site):
     site.begin()
     list_three_members(site)

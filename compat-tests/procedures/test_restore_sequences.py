@@ -272,12 +272,16 @@ def test_one_restored_member_wins_against_empty_members_once_all_run(site, is_la
     site.expect(backup.state, keeps_sessions=False)
 
 
-def test_members_restored_with_their_sessions_vote_like_intact_members(site):
-    # The backup of a running member may lack the end of the command's own session, and `--keep-sessions` would then be refused.
-    site.kill(site.members)
-    backup = site.back_up("--accept-stale", machine=site.members[0])
-    site.restore(site.members[:1], backup._replace(options=("--keep-sessions",)))
+@pytest.mark.parametrize("count", [1, 2, 3])
+def test_members_restored_with_their_sessions_keep_them_once_every_voter_has_answered(site, count):
+    leader = wait_for(site.leader, "a leader", SECONDS)
+    site.kill([machine for machine in site.members if machine is not leader])
+    site.kill([leader])
+    backup = site.back_up("--accept-stale", machine=leader)
+    site.restore(site.members[:count], backup._replace(options=("--keep-sessions",)))
     site.start(site.members[:2])
+    await_vote_of(site.members[2], site.members[:min(count, 2)])
+    site.start(site.members)
     site.expect(site.state, keeps_sessions=True)
 
 

@@ -75,7 +75,8 @@ def test_two_of_three_new_members_start_without_the_third(tmp_path, kind):
         c.expect_values(c.create(cluster.all[0], c.values("item", 10)), cluster.all[1])
 
 
-def test_restored_members_wait_for_a_stopped_voter_and_keep_its_writes(tmp_path):
+@pytest.mark.parametrize("options", [[], ["--keep-sessions"]], ids=["default", "keep_sessions"])
+def test_restored_members_wait_for_a_stopped_voter_and_keep_its_writes(tmp_path, options):
     with Cluster(tmp_path) as cluster:
         *restored, intact = cluster.started()
         written = c.create(intact, c.values("saved", 10))
@@ -85,7 +86,7 @@ def test_restored_members_wait_for_a_stopped_voter_and_keep_its_writes(tmp_path)
         c.kill(*cluster.all)
         for server in restored:
             disks.wipe(server)
-            c.succeed(server, "restore", tmp_path / "backups", "--config", server.config_path)
+            c.succeed(server, "restore", tmp_path / "backups", "--config", server.config_path, *options)
         c.launch(*restored)
         await_vote_of(intact, *restored)
         c.expect_no_service(*restored, seconds=4)

@@ -7,6 +7,7 @@ use paddock::ids::Epoch;
 use paddock::zab::{DataReport, HistoryLimits, KeepReason, Message, Notification, RecoveryClaim, ServerState, Signal, Timing, Vote};
 
 use super::*;
+use crate::disk::{Disk, State};
 
 /// Runs a scenario with several seeds. Each run begins with stopped voters that have empty disks.
 fn play(voters: usize, history: impl Fn(&mut World)) {
@@ -118,6 +119,58 @@ fn an_old_copy_waits_for_the_last_intact_replica() {
         world.expect_no_leader();
         assert_eq!(world.waiting(1), Some((RecoveryCause::Corrupt, vec![ServerId(3)])));
         world.expect_equal_trees();
+    });
+}
+
+/// Replaces the disks of the stopped `nodes` as `paddock restore --keep-sessions` does.
+fn restore_with_sessions(world: &mut World, nodes: &[usize], backup: &State) {
+    for &node in nodes {
+        let mut disk = Disk::restored(backup, &world.nodes[node].disk, 0, world.now);
+        disk.accepted_epoch = disk.current_epoch;
+        disk.loss = None;
+        disk.restore.iter_mut().for_each(|record| record.keeps_sessions = true);
+        world.nodes[node].disk = disk;
+    }
+}
+
+#[test]
+fn a_restore_with_sessions_waits_for_every_voter_and_then_ends_no_session() {
+    for third in ["restored", "intact", "empty"] {
+        play(3, |world| {
+            world.stop_all_after(300);
+            let backup = world.nodes.iter().map(|node| node.disk.readable()).max_by_key(Vec::len).expect("there are voters");
+            world.checkers.restore(&backup);
+            restore_with_sessions(world, &[0, 1], &backup);
+            match third {
+                "restored" => restore_with_sessions(world, &[2], &backup),
+                "empty" => world.nodes[2].disk.wipe(),
+                _ => {}
+            }
+            [0, 1].into_iter().for_each(|node| world.restart(node));
+            world.expect_no_leader();
+            world.expect_equal_trees();
+            assert!(world.session_ends.is_empty(), "{third}");
+            assert!(world.nodes[0].disk.current_epoch < Some(Epoch(100)), "{third}");
+        });
+    }
+}
+
+#[test]
+fn an_outdated_restore_with_sessions_discards_no_writes_of_the_third_voter() {
+    play(3, |world| {
+        world.serve(&[0, 1, 2]);
+        world.pass(300);
+        let backup = world.checkers.committed().clone();
+        world.stop_all_after(300);
+        restore_with_sessions(world, &[0, 1], &backup);
+        world.checkers.forget_all_but(&[world.nodes[2].disk.readable()]);
+        for node in 0..3 {
+            world.restart(node);
+            world.expect_no_leader();
+        }
+        world.input(0, Input::AcceptLoss);
+        world.expect_equal_trees();
+        assert!(!world.session_ends.is_empty(), "the restored disks may have had even later writes");
     });
 }
 

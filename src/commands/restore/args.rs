@@ -55,7 +55,8 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "TIME")]
     pub(crate) to_time: Option<String>,
     /// Lets clients resume the backup's sessions, and skips no epochs. This is safe only if the servers were stopped before the backup and
-    /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks.
+    /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks. The members still
+    /// wait for every voter.
     #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
     pub(crate) keep_sessions: bool,
     /// Lets a majority of restored members discard the newer writes of the other members. --to-time and --before-zxid imply this if they

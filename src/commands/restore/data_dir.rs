@@ -296,11 +296,10 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, u
         state.write(at, &prepared.snap_dir, &form)?;
         epochs.store(&prepared.snap_dir, expected.last)?;
         loss_record::store(&RealFileSystem, &prepared.snap_dir, (!keeps_sessions).then_some(at))?;
-        if !keeps_sessions {
-            let data = TreeDigest { zxid: at, value: expected.digest };
-            let record = RestoreRecord::new(data, Epoch(epochs.current.unwrap_or(0)), now_ms());
-            restore_record::store(&RealFileSystem, &prepared.snap_dir, &RestoreRecord { is_rollback: intent.is_rollback(), ..record })?;
-        }
+        let data = TreeDigest { zxid: at, value: expected.digest };
+        let record = RestoreRecord::new(data, Epoch(epochs.current.unwrap_or(0)), now_ms());
+        let record = RestoreRecord { is_rollback: intent.is_rollback(), keeps_sessions, ..record };
+        restore_record::store(&RealFileSystem, &prepared.snap_dir, &record)?;
         let found = summarize(&prepared, expected.last)?;
         if found != expected {
             return Err(BackupError::new(format!("the database does not read back as it was written: {found} instead of {expected}")));
@@ -390,8 +389,8 @@ fn notes(target: &DataPaths, last: Zxid, intent: RestoreIntent) -> Vec<String> {
     notes
 }
 
-/// Fails if the data that was moved aside has txns after `last`. A restore that keeps the sessions also keeps the member's vote, so the
-/// other members would discard those txns without a copy.
+/// Fails if the data that was moved aside has txns after `last`. No election can detect that loss once every member is restored, so the
+/// sessions would survive it.
 fn check_complete(target: &DataPaths, last: Zxid) -> Result<()> {
     let ends = old_data(&target.data_log_dir).filter_map(|dir| Some((log_copy::last_txn(&dir)?, dir)));
     let Some((end, dir)) = ends.max().filter(|(end, _)| *end > last) else { return Ok(()) };

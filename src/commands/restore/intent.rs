@@ -49,7 +49,7 @@ impl RestoreIntent {
         };
         let steps = format!("restore the same backup with {option} on every other member, and then start them");
         let advice = match self {
-            Self::Move => format!("{steps}. Start no member with other data"),
+            Self::Move => format!("{steps}. They serve only after every voter has answered, and none has newer writes"),
             Self::Repair => format!(
                 "if another member still has the data that you want, restore no further member, because empty members copy that data. \
                  Otherwise {steps}. Without --rollback, they serve only after every voter has answered, and none has newer writes"

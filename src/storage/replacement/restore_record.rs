@@ -2,8 +2,8 @@
 //!
 //! The file names the data that the restore wrote. Any synchronization changes that data or its epoch, so the file never needs to be deleted.
 //!
-//! Whether the restore may roll back other voters is in a second file. Release 0.9.0 also stored the voters with later txns there and in
-//! `paddock.newer-voters`. Neither needs to be read, because a member without consent waits for every voter.
+//! Whether the restore may roll back other voters, or keeps the sessions, is in a second file. Release 0.9.0 also stored the voters with
+//! later txns there and in `paddock.newer-voters`. Neither needs to be read, because a member without consent waits for every voter.
 
 use std::path::Path;
 
@@ -19,6 +19,7 @@ use crate::zab::{RestoreRecord, TreeDigest};
 pub(crate) const NAME: &str = inventory::RESTORED;
 const ROLLBACK_NAME: &str = inventory::ROLLBACK;
 const CONFIRMED: &str = "confirmed";
+const KEEPS_SESSIONS: &str = "keeps-sessions";
 const BYTES_MAX: usize = 256;
 
 /// The content of the file.
@@ -31,9 +32,9 @@ pub(crate) enum Stored {
 
 pub(crate) fn store(fs: &dyn FileSystem, snap_dir: &Path, record: &RestoreRecord) -> Result<(), StorageError> {
     whole_file::write(fs, &snap_dir.join(NAME), line(record).as_bytes())?;
-    match record.is_rollback {
-        true => whole_file::write(fs, &snap_dir.join(ROLLBACK_NAME), format!("{CONFIRMED}\n").as_bytes()),
-        false => remove_if_there(fs, snap_dir, ROLLBACK_NAME).map(drop),
+    match record.is_rollback.then_some(CONFIRMED).or(record.keeps_sessions.then_some(KEEPS_SESSIONS)) {
+        Some(intent) => whole_file::write(fs, &snap_dir.join(ROLLBACK_NAME), format!("{intent}\n").as_bytes()),
+        None => remove_if_there(fs, snap_dir, ROLLBACK_NAME).map(drop),
     }
 }
 
@@ -44,9 +45,10 @@ pub(crate) fn read(fs: &dyn FileSystem, snap_dir: &Path) -> Result<Stored, Stora
     }
     let text = |path: &Path| String::from_utf8_lossy(&whole_file::read(fs, path, BYTES_MAX).unwrap_or_default()).into_owned();
     let Some(record) = parse(&text(&path)) else { return Ok(Stored::Corrupt) };
-    // A missing or corrupt file gives no consent.
-    let rollback = text(&snap_dir.join(ROLLBACK_NAME));
-    Ok(Stored::Intact(RestoreRecord { is_rollback: rollback.trim_end() == CONFIRMED, ..record }))
+    // A missing or corrupt file gives no consent, and ends the sessions.
+    let intent = text(&snap_dir.join(ROLLBACK_NAME));
+    let intent = intent.trim_end();
+    Ok(Stored::Intact(RestoreRecord { is_rollback: intent == CONFIRMED, keeps_sessions: intent == KEEPS_SESSIONS, ..record }))
 }
 
 /// Whether data that was moved aside beside `snap_dir` has already run on an earlier restore of the same data. The operator then meant to
@@ -77,6 +79,7 @@ fn parse(text: &str) -> Option<RestoreRecord> {
         restored_ms: restored.parse().ok()?,
         started_ms: started.parse().ok(),
         is_rollback: false,
+        keeps_sessions: false,
     };
     (line(&record).trim_end() == text.trim_end()).then_some(record)
 }
@@ -90,7 +93,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let fs = &crate::storage::RealFileSystem;
         let plain = RestoreRecord::new(TreeDigest { zxid: Zxid(9), value: 1 }, Epoch(0), 5);
-        for record in [RestoreRecord { is_rollback: true, ..plain }, plain] {
+        for record in [RestoreRecord { is_rollback: true, ..plain }, RestoreRecord { keeps_sessions: true, ..plain }, plain] {
             store(fs, dir.path(), &record).expect("writable");
             assert_eq!(read(fs, dir.path()).expect("readable"), Stored::Intact(record));
             assert_eq!(std::fs::read_to_string(dir.path().join(NAME)).expect("readable"), line(&plain));

@@ -107,10 +107,11 @@ impl Election {
         let reported = self.data_reports.iter().map(|(&sid, (_, report))| (sid, report.claim));
         let mut data_reports = reported.chain([(context.own, own)]);
         // New servers that start first begin a history of their own, from which this server diverges until they have abandoned it.
-        let came_late = context.eligibility.ran_alone
-            && context.eligibility.is_diverged()
+        let came_late = context.eligibility.is_diverged()
             && data_reports.clone().any(|(_, claim)| claim.last < Zxid::ZERO && claim.hidden == ABANDONED_UNUSED);
-        let Some(origin) = self.ran_alone.or(came_late.then_some(context.own)) else { return false };
+        let has_moved = context.eligibility.is_pending() && context.eligibility.restore_keeps_sessions();
+        let is_origin = context.eligibility.ran_alone && (came_late || has_moved);
+        let Some(origin) = self.ran_alone.or(is_origin.then_some(context.own)) else { return false };
         data_reports.all(|(sid, claim)| sid == origin || (claim.last < Zxid::ZERO && claim.hidden <= Zxid::ZERO))
     }
 

@@ -31,6 +31,8 @@ pub struct RestoreRecord {
     pub(crate) started_ms: Option<i64>,
     /// The operator has shown that the restore may discard the later txns of other voters.
     pub is_rollback: bool,
+    /// The operator expects the restore to have every txn, so its start neither ends the sessions nor skips epochs.
+    pub keeps_sessions: bool,
 }
 
 impl RestoreRecord {
@@ -38,7 +40,7 @@ impl RestoreRecord {
     #[must_use]
     pub fn new(data: TreeDigest, current_epoch: Epoch, restored_ms: i64) -> Self {
         let current_epoch = current_epoch.max(data.zxid.epoch());
-        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false }
+        Self { data, current_epoch, restored_ms, started_ms: None, is_rollback: false, keeps_sessions: false }
     }
 
     /// Whether a member with this history has not synchronized since the restore. The answer must follow from the data, because ZooKeeper
@@ -80,6 +82,11 @@ impl VoteEligibility {
     /// Whether this member has no vote because its restore has not taken effect.
     pub(in crate::zab) fn is_pending(&self) -> bool {
         self.state == Eligibility::Pending
+    }
+
+    /// Whether this member was restored with `--keep-sessions`.
+    pub(in crate::zab) fn restore_keeps_sessions(&self) -> bool {
+        self.restore_record().is_some_and(|record| record.keeps_sessions)
     }
 
     /// The record of a pending restore that must not discard the later txns of other voters.
@@ -153,7 +160,7 @@ impl VoteEligibility {
     }
 
     /// Whether the candidate of `vote` has this member's restore, or a history that has started from it since this member was restored.
-    /// That start skips all earlier epochs, so a candidate belongs to the history if it has reached the epoch of one of its members.
+    /// That start exceeds all earlier epochs, so a candidate belongs to the history if it has reached the epoch of one of its members.
     pub(in crate::zab) fn is_continued_by(&self, vote: &Vote) -> bool {
         let Some(RestoreState { record, peers, .. }) = &self.restored else { return false };
         peers.iter().any(|(&sid, claim)| match claim.started_ms {
@@ -182,10 +189,10 @@ impl Core {
     }
 
     fn store_restore(&mut self, record: RestoreRecord, outputs: &mut Vec<Output>) {
-        let loss = self.pending_loss().unwrap_or(self.history.last());
+        let loss = self.pending_loss().or((!record.keeps_sessions).then_some(self.history.last()));
         let Some(restore) = &mut self.eligibility.restored else { return };
         if std::mem::replace(&mut restore.record, record) != record {
-            self.store_records(Some(loss), outputs);
+            self.store_records(loss, outputs);
         }
     }
 

@@ -765,7 +765,9 @@ impl Zab {
         let is_matched = election.matched(&elected.vote);
         if is_matched && elected.state == ServerState::Leading {
             let heard = election.highest_heard_epoch().max(self.core.current_epoch);
-            self.core.epoch_floor = self.core.epoch_floor.max(epoch_after_loss(heard, self.core.eligibility.clock.epoch()));
+            let eligibility = &self.core.eligibility;
+            let floor = if eligibility.restore_keeps_sessions() { heard } else { epoch_after_loss(heard, eligibility.clock.epoch()) };
+            self.core.epoch_floor = self.core.epoch_floor.max(floor);
         }
         if is_matched {
             self.core.settle_restore(true, now_ms, outputs);
