@@ -54,6 +54,29 @@ def test_the_printed_command_starts_a_new_ensemble_behind_a_proxy(tmp_path):
         assert not any((server.data_dir / "initialize").exists() for server in new)
 
 
+@pytest.mark.parametrize("when", ["before_the_start", "while_waiting"])
+def test_initialize_survives_a_restart_but_not_the_first_leader(tmp_path, when):
+    with Cluster(tmp_path) as cluster:
+        first, second, absent = cluster.all
+        with proxy_of(cluster, absent):
+            if when == "while_waiting":
+                c.launch(first, second)
+                await_vote_of(absent, first, second)
+                c.kill(second)
+                c.succeed(first, "initialize", first.config_path)
+                c.wait_for(lambda: "declared this member new" in first.log_text(), "the end of the wait", c.SECONDS)
+            else:
+                (first.data_dir / "initialize").touch()
+                first.launch()
+                c.wait_for(lambda: c.get(first, "/metrics")[0], "the end of the start")
+            first.kill()
+            c.launch(first, second)
+            await_vote_of(absent, second)
+            c.succeed(second, "initialize", second.config_path)
+            c.wait_for(lambda: first.serves() and second.serves(), "service", c.SECONDS)
+        assert not any((server.data_dir / "initialize").exists() for server in (first, second))
+
+
 def test_an_initialized_disk_completes_no_quorum_with_a_lagging_member(tmp_path):
     with Cluster(tmp_path) as cluster:
         intact, replaced, lagging = cluster.started()

@@ -353,8 +353,8 @@ pub(crate) fn waiting_line(data_dir: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).trim().to_owned())
 }
 
-/// Removes the `initialize` file, which allows an empty database (`FileTxnSnapLog.restore`), and returns whether it existed. It is removed
-/// even if unused, because it would later let a server that has lost its data start empty.
+/// Removes the `initialize` file, which allows an empty database (`FileTxnSnapLog.restore`), and returns whether it existed. It must not
+/// outlast a server's first data, because it would later let that server start empty after a loss.
 ///
 /// # Errors
 /// When the `initialize` file cannot be removed.

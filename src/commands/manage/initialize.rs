@@ -64,10 +64,9 @@ pub fn initialize(arguments: &Initialize) -> ExitCode {
 /// Ends the wait of an empty member for running voters. The member may be running, and then reads the marker within a moment.
 fn declare_new(data_dir: &Path) -> ExitCode {
     match as_user(creator_of(data_dir), || guarded::write(data_dir.join(MARKER_NAME), String::new())) {
-        Ok(()) => console::finish(
-            "This empty member waits for no silent voter until it restarts. Do the same on a quorum of the members.\n",
-            ExitCode::SUCCESS,
-        ),
+        Ok(()) => {
+            console::finish("This empty member waits for no silent voter. Do the same on a quorum of the members.\n", ExitCode::SUCCESS)
+        }
         Err(error) => console::fail(format_args!("cannot write {}: {error}", data_dir.join(MARKER_NAME).display()), ExitCode::FAILURE),
     }
 }

@@ -26,7 +26,7 @@ use crate::server::node::Node;
 use crate::server::queues::log_queue::LogBatch;
 use crate::server::repair::notices::Notice;
 use crate::server::repair::rewrite::RepairState;
-use crate::storage::directory::WAITING_NAME;
+use crate::storage::directory::{WAITING_NAME, take_marker};
 use crate::storage::kept_files::Keeping;
 use crate::storage::membership_file::MembershipFile;
 use crate::storage::scrub::is_gone;
@@ -176,6 +176,9 @@ impl LogThread {
 
     fn adopt_epoch(&mut self, AdoptedEpoch { epoch, is_only_voter, recovers_from, is_waiting }: AdoptedEpoch) -> Result<(), StorageError> {
         self.write_epoch(|journal| journal.store_current_epoch(epoch))?;
+        if epoch.0 > 0 {
+            take_marker(&RealFileSystem, &self.snapshots.directories.snap_dir().with_file_name(""))?;
+        }
         if is_only_voter {
             self.write_epoch(|journal| journal.store_ran_alone(Some(epoch)))?;
         }

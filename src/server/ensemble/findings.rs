@@ -28,7 +28,7 @@ const STILL_SYNCHRONIZING: &str =
     "That server is receiving the data that it lacks. Do not restart either server, which would repeat the transfer";
 
 /// Reports the current problems of the ensemble. Of two reports with the same code and server, the later one counts.
-pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair_command: &str) {
+pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, config_argument: &str) {
     let Some(ensemble) = &node.ensemble else { return };
     let Some(peers) = node.peers() else { return };
     let own = ServerId(settings.server_id);
@@ -76,7 +76,7 @@ pub(in crate::server) fn update(node: &Node, settings: &EnsembleSettings, repair
     if status.serving.is_some() {
         peers.forget_join_failure();
     } else {
-        waiting::view(node, repair_command).into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
+        waiting::view(node, config_argument).into_iter().for_each(|waiting| add(Code::NotVoting, own, waiting.text));
         let conflict = node.view_replica(|replica| {
             replica.ordering().conflicting_voters().first().copied().filter(|_| replica.ordering().recovery_cause().is_none())
         });

@@ -11,7 +11,7 @@ use crate::ids::{ServerId, Zxid};
 use crate::replica::{Input, Replica};
 use crate::server::clock::until_next;
 use crate::server::node::Node;
-use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, MARKER_NAME, VERSION_DIR, WAITING_NAME, take_marker};
+use crate::storage::directory::{ACCEPT_LOSS_NAME, KEEPS_HISTORY, MARKER_NAME, VERSION_DIR, WAITING_NAME};
 use crate::storage::waiting_note::{WAITING_LOSS_NAME, WaitingNote};
 use crate::storage::{RealFileSystem, divergence, ran_alone, remove_if_there};
 use crate::zab::{self, LossEstimate, ReadableCopy, RecoveryCause, RestoreWait, ServerState};
@@ -25,28 +25,28 @@ const DIVERGED: &str = "other_history";
 const MEMBERSHIP: &str = "membership";
 
 /// Explains to operators why this server does not vote; `None` if it does.
-pub(in crate::server) fn view(node: &Node, repair_command: &str) -> Option<WaitingView> {
+pub(in crate::server) fn view(node: &Node, config_argument: &str) -> Option<WaitingView> {
     if let Some(text) = node.ensemble.as_ref().and_then(|ensemble| ensemble.isolation.get()) {
         return Some(WaitingView { reason: MEMBERSHIP, text: text.clone() });
     }
-    node.view_replica(|replica| explain(replica, repair_command)).map(|(reason, note)| WaitingView { reason, text: note.line })
+    node.view_replica(|replica| explain(replica, config_argument)).map(|(reason, note)| WaitingView { reason, text: note.line })
 }
 
 /// Returns the [`WaitingView::reason`] and the explanation. Runs under the replica lock, so it must not use a file.
-fn explain(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
-    let membership = || replica.ordering().membership_wait().map(|wait| (MEMBERSHIP, recorded::advice(&wait, false, repair_command)));
-    explain_data(replica, repair_command).or_else(membership)
+fn explain(replica: &Replica, config_argument: &str) -> Option<(&'static str, WaitingNote)> {
+    let membership = || replica.ordering().membership_wait().map(|wait| (MEMBERSHIP, recorded::advice(&wait, false, config_argument)));
+    explain_data(replica, config_argument).or_else(membership)
 }
 
 /// Explains a wait for which this server's data is the reason.
-fn explain_data(replica: &Replica, repair_command: &str) -> Option<(&'static str, WaitingNote)> {
+fn explain_data(replica: &Replica, config_argument: &str) -> Option<(&'static str, WaitingNote)> {
     if let silent @ [_, ..] = replica.ordering().silent_running_voters() {
-        return Some(("empty", first_start_advice(silent, repair_command)));
+        return Some(("empty", first_start_advice(silent, config_argument)));
     }
     let awaited = replica.ordering().voters_awaited()?;
     let estimate = replica.ordering().loss_estimate();
     let loss = forced_loss(&estimate, replica.ordering().own_id(), &awaited);
-    let accept_loss = format!("`{repair_command} --give-up`");
+    let accept_loss = format!("`paddock repair --config {config_argument} --give-up`");
     if replica.ordering().has_pending_restore() && replica.ordering().state() == ServerState::Following {
         let text = "this member has no vote yet: it was restored, and is now copying the leader's data. This needs no command";
         return Some(("lost", WaitingNote::new(text.to_owned(), None)));
@@ -130,13 +130,12 @@ fn restore_advice(wait: &RestoreWait, estimate: &LossEstimate, accept_loss: &str
 }
 
 /// Names both ways forward for an empty member that waits for running voters.
-fn first_start_advice(silent: &[ServerId], repair_command: &str) -> WaitingNote {
+fn first_start_advice(silent: &[ServerId], config_argument: &str) -> WaitingNote {
     let members = name_members(silent);
-    let initialize = repair_command.replacen("repair --config", "initialize", 1);
     let text = format!(
         "this member has no data, and waits for a vote from {members}, whose election port accepts connections and which may have the \
          ensemble's data. Wait until the data is loaded, or check DNS, firewalls and TLS in both directions. If this is a new ensemble and \
-         only a proxy answers, run `{initialize}` on each running member."
+         only a proxy answers, run `paddock initialize {config_argument}` on each running member."
     );
     WaitingNote { is_first_start: true, ..WaitingNote::new(text, None) }
 }
@@ -203,7 +202,7 @@ pub(crate) fn start(node: Arc<Node>, data_dir: PathBuf) -> io::Result<()> {
 /// Publishes why this server does not vote, in a file and in the log, and passes an operator's forced recovery to the replica. If this
 /// server's files are corrupt but no other voter has newer data, restarts the server to load their readable part.
 fn watch(node: &Node, data_dir: &Path) {
-    let repair_command = node.repairs.command();
+    let config_argument = node.repairs.config_argument();
     let note = data_dir.join(WAITING_NAME);
     let accept_loss = data_dir.join(ACCEPT_LOSS_NAME);
     publish(data_dir, None);
@@ -214,8 +213,9 @@ fn watch(node: &Node, data_dir: &Path) {
     let mut told = None;
     let mut was_missing = false;
     let mut decided = None;
+    let mut is_declared_new = false;
     while !node.is_stopping() {
-        let (waiting, is_serving) = node.view_replica(|replica| (explain(replica, &repair_command), replica.is_serving()));
+        let (waiting, is_serving) = node.view_replica(|replica| (explain(replica, &config_argument), replica.is_serving()));
         if let Some(last) = node.view_replica(|replica| replica.ordering().accepted_copy()) {
             publish(data_dir, None);
             node.repairs.start_with_copy(data_dir, last);
@@ -256,7 +256,7 @@ fn watch(node: &Node, data_dir: &Path) {
                 node.submit(vec![Input::Zab(zab::Input::AcceptMembership)]);
             }
         } else if waiting.as_ref().is_some_and(|(_, note)| note.is_first_start) {
-            if data_dir.join(MARKER_NAME).exists() && take_marker(&RealFileSystem, data_dir).is_ok() {
+            if data_dir.join(MARKER_NAME).exists() && !std::mem::replace(&mut is_declared_new, true) {
                 tracing::warn!("an operator has declared this member new: it no longer waits for silent voters");
                 node.submit(vec![Input::Zab(zab::Input::Initialize)]);
             }

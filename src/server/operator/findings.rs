@@ -20,7 +20,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// Starts the polling. File calls run on a separate thread, so that a hung file system cannot stop the warnings in the log.
 pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings: &Config) -> io::Result<()> {
     check_files(settings);
-    tokio::spawn(poll(Arc::clone(node), Arc::clone(view), node.repairs.command()));
+    tokio::spawn(poll(Arc::clone(node), Arc::clone(view), node.repairs.config_argument()));
     let node = Arc::clone(node);
     let settings = settings.clone();
     let run = move || {
@@ -33,7 +33,7 @@ pub(in crate::server) fn start(node: &Arc<Node>, view: &Arc<NodeView>, settings:
     thread::Builder::new().name("findings".to_owned()).spawn(run).map(drop)
 }
 
-async fn poll(node: Arc<Node>, view: Arc<NodeView>, repair_command: String) {
+async fn poll(node: Arc<Node>, view: Arc<NodeView>, config_argument: String) {
     let mut trends = Trends::default();
     for second in (0..CHECK_SECONDS).cycle() {
         tokio::time::sleep(until_next(TICK)).await;
@@ -44,7 +44,7 @@ async fn poll(node: Arc<Node>, view: Arc<NodeView>, repair_command: String) {
             tokio::spawn(clock_difference::check(Arc::clone(&node)));
             check_sequences(&node);
         }
-        ensemble::findings::update(&node, &settings.ensemble, &repair_command);
+        ensemble::findings::update(&node, &settings.ensemble, &config_argument);
         let seconds = node.disk.wait_ms() / 1000;
         let log_dir = settings.storage.data_log_dir.display();
         let stall = || format!("the disk of the transaction log in {log_dir} has stalled for {seconds} s. Check the kernel log");

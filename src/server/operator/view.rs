@@ -43,8 +43,8 @@ pub(in crate::server) struct NodeView {
     log_dir: PathBuf,
     tick_time_ms: i64,
     started_ms: i64,
-    /// The `paddock repair` command line shown to operators. It is cached, because building it accesses the configuration file.
-    repair_command: String,
+    /// The configuration file in the commands shown to operators. It is cached, because finding it accesses that file.
+    config_argument: String,
     history_since_seconds: AtomicU64,
     history_since_ms: ListingCache<Option<i64>>,
     directory_sizes: Arc<[DirectorySize; 2]>,
@@ -56,7 +56,7 @@ impl NodeView {
     pub(in crate::server) fn new(node: Arc<Node>, settings: &Config, directories: &Directories, fs: &Arc<dyn FileSystem>) -> Self {
         let started_ms = node.clock.now().monotonic_ms;
         Self {
-            repair_command: node.repairs.command(),
+            config_argument: node.repairs.config_argument(),
             node,
             fs: Arc::clone(fs),
             snap_dir: directories.snap_dir().to_path_buf(),
@@ -220,7 +220,7 @@ impl ServerView for NodeView {
     }
 
     fn waiting(&self) -> Option<WaitingView> {
-        waiting::view(&self.node, &self.repair_command)
+        waiting::view(&self.node, &self.config_argument)
     }
 
     fn repair_count(&self) -> u64 {

@@ -107,10 +107,10 @@ impl Repairs {
         self.may_restart.store(self.is_wanted, SeqCst);
     }
 
-    /// The shell-quoted `paddock repair` command line for this server, to be shown in messages.
-    pub(super) fn command(&self) -> String {
+    /// The shell-quoted path of this server's configuration file, for the commands that messages show.
+    pub(super) fn config_argument(&self) -> String {
         let file = self.config_file.as_deref().filter(|file| file.is_file()).unwrap_or(Path::new("FILE"));
-        format!("paddock repair --config {}", shlex::try_quote(&file.to_string_lossy()).unwrap_or_default())
+        shlex::try_quote(&file.to_string_lossy()).unwrap_or_default().into_owned()
     }
 
     /// Registers signal handlers so that a restart cannot swallow SIGTERM or SIGINT.

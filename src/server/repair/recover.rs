@@ -78,21 +78,30 @@ struct Recovery<'a> {
 
 /// Loads the state. Corrupt state is repaired, or represented by an empty placeholder until a leader sends its data.
 pub(in crate::server) fn recover(data: &Data, settings: &Config, started: Instant) -> Result<RecoveredData, StorageError> {
-    let is_declared_new = directory::take_marker(data.fs.as_ref(), &settings.storage.data_dir)?;
-    let recovery = Recovery { data, settings, is_declared_new, started };
-    match data.corruption.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
+    let data_dir = &settings.storage.data_dir;
+    let recovery = Recovery { data, settings, is_declared_new: data_dir.join(directory::MARKER_NAME).exists(), started };
+    let recovered = match data.corruption.clone().map_or_else(|| recovery.read(StoreStart::Usual), Err) {
         Ok(lost) if lost.member.as_ref().is_some_and(|member| member.is_uninitialized && member.may_be_wiped) => recovery.after_loss(lost),
         Err(corruption) if corruption.is_corruption() && (settings.storage.self_repair || may_wait(settings)) => {
             recovery.after_corruption(corruption)
         }
         Err(corruption) if corruption.is_corruption() => Err(refusal(corruption, &data.repairs)),
         intact => intact,
+    };
+    // A new member may wait for its first leader across restarts, and removes the marker when it adopts that leader's epoch.
+    if !recovered.as_ref().is_ok_and(|recovered| recovered.member.as_ref().is_some_and(is_before_first_leader)) {
+        directory::take_marker(data.fs.as_ref(), data_dir)?;
     }
+    recovered
+}
+
+fn is_before_first_leader(member: &zab::Recovered) -> bool {
+    !member.is_uninitialized && member.current_epoch <= Some(Epoch(0)) && member.last_zxid == Zxid::ZERO
 }
 
 /// Logs the repair command for corruption that prevents startup, and returns the error.
 fn refusal(corruption: StorageError, repairs: &Repairs) -> StorageError {
-    let command = repairs.command();
+    let command = format!("paddock repair --config {}", repairs.config_argument());
     match corruption {
         StorageError::LogFileMissing { .. } => tracing::error!("a log file is missing: put it back, or accept the loss with `{command}`"),
         _ => tracing::error!("acknowledged writes may follow the corrupt data: `{command}` shows what can be saved"),

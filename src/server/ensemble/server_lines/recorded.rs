@@ -66,7 +66,7 @@ impl IsolatedStart {
 
     /// Reports the wait, and starts the thread that restarts the server after an operator has consented.
     pub(in crate::server) fn watch(&self, node: Arc<Node>, data_dir: PathBuf) -> io::Result<()> {
-        let note = advice(&self.wait, self.is_standalone, &node.repairs.command());
+        let note = advice(&self.wait, self.is_standalone, &node.repairs.config_argument());
         tracing::warn!("{}", note.line);
         waiting::publish(&data_dir, Some(&note));
         node.ensemble.iter().for_each(|ensemble| _ = ensemble.isolation.set(note.line.clone()));
@@ -85,7 +85,7 @@ impl IsolatedStart {
 }
 
 /// Names both memberships, and the ways forward.
-pub(in crate::server::ensemble) fn advice(wait: &MembershipWait, is_standalone: bool, repair_command: &str) -> WaitingNote {
+pub(in crate::server::ensemble) fn advice(wait: &MembershipWait, is_standalone: bool, config_argument: &str) -> WaitingNote {
     let MembershipWait { recorded, configured, absent } = wait;
     let now = if is_standalone { "makes it a standalone server".to_owned() } else { format!("lists {configured}") };
     let missing = Vec::from_iter(absent.intersection(&configured.participants()).copied());
@@ -94,7 +94,8 @@ pub(in crate::server::ensemble) fn advice(wait: &MembershipWait, is_standalone: 
     let text = format!(
         "this server does not serve: its data belongs to an ensemble with {recorded}, but its configuration {now}. Without this server, {} \
          could form a quorum, grant the same locks and have newer writes. Restore the server.N lines and restart{start}. If the change is \
-         intended, keep the removed servers stopped, and run `{repair_command} --accept-membership` on each remaining server.",
+         intended, keep the removed servers stopped, and run `paddock repair --config {config_argument} \
+         --accept-membership` on each remaining server.",
         waiting::name_members(&Vec::from_iter(absent.iter().copied()))
     );
     WaitingNote { is_membership_change: true, ..WaitingNote::new(text, None) }
