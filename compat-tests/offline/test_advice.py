@@ -9,6 +9,6 @@ def test_a_conversion_in_place_does_not_advise_deleting_its_source(tmp_path):
     assert f"{snapshot} exists: choose another directory" in refusal.stderr
 
 
-def test_initialize_says_what_force_deletes(server):
+def test_initialize_does_not_advise_deleting_the_data(server):
     refusal = run_paddock("initialize", server.config_path, code=1)
-    assert "deletes this server's data" in refusal.stdout + refusal.stderr
+    assert "nothing was changed" in refusal.stdout and "--force" not in refusal.stdout + refusal.stderr

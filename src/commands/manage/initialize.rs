@@ -76,7 +76,7 @@ fn make_with_store(data_dir: &Path, log_dir: &Path, store_dir: &Path, arguments:
     let parts = Treatment::InitializeDeletes.entries_in(store_dir);
     let dir = store_dir.display();
     if !parts.is_empty() && !arguments.force && !data_dir.join(VERSION_DIR).exists() {
-        return Err(format!("a disk store already exists at {dir} (use --force to re-initialize, which deletes this server's data)"));
+        return Err(format!("a disk store already exists at {dir}, so this server is not new. Nothing was changed: check dataDir"));
     }
     if !parts.is_empty() && arguments.force && matches!(RealFileSystem.lock(&store_dir.join(LOCK_NAME)), Ok(None)) {
         return Err(format!("{dir} is in use by a running server: stop it first"));
@@ -88,10 +88,11 @@ fn make_with_store(data_dir: &Path, log_dir: &Path, store_dir: &Path, arguments:
 fn make(data_dir: &Path, log_dir: &Path, arguments: &Initialize) -> Result<(), String> {
     for (dir, kind) in [(data_dir, "data"), (log_dir, "txnlog")] {
         if dir.join(VERSION_DIR).exists() && !arguments.force {
-            let dir = dir.display();
             return Err(format!(
-                "ZooKeeper {kind} directory already exists at {dir} (or use --force to force re-initialization). \
-                 That deletes this server's data"
+                "ZooKeeper {kind} directory already exists at {}, so nothing was changed. A server with data needs no initialization. To \
+                 let a new server start without data, create the empty file {}",
+                dir.display(),
+                data_dir.join(MARKER_NAME).display()
             ));
         }
         if is_in_use(&RealFileSystem, dir).map_err(|error| error.to_string())? {
