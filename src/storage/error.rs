@@ -9,11 +9,6 @@ use paddock_console::size;
 use super::names::log_name;
 use crate::ids::{Epoch, Zxid};
 
-/// The advice for resynchronizing an ensemble member from the leader. The epoch files must be kept: a server that has epochs but no data
-/// does not vote until it has synchronized, so no acknowledged txn can be lost.
-const FETCH: &str = "move log.*, snapshot.* and paddock.synced of its data directories away (keep myid, acceptedEpoch and currentEpoch) and \
-                     start it, so that it fetches everything from the leader";
-
 /// An error while reading or writing the transaction log, a snapshot, an epoch file or the disk store.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
@@ -30,8 +25,7 @@ pub enum StorageError {
     /// A part of a log file that had been synced is corrupt.
     #[error(
         "transaction log {path} is damaged at offset {offset}: {reason}. The last transaction read before it is {last}. \
-         Restore this file from a backup; or, if this server is one of an ensemble whose other members are healthy, {}",
-        FETCH
+         Restore this file from a backup, or run `paddock repair`"
     )]
     LogCorrupt {
         /// The log file.
@@ -46,10 +40,8 @@ pub enum StorageError {
     /// There is a gap in the log's sequence of zxids.
     #[error(
         "transactions are missing: {path} has {found} at offset {offset}, but the one before it is {last}. A log file was lost, \
-         usually {}, or a snapshot. Put it back, or restore it from a backup; or, if this server is one of an ensemble whose other \
-         members are healthy, {}",
-        log_name(last.next()),
-        FETCH
+         usually {}, or a snapshot. Put it back, restore it from a backup, or run `paddock repair`",
+        log_name(last.next())
     )]
     LogHole {
         /// The log file that holds the first transaction after the gap in the zxids.
@@ -63,9 +55,8 @@ pub enum StorageError {
     },
     /// The disk cannot read a log file.
     #[error(
-        "transaction log {path} cannot be read at offset {offset}: {reason}. Check the disk and its permissions; restore this file \
-         from a backup; or, if this server is one of an ensemble whose other members are healthy, {}",
-        FETCH
+        "transaction log {path} cannot be read at offset {offset}: {reason}. Check the disk and its permissions, or restore \
+         this file from a backup. An ensemble member can use `paddock repair --refetch` instead"
     )]
     LogUnreadable {
         /// The log file.
@@ -78,9 +69,8 @@ pub enum StorageError {
     /// The newest durable transactions are missing.
     #[error(
         "transactions are missing: {mark} says that {log} was durable up to offset {offset}, which is transaction {needed}, but the \
-         files lead only to {reached}. A log file or a snapshot was lost: restore it from a backup; or, if this server is one of an \
-         ensemble whose other members are healthy, {}. Only if the log was shortened on purpose, and nothing is missing, remove {mark}",
-        FETCH
+         files lead only to {reached}. A log file or a snapshot was lost: restore it from a backup, or run `paddock repair`. Only if \
+         the log was shortened on purpose, and nothing is missing, remove {mark}"
     )]
     LogMissing {
         /// The path of `paddock.synced`, which records how much of the log is durable.
@@ -121,8 +111,7 @@ pub enum StorageError {
     /// A received snapshot that was being installed when the server stopped is corrupt.
     #[error(
         "received snapshot {path} is damaged: it was replacing all snapshots and logs when the server stopped. Remove it. If snapshots \
-         and logs are complete, the server continues with them; if not, and the other members of the ensemble are healthy, {}",
-        FETCH
+         and logs are complete, the server continues with them; if not, run `paddock repair`"
     )]
     InstallCorrupt {
         /// The snapshot.
@@ -143,9 +132,7 @@ pub enum StorageError {
     /// The newest snapshot is corrupt, and its state cannot be rebuilt from an older snapshot and the log.
     #[error(
         "snapshot {path} is damaged ({reason}), and the log cannot replace it: from snapshot {from} it leads only to {reached}, not to \
-         {needed}. Restore the snapshot or the missing log files from a backup; or, if this server is one of an ensemble whose other \
-         members are healthy, {}",
-        FETCH
+         {needed}. Restore the snapshot or the missing log files from a backup, or run `paddock repair`"
     )]
     SnapshotNotReplaceable {
         /// The newest corrupt snapshot.
@@ -160,11 +147,7 @@ pub enum StorageError {
         needed: Zxid,
     },
     /// There are snapshots, but none can be loaded.
-    #[error(
-        "no valid snapshot in {dir}: {count} tried, the newest is {newest} ({reason}). Restore one from a backup; or, if this server is one \
-         of an ensemble whose other members are healthy, {}",
-        FETCH
-    )]
+    #[error("no valid snapshot in {dir}: {count} tried, the newest is {newest} ({reason}). Restore one from a backup")]
     NoValidSnapshot {
         /// The directory of the snapshots.
         dir: PathBuf,
@@ -177,10 +160,9 @@ pub enum StorageError {
     },
     /// There are log files but no snapshot to start from.
     #[error(
-        "no snapshot in {snap_dir}, but there is the transaction log {log}. Something is missing: restore the snapshots; or, if this server is \
-         one of an ensemble whose other members are healthy, {}. Only when upgrading from ZooKeeper 3.4, where a server may have had none, run \
-         `paddock migrate files --config zoo.cfg --release 3.4.14`, or set snapshot.trust.empty=true for one start",
-        FETCH
+        "no snapshot in {snap_dir}, but there is the transaction log {log}. Something is missing: restore the snapshots. Only when \
+         upgrading from ZooKeeper 3.4, where a server may have had none, run `paddock migrate files --config zoo.cfg --release 3.4.14`, \
+         or set snapshot.trust.empty=true for one start"
     )]
     SnapshotsMissing {
         /// The directory of the snapshots.
@@ -207,10 +189,8 @@ pub enum StorageError {
     /// The log directory is empty, although this server has had a log. Typically, the log disk is not mounted.
     #[error(
         "log directory {path} is empty, though this server has run with the snapshots in {snap_dir}: if its disk is not mounted, all \
-         transactions after the last snapshot are missing. Mount it, or restore its files; or, if this server is one of an ensemble whose \
-         other members are healthy, {}. Only if you want to start a new log, and no transactions are missing, create the empty file \
-         {lock}",
-        FETCH
+         transactions after the last snapshot are missing. Mount it, restore its files, or run `paddock repair`. Only if you want to \
+         start a new log, and no transactions are missing, create the empty file {lock}"
     )]
     LogDirectoryEmpty {
         /// The directory of the log.
@@ -223,9 +203,8 @@ pub enum StorageError {
     /// The server last used a different log directory, and the configured one lacks some of its transactions.
     #[error(
         "the log of the snapshots in {snap_dir} was in {before}, and {path} does not hold all of it: transactions would be missing. \
-         Correct dataLogDir, or move the files of the log; or, if this server is one of an ensemble whose other members are healthy, {}. \
-         Only if you want to start a new log, and no transactions are missing, remove {lock}",
-        FETCH
+         Correct dataLogDir, or move the files of the log. Only if you want to start a new log, and no transactions are missing, \
+         remove {lock}"
     )]
     LogElsewhere {
         /// The configured log directory.
@@ -278,9 +257,8 @@ pub enum StorageError {
     },
     /// One of the two epoch files was lost.
     #[error(
-        "epoch file {path} is missing, though {other} says {epoch} and the last transaction is {last}. Restore it from a backup; or, if \
-         this server is one of an ensemble whose other members are healthy, write {epoch} into it and {}",
-        FETCH
+        "epoch file {path} is missing, though {other} says {epoch} and the last transaction is {last}. Restore it from a backup, or \
+         run `paddock repair`"
     )]
     EpochMissing {
         /// The file that is missing.
@@ -295,8 +273,7 @@ pub enum StorageError {
     /// `acceptedEpoch` is lower than `currentEpoch`, which Zab never allows.
     #[error(
         "{dir}: acceptedEpoch is {accepted}, below currentEpoch, which is {current}: the disk lost the newer one. Restore the files from a \
-         backup; or, if this server is one of an ensemble whose other members are healthy, write {current} into acceptedEpoch and {}",
-        FETCH
+         backup, or run `paddock repair`"
     )]
     EpochsContradict {
         /// The directory of the epoch files.
@@ -365,8 +342,7 @@ pub enum StorageError {
     /// All checksums match, but the digest of the recovered tree differs from the stored digest.
     #[error(
         "the files in {dir} have a digest mismatch: the tree's digest differs from the one that was stored with transaction {zxid}. Run \
-         `paddock repair`, or restore a backup; or, if this server is one of an ensemble whose other members are healthy, {}",
-        FETCH
+         `paddock repair`, or restore a backup"
     )]
     DigestMismatch {
         /// The directory of the snapshots.

@@ -99,6 +99,18 @@ fn a_server_starts_when_a_repair_has_accepted_the_loss() {
 }
 
 #[test]
+fn the_commands_send_no_standalone_server_to_other_members() {
+    let (server, _) = without_newest_log(false, "", Signal::TERM);
+    let [config, backups] = ["zoo.cfg", "backups"].map(|name| server.path(name).display().to_string());
+    for words in [&["repair", "--config", &config][..], &["backup", "--config", &config, &backups]] {
+        let output = paddock(words);
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!output.status.success() && text.contains("transactions are missing"), "{text}");
+        assert!(!["ensemble", "members", "leader"].iter().any(|word| text.contains(word)), "{text}");
+    }
+}
+
+#[test]
 fn a_sole_voter_does_not_start_without_any_log_file_or_synced_mark() {
     let (mut server, _) = without_newest_log(true, "", Signal::TERM);
     for (path, _) in data_files(&server) {

@@ -18,6 +18,8 @@ use crate::storage::{
 };
 use crate::zab::follows;
 
+const REFETCH: &str = "If the other members are healthy, use --refetch";
+
 /// State of the files.
 pub(super) enum Diagnosis {
     /// A server can start without any repair.
@@ -83,7 +85,7 @@ pub(super) fn diagnose(fs: &dyn FileSystem, place: &DataDirectories) -> Result<D
     };
     let last = found.report.last_zxid;
     if let Some(Err(reason)) = found.tree.freeze().map(|store| store.verify()) {
-        let remedy = if place.has_other_voters { "If the other members are healthy, use --refetch" } else { "Restore a backup" };
+        let remedy = if place.has_other_voters { REFETCH } else { "Restore a backup" };
         return Ok(corrupt_store(fs, place, last, format!("the disk store is corrupt: {reason}. {remedy}")));
     }
     let wrong =
@@ -224,6 +226,7 @@ fn explain(fs: &dyn FileSystem, place: &DataDirectories, error: StorageError) ->
             aside(path, "the file is moved away; the server continues with the previous snapshots and logs".to_owned(), None)
         }
         error @ (StorageError::Io { .. } | StorageError::LogUnreadable { .. }) => Err(error.into()),
+        error if error.is_corruption() && place.has_other_voters => Ok(Diagnosis::Hopeless(format!("{problem}. {REFETCH}"))),
         _ => Ok(Diagnosis::Hopeless(problem)),
     }
 }
