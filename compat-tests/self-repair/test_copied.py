@@ -38,6 +38,7 @@ def test_an_old_copy_waits_for_the_intact_member_across_restarts(tmp_path, store
         for end in (c.stop, c.kill):
             copied.launch()
             c.expect_waiting(copied, "damaged", intact)
+            assert "its files were copied from" in c.waiting_line(copied)
             c.expect_no_service(copied, behind)
             end(copied)
         # Neither a crash's leftovers nor their repair may make the files count as the member's own.

@@ -74,6 +74,9 @@ fn explain_data(replica: &Replica, config_argument: &str) -> Option<(&'static st
             return Some(("lost", WaitingNote::new(text.to_owned(), None)));
         }
         RecoveryCause::Lost => ("lost", "it has no database".to_owned()),
+        RecoveryCause::Corrupt if replica.ordering().has_intact_copy() => {
+            ("damaged", format!("its files were copied from a running or killed server, and end with transaction {}", estimate.own))
+        }
         RecoveryCause::Corrupt => ("damaged", format!("its files are incomplete, and can be read up to transaction {}", estimate.own)),
         RecoveryCause::DigestMismatch => {
             let seconds = (replica.ordering().timing().count_limit_ms() as u64).div_ceil(1000);

@@ -154,13 +154,16 @@ impl Recovery<'_> {
     /// Handles intact files that were copied from a running member. Like an empty member, this one waits even without `paddock.selfRepair`.
     fn after_copy(&self) -> Result<RecoveredData, StorageError> {
         let readable = self.salvage().survey()?;
+        if self.data.accepted.is_some() {
+            return self.as_member(readable);
+        }
         tracing::warn!(
             log = %self.data.directories.log_dir().display(),
             last = %readable.survey.last,
             "these files were copied from a server that was running or had crashed, and may lack writes that it acknowledged later: \
-             they count as incomplete until a leader replaces them, or no other voter has newer data"
+             this member has no vote until a leader replaces them, or no other voter has newer data"
         );
-        self.as_member(readable)
+        self.stand_in(self.salvage().copy(&readable).intact())
     }
 
     fn after_corruption(&self, corruption: StorageError) -> Result<RecoveredData, StorageError> {

@@ -22,6 +22,9 @@ pub struct ReadableCopy {
     pub(super) fingerprint: Option<u32>,
     pub(super) has_data: bool,
     pub(super) current_epoch: Epoch,
+    /// The files have no defect, but were copied from a server that may have acknowledged later txns. They rank like corrupt files, because
+    /// nothing tells the moved files of a killed server from an old copy of a running one.
+    pub(in crate::zab) is_intact: bool,
 }
 
 impl ReadableCopy {
@@ -32,7 +35,13 @@ impl ReadableCopy {
     /// the corruption, or 0. `has_data` is true if clients have ever changed the tree.
     #[must_use]
     pub fn new(last: Zxid, payload: Option<&[u8]>, hidden: Zxid, has_data: bool) -> Self {
-        Self { last, hidden, fingerprint: payload.map(fingerprint), has_data, current_epoch: Epoch(0) }
+        Self { last, hidden, fingerprint: payload.map(fingerprint), has_data, current_epoch: Epoch(0), is_intact: false }
+    }
+
+    /// Marks the files as an intact copy of a running or killed server.
+    #[must_use]
+    pub(crate) fn intact(self) -> Self {
+        Self { is_intact: true, ..self }
     }
 
     /// Adds the value of the `currentEpoch` file, if that file is readable.

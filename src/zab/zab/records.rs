@@ -125,6 +125,11 @@ impl Zab {
         self.core.pending_loss().is_some()
     }
 
+    /// Whether this member has no vote only because its files were copied from a running or killed server.
+    pub(crate) fn has_intact_copy(&self) -> bool {
+        self.core.eligibility.copy().is_some_and(|copy| copy.is_intact)
+    }
+
     /// The record of this member's restore.
     #[must_use]
     pub(crate) fn restore_record(&self) -> Option<RestoreRecord> {
