@@ -122,6 +122,23 @@ fn an_old_copy_waits_for_the_last_intact_replica() {
     });
 }
 
+/// Server 0 has forced a recovery when it knew only epoch 1, but server 1 has returned from a later epoch, and wins the election.
+#[test]
+fn a_leader_that_missed_a_recovery_skips_epochs_from_its_own_history() {
+    play(3, |world| {
+        world.stop_all_after(200);
+        world.serve(&[1, 2]);
+        world.pass(500);
+        [1, 2].into_iter().for_each(|node| world.crash(node, true));
+        let last = world.nodes[1].disk.last_zxid();
+        let skipped = Epoch(world.nodes[0].disk.last_zxid().epoch().0 + 100);
+        world.nodes[0].disk.accepted_epoch = Some(skipped);
+        world.nodes[0].disk.loss = Some(skipped.zxid());
+        world.serve(&[0, 1]);
+        assert!(world.nodes[1].disk.current_epoch > Some(Epoch(last.epoch().0 + 100)), "{}", world.describe());
+    });
+}
+
 /// Replaces the disks of the stopped `nodes` as `paddock restore --keep-sessions` does.
 fn restore_with_sessions(world: &mut World, nodes: &[usize], backup: &State) {
     for &node in nodes {

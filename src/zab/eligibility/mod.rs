@@ -314,6 +314,13 @@ impl VoteEligibility {
         self.skipped_to.get_or_insert((last, data_loss::epoch_after_loss(known.max(last.epoch()), self.clock.epoch()))).1
     }
 
+    /// Returns the epoch that a recovery must exceed instead of using `epoch`, if `epoch` leaves no gap after the leader's `last` txn.
+    /// That happens if the servers that chose `epoch` knew only older epochs than the leader.
+    pub(super) fn epoch_for_gap(&mut self, last: Zxid, epoch: Epoch) -> Option<Epoch> {
+        let lacks_gap = !data_loss::has_gap_between(last.epoch(), epoch);
+        lacks_gap.then(|| self.skip_epochs(last, epoch)).filter(|skipped| *skipped > epoch)
+    }
+
     /// Why this server is not eligible to vote, or `None` if it is eligible.
     pub(super) fn recovery_cause(&self) -> Option<RecoveryCause> {
         match self.state {

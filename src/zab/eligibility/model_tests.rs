@@ -27,6 +27,8 @@ enum Disk {
     Intact,
     Wiped,
     Corrupt,
+    /// An intact copy of a running server, which may be old.
+    Copied,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -118,7 +120,7 @@ impl State {
     /// Starts the production code on a server's files.
     fn eligibility(&self, index: usize) -> VoteEligibility {
         let server = self.servers[index];
-        let is_corrupt = server.disk == Disk::Corrupt;
+        let is_corrupt = matches!(server.disk, Disk::Corrupt | Disk::Copied);
         let current_epoch = Some(Epoch(server.current.into()));
         let last_zxid = self.last(server.log);
         let mut eligibility = VoteEligibility::new(&Recovered {
@@ -189,6 +191,10 @@ enum Mistake {
     SkipsOnlyIfForced,
     AlwaysSkips,
     LearnerIgnoresLoss,
+    OldCopyVotes,
+    /// Treats copies as moved files once all voters have answered.
+    CopiesLoseNothing,
+    KeepsShortGap,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -273,6 +279,12 @@ impl Model {
             add("loses acceptedEpoch", Server { accepted: 0, ..corrupt });
             add("loses both epoch files", Server { accepted: 0, current: 0, has_loss: false, ..corrupt });
         }
+        for last in elements(corrupt.log) {
+            let epoch = state.past.zxids[last].epoch().0 as u16;
+            let disk = if self.makes(Mistake::OldCopyVotes) { Disk::Intact } else { Disk::Copied };
+            let log = corrupt.log & ((2 << last) - 1);
+            add("gets an old copy of its files", Server { accepted: epoch, current: epoch, log, disk, ..Server::default() });
+        }
         for first_lost in elements(corrupt.log).skip(1) {
             let log = corrupt.log & ((1 << first_lost) - 1);
             add("loses the end of its log", Server { log, hidden: 0, ..corrupt });
@@ -349,11 +361,16 @@ impl Model {
     fn elect(&self, state: &State, leader: usize, quorum: Set, floor: u16) -> Result<State, Violation> {
         let mut next = *state;
         next.past.elections += 1;
-        let accepted = elements(quorum).map(|index| state.servers[index].accepted).fold(floor, u16::max) + 1;
+        let has_loss = floor > 0 || elements(quorum).any(|index| state.passes_loss(index, leader));
+        let mut accepted = elements(quorum).map(|index| state.servers[index].accepted).fold(floor, u16::max) + 1;
+        if has_loss && !self.makes(Mistake::KeepsShortGap) {
+            let higher = state.eligibility(leader).epoch_for_gap(state.summary(leader).1, Epoch(accepted.into()));
+            accepted = higher.map_or(accepted, |epoch| epoch.next().0 as u16);
+        }
         for index in elements(quorum) {
             next.servers[index] = Server { accepted, role: Role::Promised, election: next.past.elections, ..state.servers[index] };
         }
-        next.servers[leader].has_loss = floor > 0 || elements(quorum).any(|index| state.passes_loss(index, leader));
+        next.servers[leader].has_loss = has_loss;
         next.servers[leader].current = accepted;
         next.servers[leader].role = Role::Elected;
         self.check(&next, &next.servers[leader]).map(|()| next)
@@ -424,7 +441,8 @@ impl Model {
             let protected = self.provable_txns(state, 1 << index) | (self.provable_txns(state, present) & !state.servers[index].log);
             next.past.waived |= state.past.acknowledged & !protected;
         }
-        let intact = elements(present).filter(|&other| !state.reports_loss(other)).map(sid).collect();
+        let is_trusted = |other: usize| self.makes(Mistake::CopiesLoseNothing) && state.servers[other].disk == Disk::Copied;
+        let intact = elements(present).filter(|&other| !state.reports_loss(other) || is_trusted(other)).map(sid).collect();
         let may_lose_txns = may_have_lost_txns(&claims, &intact, &self.membership);
         let skips = is_forced || self.makes(Mistake::AlwaysSkips) || (may_lose_txns && !self.makes(Mistake::SkipsOnlyIfForced));
         let floor = |servers: Set| elements(servers).filter(|_| skips).map(|other| state.skipped_epoch(other, index)).max().unwrap_or(0);
@@ -511,6 +529,9 @@ fn verify(bounds: Bounds) {
 
 const SMALL: Bounds = Bounds { voters: 3, faults: 2, elections: 4, writes: 1 };
 
+/// With two writes, a voter can have a later epoch than all others know, and still lack a write.
+const TWO_WRITES: Bounds = Bounds { voters: 3, faults: 2, elections: 3, writes: 2 };
+
 /// `make recovery-model` also checks these bounds, which need an optimized build. ARCHITECTURE.md lists them.
 const LARGE: [Bounds; 4] = [
     Bounds { voters: 3, faults: 2, elections: 4, writes: 2 },
@@ -522,6 +543,7 @@ const LARGE: [Bounds; 4] = [
 #[test]
 fn the_rules_hold_in_every_state() {
     verify(SMALL);
+    verify(TWO_WRITES);
     if std::env::var_os("MODEL_LARGE").is_some() {
         LARGE.into_iter().for_each(verify);
     }
@@ -540,6 +562,9 @@ fn wrong_rules_are_rejected() {
         (Mistake::SkipsOnlyIfForced, SMALL, Violation::LossWithoutGap),
         (Mistake::LearnerIgnoresLoss, SMALL, Violation::SessionsSurviveLoss),
         (Mistake::AlwaysSkips, one_fault, Violation::MinorityEndsSessions),
+        (Mistake::OldCopyVotes, one_fault, Violation::MinorityLosesWrite),
+        (Mistake::CopiesLoseNothing, SMALL, Violation::LossWithoutGap),
+        (Mistake::KeepsShortGap, TWO_WRITES, Violation::LossWithoutGap),
     ] {
         let (violation, path) = Model::new(bounds, Some(mistake)).explore().expect_err(&format!("{mistake:?} must be rejected"));
         println!("{mistake:?}: {violation:?}\n{path}");

@@ -22,9 +22,15 @@ impl Leader {
         let last = core.history.last();
         let record = core.pending_loss();
         self.has_rolled_back_voter |= record.is_some() || self.learners.values().any(|handler| handler.is_rolled_back);
-        // A record above the last zxid comes from a recovery that has already accepted the data loss and skipped epochs.
-        if !self.has_rolled_back_voter || record > Some(last) {
+        if !self.has_rolled_back_voter {
             return Ok(true);
+        }
+        // A record above the last zxid comes from a recovery that has already accepted the data loss and skipped epochs.
+        if record > Some(last) {
+            let Some(epoch) = core.eligibility.epoch_for_gap(last, self.epoch) else { return Ok(true) };
+            core.epoch_floor = core.epoch_floor.max(epoch);
+            core.store_loss(epoch.zxid(), outputs);
+            return Err(Reason::Superseded);
         }
         // If the leader's own data was replaced, only voters with the same data lose nothing by adopting it.
         let vouches = |handler: &LearnerHandler| {
