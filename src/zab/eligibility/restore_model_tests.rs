@@ -56,6 +56,7 @@ enum Mistake {
     SilenceIsConsent,
     ForcingRollsBack,
     ForcingSkipsSilentVoter,
+    RestartsOwnHistory,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -301,7 +302,7 @@ impl Model {
         };
         let prefers_history = |index: usize| {
             let knows_history = running.iter().any(|&other| has_started(other) && matches(index, other));
-            knows_history && !members[index].is_rollback
+            knows_history && !members[index].is_rollback && !self.makes(Mistake::RestartsOwnHistory)
         };
         let accepts = |index: usize, leader: usize| may_vote(index) && (has_started(leader) || !prefers_history(index));
         if found.is_empty() {
@@ -531,6 +532,8 @@ const TWO_INCIDENTS: Scenario =
 const SAME_BACKUP_TWICE: Scenario = (&[Incident(1, &[Keep, Early]), Run(1), Incident(1, &[Keep, Early]), Run(0)], false);
 /// The operator seeds members, and may then restore or wipe any member again.
 const SEEDED: Scenario = (&[Incident(1, &[Keep, Seed]), Run(0), Incident(1, &[Keep, Wipe, Seed, Early]), Run(1), ForcedRun(0)], false);
+/// One member stays pending while the others serve. The operator then rolls back only one of those two.
+const LEFT_PENDING: Scenario = (&[Incident(1, &[Seed]), Run(1), Incident(1, &[Keep, Early]), Run(0)], false);
 const ALL_RESTORED: Scenario = (&[Incident(1, &[Early]), Run(2), Run(2), Run(0)], true);
 const OLD_RELEASE: Scenario = (&[Incident(1, &[Keep, EarlyByOldRelease]), Run(1), Incident(10, &[Keep, EarlyByOldRelease]), Run(0)], true);
 /// `make recovery-model` also checks these scenarios, which need an optimized build.
@@ -543,7 +546,9 @@ const LARGE: [Scenario; 3] = [
 #[test]
 fn the_restore_rules_hold_in_every_state() {
     let large = LARGE.into_iter().filter(|_| std::env::var_os("MODEL_LARGE").is_some());
-    for scenario in [ONE_INCIDENT, TWO_INCIDENTS, SAME_BACKUP_TWICE, SEEDED, ALL_RESTORED, OLD_RELEASE].into_iter().chain(large) {
+    for scenario in
+        [ONE_INCIDENT, TWO_INCIDENTS, SAME_BACKUP_TWICE, SEEDED, LEFT_PENDING, ALL_RESTORED, OLD_RELEASE].into_iter().chain(large)
+    {
         let states = explore(None, scenario, |_| true).unwrap_or_else(|path| panic!("{scenario:?}: {path}"));
         println!("{scenario:?}: {states} states");
     }
@@ -570,6 +575,7 @@ fn weakened_restore_rules_are_rejected() {
         (Mistake::SilenceIsConsent, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::ForcingRollsBack, SEEDED, Violation::SurvivorLosesWrite),
         (Mistake::ForcingSkipsSilentVoter, SEEDED, Violation::SurvivorLosesWrite),
+        (Mistake::RestartsOwnHistory, LEFT_PENDING, Violation::SurvivorLosesWrite),
     ] {
         assert!(explore(Some(mistake), scenario, |found| *found == expected).is_err(), "{mistake:?} must cause {expected:?}");
     }
