@@ -9,6 +9,8 @@ pub(crate) mod data_loss;
 mod digest_vote;
 mod discarded;
 #[cfg(test)]
+mod first_start_model_tests;
+#[cfg(test)]
 mod model_tests;
 mod most_recent_replica;
 mod restore;
