@@ -35,15 +35,26 @@ pub(super) fn list(acl: &[Acl<'_>]) -> String {
 
 /// Whether the ACL `stored` already matches `wanted`. Masked password hashes are not compared.
 pub(super) fn is_same(stored: &[Acl<'_>], wanted: &[Acl<'_>]) -> bool {
-    // The server expands an `auth` entry to the session's ids, so such an ACL cannot be compared and counts as a match.
-    let is_auth = |acl: &Acl<'_>| acl.id.scheme.as_deref() == Some("auth");
     let user = |acl: &Acl<'_>| acl.id.id.as_deref().and_then(|id| id.split_once(':')).map(|(user, _)| user.to_owned());
     let is_alike = |(one, other): (&Acl<'_>, &Acl<'_>)| {
         one == other
             || ((is_masked(one) || is_masked(other))
                 && (one.perms, &one.id.scheme, user(one)) == (other.perms, &other.id.scheme, user(other)))
     };
-    wanted.iter().any(is_auth) || (stored.len() == wanted.len() && stored.iter().zip(wanted).all(is_alike))
+    if !wanted.iter().any(is_auth) {
+        return stored.len() == wanted.len() && stored.iter().zip(wanted).all(is_alike);
+    }
+    // The server expands an `auth` entry to the session's identities, which are unknown here. Any authenticated identity matches it.
+    let is_authenticated = |acl: &Acl<'_>| !matches!(acl.id.scheme.as_deref(), Some("world" | "ip"));
+    let fits =
+        |one: &Acl<'_>, entry: &Acl<'_>| is_alike((one, entry)) || (is_auth(entry) && one.perms == entry.perms && is_authenticated(one));
+    stored.iter().all(|one| wanted.iter().any(|entry| fits(one, entry)))
+        && wanted.iter().all(|entry| stored.iter().any(|one| fits(one, entry)))
+}
+
+/// Whether the entry stands for the identities of the session that sets the ACL.
+pub(super) fn is_auth(acl: &Acl<'_>) -> bool {
+    acl.id.scheme.as_deref() == Some("auth")
 }
 
 /// Whether the server has masked the password hash, which it reveals only to clients with admin permission on the znode.
@@ -75,6 +86,7 @@ mod tests {
     fn masked_hashes_and_expanded_entries_count_as_the_same() {
         let same = |stored: &str, wanted: &str| is_same(&[parse(stored).expect(stored)], &[parse(wanted).expect(wanted)]);
         assert!(same("digest:bob:x:r", "digest:bob:hash:r") && same("digest:bob:hash:r", "auth::r"));
+        assert!(!same("world:anyone:r", "auth::r") && !same("digest:bob:hash:rw", "auth::r"));
         assert!(!same("digest:bob:x:r", "digest:eve:hash:r") && !same("digest:bob:x:r", "digest:bob:hash:rw"));
         assert!(!same("digest:bob:one:r", "digest:bob:two:r") && !is_same(&[], &[parse("ip:::1:r").expect("an entry")]));
     }

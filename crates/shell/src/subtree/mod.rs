@@ -25,6 +25,7 @@ mod json_reader;
 mod json_writer;
 pub(crate) mod listing;
 mod names;
+mod overwrite;
 mod place;
 mod read_op;
 mod record;

@@ -3,6 +3,7 @@
 //! An interrupted batch can be repeated, because znodes that already match are skipped.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use jute::{Decode, Encode, Reader};
 use paddock_client::frames::{self, Reply};
@@ -10,6 +11,7 @@ use paddock_client::session::{ANY_VERSION, Session, SessionError};
 use paddock_proto::create_mode::{CONTAINER, PERSISTENT, PERSISTENT_WITH_TTL};
 use paddock_proto::error_code::ErrorCode;
 use paddock_proto::op_code::OpCode;
+use paddock_proto::perms;
 use paddock_proto::records::client::{
     CreateRequest, CreateTtlRequest, GetAclRequest, GetAclResponse, GetDataRequest, GetDataResponse, RequestHeader, SetAclRequest,
     SetDataRequest,
@@ -17,6 +19,7 @@ use paddock_proto::records::client::{
 use paddock_proto::records::data::{Acl, Id};
 
 use super::acl_text;
+use super::overwrite::{WriteOrder, is_authenticated};
 use super::record::{ZnodeKind, ZnodeRecord, open_acl};
 use super::restore::trial::attempt_at;
 use super::restore::write::Part;
@@ -72,25 +75,28 @@ pub(super) enum BatchError {
         /// A description of the difference.
         what: &'static str,
     },
+    /// Overwriting a znode would expose a value.
+    #[error("{0}")]
+    Exposure(String),
 }
 
 /// How a znode on the server compares with a record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 enum Comparison {
     /// The znode does not exist.
     Missing,
-    /// The znode exists. Each field is true if that part differs.
-    There { data: bool, acl: bool },
+    /// The znode exists. `data` is true if the data differs, and `acl` is the stored ACL if that differs.
+    There { data: bool, acl: Option<Vec<Acl<'static>>> },
     /// The znode cannot be read.
     Refused(ErrorCode),
 }
 
 impl Comparison {
-    fn difference(self) -> Option<&'static str> {
+    fn difference(&self) -> Option<&'static str> {
         match self {
-            Self::There { data: true, acl: true } => Some("different data and a different ACL"),
-            Self::There { data: true, acl: false } => Some("different data"),
-            Self::There { data: false, acl: true } => Some("a different ACL"),
+            Self::There { data: true, acl: Some(_) } => Some("different data and a different ACL"),
+            Self::There { data: true, acl: None } => Some("different data"),
+            Self::There { data: false, acl: Some(_) } => Some("a different ACL"),
             Self::Missing | Self::There { .. } | Self::Refused(_) => None,
         }
     }
@@ -102,6 +108,34 @@ enum ZnodeWrite {
     Create,
     SetData,
     SetAcl,
+    /// Sets the temporary ACL under which the data is replaced.
+    Restrict,
+}
+
+/// The writes of a batch, with the indexes of their znodes.
+#[derive(Default)]
+struct BatchWrites {
+    /// A round begins after all replies to the previous one, because a write may be unsafe if an earlier write of its znode has failed.
+    /// Each znode's last write is in the last round, so that a parent has its final ACL before its children are created.
+    rounds: [Vec<(usize, ZnodeWrite)>; 3],
+    temporary_acls: BTreeMap<usize, Vec<Acl<'static>>>,
+}
+
+impl BatchWrites {
+    fn add(&mut self, index: usize, writes: &[ZnodeWrite]) {
+        self.rounds.iter_mut().rev().zip(writes.iter().rev()).for_each(|(round, write)| round.push((index, *write)));
+    }
+
+    fn add_overwrite(&mut self, index: usize, order: WriteOrder) {
+        match order {
+            WriteOrder::Through(acl) => {
+                self.temporary_acls.insert(index, acl);
+                self.add(index, &[ZnodeWrite::Restrict, ZnodeWrite::SetData, ZnodeWrite::SetAcl]);
+            }
+            WriteOrder::DataFirst => self.add(index, &[ZnodeWrite::SetData, ZnodeWrite::SetAcl]),
+            WriteOrder::AclFirst => self.add(index, &[ZnodeWrite::SetAcl, ZnodeWrite::SetData]),
+        }
+    }
 }
 
 /// The target subtree of a transfer, and the progress of the writes.
@@ -110,6 +144,8 @@ pub(super) struct Destination {
     /// Full path of the root.
     base: String,
     existing: Existing,
+    /// Whether znodes are overwritten by a session without authentication.
+    overwrites_anonymously: bool,
     /// Whether some of the znodes may exist.
     may_exist: bool,
     /// The counts for all completed batches.
@@ -128,6 +164,7 @@ impl Destination {
         let mut target = Self {
             base: path.to_owned(),
             existing,
+            overwrites_anonymously: existing == Existing::Overwrite && !is_authenticated(session)?,
             may_exist: true,
             tally: WriteCounts::default(),
             sent: Vec::new(),
@@ -229,25 +266,44 @@ impl Destination {
         Ok(differing.collect())
     }
 
+    /// Whether [`Self::check_overwrites`] can fail.
+    pub(super) fn may_refuse_overwrites(&self) -> bool {
+        self.may_exist && self.overwrites_anonymously
+    }
+
+    /// Fails if one of these znodes cannot be overwritten without exposing a value.
+    pub(super) fn check_overwrites(&self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<(), BatchError> {
+        for (record, found) in batch.iter().zip(self.look(session, batch)?) {
+            if let Comparison::There { data: true, acl: Some(old) } = found {
+                self.order(record, &old)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn order(&self, record: &ZnodeRecord, old: &[Acl<'static>]) -> Result<WriteOrder, BatchError> {
+        WriteOrder::choose(&self.full(&record.path), old, &record.acl, !self.overwrites_anonymously).map_err(BatchError::Exposure)
+    }
+
     /// Writes znodes, parents first. After a lost connection the same batch may be written again.
     ///
     /// # Errors
     /// Reports the first znode that could not be written. Later znodes in the batch may still have been written.
     pub(super) fn write(&mut self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<(), BatchError> {
-        let mut actions = Vec::with_capacity(batch.len());
+        let mut writes = BatchWrites::default();
         let mut tally = self.tally;
         self.sent.resize(batch.len(), None);
         if self.may_exist {
             for (index, found) in self.look(session, batch)?.into_iter().enumerate() {
-                self.plan(&batch[index], index, found, &mut actions, &mut tally)?;
+                self.plan(&batch[index], index, found, &mut writes, &mut tally)?;
             }
         } else {
             tally.created += batch.len() as u64;
-            actions.extend((0..batch.len()).map(|index| (index, ZnodeWrite::Create)));
+            (0..batch.len()).for_each(|index| writes.add(index, &[ZnodeWrite::Create]));
         }
         // If the replies are lost, any of these znodes may exist when the batch is retried.
         let may_exist = std::mem::replace(&mut self.may_exist, true);
-        match self.act(session, batch, &actions)? {
+        match self.send_rounds(session, batch, &writes)? {
             None => {}
             // Another client or an earlier attempt created the znode. Retry, this time comparing with the existing znodes.
             Some((_, ErrorCode::NODE_EXISTS)) if !may_exist => return self.write(session, batch),
@@ -266,30 +322,34 @@ impl Destination {
         record: &ZnodeRecord,
         index: usize,
         found: Comparison,
-        actions: &mut Vec<(usize, ZnodeWrite)>,
+        writes: &mut BatchWrites,
         tally: &mut WriteCounts,
     ) -> Result<(), BatchError> {
+        let difference = found.difference();
         match found {
             Comparison::Missing => {
-                actions.push((index, ZnodeWrite::Create));
+                writes.add(index, &[ZnodeWrite::Create]);
                 tally.created += 1;
             }
             Comparison::Refused(code) => return Err(BatchError::Refused { path: self.full(&record.path), code }),
             // The znode already matches, possibly because an earlier attempt wrote it.
-            Comparison::There { data: false, acl: false } => match self.sent[index] {
+            Comparison::There { data: false, acl: None } => match self.sent[index] {
                 Some(ZnodeWrite::Create) => tally.created += 1,
-                Some(ZnodeWrite::SetData | ZnodeWrite::SetAcl) => tally.changed += 1,
+                Some(ZnodeWrite::SetData | ZnodeWrite::SetAcl | ZnodeWrite::Restrict) => tally.changed += 1,
                 None => tally.unchanged += 1,
             },
             Comparison::There { data, acl } => match self.existing {
                 Existing::Refuse => {
-                    let what = found.difference().unwrap_or_default();
+                    let what = difference.unwrap_or_default();
                     return Err(BatchError::Mismatch { path: self.full(&record.path), what });
                 }
                 Existing::Keep => tally.kept += 1,
                 Existing::Overwrite => {
-                    actions.extend(data.then_some((index, ZnodeWrite::SetData)));
-                    actions.extend(acl.then_some((index, ZnodeWrite::SetAcl)));
+                    match acl {
+                        Some(old) if data => writes.add_overwrite(index, self.order(record, &old)?),
+                        Some(_) => writes.add(index, &[ZnodeWrite::SetAcl]),
+                        None => writes.add(index, &[ZnodeWrite::SetData]),
+                    }
                     tally.changed += 1;
                 }
             },
@@ -297,14 +357,38 @@ impl Destination {
         Ok(())
     }
 
-    /// Sends the writes. Returns the path and error code of the first one that was rejected.
-    fn act(
+    /// Sends the writes. A rejected write ends its znode's writes, and the other znodes continue, so that they keep no temporary ACL.
+    /// Returns the path and error code of the first znode that was rejected.
+    fn send_rounds(
         &mut self,
         session: &mut Session,
         batch: &[ZnodeRecord],
-        actions: &[(usize, ZnodeWrite)],
+        writes: &BatchWrites,
     ) -> Result<Option<(String, ErrorCode)>, SessionError> {
-        let mut codes = Vec::with_capacity(actions.len());
+        let mut refused = BTreeMap::new();
+        let mut actions = Vec::new();
+        let mut codes = Vec::new();
+        let mut outcome = Ok(());
+        for round in &writes.rounds {
+            let first = actions.len();
+            actions.extend(round.iter().filter(|(index, _)| !refused.contains_key(index)));
+            outcome = outcome.and_then(|()| self.send_round(session, batch, writes, &actions[first..], &mut codes));
+            let results = actions.iter().zip(&codes).skip(first);
+            refused.extend(results.filter(|(_, code)| **code != ErrorCode::OK).map(|((index, _), code)| (*index, *code)));
+        }
+        self.note_replies(&actions, &codes);
+        outcome.map(|()| refused.pop_first().map(|(index, code)| (self.full(&batch[index].path), code)))
+    }
+
+    /// Sends `actions`, and appends the codes of their replies to `codes`.
+    fn send_round(
+        &self,
+        session: &mut Session,
+        batch: &[ZnodeRecord],
+        writes: &BatchWrites,
+        actions: &[(usize, ZnodeWrite)],
+        codes: &mut Vec<ErrorCode>,
+    ) -> Result<(), SessionError> {
         let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
             let (index, action) = actions[number as usize];
             let record = &batch[index];
@@ -318,16 +402,13 @@ impl Destination {
                 ZnodeWrite::SetData => frames::encode_request(out, xid, OpCode::SET_DATA, |out| {
                     SetDataRequest { path: text, data: data.map(Cow::Borrowed), version: ANY_VERSION }.encode(out);
                 }),
-                ZnodeWrite::SetAcl => frames::encode_request(out, xid, OpCode::SET_ACL, |out| {
-                    SetAclRequest { path: text, acl: Some(record.acl.to_vec()), version: ANY_VERSION }.encode(out);
+                ZnodeWrite::SetAcl | ZnodeWrite::Restrict => frames::encode_request(out, xid, OpCode::SET_ACL, |out| {
+                    let acl = if action == ZnodeWrite::Restrict { writes.temporary_acls[&index].clone() } else { record.acl.to_vec() };
+                    SetAclRequest { path: text, acl: Some(acl), version: ANY_VERSION }.encode(out);
                 }),
             }
         };
-        let outcome = session.pipeline(actions.len() as u64, encode, |_, reply| codes.push(reply.err));
-        self.note_replies(actions, &codes);
-        outcome?;
-        let refused = actions.iter().zip(codes).find(|(_, code)| *code != ErrorCode::OK);
-        Ok(refused.map(|((index, _), code)| (self.full(&batch[*index].path), code)))
+        session.pipeline(actions.len() as u64, encode, |_, reply| codes.push(reply.err))
     }
 
     /// Records the results of `actions`. If `codes` is shorter than `actions`, the remaining replies were lost.
@@ -342,6 +423,7 @@ impl Destination {
                 open.push(index);
             }
         }
+        open.sort_unstable();
         open.dedup();
         self.done_in_batch = self.sent.len() - open.len();
         self.has_lost_replies = codes.len() < actions.len();
@@ -349,7 +431,7 @@ impl Destination {
 
     /// Compares records with the znodes of the server.
     fn look(&self, session: &mut Session, batch: &[ZnodeRecord]) -> Result<Vec<Comparison>, SessionError> {
-        let mut found = vec![Comparison::There { data: false, acl: false }; batch.len()];
+        let mut found = vec![Comparison::There { data: false, acl: None }; batch.len()];
         let encode = |number: u64, out: &mut Vec<u8>, xid: i32| {
             let path = self.full(&batch[number as usize / 2].path);
             if number.is_multiple_of(2) {
@@ -392,7 +474,7 @@ fn accept_refusal(error: SessionError) -> Result<(), String> {
 /// Adds one reply to what is known of a znode.
 fn compare(record: &ZnodeRecord, found: &mut Comparison, is_data: bool, reply: &Reply<'_>) {
     let mut reader = Reader::new(reply.body);
-    *found = match (reply.err, *found) {
+    *found = match (reply.err, found.clone()) {
         (ErrorCode::NO_NODE, _) | (_, Comparison::Missing) => Comparison::Missing,
         (_, Comparison::Refused(code)) => Comparison::Refused(code),
         (ErrorCode::OK, Comparison::There { acl, .. }) if is_data => {
@@ -400,8 +482,13 @@ fn compare(record: &ZnodeRecord, found: &mut Comparison, is_data: bool, reply: &
             data.map_or(Comparison::Refused(ErrorCode::MARSHALLING_ERROR), |data| Comparison::There { data, acl })
         }
         (ErrorCode::OK, Comparison::There { data, .. }) => {
-            let acl =
-                GetAclResponse::decode(&mut reader).map(|response| !acl_text::is_same(&response.acl.unwrap_or_default(), &record.acl));
+            // A stored entry that fits `auth` may name another user, who must not get the new data. Unless the entry withholds the admin
+            // permission, this session can set the ACL again.
+            let is_unproven = data && record.acl.iter().any(|entry| acl_text::is_auth(entry) && entry.perms & perms::ADMIN != 0);
+            let acl = GetAclResponse::decode(&mut reader).map(|response| {
+                let stored = response.acl.unwrap_or_default();
+                (is_unproven || !acl_text::is_same(&stored, &record.acl)).then(|| stored.into_iter().map(Acl::into_owned).collect())
+            });
             acl.map_or(Comparison::Refused(ErrorCode::MARSHALLING_ERROR), |acl| Comparison::There { data, acl })
         }
         (code, _) => Comparison::Refused(code),
@@ -454,7 +541,9 @@ mod tests {
         let record = ZnodeRecord { path: "/a".to_owned(), data: None, acl: open_acl(), kind: ZnodeKind::Persistent };
         let mut tally = WriteCounts::default();
         for index in 0..5 {
-            target.plan(&record, index, Comparison::There { data: false, acl: false }, &mut Vec::new(), &mut tally).expect("is equal");
+            target
+                .plan(&record, index, Comparison::There { data: false, acl: None }, &mut BatchWrites::default(), &mut tally)
+                .expect("is equal");
         }
         assert_eq!(tally, WriteCounts { created: 2, changed: 1, unchanged: 2, kept: 0 });
     }

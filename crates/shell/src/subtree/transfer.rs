@@ -78,6 +78,12 @@ pub(super) fn run(
     if target.exists() && rules.existing == Existing::Refuse {
         refuse_differences(source, session, &target, reporter)?;
     }
+    if target.may_refuse_overwrites() {
+        in_batches(source, &mut |batch| {
+            check_interrupt(reporter)?;
+            target.check_overwrites(session, &batch).map_err(|error| format!("nothing was written: {error}"))
+        })?;
+    }
     let all = survey.count;
     drop(survey);
     if rules.dry_run {

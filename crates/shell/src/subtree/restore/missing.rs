@@ -162,7 +162,7 @@ impl Deleted {
         };
         let past = self.znodes.clone();
         let present = present.into_iter().map(znode).collect();
-        let plan = Plan { base: "/".to_owned(), past, present, writes, counts };
+        let plan = Plan { base: "/".to_owned(), past, present, writes, temporary_acls: BTreeMap::new(), counts };
         plan.check_fillers().map(|()| (plan, left))
     }
 }

@@ -5,11 +5,12 @@ use std::io::{self, BufWriter};
 use std::path::Path;
 
 use paddock_client::session::Session;
-use paddock_proto::records::data::Stat;
+use paddock_proto::records::data::{Acl, Stat};
 
 use super::PastZnode;
 use crate::output::printable;
 use crate::subtree::json_writer::JsonWriter;
+use crate::subtree::overwrite::{WriteOrder, is_authenticated};
 use crate::subtree::record::{ZnodeRecord, parent};
 use crate::subtree::walk::{Extent, Walk, WalkStep, Znode, full_path};
 use crate::subtree::{acl_text, value_diff};
@@ -32,6 +33,8 @@ pub struct Options {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Write {
     Delete,
+    /// Sets the temporary ACL under which the data is replaced.
+    Restrict,
     SetAcl,
     SetData,
     Create,
@@ -62,6 +65,7 @@ pub struct Plan {
     pub(super) past: BTreeMap<String, PastZnode>,
     pub(super) present: BTreeMap<String, Znode>,
     pub(super) writes: Vec<(String, Write)>,
+    pub(super) temporary_acls: BTreeMap<String, Vec<Acl<'static>>>,
     /// A summary of the planned writes.
     pub counts: RestoreCounts,
 }
@@ -106,13 +110,29 @@ impl Plan {
     /// # Errors
     /// When the subtree cannot be read or restored.
     pub fn new(session: &mut Session, base: &str, past: BTreeMap<String, PastZnode>, options: Options) -> Result<Self, String> {
-        Self::between(base, past, read(session, base)?, options)
+        let present = read(session, base)?;
+        let changes_acl = |(path, znode): (&String, &Znode)| past.get(path).is_some_and(|past| !acl_text::is_same(&znode.acl, &past.acl));
+        let is_authenticated = present.iter().any(changes_acl) && is_authenticated(session).map_err(|error| error.to_string())?;
+        Self::between(base, past, present, options, is_authenticated)
     }
 
-    fn between(base: &str, past: BTreeMap<String, PastZnode>, present: BTreeMap<String, Znode>, options: Options) -> Result<Self, String> {
-        let mut plan = Self { base: base.to_owned(), past, present, writes: Vec::new(), counts: RestoreCounts::default() };
+    fn between(
+        base: &str,
+        past: BTreeMap<String, PastZnode>,
+        present: BTreeMap<String, Znode>,
+        options: Options,
+        is_authenticated: bool,
+    ) -> Result<Self, String> {
+        let mut plan = Self {
+            base: base.to_owned(),
+            past,
+            present,
+            writes: Vec::new(),
+            temporary_acls: BTreeMap::new(),
+            counts: RestoreCounts::default(),
+        };
         plan.add_deletes(options.prunes);
-        plan.add_restores(options)?;
+        plan.add_restores(options, is_authenticated)?;
         plan.check_fillers().map(|()| plan)
     }
 
@@ -141,9 +161,9 @@ impl Plan {
         }
     }
 
-    /// Plans the creates and updates, parents first. An ACL is restored before the data that it protects. A sequence counter is raised
-    /// before the children are created, so that a concurrent sequential create gets a high number.
-    fn add_restores(&mut self, options: Options) -> Result<(), String> {
+    /// Plans the creates and updates, parents first. A sequence counter is raised before the children are created, so that a concurrent
+    /// sequential create gets a high number.
+    fn add_restores(&mut self, options: Options, is_authenticated: bool) -> Result<(), String> {
         let mut creates = BTreeMap::<&str, i64>::new();
         self.past.keys().filter(|path| !self.present.contains_key(*path)).filter_map(|path| parent(path)).for_each(|parent| {
             *creates.entry(parent).or_default() += 1;
@@ -156,10 +176,18 @@ impl Plan {
                 Some(present) if is_ephemeral(present) => {
                     return Err(format!("{} is an ephemeral znode now: stop the client that owns it, or restore with --into", full()));
                 }
-                Some(present) => {
-                    let acl = (!acl_text::is_same(&present.acl, &past.acl)).then_some(Write::SetAcl);
-                    acl.into_iter().chain((present.data != past.data).then_some(Write::SetData)).collect()
+                Some(present) if acl_text::is_same(&present.acl, &past.acl) => {
+                    Vec::from_iter((present.data != past.data).then_some(Write::SetData))
                 }
+                Some(present) if present.data == past.data => vec![Write::SetAcl],
+                Some(present) => match WriteOrder::choose(&full(), &present.acl, &past.acl, is_authenticated)? {
+                    WriteOrder::Through(acl) => {
+                        self.temporary_acls.insert(path.clone(), acl);
+                        vec![Write::Restrict, Write::SetData, Write::SetAcl]
+                    }
+                    WriteOrder::DataFirst => vec![Write::SetData, Write::SetAcl],
+                    WriteOrder::AclFirst => vec![Write::SetAcl, Write::SetData],
+                },
             };
             let is_other = present.is_some_and(|present| present.stat.ctime != past.created_ms && present.data != past.data);
             if is_other && is_sequential(path) && !options.prunes {
@@ -200,7 +228,7 @@ impl Plan {
         self.writes.iter().map(|(path, write)| {
             let word = match write {
                 Write::Delete => "delete",
-                Write::SetAcl => "setAcl",
+                Write::Restrict | Write::SetAcl => "setAcl",
                 Write::SetData => "set",
                 Write::Create => "create",
                 Write::Fill(_) => "counter",
@@ -223,6 +251,7 @@ impl Plan {
             let acl = |sign, acl| format!("{sign} {}", printable(acl_text::list(acl).as_bytes()));
             let details = match write {
                 Write::SetData => value_diff::lines(self.present[path].data.as_deref(), self.past[path].data.as_deref()),
+                Write::Restrict => vec!["temporarily only the permissions of both ACLs, and all for this session".to_owned()],
                 Write::SetAcl => vec![acl('-', &self.present[path].acl), acl('+', &self.past[path].acl)],
                 Write::Fill(count) => {
                     vec![format!("up to {}, by creating and deleting {count} temporary children", self.past[path].counter)]
@@ -271,7 +300,7 @@ mod tests {
             let znode = Znode { path: (*path).to_owned(), stat: *stat, data: Some((*data).into()), acl: open_acl(), is_last: false };
             (znode.path.clone(), znode)
         });
-        Plan::between("/app", past.collect(), present.collect(), options).map(|plan| plan.writes)
+        Plan::between("/app", past.collect(), present.collect(), options, true).map(|plan| plan.writes)
     }
 
     fn writes(list: &[(&str, Write)]) -> Result<Vec<(String, Write)>, String> {

@@ -49,21 +49,22 @@ impl Plan {
     /// When a write would fail.
     pub fn try_out(&self, session: &mut Session) -> Result<(), String> {
         let place = self.trial_place(session)?;
-        let new_acls: BTreeSet<_> =
-            self.writes.iter().filter(|(_, write)| *write == Write::SetAcl).map(|(path, _)| path.as_str()).collect();
+        let mut restored_acls = BTreeSet::new();
         let mut tried = BTreeSet::new();
         for (path, write) in &self.writes {
             let above = parent(path).unwrap_or_default();
             let needs = match write {
                 Write::Delete => vec![(above, Need::Delete)],
-                Write::SetAcl => vec![(path.as_str(), Need::Admin)],
+                Write::SetAcl => vec![(path.as_str(), Need::Admin), (path.as_str(), Need::Valid)],
+                // The final setACL needs the same permission, and the temporary ACL grants all others.
+                Write::Restrict => Vec::new(),
+                Write::SetData if self.temporary_acls.contains_key(path) => Vec::new(),
                 Write::SetData => vec![(path.as_str(), Need::Write)],
                 Write::Create => vec![(path.as_str(), Need::Valid), (above, Need::Create)],
                 Write::Fill(_) => vec![(path.as_str(), Need::CreateAndDelete)],
             };
             for (guard, need) in needs.into_iter().filter(|(guard, _)| !guard.is_empty()) {
-                // Deletes and setACL run before the earlier ACL is restored, so the current ACL applies to them.
-                let is_past = new_acls.contains(guard) && !matches!(need, Need::Delete | Need::Admin);
+                let is_past = need == Need::Valid || restored_acls.contains(guard);
                 let present = self.present.get(guard).filter(|_| !is_past);
                 let acl = present.map_or_else(|| &self.past[guard].acl, |znode| &znode.acl);
                 if tried.len() == TRIALS_MAX || !tried.insert((acl_text::list(acl), need)) {
@@ -76,6 +77,7 @@ impl Plan {
                 };
                 refusal.map_or(Ok(()), |code| Err(self.refused(guard, need, code)))?;
             }
+            restored_acls.extend((*write == Write::SetAcl).then_some(path.as_str()));
         }
         self.try_ttl(session, place.as_deref())?;
         self.try_size(session)

@@ -49,7 +49,7 @@ impl Part {
         Self { path: path.to_owned(), op: OpCode::SET_DATA, record }
     }
 
-    pub(super) fn set_acl(path: &str, acl: &[Acl<'static>], version: i32) -> Self {
+    pub(in crate::subtree) fn set_acl(path: &str, acl: &[Acl<'static>], version: i32) -> Self {
         let record = SetAclRequest { path: Some(path.into()), acl: Some(acl.to_vec()), version }.to_vec();
         Self { path: path.to_owned(), op: OpCode::SET_ACL, record }
     }
@@ -80,7 +80,7 @@ fn failure(reply: &Reply<'_>, op: OpCode) -> Option<(usize, ErrorCode)> {
 }
 
 /// Sends `parts` as one atomic request. If an operation fails, returns its index and error code.
-pub(super) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usize, ErrorCode)>, SessionError> {
+pub(in crate::subtree) fn send(session: &mut Session, parts: &[Part]) -> Result<Option<(usize, ErrorCode)>, SessionError> {
     let (op, body) = request(parts);
     let mut failed = None;
     let encode = |_, out: &mut Vec<u8>, xid| frames::encode_request(out, xid, op, |out| out.extend_from_slice(&body));
@@ -126,7 +126,11 @@ impl Plan {
             let stat = move || &self.present[path].stat;
             (0..count).map(move |_| match write {
                 Write::Delete => vec![Part::delete(&full, stat().version)],
-                Write::SetAcl => vec![Part::set_acl(&full, &past().acl, stat().aversion)],
+                Write::Restrict => vec![Part::set_acl(&full, &self.temporary_acls[path], stat().aversion)],
+                Write::SetAcl => {
+                    let version = stat().aversion.wrapping_add(self.temporary_acls.contains_key(path).into());
+                    vec![Part::set_acl(&full, &past().acl, version)]
+                }
                 Write::SetData => vec![Part::set(&full, past().data.as_deref(), stat().version)],
                 Write::Create => vec![Part::create(&full, past().data.as_deref(), &past().acl, past().kind)],
                 Write::Fill(_) => filler(&full),
