@@ -89,6 +89,7 @@ def x509_outcomes(site, kind):
 
 def test_x509_acls_work_as_in_zookeeper(site):
     ours, theirs = x509_outcomes(site, "paddock"), x509_outcomes(site, "java")
+    assert (ours.pop("id spiffe://a/b"), theirs.pop("id spiffe://a/b")) == (0, INVALID_ACL), "an id may be an alternative name"
     assert ours == theirs, {key: (ours[key], theirs[key]) for key in ours if ours[key] != theirs[key]}
     assert ours["acl"] == [(31, "x509", ALICE)] and ours["id alice"] == INVALID_ACL
     assert [ours[f"{name} claims"] for name in ("alice", "root", "bob", "plain")] == [0, 0, zk.NO_AUTH, AUTH_FAILED]
@@ -105,6 +106,28 @@ def test_an_identity_can_come_from_an_alternative_name(site):
         assert error_of(client.get_data, "/own") == zk.NO_AUTH
     assert not answer(server.secure_port, site.alice), "her certificate has no URI"
     assert error_of(Client(server.port, None).get_data, "/") == SESSION_CLOSED_REQUIRE_AUTH
+
+
+def test_certificates_with_empty_subjects_have_their_own_identities(site):
+    server = site.server().start()
+
+    def client(name, names):
+        return Client(server.secure_port, site.context(name, subject="/", names=f"critical,{names}"))
+
+    stranger = client("web", "URI:spiffe://example.org/web")
+    for index, name in enumerate(("URI:spiffe://example.org/billing", "DNS:billing", "email:a@example.org", "IP:10.0.0.1")):
+        with client(f"owner{index}", f"{name},DNS:second.example.org") as owner:
+            path = owner.create(f"/own{index}", b"x", acl=[(31, "auth", "")])
+            acl = owner.call(zk.GET_ACL, zk.buffer(path)).body.acl()
+            assert acl == [(31, "x509", name.partition(":")[2])]
+            owner.set_acl(path, acl)
+            assert (owner.get_data(path)[0], error_of(stranger.get_data, path)) == (b"x", zk.NO_AUTH)
+    stranger.create("/stored", acl=[(31, "x509", "")])
+    stranger.set_data("/stored", b"an entry that ZooKeeper has created still matches")
+    stranger.create("/alice", acl=[(31, "x509", "CN=alice")])
+    with client("misnamed", "DNS:CN=alice") as misnamed:
+        assert error_of(misnamed.get_data, "/alice") == zk.NO_AUTH
+        assert error_of(misnamed.create, "/nobody", acl=[(31, "auth", "")]) == INVALID_ACL
 
 
 def test_host_names_of_clients_are_checked_on_request(site):

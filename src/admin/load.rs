@@ -145,7 +145,8 @@ impl Sample {
         let path = work.path().unwrap_or_default();
         // Keep one extra byte, so that truncation can be detected.
         let path = String::from_utf8_lossy(&path[..path.len().min(TEXT_BYTES_MAX + 1)]);
-        let login = client.identities.iter().find(|identity| !matches!(identity.scheme.as_str(), "ip" | "super"));
+        let login =
+            client.identities.iter().find(|identity| !matches!(identity.scheme.as_str(), "ip" | "super") && !identity.id.is_empty());
         let text = match login {
             Some(Identity { scheme, id }) => [&*path, scheme, ":", &id[..id.floor_char_boundary(TEXT_BYTES_MAX)]].concat().into(),
             None => Box::from(&*path),

@@ -124,21 +124,30 @@ impl AuthRules {
     }
 
     /// The identities of a client with this verified certificate, in DER. None if the scheme is off, or the certificate lacks the name.
+    ///
+    /// A certificate with an empty subject is identified by its first alternative name. It also keeps the empty id that ZooKeeper gives to
+    /// all such certificates, because stored ACLs name that id.
     #[must_use]
     pub(crate) fn certificate_identities(&self, certificate: &[u8]) -> Vec<Identity> {
         let Some(rules) = &self.x509 else { return Vec::new() };
         let Some(certificate) = Certificate::parse(certificate) else { return Vec::new() };
         let first = |kind| certificate.alt_names(kind).into_iter().next();
+        let has_empty_id = rules.identity == IdentitySource::Subject && certificate.subject().is_empty();
+        let empty_id = has_empty_id.then(|| Identity::new("x509", ""));
         let id = match rules.identity {
+            // A name in the form of a subject would get the permissions of another certificate.
+            IdentitySource::Subject if has_empty_id => {
+                certificate.first_alt_name().filter(|name| !paddock_tls::is_distinguished_name(name))
+            }
             IdentitySource::Subject => Some(certificate.subject()),
             IdentitySource::Dns => first(AltName::Dns),
             IdentitySource::Uri => first(AltName::Uri),
             IdentitySource::Email => first(AltName::Email),
             IdentitySource::Ip => first(AltName::Ip),
         };
-        let Some(id) = id else { return Vec::new() };
+        let Some(id) = id else { return Vec::from_iter(empty_id) };
         let as_super = (rules.super_user.as_ref() == Some(&id)).then(|| Identity::new("super", &id));
-        as_super.into_iter().chain([Identity::new("x509", &id)]).collect()
+        as_super.into_iter().chain(empty_id).chain([Identity::new("x509", &id)]).collect()
     }
 
     fn digest_identities(&self, credentials: &[u8]) -> Vec<Identity> {
@@ -190,7 +199,9 @@ impl AuthRules {
             return Err(ErrorCode::INVALID_ACL);
         }
         let Some(id) = entry.id.id.as_deref() else { return Err(ErrorCode::MARSHALLING_ERROR) };
-        if !self.is_valid_id(scheme, id) {
+        // An alternative name may be a single word, which is otherwise invalid.
+        let is_own_name = || scheme == "x509" && identities.iter().any(|who| who.scheme == scheme && who.id == id);
+        if !self.is_valid_id(scheme, id) && !is_own_name() {
             return Err(ErrorCode::INVALID_ACL);
         }
         fixed.push(entry);
@@ -198,7 +209,8 @@ impl AuthRules {
     }
 
     fn is_authenticated(&self, identity: &Identity) -> bool {
-        identity.scheme != "ip" && self.provides(&identity.scheme)
+        let is_shared = identity.scheme == "ip" || (identity.scheme == "x509" && identity.id.is_empty());
+        !is_shared && self.provides(&identity.scheme)
     }
 
     fn provides(&self, scheme: &str) -> bool {
@@ -215,7 +227,7 @@ impl AuthRules {
             "sasl" => paddock_sasl::is_valid_id(id),
             "ip" => parse_ip_pattern(id).is_some(),
             "x509" if self.x509.as_ref().is_some_and(|rules| rules.identity != IdentitySource::Subject) => !id.is_empty(),
-            "x509" => paddock_tls::is_distinguished_name(id),
+            "x509" => paddock_tls::is_distinguished_name(id) || is_alt_name(id),
             _ => false,
         }
     }
@@ -257,6 +269,12 @@ fn is_first<'a>(entry: &'a Acl<'_>, seen: &mut BTreeSet<Compared<'a>>) -> Result
 
 fn record(perms: i32, who: &Identity) -> Acl<'static> {
     Acl { perms, id: Id { scheme: Some(who.scheme.clone().into()), id: Some(who.id.clone().into()) } }
+}
+
+/// Whether `id` has the form of a qualified host name, a URI, an e-mail address or an IP address, rather than that of a mistyped subject.
+fn is_alt_name(id: &str) -> bool {
+    let has_scheme = id.split_once(':').is_some_and(|(scheme, _)| !scheme.contains('='));
+    !id.contains(char::is_whitespace) && (has_scheme || (id.contains(['.', '@']) && !id.contains('=')))
 }
 
 /// Java's `id.split(":")` drops empty parts at the end; exactly two must remain.

@@ -42,6 +42,15 @@ pub enum AltName {
     Ip = 0x87,
 }
 
+impl AltName {
+    fn text(self, bytes: &[u8]) -> Option<String> {
+        match self {
+            Self::Ip => address(bytes).map(|address| address.to_string()),
+            _ => str::from_utf8(bytes).ok().map(str::to_owned),
+        }
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Extension<'a> {
     pub oid: String,
@@ -118,11 +127,14 @@ impl<'a> Certificate<'a> {
 
     /// The subject alternative names of one kind, in the certificate's order.
     pub fn alt_names(&self, kind: AltName) -> Vec<String> {
-        let text = |bytes: &[u8]| match kind {
-            AltName::Ip => address(bytes).map(|address| address.to_string()),
-            _ => str::from_utf8(bytes).ok().map(str::to_owned),
-        };
-        self.encoded_alt_names(kind).filter_map(text).collect()
+        self.encoded_alt_names(kind).filter_map(|bytes| kind.text(bytes)).collect()
+    }
+
+    /// The first subject alternative name that is a host name, a URI, an e-mail address or an IP address.
+    pub fn first_alt_name(&self) -> Option<String> {
+        let kind = |tag| [AltName::Email, AltName::Dns, AltName::Uri, AltName::Ip].into_iter().find(|kind| *kind as u8 == tag);
+        let mut names = self.extension(ALT_NAMES)?.sequence()?;
+        std::iter::from_fn(|| names.any()).find_map(|name| kind(name.tag)?.text(name.content))
     }
 
     /// Whether the certificate is valid for a host name or IP address, by Java's rules for HTTPS. An address must match an IP alternative
