@@ -14,6 +14,7 @@ use super::role::Role;
 use super::shared::Shared;
 use super::step::Step;
 use crate::ids::{ConnectionId, SessionId};
+use crate::proto::password;
 use crate::zab::{ConfigurationChange, Output};
 
 /// The capacity, in entries, that a reused table keeps after a burst.
@@ -122,7 +123,7 @@ impl Replica {
     }
 
     fn resume_session(&mut self, claim: Claim, takes_read_only: bool, step: &mut Step<'_, impl Effects>) {
-        if matches!(self.role, Role::Learning(_)) {
+        if matches!(self.role, Role::Learning(_)) && password::matches(claim.session, &claim.password) {
             self.end_unsettled_local(claim.session, step.effects);
         }
         let common = &mut self.common;

@@ -109,19 +109,19 @@ impl Common {
         step.effects.session_opened(connection, cell);
     }
 
-    /// Performs the steps of resuming a session that need no leader: closes the older connection, then checks the password (ZooKeeper's
-    /// order), and resumes the session if it is local. Returns true if the leader must still validate the session.
+    /// Performs the steps of resuming a session that need no leader: checks the password, closes the older connection, and resumes the
+    /// session if it is local. Returns true if the leader must still validate the session.
     pub(in crate::replica) fn check_claim(&mut self, claim: &Claim, step: &mut Step<'_, impl Effects>) -> bool {
         let &Claim { connection, session: id, timeout_ms, .. } = claim;
+        if !password::matches(id, &claim.password) {
+            step.effects.session_refused(connection);
+            return false;
+        }
         let local = self.local_sessions.table.get(id).cloned();
         let sessions = if local.is_some() { &mut self.local_sessions.table } else { &mut self.sessions };
         if let Some(old) = sessions.connection(id).filter(|&old| old != connection) {
             sessions.bind(id, None);
             step.effects.close(old);
-        }
-        if !password::matches(id, &claim.password) {
-            step.effects.session_refused(connection);
-            return false;
         }
         let Some(cell) = local else { return true };
         sessions.resume(id, timeout_ms, step.now.monotonic_ms);

@@ -525,7 +525,9 @@ fn a_closed_session_and_a_wrong_password_are_refused() {
             timeout_ms: 4000,
             takes_read_only: false,
         };
+        let closed = ensemble.nodes[index].outside.closed.len();
         ensemble.give(index, wrong);
+        assert_eq!(ensemble.nodes[index].outside.closed.len(), closed, "the owner keeps its connection");
         ensemble.resume(index, 1, session.id(), 4000);
         ensemble.request(index, 1, 1, OpCode::CLOSE_SESSION, vec![]);
         for other in 0..3 {

@@ -189,8 +189,9 @@ fn a_local_session_resumes_only_on_its_own_server() {
         let (session, timeout_ms, takes_read_only) = (session.id(), 4000, false);
         let wrong = Input::ResumeSession { connection: connection(base + 2), session, password: vec![0; 16], timeout_ms, takes_read_only };
         ensemble.give(index, wrong);
-        assert!(was_refused(&ensemble, index, base + 2) && ensemble.nodes[index].outside.closed.contains(&connection(base)));
+        assert!(was_refused(&ensemble, index, base + 2) && !ensemble.nodes[index].outside.closed.contains(&connection(base)));
         ensemble.resume(index, base + 3, session, 6000);
+        assert!(ensemble.nodes[index].outside.closed.contains(&connection(base)));
         assert!(is_open(&ensemble, index, base + 3) && ensemble.nodes[index].outside.open[&connection(base + 3)].timeout_ms() == 6000);
         ensemble.give(index, Input::Disconnected { connection: connection(base), session });
         ensemble.request(index, base + 3, 1, OpCode::DELETE, delete(&format!("/{index}")));
