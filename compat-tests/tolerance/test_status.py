@@ -20,6 +20,19 @@ def status(server, code):
     return run_paddock("status", "--ensemble", "--config", server.config_path, code=code).stdout
 
 
+def test_a_voter_without_acls_degrades_the_ensemble_until_it_is_corrected(tmp_path):
+    members = with_admin_servers(Ensemble("paddock", tmp_path, 3, STABLE))
+    odd, other, _ = members.servers.values()
+    odd.settings["skipACL"] = "yes"
+    members.start()
+    finding = "skipACL is yes there and no here"
+    wait_for(lambda: finding in run_paddock("status", "--config", other.config_path).stdout, "the finding", SECONDS)
+    assert "different ACL or authentication settings" in status(other, 3)
+    del odd.settings["skipACL"]
+    odd.restart()
+    eventually(lambda: status(other, 0), SECONDS)
+
+
 @contextlib.contextmanager
 def writes_on(host):
     """A `Writer` cannot reach the host's network."""

@@ -78,8 +78,8 @@ pub(super) struct EnsembleOptions {
     /// member's host.
     ///
     /// Exit codes with this option: 0 all members are serving, 1 refused or no response, 2 wrong arguments, 3 there is a quorum but some
-    /// member is not known to be serving, the tolerance is reduced, a finding threatens the quorum or the leader rejects writes that add
-    /// data, 4 no quorum.
+    /// member is not known to be serving, the tolerance is reduced, a finding threatens the quorum, voters differ in ACL or authentication
+    /// settings, or the leader rejects writes that add data, 4 no quorum.
     #[arg(id = "ensemble", long = "ensemble", conflicts_with_all = ["live", "no_version"])]
     pub(super) is_on: bool,
     /// The AdminServers for --ensemble, of which the first reachable one is used. Defaults to PADDOCK_ADMIN_SERVER, or 127.0.0.1:8080.
@@ -253,6 +253,10 @@ impl Row {
         self.leads() || matches!(self.role.as_str(), "follower" | "observer")
     }
 
+    fn has(&self, code: Code) -> bool {
+        self.findings.iter().flatten().any(|name| name == code.name())
+    }
+
     fn zxid(&self) -> Option<Zxid> {
         i64::from_str_radix(self.zxid.as_ref()?.strip_prefix("0x")?, 16).ok().map(Zxid)
     }
@@ -291,12 +295,17 @@ impl Row {
 impl EnsembleTable {
     fn is_healthy(&self) -> bool {
         self.reached_limit.is_none()
+            && !self.has_security_mismatch()
             && self.tolerated_failures >= self.configured_failures
             && self.members.iter().all(|row| row.serves() && !self.threatens_quorum(row))
     }
 
+    fn has_security_mismatch(&self) -> bool {
+        self.members.iter().any(|row| row.has(Code::SecurityMismatch))
+    }
+
     fn threatens_quorum(&self, row: &Row) -> bool {
-        let has = |code: Code| row.findings.iter().flatten().any(|name| name == code.name());
+        let has = |code| row.has(code);
         let is_threat = |outcome: CheckOutcome| match outcome {
             CheckOutcome::Disconnected => has(Code::PeerUnreachable),
             // Only a check can show that the invalid certificate is not needed between servers.
@@ -329,6 +338,9 @@ impl EnsembleTable {
         };
         if let Some(limit) = self.reached_limit {
             text += &format!("{limit}\n");
+        }
+        if self.has_security_mismatch() {
+            text += "The voters have different ACL or authentication settings, so some may not protect the data.\n";
         }
         text += &self.check_lines();
         for row in &self.members {

@@ -6,6 +6,7 @@
 pub(super) mod inert;
 #[cfg(test)]
 mod page;
+mod shared;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use super::config::Config;
 use super::members::Members;
 use super::tenants;
 use super::values::Outcome;
+pub use shared::{Agreement, SharedSetting, SharedValue, shared_settings};
 use table::TABLE;
 
 /// A name with this part stands for two keys: one with `quorum.` in its place, and one without.
@@ -42,6 +44,8 @@ struct Key {
     set: fn(&mut Config, &str, &str) -> Option<Outcome>,
     /// Copies the key's field into the configuration of a running server; `None` if the key needs a restart.
     reload: Option<fn(&mut Config, &Config)>,
+    /// How members compare the key; `None` if they need not agree on it.
+    shared: Option<shared::SharedKey>,
     /// The name of the key's field and its value, if it has one field.
     #[cfg(test)]
     field: fn(&mut Config, &str) -> Option<(&'static str, String)>,
@@ -111,7 +115,7 @@ pub fn reloadable_keys() -> impl Iterator<Item = &'static str> {
 macro_rules! sections {
     ($($title:literal $pages:tt {$(
         $(#[doc = $about:literal])+
-        $($name:literal)|+: $default:expr, $change:ident, $($field:tt).+ = $parser:expr;
+        $($name:literal)|+: $default:expr, $change:ident $(+ $agreement:ident $(($shared:expr))?)?, $($field:tt).+ = $parser:expr;
     )+})+) => {
         &[$(Section { title: $title, pages: &$pages, keys: &[$(Key {
             names: &[$($name),+],
@@ -119,6 +123,7 @@ macro_rules! sections {
             default: $default,
             set: sections!(@set $($field).+ = $parser),
             reload: sections!(@reload $change $($field).+),
+            shared: sections!(@shared $($agreement $(($shared))?)?; $($field).+),
             #[cfg(test)]
             field: sections!(@field $($field).+),
         }),+]}),+]
@@ -133,6 +138,14 @@ macro_rules! sections {
     (@reload Restart $($field:tt).+) => { None };
     (@reload Reload tenant . $field:ident) => { Some(|running, new| running.tenants.named.clone_from(&new.tenants.named)) };
     (@reload Reload $($field:ident).+) => { Some(|running, new| Clone::clone_from(&mut running$(.$field)+, &new$(.$field)+)) };
+    (@shared ; $($field:tt).+) => { None };
+    (@shared $agreement:ident; $($field:ident).+) => { sections!(@shared $agreement(|config| config$(.$field)+.clone()); _) };
+    (@shared $agreement:ident($value:expr); $($field:tt).+) => {
+        Some(super::shared::SharedKey {
+            agreement: super::Agreement::$agreement,
+            value: |config| super::shared::value_of(config, $value),
+        })
+    };
     (@field _) => { |_, _| None };
     (@field $($field:ident).+) => {
         |config, _key| Some((stringify!($($field).+), format!("{:?}", sections!(@place config _key $($field).+))))

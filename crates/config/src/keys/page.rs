@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{DefaultValue, Key, Section, TABLE, inert};
+use super::{Agreement, DefaultValue, Key, Section, TABLE, inert};
 
 const HEAD: &str = "\
 # Configuration keys
@@ -34,7 +34,11 @@ fn section_text(section: &Section) -> String {
 
 fn row_text(key: &Key) -> String {
     let reloads = if key.reload.is_some() { "yes" } else { "no" };
-    format!("| {} | {} | {reloads} | {} |\n", names(key), default(key), key.about.trim())
+    let agreement = key.shared.as_ref().map_or("", |shared| match shared.agreement {
+        Agreement::Voters => " *Same on all voters.*",
+        Agreement::Members | Agreement::Security => " *Same on all members.*",
+    });
+    format!("| {} | {} | {reloads} | {}{agreement} |\n", names(key), default(key), key.about.trim())
 }
 
 fn names(key: &Key) -> String {

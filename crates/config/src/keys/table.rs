@@ -2,19 +2,21 @@
 //!
 //! ```text
 //! /// The text for the reference page.
-//! "name" | "alias": DEFAULT, Reload or Restart, FIELD = PARSER;
+//! "name" | "alias": DEFAULT, Reload or Restart [+ AGREEMENT], FIELD = PARSER;
 //! ```
 //!
 //! * `DEFAULT` is `Is("value")`, or `Unset("description")` if no value is equivalent to omitting the key.
 //! * `Reload` makes a reload copy the field. The server reads it from [`CurrentConfig`](crate::CurrentConfig) for each use, or
 //!   copies it in `Reloader::apply`, which also runs at startup.
+//! * `AGREEMENT` is an [`Agreement`](crate::Agreement), and makes members compare the field. A function of the configuration may follow in
+//!   parentheses, to compare an effective value instead. The value is sent to the other members, so it must not be a secret.
 //! * `FIELD` is a path in [`Config`](crate::Config). `ssl` stands for `tls.client` or `tls.quorum`, as the key
 //!   says, and `tenant` for the tenant that the key names.
 //! * `PARSER` converts the text to the field's value, and decides whether an invalid value prevents startup: see `values.rs`.
 //! * A key without a single field has `_ = SETTER`, a function of the configuration and the text.
 
 use super::DefaultValue::{Is, Unset};
-use super::{Key, Section, sections};
+use super::{Key, Section, sections, shared};
 use crate::config::Config;
 use crate::settings::Secret;
 use crate::text::trim;
@@ -34,11 +36,13 @@ pub(super) const TABLE: &[Section] = sections! {
         "clientPortListenBacklog": Unset("1024"), Restart,
             network.client_port_listen_backlog = |v| strict(v, -1, i32::MAX).map(positive);
         /// The length of a tick in ms: the unit of session and quorum timeouts.
-        "tickTime": Is("3000"), Restart, session.tick_time_ms = |v| strict(v, 1, i32::MAX);
+        "tickTime": Is("3000"), Restart + Voters, session.tick_time_ms = |v| strict(v, 1, i32::MAX);
         /// The minimum negotiated session timeout, in ms.
-        "minSessionTimeout": Unset("2 ticks"), Reload, session.configured_min_session_timeout_ms = words::session_timeout;
+        "minSessionTimeout": Unset("2 ticks"), Reload + Voters(|c| c.session.min_session_timeout_ms()),
+            session.configured_min_session_timeout_ms = words::session_timeout;
         /// The maximum negotiated session timeout, in ms.
-        "maxSessionTimeout": Unset("20 ticks"), Reload, session.configured_max_session_timeout_ms = words::session_timeout;
+        "maxSessionTimeout": Unset("20 ticks"), Reload + Voters(|c| c.session.max_session_timeout_ms()),
+            session.configured_max_session_timeout_ms = words::session_timeout;
         /// The connection limit per IP address; 0 means unlimited.
         "maxClientCnxns": Is("60"), Reload, network.max_client_cnxns = strict_or_off;
         /// The total connection limit; 0 means unlimited.
@@ -54,9 +58,10 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The comma-separated whitelist of four-letter words, or `*`. `srvr`, `hlth` and `whoi` are always allowed.
         "4lw.commands.whitelist": Unset("none"), Reload, admin.four_letter_whitelist = |v| any(v.to_owned());
         /// The maximum request size, and thus znode size, in bytes. In a mixed ensemble, only the JVM flag applies.
-        "jute.maxbuffer": Is("1048575"), Restart, limits.jute_max_buffer_bytes = |v| decode_u32(v, 1);
+        "jute.maxbuffer": Is("1048575"), Restart + Members, limits.jute_max_buffer_bytes = |v| decode_u32(v, 1);
         /// The bytes by which a quorum packet may exceed `jute.maxbuffer`.
-        "jute.maxbuffer.extrasize": Unset("`jute.maxbuffer`"), Restart, limits.jute_max_buffer_extra_bytes = |v| decode_u32(v, 0).map(Some);
+        "jute.maxbuffer.extrasize": Unset("`jute.maxbuffer`"), Restart + Members(shared::extra_bytes),
+            limits.jute_max_buffer_extra_bytes = |v| decode_u32(v, 0).map(Some);
         /// A multiRead with more operations fails with BADARGUMENTS; 0 means unlimited.
         "multiRead.maxOps": Is("0"), Restart, limits.multi_read_ops_max = decode_u32_or_off;
         /// The same for the bytes of data and child names in its response.
@@ -181,18 +186,18 @@ pub(super) const TABLE: &[Section] = sections! {
         "paddock.storeSnapshotInterval": Is("0"), Restart,
             storage.store.snapshot_interval_ms = |v| store::interval_ms(v).map(|ms| (ms > 0).then_some(ms));
         /// Enables TTL znodes.
-        "extendedTypesEnabled": Is("false"), Restart, tree.extended_types_enabled = property_bool;
+        "extendedTypesEnabled": Is("false"), Restart + Members, tree.extended_types_enabled = property_bool;
         /// Also reads the TTLs that ZooKeeper 3.5.3 wrote.
-        "emulate353TTLNodes": Is("false"), Restart, tree.emulate_353_ttl_nodes = property_bool;
+        "emulate353TTLNodes": Is("false"), Restart + Members, tree.emulate_353_ttl_nodes = property_bool;
         /// Rejects writes that exceed a hard quota. The leader's value applies.
-        "enforceQuota": Is("false"), Reload, tree.enforce_quota = property_bool;
+        "enforceQuota": Is("false"), Reload + Voters, tree.enforce_quota = property_bool;
         /// The cleanup interval for empty containers and expired TTL znodes.
         "znode.container.checkIntervalMs": Is("60000"), Restart,
             tree.container_check_interval_ms = |v| decode(v, 1, i64::MAX).map(i64::unsigned_abs);
         /// The rate limit for deleting containers and TTL znodes.
         "znode.container.maxPerMinute": Is("10000"), Restart, tree.container_max_per_minute = |v| decode_u32(v, 1);
         /// The lifetime of a container that never had a child; 0 means unlimited.
-        "znode.container.maxNeverUsedIntervalMs": Is("0"), Restart, tree.container_max_never_used_interval_ms = decode_u64_or_off;
+        "znode.container.maxNeverUsedIntervalMs": Is("0"), Restart + Voters, tree.container_max_never_used_interval_ms = decode_u64_or_off;
     }
 
     "Tenants" ["docs/operating/tenants.md"] {
@@ -215,7 +220,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// A server's weight in a hierarchical quorum.
         "weight.N": Unset("1"), Restart, _ = with_whole_file;
         /// Enables dynamic reconfiguration (`reconfig`).
-        "reconfigEnabled": Is("false"), Restart, ensemble.reconfig_enabled = strict_bool;
+        "reconfigEnabled": Is("false"), Restart + Voters, ensemble.reconfig_enabled = strict_bool;
         /// The file in which `reconfig` keeps the `server`, `group` and `weight` lines.
         "dynamicConfigFile": Unset("none"), Restart, _ = with_whole_file;
         /// With `false`, a single server forms an ensemble that can grow.
@@ -223,14 +228,14 @@ pub(super) const TABLE: &[Section] = sections! {
         /// `participant` or `observer`. The `server.N` line takes precedence.
         "peerType": Unset("none"), Restart, _ = with_whole_file;
         /// How long the initial synchronization with the leader may stall, in ticks.
-        "initLimit": Unset("required"), Reload, ensemble.init_limit_ticks = |v| strict(v, 0, i32::MAX).map(i32::unsigned_abs);
+        "initLimit": Unset("required"), Reload + Voters, ensemble.init_limit_ticks = |v| strict(v, 0, i32::MAX).map(i32::unsigned_abs);
         /// The response timeout between leader and follower, in ticks.
-        "syncLimit": Unset("required"), Reload, ensemble.sync_limit_ticks = |v| strict(v, 0, i32::MAX).map(i32::unsigned_abs);
+        "syncLimit": Unset("required"), Reload + Voters, ensemble.sync_limit_ticks = |v| strict(v, 0, i32::MAX).map(i32::unsigned_abs);
         /// The timeout for connecting to the leader, in ticks.
         "connectToLearnerMasterLimit": Unset("`initLimit`"), Reload,
             peers.connect_to_leader_limit_ticks = |v| strict(v, 0, i32::MAX).map(positive);
         /// How long the leader's host may be silent before fast failover begins, at least 100; 0 disables fast failover.
-        "paddock.leaderTimeoutMs": Is("400"), Restart, ensemble.leader_timeout_ms = words::leader_timeout;
+        "paddock.leaderTimeoutMs": Is("400"), Restart + Voters, ensemble.leader_timeout_ms = words::leader_timeout;
         /// From 0 to 255. Servers with higher priority are preferred as leader, unless they are much slower or more distant.
         "paddock.leaderPriority": Is("1"), Reload, ensemble.leader_priority = |v| strict(v, 0, 255).map(|priority| priority as u8);
         /// Transfers leadership automatically to a much faster, closer or higher-priority server.
@@ -247,13 +252,13 @@ pub(super) const TABLE: &[Section] = sections! {
         /// Lets a server without a quorum serve read-only clients.
         "readonlymode.enabled": Is("false"), Restart, ensemble.read_only_mode_enabled = property_bool;
         /// Makes new sessions local to one server.
-        "localSessionsEnabled": Is("false"), Restart, ensemble.local_sessions_enabled = strict_bool;
+        "localSessionsEnabled": Is("false"), Restart + Voters, ensemble.local_sessions_enabled = strict_bool;
         /// A local session becomes global when it creates an ephemeral znode.
         "localSessionsUpgradingEnabled": Is("false"), Restart, ensemble.local_sessions_upgrading_enabled = strict_bool;
         /// Binds the quorum and election ports to all addresses.
         "quorumListenOnAllIPs": Is("false"), Restart, peers.listens_on_all_ips = strict_bool;
         /// Allows several addresses in `server.N`, separated by vertical bars.
-        "multiAddress.enabled": Is("false"), Restart, peers.multi_address_enabled = strict_bool;
+        "multiAddress.enabled": Is("false"), Restart + Members, peers.multi_address_enabled = strict_bool;
         /// The connect timeout for election ports, in ms.
         "cnxTimeout": Is("5000"), Restart, peers.connect_timeout_ms = |v| decode_u32(v, 1).map(u64::from);
         /// The handshake timeout for election ports.
@@ -290,23 +295,24 @@ pub(super) const TABLE: &[Section] = sections! {
 
     "Authentication" ["docs/reference/sasl.md"] {
         /// With `yes`, no ACL is checked.
-        "skipACL": Is("no"), Restart, tree.skip_acl = |v| any(v == "yes");
+        "skipACL": Is("no"), Restart + Security(|c| if c.tree.skip_acl { "yes" } else { "no" }), tree.skip_acl = |v| any(v == "yes");
         /// The full class name of ZooKeeper's `SASLAuthenticationProvider`, `X509AuthenticationProvider` or
         /// `EnsembleAuthenticationProvider`. Other classes are not supported.
-        "authProvider.N": Unset("none"), Restart, _ = auth_provider;
+        "authProvider.N": Unset("none"), Restart + Security(shared::providers), _ = auth_provider;
         /// Requires clients to authenticate with one of `enforce.auth.schemes`.
-        "enforce.auth.enabled": Unset("`false`"), Restart, _ = with_whole_file;
+        "enforce.auth.enabled": Unset("`false`"), Restart + Security(|c| c.auth.enforce_schemes.is_some()), _ = with_whole_file;
         /// The accepted schemes. `x509` requires a certificate even on a plaintext port.
-        "enforce.auth.schemes": Unset("none"), Restart, _ = with_whole_file;
+        "enforce.auth.schemes": Unset("none"), Restart + Security(|c| c.auth.enforce_schemes.clone()), _ = with_whole_file;
         /// The ensemble's names, which clients can verify with the `ensemble` scheme.
-        "ensembleAuthName": Unset("any name"), Restart,
+        "ensembleAuthName": Unset("any name"), Restart + Security,
             auth.ensemble_names = |v| any(Some(v.split(',').map(|name| trim(name).to_owned()).collect()));
         /// Enables `digest` authentication.
-        "DigestAuthenticationProvider.enabled": Is("true"), Restart, auth.digest_enabled = property_bool;
+        "DigestAuthenticationProvider.enabled": Is("true"), Restart + Security, auth.digest_enabled = property_bool;
         /// The password hash algorithm. Stored ACLs depend on it.
-        "DigestAuthenticationProvider.digestAlg": Is("SHA1"), Restart, auth.digest_algorithm = words::digest_algorithm;
+        "DigestAuthenticationProvider.digestAlg": Is("SHA1"), Restart + Security, auth.digest_algorithm = words::digest_algorithm;
         /// The `user:HASH` of the super user, who bypasses all ACLs.
-        "DigestAuthenticationProvider.superDigest": Unset("none"), Restart, auth.super_digest = |v| any(Some(Secret(v.to_owned())));
+        "DigestAuthenticationProvider.superDigest": Unset("none"), Restart + Security(|c| shared::presence(c.auth.super_digest.is_some())),
+            auth.super_digest = |v| any(Some(Secret(v.to_owned())));
         /// The JAAS file.
         "java.security.auth.login.config": Unset("none"), Restart, sasl.jaas_file = sasl::jaas_file;
         /// The Kerberos configuration file.
@@ -320,27 +326,30 @@ pub(super) const TABLE: &[Section] = sections! {
         /// Requires clients to authenticate with SASL.
         "sessionRequireClientSASLAuth": Is("false"), Restart, sasl.is_required = is_true;
         /// Keeps a connection open after optional SASL authentication fails.
-        "allowSaslFailedClients": Is("false"), Restart, sasl.allows_failed_clients = property_bool;
+        "allowSaslFailedClients": Is("false"), Restart + Security, sasl.allows_failed_clients = property_bool;
         /// A SASL id that bypasses all ACLs.
-        "superUser" | "superUser.N": Unset("none"), Restart, _ = sasl::add_super_user;
+        "superUser" | "superUser.N": Unset("none"), Restart + Security(|c| c.sasl.super_users.clone()), _ = sasl::add_super_user;
         /// Replaces the password of an existing JAAS entry `user_super`.
-        "SASLAuthenticationProvider.superPassword": Unset("none"), Restart, sasl.secrets.super_password = |v| any(sasl::optional_text(v));
+        "SASLAuthenticationProvider.superPassword": Unset("none"), Restart
+            + Security(|c| shared::presence(c.sasl.secrets.super_password.is_some())),
+            sasl.secrets.super_password = |v| any(sasl::optional_text(v));
         /// An ACL id that matches every SASL user.
-        "letAnySaslUserDoX": Unset("none"), Restart, sasl.any_user = |v| any(sasl::optional_text(v));
+        "letAnySaslUserDoX": Unset("none"), Restart + Security, sasl.any_user = |v| any(sasl::optional_text(v));
         /// Omits the host from a principal's SASL id.
-        "kerberos.removeHostFromPrincipal": Is("false"), Restart, sasl.removes_host = sasl::lower_case_bool;
+        "kerberos.removeHostFromPrincipal": Is("false"), Restart + Security, sasl.removes_host = sasl::lower_case_bool;
         /// Omits the realm from a principal's SASL id.
-        "kerberos.removeRealmFromPrincipal": Is("false"), Restart, sasl.removes_realm = sasl::lower_case_bool;
+        "kerberos.removeRealmFromPrincipal": Is("false"), Restart + Security, sasl.removes_realm = sasl::lower_case_bool;
         /// The rules that map principals to SASL ids.
-        "security.auth_to_local": Is("DEFAULT"), Restart, sasl.name_rules = typed;
+        "security.auth_to_local": Is("DEFAULT"), Restart + Security(|c| Vec::from_iter(c.sasl.name_rules.split_whitespace()).join(" ")),
+            sasl.name_rules = typed;
         /// Forbids DIGEST-MD5. It has no effect on TLS.
-        "fips-mode": Is("false"), Restart, sasl.forbids_digest = property_bool;
+        "fips-mode": Is("false"), Restart + Security, sasl.forbids_digest = property_bool;
         /// Accepts SASL authentication from other servers.
         "quorum.auth.enableSasl": Is("false"), Restart, sasl.quorum_enabled = is_true;
         /// Authenticates to other servers.
         "quorum.auth.learnerRequireSasl": Is("false"), Restart, sasl.learner_logs_in = strict_bool;
         /// Rejects unauthenticated servers.
-        "quorum.auth.serverRequireSasl": Is("false"), Restart, sasl.quorum_required = strict_bool;
+        "quorum.auth.serverRequireSasl": Is("false"), Restart + Security, sasl.quorum_required = strict_bool;
         /// The other servers' principal. `_HOST` expands to the host in `server.N`.
         "quorum.auth.kerberos.servicePrincipal": Is("zkquorum/localhost"), Restart, sasl.quorum_service.pattern = typed;
         /// Expands `_HOST` to the canonical DNS name.
@@ -353,11 +362,11 @@ pub(super) const TABLE: &[Section] = sections! {
         /// The bind address of `secureClientPort`.
         "secureClientPortAddress": Unset("all addresses"), Restart, tls.secure_client_port_address = optional_host;
         /// Requires TLS between servers.
-        "sslQuorum": Is("false"), Restart, tls.ssl_quorum = strict_bool;
+        "sslQuorum": Is("false"), Restart + Members, tls.ssl_quorum = strict_bool;
         /// Accepts both TLS and plaintext on `clientPort`.
         "client.portUnification": Is("false"), Restart, tls.client_port_unification = property_bool;
         /// Accepts both TLS and plaintext from other servers.
-        "portUnification": Is("false"), Restart, tls.quorum_port_unification = strict_bool;
+        "portUnification": Is("false"), Restart + Members, tls.quorum_port_unification = strict_bool;
         /// After this much initial silence, a unified port assumes plaintext and a TLS port disconnects.
         "ssl.[quorum.]handshakeDetectionTimeoutMillis": Is("5000"), Restart, ssl.detection_timeout_ms = |v| decode_u32(v, 1);
         /// The server's certificates and keys.
@@ -409,7 +418,7 @@ pub(super) const TABLE: &[Section] = sections! {
         /// A list of Java cipher suite names. Only ECDHE with GCM or ChaCha20 is supported.
         "ssl.[quorum.]ciphersuites": Unset("all"), Restart, ssl.cipher_suites = tls::list;
         /// Whether a connecting host presents a certificate: `need`, `want` or `none`.
-        "ssl.[quorum.]clientAuth": Is("need"), Restart, ssl.client_auth = tls::client_auth;
+        "ssl.[quorum.]clientAuth": Is("need"), Restart + Security(|c| c.tls.client.client_auth), ssl.client_auth = tls::client_auth;
         /// `false` disables hostname verification in both directions.
         "ssl.[quorum.]hostnameVerification": Is("true"), Restart, ssl.hostname_verification = property_bool;
         /// Verifies the hostname in client certificates.
@@ -430,9 +439,9 @@ pub(super) const TABLE: &[Section] = sections! {
         "ssl.[quorum.]context.supplier.class": Unset("none"), Restart, _ = tls::context_supplier;
         /// The required certificate field that identifies a client: `subject`, or the first `dns`, `uri`, `email` or `ip` alternative name
         /// (Paddock only).
-        "X509AuthenticationProvider.identity": Is("subject"), Restart, tls.identity = tls::identity_source;
+        "X509AuthenticationProvider.identity": Is("subject"), Restart + Security, tls.identity = tls::identity_source;
         /// The `x509` id that bypasses all ACLs.
-        "X509AuthenticationProvider.superUser": Unset("none"), Restart, tls.super_user = optional;
+        "X509AuthenticationProvider.superUser": Unset("none"), Restart + Security, tls.super_user = optional;
         /// The limit on concurrent client TLS handshakes.
         "netty.server.outstandingHandshake.limit": Is("1024"), Restart, tls.handshakes_max = tls::handshakes_max;
     }

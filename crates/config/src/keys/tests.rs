@@ -132,3 +132,23 @@ fn a_key_pattern_matches_only_its_own_keys() {
         assert!(find(name).is_none(), "{name}");
     }
 }
+
+#[test]
+fn a_shared_key_changes_its_announced_value() {
+    let value = |config: &Config, key: &str| shared_settings(config).into_iter().find(|setting| setting.key == key).expect(key).value;
+    for SharedSetting { key, value: default, .. } in shared_settings(&defaults()) {
+        // `changed` cannot set the keys that are read with the whole file.
+        assert!(changed(&key).is_none_or(|config| value(&config, &key) != default), "{key}");
+    }
+}
+
+#[test]
+fn no_password_or_hash_is_announced() {
+    let mut config = defaults();
+    let secrets = Vec::from_iter(names().filter(|name| name.to_lowercase().ends_with("password") || name.ends_with("Digest")));
+    assert!(secrets.len() > 10, "the test sees the keys");
+    for name in secrets {
+        set(&mut config, &name, "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
+    }
+    assert!(!format!("{:?}", shared_settings(&config)).contains("InIHS"));
+}
