@@ -73,7 +73,7 @@ def check(deployment, months):
 def start_servers(deployment):
     for server in deployment.servers:
         files = server.data_dir / "version-2"
-        files.mkdir()
+        files.mkdir(0o750)
         (files / "snapshot.1").write_bytes(ledger.first_snapshot())
     cluster.start(*deployment.servers)
 

@@ -10,7 +10,7 @@ use std::cell::Cell;
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -86,7 +86,7 @@ pub trait FileSystem: Send + Sync {
     /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Creates a directory and its missing parents.
+    /// Creates a directory for znode data, without permissions for others. Its missing parents get the usual permissions.
     ///
     /// # Errors
     /// Any I/O error.
@@ -104,7 +104,8 @@ pub trait FileSystem: Send + Sync {
     /// `NotFound` if the path does not exist, or any other I/O error.
     fn len(&self, path: &Path) -> io::Result<u64>;
 
-    /// Copies the permissions of `from` to `to`, and also the owner if this process is allowed to. The default implementation does nothing.
+    /// Copies the permissions of `from` to `to`, and also the owner if this process is allowed to. A directory gets no permissions for
+    /// others. The default implementation does nothing.
     ///
     /// # Errors
     /// Any I/O error.
@@ -402,7 +403,7 @@ impl FileSystem for RealFileSystem {
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         assert_may_block();
-        guarded::create_dir_all(dir)
+        guarded::create_private_dir(dir)
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -419,7 +420,8 @@ impl FileSystem for RealFileSystem {
         let wanted = guarded::metadata(from)?;
         let file = guarded::open_with(to, OpenOptions::new().read(true))?;
         guarded::copy_owner(&wanted, &file);
-        file.set_permissions(wanted.permissions())
+        let denied = if wanted.is_dir() { 0o777 & !guarded::PRIVATE_DIR_MODE } else { 0 };
+        file.set_permissions(fs::Permissions::from_mode(wanted.mode() & !denied))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn File>>> {

@@ -45,8 +45,11 @@ pub(super) fn contents(storage: &StorageSettings) -> Vec<(Level, &'static str, S
     let mut found = Vec::new();
     let snapshots = &storage.data_dir;
     let log = if storage.data_log_dir == PathBuf::new() { &storage.data_dir } else { &storage.data_log_dir };
-    let is_empty =
-        ["snapshot.", "log."].iter().all(|kind| !has_data(&snapshots.join("version-2"), kind) && !has_data(&log.join("version-2"), kind));
+    let is_closed = fs::read_dir(snapshots.join("version-2")).is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied);
+    let is_empty = !is_closed
+        && ["snapshot.", "log."]
+            .iter()
+            .all(|kind| !has_data(&snapshots.join("version-2"), kind) && !has_data(&log.join("version-2"), kind));
     for (key, dir, kind) in [("dataDir", snapshots, "snapshot."), ("dataLogDir", log, "log.")] {
         let key = if dir == snapshots { "dataDir" } else { key };
         if has_data(dir, kind) {

@@ -355,6 +355,16 @@ pub fn create_dir_all(path: impl AsRef<Path>) -> io::Result<()> {
     create_dir(path, 0o777).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
 }
 
+/// The permissions of a new directory for znode data: none for others. The umask decides those of the group.
+pub const PRIVATE_DIR_MODE: u32 = 0o770;
+
+/// Like [`create_dir_all`], but the last directory gets [`PRIVATE_DIR_MODE`]. An existing directory keeps its mode.
+pub fn create_private_dir(path: impl AsRef<Path>) -> io::Result<()> {
+    let path = path.as_ref();
+    path.parent().map_or(Ok(()), create_dir_all)?;
+    create_dir(path, PRIVATE_DIR_MODE).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
+}
+
 /// [`fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     fs::rename(pin(from)?, pin(to)?)

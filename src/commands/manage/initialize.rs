@@ -105,7 +105,7 @@ fn make(data_dir: &Path, log_dir: &Path, arguments: &Initialize) -> Result<(), S
         if creator.is_none() {
             remove(&dir.join("myid")).and_then(|()| remove(&dir.join(VERSION_DIR))).map_err(failed)?;
         }
-        as_user(creator, || guarded::create_dir_all(dir.join(VERSION_DIR))).map_err(failed)?;
+        as_user(creator, || guarded::create_private_dir(dir.join(VERSION_DIR))).map_err(failed)?;
     }
     let write = |name: &str, text: String| {
         as_user(creator_of(data_dir), || guarded::write(data_dir.join(name), text)).map_err(|error| format!("cannot write {name}: {error}"))

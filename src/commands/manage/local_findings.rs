@@ -2,6 +2,7 @@
 
 use std::fs::TryLockError;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,8 +24,16 @@ pub(super) fn is_running(data_dir: &Path) -> Option<bool> {
         Ok(Ok(())) => Some(false),
         Ok(Err(TryLockError::WouldBlock)) => Some(true),
         Ok(Err(TryLockError::Error(_))) => None,
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => has_shared_lock(data_dir).then_some(true),
         Err(error) => (error.kind() == ErrorKind::NotFound).then_some(false),
     }
+}
+
+/// Whether the kernel lists the lock that a server holds on `dataDir` itself. Other users cannot open the lock file, and testing this lock
+/// by taking it could keep a starting server from getting it. The device is not compared, because Btrfs and overlayfs list another one.
+fn has_shared_lock(data_dir: &Path) -> bool {
+    let Ok(inode) = data_dir.metadata().map(|found| found.ino()) else { return false };
+    procfs::locks().is_ok_and(|locks| locks.iter().any(|lock| lock.inode == inode && matches!(lock.kind, procfs::LockKind::Read)))
 }
 
 /// Returns the findings of a running server, or the reasons why a stopped server would not start. `port_error` says why the client port

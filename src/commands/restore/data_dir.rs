@@ -288,7 +288,8 @@ fn write(state: Chosen, at: Zxid, epochs: &SavedEpochs, intent: RestoreIntent, u
     let _creator = as_creator(&target.data_dir)?;
     remove(&temporary)?;
     let umask = if is_owned_through_group(&target.data_dir) { umask & !0o070 } else { umask };
-    let created = [&temporary, &prepared.snap_dir].into_iter().try_for_each(|dir| guarded::create_dir(dir, 0o777 & !umask));
+    let created =
+        [&temporary, &prepared.snap_dir].into_iter().try_for_each(|dir| guarded::create_dir(dir, guarded::PRIVATE_DIR_MODE & !umask));
     created.map_err(|error| BackupError::io("create", &prepared.snap_dir, &error))?;
     keep_private(&target.data_dir, &prepared.snap_dir)?;
     let expected = StateSummary { last: at, ..state.summary() };
@@ -343,7 +344,7 @@ fn create_log_dir(target: &DataPaths) -> Result<()> {
             as_author(|| guarded::remove_dir(&dir)).map_err(failed)?;
         }
         Ok(_) if dir.exists() => return Ok(()),
-        _ if guarded::create_dir_all(&dir).is_ok() => return keep_private(&target.data_log_dir, &dir),
+        _ if guarded::create_private_dir(&dir).is_ok() => return keep_private(&target.data_log_dir, &dir),
         // Root may own dataLogDir, as with a new mount point.
         _ => {}
     }

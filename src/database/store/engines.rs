@@ -75,6 +75,8 @@ impl RealEngines {
 
 impl Engines for RealEngines {
     fn create(&self, dir: &Path) -> Result<Arc<dyn Engine>, String> {
+        // RocksDB would create the directory with permissions for others.
+        RealFileSystem.create_dir_all(dir).map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
         let engine = self.open_with(dir, Access::Create).map_err(|error| error.to_string())?;
         dir.ancestors().take(2).try_for_each(|dir| RealFileSystem.sync_dir(dir)).map_err(|error| error.to_string())?;
         Ok(engine)

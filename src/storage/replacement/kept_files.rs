@@ -45,7 +45,7 @@ pub(crate) enum Keeping {
 }
 
 /// Hard-links the named files from `dir` into `kept`, or copies them if linking fails. Missing files are skipped. `kept` first
-/// gets the owner and mode of `dir`, which may be all that keeps other users from reading the files.
+/// gets the owner of `dir`, and its permissions for the owner and the group.
 pub(crate) fn link_all(fs: &dyn FileSystem, dir: &Path, names: &[String], kept: &Path) -> Result<(), StorageError> {
     fs.create_dir_all(kept).context("create", kept)?;
     match fs.copy_access(dir, kept) {
@@ -224,7 +224,7 @@ mod tests {
     fn quarantine_directories_have_the_mode_of_their_originals() {
         let root = tempfile::tempdir().expect("a directory");
         let options = RecoveryOptions::new(&root.path().join("data"), &root.path().join("log"), false);
-        let originals = [(&options.snap_dir, 0o710), (&options.log_dir, 0o700)];
+        let originals = [(&options.snap_dir, 0o710), (&options.log_dir, 0o705)];
         for (dir, mode) in originals {
             fs::create_dir_all(dir).and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(mode))).expect("writable");
             move_aside(&RealFileSystem, dir, &[]).expect("writable");
@@ -234,7 +234,7 @@ mod tests {
         begin_repair(&RealFileSystem, &options, false, &|| Ok(())).expect("writable");
         for (dir, mode) in originals {
             for name in ["version-2.kept.1", "version-2.before-restore.1/version-2", REPLACED_DIR, CORRUPT_DIR] {
-                assert_eq!(dir.with_file_name(name).metadata().expect(name).permissions().mode() & 0o777, mode, "{name}");
+                assert_eq!(dir.with_file_name(name).metadata().expect(name).permissions().mode() & 0o777, mode & 0o770, "{name}");
             }
         }
     }
