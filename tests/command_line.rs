@@ -124,12 +124,14 @@ fn the_operator_needs_neither_an_admin_server_nor_credentials() {
 fn a_password_of_the_client_port_works_on_the_admin_server() {
     let dir = TempDir::new().expect("a temporary folder");
     let jaas = dir.path().join("jaas.conf");
-    fs::write(&jaas, r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="right"; };"#).expect("writable");
+    let section = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="right" user_eve="right"; };"#;
+    fs::write(&jaas, section).expect("writable");
     let port = free_port();
     let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
     let settings = format!("admin.serverPort={port}\njava.security.auth.login.config={}\n{provider}\n", jaas.display());
-    let _server = Server::start(dir.path(), &settings);
+    let _server = Server::start(dir.path(), &format!("{settings}paddock.admin.identities=sasl:eve\n"));
     assert_eq!(http(port, "GET /health/live").0, 200);
+    let eve = [("PADDOCK_SASL_USER", "eve"), ("PADDOCK_SASL_PASSWORD", "right")];
     let bob = |password| vec![("PADDOCK_SASL_USER", "bob"), ("PADDOCK_SASL_PASSWORD", password)];
     paddock(dir.path(), "cli --config zoo.cfg --auth digest:ops:right setAcl / auth::cdrwa", &bob("right"), 0);
     for (line, variables, code, said) in [
@@ -137,8 +139,11 @@ fn a_password_of_the_client_port_works_on_the_admin_server() {
         ("sessions", vec![("PADDOCK_AUTH", "digest:ops:wrong")], 1, "Not authorized"),
         ("sessions", vec![("PADDOCK_AUTH", "digest:ops:right")], 0, ""),
         ("sessions", bob("wrong"), 1, "Not authorized"),
-        ("scrub", bob("right"), 0, ""),
-        ("backup backups", bob("right"), 1, "bypasses ACLs"),
+        ("sessions", bob("right"), 0, ""),
+        ("scrub", bob("right"), 1, "paddock.admin.identities"),
+        ("backup backups", bob("right"), 1, "paddock.admin.identities"),
+        ("scrub", eve.to_vec(), 0, ""),
+        ("backup backups", eve.to_vec(), 0, ""),
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_paddock"));
         command.args(line.split(' ')).arg(format!("--admin-server=127.0.0.1:{port}")).current_dir(dir.path());

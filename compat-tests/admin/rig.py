@@ -23,15 +23,18 @@ def admin_settings():
 class Rig:
     def __init__(self, folder, stack):
         self.folder, self.stack, self.numbers = folder, stack, itertools.count()
+        # The settings that all servers of a test share.
+        self.settings = {}
 
     def server(self, settings=None, kind="paddock", start=True):
-        server = Server(kind, self.folder / f"{kind}-{next(self.numbers)}", {**admin_settings(), **(settings or {})})
+        server = Server(kind, self.folder / f"{kind}-{next(self.numbers)}", {**admin_settings(), **self.settings, **(settings or {})})
         return server.start() if start else server
 
     def ensemble(self, kind="paddock", count=3, observer=None, settings=None):
         ensemble = Ensemble(kind, self.folder / f"ensemble-{next(self.numbers)}", count, {"initLimit": 60, "syncLimit": 60})
         for sid, server in ensemble.servers.items():
-            server.settings.update({**admin_settings(), **(settings or {}), "peerType": "observer" if sid == observer else None})
+            server.settings.update({**admin_settings(), **self.settings, **(settings or {})})
+            server.settings["peerType"] = "observer" if sid == observer else None
             if observer:
                 server.settings[f"server.{observer}"] += ":observer"
         return ensemble.start()

@@ -9,9 +9,16 @@ import signal
 import time
 
 import pytest
-from testkit import memory_limit, same, sync, wait_for, zk
+from testkit import HOST, memory_limit, same, sync, wait_for, zk
 
 from .rig import BY_IP, SECONDS, ask, expect_expired, peak_mib, snapshot
+
+
+@pytest.fixture
+def rig(rig):
+    """The trees of these tests have ACLs."""
+    rig.settings = {"paddock.admin.identities": f"ip:{HOST}"}
+    return rig
 
 
 def tree(server):

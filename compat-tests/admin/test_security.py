@@ -10,6 +10,7 @@ from testkit import HOST, certificates, digest, free_port, same, wait_for, zk
 
 from .rig import BY_IP, SECONDS, ask, watch
 
+ZOOKEEPERS_RULE = {"admin.snapshot.enabled": "true", "admin.restore.enabled": "true"}
 BROWSER = {"User-Agent": "Mozilla/5.0", "Accept-Language": "en"}
 
 
@@ -17,14 +18,14 @@ def test_cve_2024_51504_forwarded_for_is_no_identity(rig):
     # The addresses are only text in a header.
     lists = ("192.0.2.1", "192.0.2.1, 192.0.2.9", "192.0.2.9, 192.0.2.1", "nonsense")
     for trusts, statuses in ((None, [403] * 4), ("true", [200, 403, 200, 401])):
-        server = rig.server({"IPAuthenticationProvider.usexforwardedfor": trusts})
+        server = rig.server({"IPAuthenticationProvider.usexforwardedfor": trusts, **ZOOKEEPERS_RULE})
         rig.client(server).set_acl("/", ((31, "ip", "192.0.2.1"),))
         assert [ask(server, "snapshot", {**BY_IP, "X-Forwarded-For": one}).status for one in lists] == statuses
         ask(server, "snapshot", {"Authorization": "ip 192.0.2.1"}).expect(403)
 
 
 def test_cve_2025_58457_snapshot_and_restore_need_every_permission(rig):
-    server = rig.server({"DigestAuthenticationProvider.superDigest": digest("super:s")})
+    server = rig.server({"DigestAuthenticationProvider.superDigest": digest("super:s"), **ZOOKEEPERS_RULE})
     lacking = [31 - (1 << bit) for bit in range(5)]
     rig.client(server).set_acl("/", [(perms, "digest", digest(f"u{perms}:p w")) for perms in (*lacking, 31)])
     for authorization in ("digest u31:p w", "digest super:s", "Basic " + base64.b64encode(b"u31:p w").decode()):
@@ -61,12 +62,16 @@ def test_a_bare_url_fetches_no_snapshot(rig):
         return {"Authorization": "Basic " + base64.b64encode(login.encode()).decode()}
 
     server = rig.server()
+    ask(server, "reload", basic("a:b"), b"").expect(401)
+    server = rig.server(ZOOKEEPERS_RULE)
     rig.client(server).create("/own", acl=((31, "digest", digest("alice:p")),))
     ask(server, "snapshot", basic("a:b")).expect(401, "Authorization: ip")
     ask(server, "snapshot", basic("alice:wrong")).expect(401)
-    ask(server, "reload", basic("a:b"), b"").expect(401)
     ask(server, "snapshot", basic("alice:p")).expect(200)
     ask(rig.server({"paddock.admin.openControl": "true"}), "snapshot", basic("a:b")).expect(200)
+    server = rig.server({"paddock.admin.identities": f"ip:{HOST}"})
+    rig.client(server).create("/own", acl=((31, "digest", digest("alice:p")),))
+    assert [ask(server, "snapshot", headers).status for headers in (basic("a:b"), BY_IP)] == [403, 200]
 
 
 def test_connections_are_shed_as_in_zookeeper_3_10(rig):
@@ -148,7 +153,7 @@ def test_https_and_x509_work_as_in_zookeeper(rig):
     own, both = ca.issue("server"), rig.folder / "both.pem"
     both.write_text(ca.pem.read_text() + peers.pem.read_text())
     settings = {**certificates.settings(own, ca), **certificates.settings(own, ca, "ssl.quorum."), "ssl.quorum.trustStore.location": both,
-                "admin.portUnification": "true", "admin.needClientAuth": "true",
+                "admin.portUnification": "true", "admin.needClientAuth": "true", **ZOOKEEPERS_RULE,
                 "serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory"}
     # A CA that is trusted for servers alone cannot vouch for a client's name.
     leaves = (ca.issue("admin"), ca.issue("other"), peers.issue("admin"), foreign.issue("admin"), ca.issue("old", expired=True), None)
@@ -203,7 +208,7 @@ def test_an_open_root_does_not_bypass_required_client_certificates(rig):
 
 @pytest.mark.slow
 def test_basic_credentials_are_found_among_many_acls(rig):
-    server = rig.server()
+    server = rig.server(ZOOKEEPERS_RULE)
     client = rig.client(server)
     # The server searches about 8,000 entries in one step.
     for node in range(11):

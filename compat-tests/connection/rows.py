@@ -194,8 +194,9 @@ CLIENTS = {"cli", "watch", "lock", "elect", "render", "bench"}
 # These commands need the user's own credentials even on a server's host.
 USE_ZNODES = CLIENTS | {"undo", "restore --path", "migrate check", "migrate verify"}
 READ_LOG = {"changes", "history", "archive", "undo", "restore --path"}
+CONTROL = {"expire-session", "transfer-leader", "scrub"}
 # From a workstation, these commands need Paddock's AdminServer.
-ADMIN = READ_LOG | {"status --ensemble", "top", "sessions", "expire-session", "transfer-leader", "scrub"}
+ADMIN = READ_LOG | CONTROL | {"status --ensemble", "top", "sessions"}
 # These commands can do with four-letter words, which require no login.
 USE_WORDS = {"status", "migrate check", "config"}
 # One command for each way of connecting. The gate uses only these with other credentials and with other kinds of server.

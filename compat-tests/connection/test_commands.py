@@ -10,13 +10,13 @@ from testkit.namespaces import OWN_HOST
 
 from .hosts import IN_GATE, NAMES, WRONG_NAMES, Shell, new_directory, private_copy
 from .relay import Relay
-from .rows import ADMIN, ON_HOST, ON_WORKSTATION, READ_LOG, REPRESENTATIVES, ROWS, USE_WORDS, USE_ZNODES, WITHOUT_ROW
+from .rows import ADMIN, CONTROL, ON_HOST, ON_WORKSTATION, READ_LOG, REPRESENTATIVES, ROWS, USE_WORDS, USE_ZNODES, WITHOUT_ROW
 from .sites import PASSWORD, CustomAddress, Kerberos, NoAdminServer, TlsOnly
 from .table import Cell, Table, column, operator_shell
 
 # The commands that may fail at first, if their advice then works: on a server's host, and from a workstation.
 ADVISED = {
-    TlsOnly: ({"backup", "config"}, READ_LOG | {"backup"}),
+    TlsOnly: ({"backup", "config"}, READ_LOG | CONTROL | {"backup"}),
     Kerberos: ({"backup"}, ADMIN | {"backup"}),
     NoAdminServer: (set(), ADMIN),
     CustomAddress: (set(), ADMIN),
@@ -110,11 +110,11 @@ def check_other_sources_of_settings(site, table):
         f"-Dzookeeper.ssl.trustStore.location={variables.pop('PADDOCK_TLS_CA')}",
     ]
     rows = (VARIED & ON_WORKSTATION) - READ_LOG - {"backup", "agent"}
-    table.expect_success(column("JVM flags", rows, Shell("alice", variables).exporting(CLIENT_JVMFLAGS=" ".join(flags))))
+    table.expect_success(column("JVM flags", rows, Shell("alice", variables).exporting(CLIENT_JVMFLAGS=" ".join(flags)), CONTROL))
 
 
 def check_access_to_all_data(site, table):
-    """The log and snapshots bypass ACLs. Among the clients' certificates, only a super user's may read them."""
+    """The log and snapshots bypass ACLs. Among the clients' certificates, only an administrator's may read them."""
     def cells(name, shell):
         over_https = shell.with_options(f"--admin-server {site.admin_url.format(NAMES[1])}")
         return column(name, VARIED & READ_LOG, shell) + column(name, {"backup"}, over_https)

@@ -10,7 +10,7 @@ import threading
 import time
 
 import pytest
-from testkit import same, servers, stage, wait_for, zk
+from testkit import digest, same, servers, stage, wait_for, zk
 from testkit.profile_clients import admin_url
 
 from . import scene
@@ -21,19 +21,16 @@ LETTERS = {"c": 4, "d": 8, "r": 1, "w": 2, "a": 16}
 
 
 @pytest.mark.profiles
-def test_the_feed_requires_permission_to_read_the_log(start):
-    testbed = start(FEED)
+def test_the_feed_requires_an_administrator(start):
+    testbed = start(FEED | {"paddock.admin.identities": f"digest:{digest('ops:word')}"})
     server = testbed.server
     client = connect(server)
-    callers = [None, "ip", "digest made:up", "digest super:wrong", f"digest {DEPLOY}", f"digest {SUPER}"]
-    refused = [401, 403, 403, 403, 403]
-    # A server that requires SASL accepts no other scheme, except from a super user.
-    restricted = [401] * 5 if testbed.has_sasl else [401, 403, 403, 403, 200]
-    for acl, expected in [(zk.OPEN, refused), ((*PRIVATE, *zk.OPEN), refused), (READABLE, restricted)]:
+    callers = [None, "ip", "digest made:up", "digest super:wrong", f"digest {DEPLOY}", "digest ops:word", f"digest {SUPER}"]
+    for acl in (zk.OPEN, (*PRIVATE, *zk.OPEN), READABLE):
         client.set_acl("/", acl)
         for target in ("/v1/changes/", "/v1/changes/?format=log&after=x", "/v1/history/a", "/v1/past/", "/page/history?path=/a"):
             statuses = [get(server, target, caller)[0] for caller in callers]
-            assert [200 if status == 400 else status for status in statuses] == [*expected, 200]
+            assert [200 if status == 400 else status for status in statuses] == [401, 403, 403, 403, 403, 200, 200]
     run(testbed, "changes", "--admin-server", admin_url(server), login="made:up", code=1, says="PADDOCK_ADMIN_AUTHORIZATION")
     run(testbed, "changes", "--admin-server", f"{servers.HOST}:{servers.free_port()}", code=1, says="refused")
     queries = ("after=-1", "afer=1", "after=1&after=2", "after=1&since=0", "limit=0", "since=%00", "timeout=1e9")

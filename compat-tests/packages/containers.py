@@ -130,6 +130,8 @@ def scrape(prometheus, folder, znodes):
 
 
 def journey(clone, prometheus):
+    from kazoo.security import make_digest_acl
+
     def step(heading):
         run(*manual("containers", heading), cwd=clone, env={**os.environ, "COMPOSE_FILE": "docker/compose-ensemble.yaml"})
         return set(run("podman", "ps", "--quiet").split())
@@ -144,6 +146,7 @@ def journey(clone, prometheus):
         assert "SUSPENDED" in states and "LOST" not in states, states
         assert client.exists("/owner").ephemeralOwner == client.client_id[0] == session
         scrape(prometheus, clone, len(written))
+        client.create("/protected", acl=[make_digest_acl("app", "word", all=True)])
         second = step("Back up")
         client.create("/after-the-backup")
     finally:
@@ -154,6 +157,7 @@ def journey(clone, prometheus):
         try:
             assert set(written) <= set(client.get_children("/journey"))
             assert client.get(f"/journey/{written[-1]}")[0] == b"value" and not client.exists("/after-the-backup")
+            assert "protected" in client.get_children("/")
             client.create(f"/restored-{port}")
         finally:
             client.stop()

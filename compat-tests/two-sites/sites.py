@@ -157,7 +157,7 @@ class Website:
     def lead_from(self, site):
         """Moves the ensemble's leadership to the site."""
         if "Mode: leader" not in site.zk.run(stage.paddock_binary(), "status", "/etc/paddock/zoo.cfg"):
-            site.zk.run(stage.paddock_binary(), "transfer-leader", str(site.number + 1))
+            site.zk.run(stage.paddock_binary(), "transfer-leader", str(site.number + 1), "--config", "/etc/paddock/zoo.cfg")
 
     def status(self):
         return self.b.lb.command("status", code=None)

@@ -207,13 +207,14 @@ def test_a_server_that_requires_certificates_requires_them_over_http(tmp_path):
             for options in ({}, {"login": ALICE}, {"tls": peer}, {"tls": client, "source": "127.0.0.2"}):
                 call(server, request, None, 403, **options)
             call(server, request, tls=client)
-        call(server, "POST /page/data/own?acl=auth::cdrwa", b"", 201, tls=client)
-        assert call(server, "GET /v1/acl/own", tls=client)["acl"] == ["x509:CN=app,O=Paddock:cdrwa"]
         for request in ("GET /commands/snapshot", "POST /commands/restore", "POST /commands/reload"):
             call(server, request, b"x" if request.startswith("POST") else None, 403, login=ALICE)
         call(server, "POST /commands/reload", tls=client, login=ALICE)
+        call(server, "POST /page/data/own?acl=auth::cdrwa", b"", 201, tls=client)
+        assert call(server, "GET /v1/acl/own", tls=client)["acl"] == ["x509:CN=app,O=Paddock:cdrwa"]
         call(server, "PUT /v1/acl/", ["auth::cdrwa"], tls=client, login=ALICE)
-        call(server, "POST /commands/reload", login=ALICE)
+        call(server, "GET /commands/sessions", login=ALICE)
+        call(server, "POST /commands/reload", None, 403, login=ALICE)
 
 
 def test_followers_write_and_a_member_without_a_quorum_does_not(tmp_path):

@@ -36,7 +36,7 @@ pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
 #[derive(Default)]
 pub(crate) struct Filter {
     /// Selects the owners of the ephemeral znodes at or below this path.
-    path: Option<String>,
+    pub(crate) path: Option<String>,
     session: Option<SessionId>,
     /// Selects the sessions with a higher id.
     pub(crate) after: Option<SessionId>,

@@ -78,6 +78,7 @@ const CASES: &[(&[&str], &str, Effect)] = &[
     (&["observer.election.DelayMs"], "7", Copied),
     (&["observer.reconnectDelayMs"], "7", Copied),
     (&["observerMaster.sizeLimit"], "7777", Copied),
+    (&["paddock.admin.identities"], "sasl:ops", ReadOnUse),
     (&["paddock.logLevel"], "error", Copied),
     (&["audit.enable"], "false", Audit),
     (&["paddock.audit.file"], "DATA_DIR/other_audit.log", Audit),

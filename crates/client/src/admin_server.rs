@@ -21,7 +21,7 @@ use super::transport::Transport;
 
 /// The environment variable that holds the `Authorization` header. It is not a flag, because every user can read a command line.
 pub const AUTHORIZATION: &str = "PADDOCK_ADMIN_AUTHORIZATION";
-/// The `ip` scheme needs no secret, and is sufficient if the ACL of "/" grants everyone all permissions.
+/// The `ip` scheme needs no secret, and is sufficient while no ACL protects a znode.
 const DEFAULT_AUTHORIZATION: &str = "ip";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_PATH: &str = "/commands";
@@ -101,7 +101,7 @@ impl Address {
         self.accepted = Arc::default();
     }
 
-    /// Whether a refusal is answered with a password.
+    /// Whether one of the logins is a password.
     #[must_use]
     pub fn offers_password(&self) -> bool {
         self.logins.iter().any(|login| login.contains(' '))

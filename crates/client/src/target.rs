@@ -246,6 +246,8 @@ pub fn admin_server(url: &str, session: &SessionArguments, local: Option<&LocalS
         let password = with_sasl.sasl().and_then(paddock_sasl::Client::password);
         address.logins.extend(password.map(|(user, password)| format!("sasl {}", STANDARD.encode(format!("{user}:{password}")))));
     }
+    // Try `ip` last, because a report omits the paths that the accepted identity may not see, and the server logs a refused snapshot.
+    address.logins.rotate_left(1);
     Ok(address)
 }
 
@@ -294,7 +296,7 @@ mod tests {
         session.connect.sasl.sasl_password = Some("d".to_owned());
         let logins = |url| admin_server(url, &session, None).expect("valid").logins;
         for url in ["https://zk1", "zk1", "http://localhost", "http://127.0.0.2", "http://[::1]"] {
-            assert_eq!(logins(url), ["ip", "digest a:b", "sasl Yzpk"], "{url}");
+            assert_eq!(logins(url), ["digest a:b", "sasl Yzpk", "ip"], "{url}");
         }
         for url in ["http://zk1", "http://192.0.2.1", "http://localhost.example.test"] {
             assert_eq!(logins(url), ["ip"], "{url}");

@@ -5,6 +5,7 @@ use std::fmt;
 
 use smart_default::SmartDefault;
 
+use super::administrators::Administrator;
 use super::error::Reason;
 use super::settings::Secret;
 use super::text::trim;
@@ -41,6 +42,8 @@ pub struct HttpSettings {
     /// `admin.restore.enabled`.
     #[default(true)]
     pub restore_enabled: bool,
+    /// `paddock.admin.identities`.
+    pub administrators: Vec<Administrator>,
     /// `paddock.admin.openControl`: whether the ACL of `/` alone authorizes control commands.
     pub open_control: bool,
     /// `admin.allowedHosts`: names by which the server may be addressed, besides its own.

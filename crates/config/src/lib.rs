@@ -2,6 +2,7 @@
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+mod administrators;
 mod config;
 mod directories;
 mod ensemble;
@@ -32,6 +33,7 @@ mod values;
 mod words;
 mod zoo_cfg;
 
+pub use administrators::Administrator;
 pub use config::{Config, CurrentConfig};
 pub use ensemble::MembersTextError;
 pub use error::{ConfigError, Problem, Reason};

@@ -10,7 +10,7 @@ use smart_default::SmartDefault;
 
 use super::config::Config;
 use super::error::Reason;
-use super::text::{Visible, as_typed, is_invisible, trim};
+use super::text::{Visible, as_typed, is_invisible, split_list, trim};
 use super::values::{Fault, strict};
 
 const PREFIX: &str = "paddock.tenant.";
@@ -165,13 +165,8 @@ pub(super) fn limit(value: &str, min: i32) -> Result<Option<u32>, Reason> {
 /// The entries of a `match` line.
 pub(super) fn matches(value: &str) -> Result<Vec<TenantMatch>, Reason> {
     let refuse = |text: &str| Reason::Tenant(text.to_owned());
-    let mut is_quoted = false;
     let mut all = Vec::new();
-    let is_separator = |letter| {
-        is_quoted ^= letter == '"';
-        letter == ',' && !is_quoted
-    };
-    for entry in value.split(is_separator).map(trim) {
+    for entry in split_list(value) {
         let quoted = entry.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
         let entry = quoted.unwrap_or(entry);
         let parsed = match entry {

@@ -34,6 +34,16 @@ impl fmt::Display for Visible<'_> {
     }
 }
 
+/// The trimmed entries of a comma-separated list. A comma within double quotes separates nothing, and the entries keep their quotes.
+pub(crate) fn split_list(value: &str) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    let is_separator = move |letter| {
+        is_quoted ^= letter == '"';
+        letter == ',' && !is_quoted
+    };
+    value.split(is_separator).map(trim)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -676,7 +676,7 @@ fn role(text: &str) -> Option<Role> {
 #[must_use]
 pub fn may_be_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    ["password", "passwd", "secret", "superdigest", "readerdigest"].iter().any(|word| text.contains(word))
+    ["password", "passwd", "secret", "superdigest", "readerdigest", "admin.identities"].iter().any(|word| text.contains(word))
 }
 
 /// Parses the hexadecimal version after the last dot in a dynamic file's name, or returns 0 (`getVersionFromFilename`).

@@ -16,9 +16,11 @@ use crate::failure::Failure;
 
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const HEADER: &str = "# paddock dev rewrites this file at every start. Change settings with --set.\n";
-const DEFAULTS: [(&str, &str); 8] = [
+const DEFAULTS: [(&str, &str); 9] = [
     ("clientPortAddress", "127.0.0.1"),
     ("admin.serverAddress", "127.0.0.1"),
+    // Tests expire sessions without credentials, also after their application has set ACLs.
+    ("paddock.admin.openControl", "true"),
     ("tickTime", "2000"),
     ("initLimit", "10"),
     ("syncLimit", "5"),

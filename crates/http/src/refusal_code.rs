@@ -7,8 +7,8 @@ pub enum RefusalCode {
     HttpsOnly,
     /// The `Host` header is not a known name of the server.
     UnknownHost,
-    /// Only a super user may make the request.
-    SuperUserOnly,
+    /// Only an administrator may make the request. The header keeps its released value, `super-user-only`.
+    AdministratorOnly,
     /// A query parameter is unknown or repeated.
     UnknownParameter,
 }
@@ -20,14 +20,14 @@ impl RefusalCode {
     /// Reads the header's value. Returns `None` for a code of a later release.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::HttpsOnly, Self::UnknownHost, Self::SuperUserOnly, Self::UnknownParameter].into_iter().find(|code| code.name() == name)
+        [Self::HttpsOnly, Self::UnknownHost, Self::AdministratorOnly, Self::UnknownParameter].into_iter().find(|code| code.name() == name)
     }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::HttpsOnly => "https-only",
             Self::UnknownHost => "unknown-host",
-            Self::SuperUserOnly => "super-user-only",
+            Self::AdministratorOnly => "super-user-only",
             Self::UnknownParameter => "unknown-parameter",
         }
     }

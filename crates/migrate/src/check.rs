@@ -3,7 +3,7 @@
 use paddock_config as config;
 use paddock_console::size;
 
-use super::admin_commands::admin_commands_warning;
+use super::admin_commands::admin_commands_warnings;
 use super::args::{Plan, Target};
 use super::finding::{Level, Report};
 use super::health;
@@ -111,11 +111,8 @@ fn judge_old_release(survey: &Survey, plan: &Plan, report: &mut Report) {
 pub(crate) fn judge_admin_commands(survey: &Survey, plan: &Plan, http: Option<&config::HttpSettings>, report: &mut Report) {
     let has_zookeeper = survey.members.iter().any(|member| member.status.is_some() && !is(member, Target::Paddock));
     let release = newest_release(survey, plan).filter(|release| release.is_310_or_newer()).or(Way::new(survey, plan, plan.target).release);
-    if plan.target == Target::Paddock
-        && has_zookeeper
-        && let Some(text) = admin_commands_warning(release, http)
-    {
-        report.add(Level::Caution, "acl", text);
+    if plan.target == Target::Paddock && has_zookeeper {
+        admin_commands_warnings(release, http).iter().for_each(|text| report.add(Level::Caution, "acl", text));
     }
 }
 

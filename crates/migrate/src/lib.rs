@@ -39,7 +39,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub use admin_commands::admin_commands_warning;
+pub use admin_commands::admin_commands_warnings;
 pub use args::{Action, EXAMPLES, Target};
 use args::{Common, Plan};
 pub use capacity::{compare_through, compare_with_running};

@@ -114,7 +114,7 @@ fn login_advice(address: &Address, code: Option<RefusalCode>) -> String {
         true => "'sasl BASE64', with USER:PASSWORD in Base64, or 'digest USER:PASSWORD' for a digest user",
         false => "'digest USER:PASSWORD'",
     };
-    let alternative = if code == Some(RefusalCode::SuperUserOnly) { "" } else { "as a user with all permissions on / or " };
+    let alternative = if code == Some(RefusalCode::AdministratorOnly) { "" } else { "as a user with all permissions on / or " };
     if is_set(AUTHORIZATION) {
         format!("Correct or unset {AUTHORIZATION}, which replaces all other credentials and has the form {form}")
     } else if has_password && !address.offers_password() {
@@ -125,7 +125,7 @@ fn login_advice(address: &Address, code: Option<RefusalCode>) -> String {
     } else {
         format!(
             "Authenticate with --tls-cert, PADDOCK_SASL_USER, PADDOCK_AUTH=digest:USER:PASSWORD or {AUTHORIZATION}={form}, \
-             {alternative}as a super user (superDigest)"
+             {alternative}as an administrator (paddock.admin.identities or superDigest)"
         )
     }
 }
@@ -175,7 +175,7 @@ mod tests {
             (400, "https-only", "reworded", "https://zk1:8080"),
             (403, "unknown-host", "reworded", "reworded"),
             (400, "unknown-parameter", json, "version is too old"),
-            (403, "super-user-only", json, "PASSWORD', as a super user"),
+            (403, "super-user-only", json, "PASSWORD', as an administrator"),
         ] {
             let advice = |code| explain(&address, AdminFailure::Response { status, code, body: body.as_bytes(), if_unknown: "no route" });
             assert!(advice(RefusalCode::parse(code)).contains(expected), "{code}");

@@ -111,6 +111,9 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
     let has_its_data = || check_nearby(&examined.config.storage).map_err(console::message).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
     let compares = tries_certificates && !arguments.no_comparison;
+    if let Some(note) = examined.config.http.administrator_note().filter(|_| is_usable && compares) {
+        console::message(format_args!("note: {note}"));
+    }
     if is_usable && (!compares || (passes_host_checks(&examined.config, arguments.strict_host) & passes_comparison(examined))) {
         ExitCode::SUCCESS
     } else {

@@ -1,6 +1,6 @@
 //! Serves the port for `paddock archive`. The port must offer only the change feed and snapshots, and only to configured identities.
 //!
-//! With this separate port, archiving does not require an exposed AdminServer, an ACL on `/`, or a password that permits changes.
+//! With this separate port, archiving does not require an exposed AdminServer, or a password that permits changes.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -13,14 +13,12 @@ use super::commands::has_role;
 use super::history::HistoryRoutes;
 use super::transfer::Transfers;
 use super::{Services, port};
-use crate::net::peers::HostCheck;
 use crate::server::error::StartError;
 
 struct ArchiveRoutes {
     services: Arc<Services>,
     history: HistoryRoutes,
     transfers: Transfers,
-    hosts: Option<HostCheck>,
 }
 
 /// Opens `paddock.archive.port` if it is set. The port shares the AdminServer's TLS settings, and stays closed if those cannot be loaded.
@@ -36,7 +34,7 @@ pub(super) fn open(services: &Services) -> Result<Option<(TcpListener, Options)>
     let listener = port::bind(host, number).map_err(|source| StartError::ArchivePort { address: format!("{host}:{number}"), source })?;
     let scheme = if http.force_https { "https" } else { "http" };
     tracing::info!(url = format!("{scheme}://{}", listener.local_addr()?), "serving the archiver");
-    if http.archive_reader.is_none() && auth.super_digest.is_none() {
+    if http.archive_reader.is_none() && auth.super_digest.is_none() && http.administrators.is_empty() {
         tracing::warn!("no archiver can authenticate on paddock.archive.port with a password: set paddock.archive.readerDigest");
     }
     let mut options = Options { probe_paths: &[], ..port::admin_options(services) };
@@ -47,8 +45,7 @@ pub(super) fn open(services: &Services) -> Result<Option<(TcpListener, Options)>
 pub(super) fn handler(services: &Arc<Services>) -> Arc<dyn Handler> {
     let history = HistoryRoutes::new(services);
     let transfers = Transfers::for_archiver(Arc::clone(services));
-    let hosts = services.settings.tls.client.verifies_connecting_host().then(HostCheck::for_clients);
-    let routes = Arc::new(ArchiveRoutes { services: Arc::clone(services), history, transfers, hosts });
+    let routes = Arc::new(ArchiveRoutes { services: Arc::clone(services), history, transfers });
     Arc::new(move |request: Request| -> Reply {
         let routes = Arc::clone(&routes);
         Box::pin(async move { routes.route(&request).await.unwrap_or_else(Error::response).with_header("Cache-Control", "no-store") })
@@ -57,7 +54,7 @@ pub(super) fn handler(services: &Arc<Services>) -> Arc<dyn Handler> {
 
 impl ArchiveRoutes {
     async fn route(&self, request: &Request) -> Result<Response, Error> {
-        check_client_host(&self.services, self.hosts.as_ref(), request).await?;
+        check_client_host(&self.services, request).await?;
         let identities = require_archiver(&self.services, request)?;
         if request.method != Method::Get || request.is_head {
             return Ok(Response::method_not_allowed("GET"));

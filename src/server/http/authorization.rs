@@ -1,4 +1,7 @@
-//! Authenticates HTTP requests and authorizes admin commands. The digest scheme accepts any password, so an identity alone proves nothing.
+//! Authenticates HTTP requests and authorizes admin commands.
+//!
+//! Only [`is_administrator`] gives access that bypasses ACLs, unless a key asks for ZooKeeper's rule. It must depend on nothing that a
+//! client can write: any client can take over an open `/`, and the digest scheme accepts any password.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,10 +14,8 @@ use super::commands::failure;
 use super::{Services, steps};
 use crate::config::{ClientAuth, Config};
 use crate::findings::{self, Code};
-use crate::net::peers::HostCheck;
-use crate::request::auth::{Verdict, user_name};
+use crate::request::auth::Verdict;
 use crate::tree::acl::{AclList, Identity, perms};
-use crate::tree::data_tree::DataTree;
 use crate::tree::scan::STEP_UNITS;
 
 /// The HTTP status and message of a rejected request. Where ZooKeeper has a message, the text is the same, because scripts match it.
@@ -28,47 +29,29 @@ const MISSING: Refusal = Refusal { status: 401, reason: "Auth info is missing fo
 const NOT_AUTHENTICATED: Refusal = Refusal { status: 401, reason: "Not authenticated" };
 const NOT_ENFORCED_SCHEME: Refusal = Refusal {
     status: 401,
-    reason: "Not authenticated with an enforced scheme, nor as a super user. HTTP has no Kerberos, so a server that requires it accepts \
-             only a super user (DigestAuthenticationProvider.superDigest)",
+    reason: "Not authenticated with an enforced scheme. HTTP has no Kerberos, so a server that requires it accepts only a super user, or \
+             an identity in paddock.admin.identities",
 };
 const NO_CERTIFICATE: Refusal = Refusal {
     status: 403,
-    reason: "Clients need a certificate on this server: present one from the clients' CA (admin.needClientAuth), authenticate as a \
-             super user, or set an ACL on /",
+    reason: "Clients need a certificate on this server: present one from the clients' CA (admin.needClientAuth), or authenticate as a \
+             super user or an identity in paddock.admin.identities",
 };
 const NOT_AUTHORIZED: Refusal = Refusal { status: 403, reason: "Not authorized" };
 const UNKNOWN_BASIC: Refusal = Refusal {
     status: 401,
     reason: "Not authenticated: no ACL names this user with this password. While / is open, send the header \"Authorization: ip\"",
 };
-const CONTROL_IS_CLOSED: Refusal = Refusal {
+const NOT_AN_ADMINISTRATOR: Refusal =
+    Refusal { status: 403, reason: "Not authorized: this request needs a super user, or an identity in paddock.admin.identities" };
+const TREE_IS_PROTECTED: Refusal = Refusal {
     status: 403,
-    reason: "Not authorized: with admin.restore.enabled=false this command needs a super user, or paddock.admin.openControl=true",
-};
-const CONTROL_IS_LOCAL: Refusal = Refusal {
-    status: 403,
-    reason: "Not authorized: while / is open, other hosts need a super user or an identity that the ACL of / names for this command, \
-             or paddock.admin.openControl=true",
-};
-const TRANSFER_IS_LOCAL: Refusal = Refusal {
-    status: 403,
-    reason: "Not authorized: / is open to everyone, but other znodes have ACLs, which this command would bypass. Connect over loopback, \
-             authenticate as a super user, or restrict the ACL of /. To allow the command for everyone, set its key in zoo.cfg: \
-             admin.snapshot.enabled=true or admin.restore.enabled=true",
-};
-const LOG_IS_CLOSED: Refusal = Refusal {
-    status: 403,
-    reason: "Not authorized: the transaction log may contain deleted secrets, so while / is open only a super user may read it",
+    reason: "Not authorized: some znodes have ACLs, so this command needs a super user, or an identity in paddock.admin.identities",
 };
 const NOT_THE_ARCHIVER: Refusal = Refusal {
     status: 403,
-    reason: "Not authorized: the archive port accepts only the user in paddock.archive.readerDigest, and super users",
-};
-const CLIENT_IS_NOT_NAMED: Refusal =
-    Refusal { status: 403, reason: "Not authorized: this command needs a super user, or an identity that the ACL of / names" };
-const CLIENT_IS_NOT_SUPER: Refusal = Refusal {
-    status: 403,
-    reason: "Not authorized: this request bypasses ACLs, so a client's certificate or SASL password must belong to a super user",
+    reason: "Not authorized: the archive port accepts only the user in paddock.archive.readerDigest, super users, and the identities in \
+             paddock.admin.identities",
 };
 const WRONG_HOST: Refusal = Refusal {
     status: 403,
@@ -77,7 +60,7 @@ const WRONG_HOST: Refusal = Refusal {
 
 impl Refusal {
     fn code(self) -> Option<RefusalCode> {
-        [LOG_IS_CLOSED, CLIENT_IS_NOT_SUPER].contains(&self).then_some(RefusalCode::SuperUserOnly)
+        [NOT_AN_ADMINISTRATOR, TREE_IS_PROTECTED].contains(&self).then_some(RefusalCode::AdministratorOnly)
     }
 
     /// The response of a refused AdminServer command.
@@ -109,9 +92,7 @@ pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<I
     let peer = request.peer.ip();
     let (scheme, verdict) = match scheme {
         "digest" => (scheme, rules.authenticate(Some(scheme), credentials, peer)),
-        "ip" => {
-            (scheme, client_address(services, request).map_or(Verdict::Refused, |address| rules.authenticate(Some(scheme), None, address)))
-        }
+        "ip" => (scheme, address_identity(services, request).map_or(Verdict::Refused, |identity| Verdict::Granted(vec![identity]))),
         "x509" => (scheme, Verdict::Granted(certificate_identities(services, request))),
         "sasl" => {
             let login = credentials.and_then(|encoded| String::from_utf8(STANDARD.decode(encoded).ok()?).ok()).unwrap_or_default();
@@ -136,34 +117,34 @@ pub(super) fn identities(services: &Services, request: &Request) -> Result<Vec<I
     }
 }
 
+/// Whether the identities of a request's `Authorization` header may bypass ACLs. An address counts only with the header value `ip`, which
+/// an attacker cannot embed in a URL.
+pub(super) fn is_administrator(services: &Services, identities: &[Identity]) -> bool {
+    let config = services.node.config.get();
+    let is_listed = |who: &Identity| config.http.administrators.iter().any(|entry| entry.matches(&who.scheme, &who.id));
+    identities.iter().any(|who| who.scheme == "super" || is_listed(who))
+}
+
 /// Restricts the callers that ZooKeeper's AdminServer would not admit: those with a SASL password, or with a certificate that only the
 /// client port trusts. Any client can take over an open `/`, so its ACL must not give them the data of other clients.
-pub(super) async fn limit_clients(
-    services: &Services,
-    hosts: Option<&HostCheck>,
-    request: &Request,
-    command: Option<&str>,
-) -> Result<(), Refusal> {
-    check_client_host(services, hosts, request).await?;
+pub(super) async fn limit_clients(services: &Services, request: &Request, command: Option<&str>) -> Result<(), Refusal> {
+    check_client_host(services, request).await?;
     let has_sasl_password = request.header("authorization").is_some_and(|header| header.starts_with("sasl "));
     let is_report = command.is_some_and(|command| super::router::REPORTS.contains(&command));
     if is_report || !(has_sasl_password || is_only_a_client(services, request)) {
         return Ok(());
     }
     let identities = identities(services, request)?;
-    let refusal = match command {
-        _ if is_super(&identities) => return Ok(()),
-        Some("expire_session" | "scrub" | "transfer_leader") if root_names(services, &identities) => return Ok(()),
-        Some("expire_session" | "scrub" | "transfer_leader") => CLIENT_IS_NOT_NAMED,
-        _ => CLIENT_IS_NOT_SUPER,
-    };
-    let who = &identities[0];
-    Err(refuse(services, request, &who.scheme, Some(services.context.settings.auth.public_name(who)), refusal))
+    let is_for_owners = matches!(command, Some("expire_session" | "scrub" | "transfer_leader"));
+    if is_administrator(services, &identities) || (is_for_owners && root_names(services, &identities)) {
+        return Ok(());
+    }
+    Err(refuse_user(services, request, &identities, NOT_AN_ADMINISTRATOR))
 }
 
 /// Applies the client port's host name verification to a certificate that only the client port trusts.
-pub(super) async fn check_client_host(services: &Services, hosts: Option<&HostCheck>, request: &Request) -> Result<(), Refusal> {
-    let Some(hosts) = hosts.filter(|_| is_only_a_client(services, request)) else { return Ok(()) };
+pub(super) async fn check_client_host(services: &Services, request: &Request) -> Result<(), Refusal> {
+    let Some(hosts) = services.client_hosts.as_ref().filter(|_| is_only_a_client(services, request)) else { return Ok(()) };
     hosts.verify(&request.certificates[0], request.peer.ip()).await.map_err(|_| refuse(services, request, "x509", None, WRONG_HOST))
 }
 
@@ -182,125 +163,118 @@ pub(super) fn certificate_identities(services: &Services, request: &Request) -> 
     }
 }
 
-/// Returns the caller's identities if they have all permissions on `/`. Accepting any single permission was ZooKeeper's CVE-2025-58457.
+/// Returns the identities of an administrator, or of a caller with all permissions on `/`.
 pub(super) async fn require_root(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
     let identities = identities(services, request)?;
-    let who = &identities[0];
-    if is_super(&identities) {
-        return Ok(identities);
-    }
-    // Apply `enforce.auth.schemes` here too, or an open root ACL would bypass it. Super users are exempt, because HTTP has no Kerberos.
-    let enforced = services.context.settings.enforced_schemes.as_ref();
-    if enforced.is_some_and(|schemes| !identities.iter().any(|who| schemes.contains(&who.scheme))) {
-        return Err(refuse(services, request, &who.scheme, None, NOT_ENFORCED_SCHEME));
-    }
-    let is_open = root_allows(services, &[]);
-    if is_open && lacks_certificate(services, request) {
-        return Err(refuse(services, request, &who.scheme, None, NO_CERTIFICATE));
-    }
-    // An attacker who can make another service fetch a URL (SSRF) can embed made-up Basic credentials in it. So with an open root ACL,
-    // accept Basic only for an identity that some ACL names. ZooKeeper does not accept Basic at all.
-    let may_be_a_url = is_basic(request) && certificate_identities(services, request).is_empty();
-    if is_open && may_be_a_url && !services.settings.http.open_control && !is_named_by_an_acl(services, who).await {
-        return Err(refuse(services, request, &who.scheme, Some(user_name(who)), UNKNOWN_BASIC));
-    }
-    if root_allows(services, &identities) {
-        return Ok(identities);
-    }
-    if services.context.settings.auth.failed_super_user(&identities).is_some() {
-        // `identities` has already audited this failure.
-        return Err(NOT_AUTHORIZED);
-    }
-    Err(refuse(services, request, &who.scheme, Some(user_name(who)), NOT_AUTHORIZED))
-}
-
-/// Authorizes the `command` `snapshot` or `restore`. ZooKeeper before 3.9 has neither, so its users may protect znodes and leave `/` open.
-/// Such a tree is not handed to other hosts unless the operator has set the command's key.
-pub(super) async fn require_transfer(services: &Services, request: &Request, command: &str) -> Result<Vec<Identity>, Refusal> {
-    let identities = require_root(services, request).await?;
-    // Check only that the setting is present. If it is false, the command's handler rejects the request.
-    let has_key = services.settings.http.written.properties.contains_key(&format!("admin.{command}.enabled"));
-    if has_key || is_local(request) || is_super(&identities) || services.context.settings.skip_acl {
-        return Ok(identities);
-    }
-    let tree = services.node.shared.tree.read();
-    let refusal = match root_acl_in(services, &tree) {
-        Some(acl) if !acl.is_restrictive() && tree.has_protected_znodes() => TRANSFER_IS_LOCAL,
-        Some(acl) if allows_all(&acl, &identities) => return Ok(identities),
-        // The ACL or the tree has been replaced since the first check.
-        _ => NOT_AUTHORIZED,
-    };
-    drop(tree);
-    if refusal == TRANSFER_IS_LOCAL {
-        // A job that ignores the HTTP status saves the refusal as its backup, so the operator must learn of it here.
-        let text = format!(
-            "refused the AdminServer command {command} from {}, because / is open and other znodes have ACLs. If this is your backup job, \
-             set an ACL on / that names its user, or allow the command for everyone with admin.{command}.enabled=true",
-            request.peer.ip()
-        );
-        findings::count(Code::SnapshotRefused, &text);
-    }
-    let who = &identities[0];
-    Err(refuse(services, request, &who.scheme, Some(user_name(who)), refusal))
-}
-
-/// Whether any client could reach protected znodes with `snapshot` or `restore`, by first giving itself the ACL of `/`.
-pub(super) fn exposes_protected_znodes(services: &Services) -> bool {
-    let rules = &services.context.settings;
-    let admits_only_super = rules.enforced_schemes.as_ref().is_some_and(|schemes| schemes.iter().all(|scheme| scheme == "sasl"));
-    if rules.skip_acl || admits_only_super {
-        return false;
-    }
-    let tree = services.node.shared.tree.read();
-    tree.has_protected_znodes() && root_acl_in(services, &tree).is_some_and(|acl| acl.allows(perms::ADMIN, &[]))
-}
-
-/// Authorizes the commands that control the server, such as closing sessions, and returns the caller's identities.
-pub(super) async fn require_control(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
-    let identities = require_root(services, request).await?;
-    let http = &services.settings.http;
-    if http.open_control || is_super(&identities) {
-        return Ok(identities);
-    }
-    let who = &identities[0];
-    // Any client may have added itself to the root ACL while it was open, so that ACL alone must not give control over other clients. The
-    // exception is when `restore` is enabled: the same caller can then end all sessions anyway, as in ZooKeeper.
-    if !http.restore_enabled {
-        return Err(refuse(services, request, &who.scheme, Some(user_name(who)), CONTROL_IS_CLOSED));
-    }
-    if root_allows(services, &[]) && !is_local(request) && !root_names(services, &identities) {
-        return Err(refuse(services, request, &who.scheme, Some(user_name(who)), CONTROL_IS_LOCAL));
+    if !is_administrator(services, &identities) {
+        check_root(services, request, &identities).await?;
     }
     Ok(identities)
 }
 
-/// Authorizes reading the txn log. Znode ACLs cannot be applied to logged values, so an open root ACL admits only super users.
-pub(super) async fn require_log_reader(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
-    if !root_allows(services, &[]) {
-        return require_root(services, request).await;
-    }
-    let identities = identities(services, request)?;
-    if is_super(&identities) {
-        return Ok(identities);
-    }
-    let who = &identities[0];
-    Err(refuse(services, request, &who.scheme, Some(services.context.settings.auth.public_name(who)), LOG_IS_CLOSED))
+/// ZooKeeper's rule: the caller needs all permissions on `/`. Accepting any single permission was its CVE-2025-58457.
+async fn check_root(services: &Services, request: &Request, identities: &[Identity]) -> Result<(), Refusal> {
+    let is_open = root_allows(services, &[]);
+    // An attacker who can make another service fetch a URL (SSRF) can embed made-up Basic credentials in it. So with an open root ACL,
+    // accept Basic only for an identity that some ACL names. ZooKeeper does not accept Basic at all.
+    let may_be_a_url = is_basic(request) && certificate_identities(services, request).is_empty();
+    let refusal = if !has_enforced_scheme(services, identities) {
+        NOT_ENFORCED_SCHEME
+    } else if is_open && lacks_certificate(services, request) {
+        NO_CERTIFICATE
+    } else if is_open && may_be_a_url && !services.settings.http.open_control && !is_named_by_an_acl(services, &identities[0]).await {
+        UNKNOWN_BASIC
+    } else if !root_allows(services, identities) {
+        NOT_AUTHORIZED
+    } else {
+        return Ok(());
+    };
+    Err(refuse_user(services, request, identities, refusal))
 }
 
-/// Authorizes the configured archive reader and super users. The root ACL is ignored, because any client may have written it.
+/// Whether the identities satisfy `enforce.auth.schemes` and mandatory SASL.
+pub(super) fn has_enforced_scheme(services: &Services, identities: &[Identity]) -> bool {
+    let enforced = services.context.settings.enforced_schemes.as_ref();
+    enforced.is_none_or(|schemes| identities.iter().any(|who| schemes.contains(&who.scheme)))
+}
+
+/// Whether an ACL restricts any znode.
+fn is_tree_protected(services: &Services) -> bool {
+    !services.context.settings.skip_acl && services.node.shared.tree.read().has_protected_znodes()
+}
+
+/// Authorizes the `command` `snapshot` or `restore`.
+pub(super) async fn require_transfer(services: &Services, request: &Request, command: &str) -> Result<Vec<Identity>, Refusal> {
+    let identities = identities(services, request)?;
+    check_protected_znodes(services, request.peer.ip(), &identities, command)?;
+    if !is_administrator(services, &identities) {
+        check_root(services, request, &identities).await?;
+    }
+    Ok(identities)
+}
+
+/// Refuses the `command` `snapshot` or `restore` if it would bypass an ACL for this caller. A znode can become protected during a transfer,
+/// so the commands repeat this check after writing the snapshot, and after receiving the upload.
+pub(super) fn check_protected_znodes(services: &Services, peer: IpAddr, identities: &[Identity], command: &str) -> Result<(), Refusal> {
+    // If the command's key is written as false, the command's handler rejects the request.
+    if is_administrator(services, identities) || services.settings.http.follows_zookeeper(command) || !is_tree_protected(services) {
+        return Ok(());
+    }
+    if root_allows(services, identities) {
+        // ZooKeeper would accept this job. If the job ignores the HTTP status, it now saves the refusal as its backup.
+        let text = format!(
+            "refused the AdminServer command {command} from {peer}, because some znodes have ACLs. If this is your backup job, add its \
+             identity to paddock.admin.identities, and reload the configuration"
+        );
+        findings::count(Code::SnapshotRefused, &text);
+    }
+    audit_refusal(services, peer, identities, TREE_IS_PROTECTED);
+    Err(TREE_IS_PROTECTED)
+}
+
+/// Whether any client could pass ZooKeeper's rule while some znodes are protected, by first giving itself the ACL of `/`.
+pub(super) fn exposes_protected_znodes(services: &Services) -> bool {
+    let enforced = services.context.settings.enforced_schemes.as_ref();
+    let admits_only_administrators = enforced.is_some_and(|schemes| schemes.iter().all(|scheme| scheme == "sasl"));
+    !admits_only_administrators && is_tree_protected(services) && root_acl(services).is_some_and(|acl| acl.allows(perms::ADMIN, &[]))
+}
+
+/// Authorizes the commands that control the server, such as closing sessions, and returns the caller's identities.
+pub(super) async fn require_control(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let identities = identities(services, request)?;
+    if is_administrator(services, &identities) {
+        return Ok(identities);
+    }
+    let http = &services.settings.http;
+    if !http.open_control && is_tree_protected(services) {
+        return Err(refuse_user(services, request, &identities, TREE_IS_PROTECTED));
+    }
+    check_root(services, request, &identities).await?;
+    // ZooKeeper offers most of these commands only through JMX. While `restore` is enabled, this caller can end all sessions anyway.
+    if http.open_control || (http.restore_enabled && (is_local(request) || root_names(services, &identities))) {
+        return Ok(identities);
+    }
+    Err(refuse_user(services, request, &identities, NOT_AN_ADMINISTRATOR))
+}
+
+/// Authorizes reading the txn log, which has the values of protected znodes even after their deletion.
+pub(super) fn require_administrator(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
+    let identities = identities(services, request)?;
+    if is_administrator(services, &identities) {
+        return Ok(identities);
+    }
+    Err(refuse_user(services, request, &identities, NOT_AN_ADMINISTRATOR))
+}
+
+/// Authorizes the configured archive reader and administrators.
 pub(super) fn require_archiver(services: &Services, request: &Request) -> Result<Vec<Identity>, Refusal> {
     let identities = identities(services, request)?;
     let reader = services.settings.http.archive_reader.as_ref();
-    if is_super(&identities) || identities.iter().any(|who| who.scheme == "digest" && reader.is_some_and(|reader| reader.0 == who.id)) {
+    let is_reader = identities.iter().any(|who| who.scheme == "digest" && reader.is_some_and(|reader| reader.0 == who.id));
+    if is_reader || is_administrator(services, &identities) {
         return Ok(identities);
     }
-    let who = &identities[0];
-    Err(refuse(services, request, &who.scheme, Some(services.context.settings.auth.public_name(who)), NOT_THE_ARCHIVER))
-}
-
-/// Whether `identities` may read the txn log over HTTP. The web page uses the result to show which features are available.
-pub(super) fn may_read_log(services: &Services, identities: &[Identity]) -> bool {
-    is_super(identities) || (!root_allows(services, &[]) && root_allows(services, identities))
+    Err(refuse_user(services, request, &identities, NOT_THE_ARCHIVER))
 }
 
 /// Adds `WWW-Authenticate` to a 401 response of the API. On the web page, the header would make the browser prompt and cache the password.
@@ -309,24 +283,21 @@ pub(super) fn challenged(response: Response, path: &str) -> Response {
     if is_due { response.with_header("WWW-Authenticate", r#"Basic realm="Paddock", charset="UTF-8""#) } else { response }
 }
 
-fn is_super(identities: &[Identity]) -> bool {
-    identities.iter().any(|who| who.scheme == "super")
-}
-
 fn is_basic(request: &Request) -> bool {
     request.header("authorization").and_then(|header| header.split(' ').next()).is_some_and(|scheme| scheme.eq_ignore_ascii_case("basic"))
 }
 
+fn is_proxied(request: &Request) -> bool {
+    PROXY_HEADERS.iter().any(|name| request.header(name).is_some())
+}
+
 /// Whether the request came over loopback and was not forwarded by a local proxy.
 pub(super) fn is_local(request: &Request) -> bool {
-    request.is_loopback && PROXY_HEADERS.iter().all(|name| request.header(name).is_none())
+    request.is_loopback && !is_proxied(request)
 }
 
 fn root_acl(services: &Services) -> Option<Arc<AclList>> {
-    root_acl_in(services, &services.node.shared.tree.read())
-}
-
-fn root_acl_in(services: &Services, tree: &DataTree) -> Option<Arc<AclList>> {
+    let tree = services.node.shared.tree.read();
     // While the tree is being replaced, it is an empty placeholder whose open root ACL must not authorize anyone.
     let is_placeholder = tree.last_zxid().0 == 0 && !super::commands::has_role(services);
     tree.get("/").filter(|_| !is_placeholder).map(|root| Arc::clone(root.acl()))
@@ -370,15 +341,15 @@ pub(super) async fn is_named_by_an_acl(services: &Services, identity: &Identity)
 /// Whether the client ports would require a certificate from this sender, and the request has no trusted certificate.
 fn lacks_certificate(services: &Services, request: &Request) -> bool {
     let Config { network, tls, .. } = &*services.with_current_ports();
-    let has_plain_port = network.has_client_port && reaches(request.is_loopback, network.client_port_address.as_deref());
+    let has_plain_port = network.has_client_port && reaches(is_local(request), network.client_port_address.as_deref());
     let is_needed = !has_plain_port && tls.secure_client_port.is_some() && tls.client.client_auth == ClientAuth::Need;
     is_needed && certificate_identities(services, request).is_empty()
 }
 
-/// Whether a caller can connect to a port that listens on `host`. `is_loopback` says whether its request came over loopback.
-pub(super) fn reaches(is_loopback: bool, host: Option<&str>) -> bool {
-    let is_local = |host: &str| host.parse().map_or(host.eq_ignore_ascii_case("localhost"), |address: IpAddr| address.is_loopback());
-    is_loopback || !host.is_some_and(is_local)
+/// Whether a caller can connect to a port that listens on `host`.
+pub(super) fn reaches(is_local_caller: bool, host: Option<&str>) -> bool {
+    let is_loopback = |host: &str| host.parse().map_or(host.eq_ignore_ascii_case("localhost"), |address: IpAddr| address.is_loopback());
+    is_local_caller || !host.is_some_and(is_loopback)
 }
 
 fn refuse(services: &Services, request: &Request, scheme: &str, user: Option<&str>, refusal: Refusal) -> Refusal {
@@ -386,12 +357,29 @@ fn refuse(services: &Services, request: &Request, scheme: &str, user: Option<&st
     refusal
 }
 
-/// The client's IP address. Clients can forge `X-Forwarded-For` (CVE-2024-51504), so the header is used only behind a trusted proxy, and
-/// only its last entry, which that proxy added.
-fn client_address(services: &Services, request: &Request) -> Option<IpAddr> {
+fn refuse_user(services: &Services, request: &Request, identities: &[Identity], refusal: Refusal) -> Refusal {
+    audit_refusal(services, request.peer.ip(), identities, refusal);
+    refusal
+}
+
+fn audit_refusal(services: &Services, peer: IpAddr, identities: &[Identity], refusal: Refusal) {
+    let rules = &services.context.settings.auth;
+    let who = &identities[0];
+    // `identities` has already audited a wrong password of the super user.
+    if rules.failed_super_user(identities).is_none() {
+        services.node.audit.login_failed(peer, None, &who.scheme, Some(rules.public_name(who)), refusal.reason);
+    }
+}
+
+/// The caller's `ip` identity, or `world:anyone` behind a proxy, whose address does not identify its users. `None` for a malformed address.
+///
+/// Clients can forge `X-Forwarded-For` (CVE-2024-51504), so the header is used only behind a trusted proxy, and only its last entry, which
+/// that proxy added.
+pub(super) fn address_identity(services: &Services, request: &Request) -> Option<Identity> {
     match request.header("x-forwarded-for").filter(|_| services.settings.http.trusts_forwarded_for) {
-        Some(list) => list.rsplit(',').next()?.trim().parse().ok(),
-        None => Some(request.peer.ip()),
+        Some(list) => Some(Identity::of_address(list.rsplit(',').next()?.trim().parse::<IpAddr>().ok()?.to_canonical())),
+        None if is_proxied(request) => Some(Identity::new("world", "anyone")),
+        None => Some(Identity::of_address(request.peer.ip())),
     }
 }
 
@@ -401,7 +389,7 @@ mod tests {
     use crate::tree::acl::AclEntry;
 
     #[test]
-    fn an_administrator_needs_every_permission() {
+    fn the_root_acl_must_grant_every_permission() {
         let who = [Identity::new("digest", "u:h")];
         for missing in [0, perms::READ, perms::WRITE, perms::CREATE, perms::DELETE, perms::ADMIN] {
             let acl = AclList::new(vec![AclEntry { perms: perms::ALL & !missing, who: who[0].clone() }]);
@@ -410,9 +398,9 @@ mod tests {
     }
 
     #[test]
-    fn only_refusals_that_no_acl_can_lift_have_the_super_user_code() {
+    fn only_refusals_that_no_acl_can_lift_have_the_administrator_code() {
         let code = |refusal| paddock_web::Error::from(refusal).refusal_code();
-        assert_eq!([LOG_IS_CLOSED, CLIENT_IS_NOT_SUPER].map(code), [Some(RefusalCode::SuperUserOnly); 2]);
-        assert_eq!([CLIENT_IS_NOT_NAMED, NOT_AUTHORIZED].map(code), [None; 2]);
+        assert_eq!([NOT_AN_ADMINISTRATOR, TREE_IS_PROTECTED].map(code), [Some(RefusalCode::AdministratorOnly); 2]);
+        assert_eq!([NO_CERTIFICATE, NOT_AUTHORIZED].map(code), [None; 2]);
     }
 }

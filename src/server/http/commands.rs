@@ -11,9 +11,10 @@ use tokio::sync::Semaphore;
 use super::json::{Fields, Json, fields};
 use super::scrape_cache::ScrapeCache;
 use super::transfer::Transfers;
-use super::{Services, ensemble_reports, reports};
+use super::web::{HttpCaller, report_reader};
+use super::{Services, authorization, ensemble_reports, reports};
 use crate::admin::{ServerView, Word, lock_large_list, recognise};
-use Action::{Change, Report, Slow};
+use Action::{Change, Paths, Report, Slow};
 
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 /// Commands that also work while the server is not serving, for example during an election.
@@ -27,6 +28,8 @@ enum Action {
     Report(fn(&Services) -> Fields),
     /// A command that reads the disk or lists all sessions, connections or watches. Throttled to prevent denial of service (CVE-2017-5637).
     Slow(fn(&Services) -> Fields),
+    /// A slow command that lists znode paths, which depend on the caller's permissions.
+    Paths(fn(&Services, &HttpCaller) -> Fields),
     /// Changes statistics or the trace mask. As in ZooKeeper, a `GET` request is enough.
     Change(fn(&Services, &Request) -> Fields),
     Monitor,
@@ -40,7 +43,7 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["connection_stat_reset", "crst"], Change(reports::reset_connection_stats)),
     (&["connections", "cons"], Slow(reports::connections)),
     (&["dirs"], Slow(reports::dirs)),
-    (&["dump"], Slow(reports::dump)),
+    (&["dump"], Paths(reports::dump)),
     (&["environment", "env", "envi"], Slow(reports::environment)),
     (&["get_trace_mask", "gtmk"], Report(reports::trace_mask)),
     (&["hash"], Slow(reports::hash)),
@@ -61,8 +64,8 @@ const COMMANDS: &[(&[&str], Action)] = &[
     (&["system_properties", "sysp"], Slow(reports::system_properties)),
     (&["voting_view"], Report(ensemble_reports::voting_view)),
     (&["watch_summary", "wchs"], Slow(reports::watch_summary)),
-    (&["watches", "wchc"], Slow(reports::watches)),
-    (&["watches_by_path", "wchp"], Slow(reports::watches_by_path)),
+    (&["watches", "wchc"], Paths(reports::watches)),
+    (&["watches_by_path", "wchp"], Paths(reports::watches_by_path)),
     (&["zabstate"], Report(ensemble_reports::zab_state)),
 ];
 
@@ -134,7 +137,7 @@ impl Commands {
             return failure(200, name, &format!("Unknown command: {name}"));
         };
         let (allowed, is_allowed) = match action {
-            Report(_) | Slow(_) | Action::Monitor => ("GET, HEAD", request.method == Method::Get),
+            Report(_) | Slow(_) | Paths(_) | Action::Monitor => ("GET, HEAD", request.method == Method::Get),
             Change(_) | Action::Snapshot => ("GET", request.method == Method::Get && !request.is_head),
             Action::Restore => ("POST", request.method == Method::Post),
         };
@@ -153,6 +156,11 @@ impl Commands {
             Report(report) => answer(names[0], report(services)),
             Action::Monitor => self.monitor().await,
             Slow(report) => self.slow(names, report).await,
+            Paths(report) => {
+                // ZooKeeper ignores the `Authorization` header here, so a missing or invalid header only makes the caller anonymous.
+                let caller = report_reader(services, &request, authorization::identities(services, &request).unwrap_or_default()).await;
+                self.slow(names, move |services| report(services, &caller)).await
+            }
             _ if request.may_be_cross_site() => {
                 failure(403, name, &format!("refused a possible cross-site request; in a browser, follow the link at {base}/"))
             }
@@ -172,7 +180,7 @@ impl Commands {
         Response::new(200, "application/json", self.monitor.get(make).await)
     }
 
-    async fn slow(&self, names: &[&'static str], report: fn(&Services) -> Fields) -> Response {
+    async fn slow(&self, names: &[&'static str], report: impl FnOnce(&Services) -> Fields + Send + 'static) -> Response {
         let name = names[0];
         let word = names.iter().find_map(|name| recognise(name.as_bytes().try_into().ok()?));
         let turn = Arc::clone(&self.slow_turns[word.map_or(0, Word::queue_index)]).acquire_owned().await;

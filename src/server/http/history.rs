@@ -150,7 +150,7 @@ impl HistoryRoutes {
             let message = "history over HTTP is off; set admin.changes.enabled=true, or run the command on a member's host, with --config";
             return Err(Error::new(403, "DISABLED", message));
         }
-        let identities = authorization::require_log_reader(&self.services, request).await?;
+        let identities = authorization::require_administrator(&self.services, request)?;
         // The web page sends the znode path as a query parameter, because browsers remove `.` and `..` segments from a URL path.
         let path = request.query("path").filter(|_| request.path == "/page/history").unwrap_or(path).to_owned();
         if route == "changes" {

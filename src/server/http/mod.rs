@@ -38,6 +38,7 @@ use super::operator::view::NodeView;
 use super::ports::certificates::Certificates;
 use crate::config::Config;
 use crate::net::Context;
+use crate::net::peers::HostCheck;
 use crate::storage::ForbidFileCalls;
 
 /// The parts of the server that handlers use.
@@ -53,6 +54,8 @@ pub(super) struct Services {
     data_dir_id: Option<(u64, u64)>,
     snapshots: Snapshots,
     certificates: Arc<Certificates>,
+    /// Checks that a client certificate matches the client's host. `None` unless `ssl.clientHostnameVerification` is on.
+    client_hosts: Option<HostCheck>,
     reloader: Arc<Reloader>,
     exporter: metrics::Exporter,
     /// Serializes control commands such as `reload`, so that reloads stuck on a slow disk cannot occupy the whole blocking thread pool.
@@ -79,6 +82,7 @@ pub(super) fn start(snapshots: &Snapshots, reloader: &Arc<Reloader>, settings: &
         data_dir_id: crate::admin::identity::directory_id(&settings.storage.data_dir),
         snapshots: snapshots.clone(),
         certificates: Arc::clone(certificates),
+        client_hosts: settings.tls.client.verifies_connecting_host().then(HostCheck::for_clients),
         reloader: Arc::clone(reloader),
         clients: Handle::current(),
         exporter: metrics::Exporter::default(),

@@ -88,24 +88,21 @@ pub(super) fn open_admin(
         Some(_) => tracing::info!(url, "{started}"),
         None => tracing::info!(url, "{started} (loopback only; for other hosts set admin.serverAddress)"),
     }
-    if http.changes_enabled && !listener.local_addr()?.ip().is_loopback() && (http.snapshot_enabled || http.restore_enabled) {
-        tracing::warn!(
-            "unless an ACL restricts /, anyone who can reach the AdminServer can download or replace all data. An archiver needs \
-             neither admin.serverAddress nor admin.changes.enabled: set paddock.archive.port instead"
-        );
-    }
     Ok(Some((listener, admin_options(services))))
 }
 
-/// Keeps the finding `open-root-acl` up to date for the AdminServer that listens on `address`.
+/// Keeps the finding `open-root-acl` up to date for the AdminServer that listens on `address`. Only ZooKeeper's rule depends on `/`.
 pub(super) async fn report_exposure(services: Arc<Services>, address: SocketAddr) {
     let http = &services.settings.http;
-    if address.ip().to_canonical().is_loopback() || !(http.snapshot_enabled || http.restore_enabled) {
+    let commands = [("snapshot", http.snapshot_enabled), ("restore", http.restore_enabled)];
+    let exposed = commands.into_iter().filter(|&(command, is_enabled)| is_enabled && http.follows_zookeeper(command));
+    let lines = Vec::from_iter(exposed.map(|(command, _)| format!("admin.{command}.enabled=true"))).join(" and ");
+    if address.ip().to_canonical().is_loopback() || lines.is_empty() {
         return;
     }
     let text = format!(
-        "some znodes have ACLs, but any client can change the ACL of /, and then download or replace all data through the AdminServer \
-         on {address}. Restrict the ACL of /, or set admin.snapshot.enabled=false and admin.restore.enabled=false"
+        "some znodes have ACLs, but with {lines}, any client can change the ACL of /, and then bypass all ACLs through the AdminServer \
+         on {address}. Replace that setting with paddock.admin.identities, or restrict the ACL of /"
     );
     loop {
         let services = Arc::clone(&services);

@@ -6,6 +6,7 @@ use paddock_http::Request;
 
 use super::Services;
 use super::json::{Fields, Json, fields};
+use super::web::{HttpCaller, VisiblePaths};
 use crate::admin::view::{ConnectionView, GlobalSessionsView, Mode};
 use crate::admin::{ServerView, monitor_values};
 use crate::ids::SessionId;
@@ -101,27 +102,38 @@ fn session_ids(sessions: &[SessionId]) -> Json {
     Json::array(sessions.iter().map(|session| session.0))
 }
 
-fn paths_by_session(groups: Vec<(SessionId, Vec<String>)>) -> Json {
+/// Keeps a session even if none of its paths is visible.
+fn paths_by_session(
+    mut groups: Vec<(SessionId, Vec<String>)>,
+    caller: &HttpCaller,
+    is_visible: fn(&mut VisiblePaths, &str) -> bool,
+) -> Json {
+    let mut visible = VisiblePaths::new(caller);
+    for (_, paths) in &mut groups {
+        paths.retain(|path| is_visible(&mut visible, path));
+    }
     Json::object(groups.into_iter().map(|(session, paths)| (session.0, Json::array(paths))))
 }
 
-pub(super) fn dump(Services { view, .. }: &Services) -> Fields {
+pub(super) fn dump(Services { view, .. }: &Services, caller: &HttpCaller) -> Fields {
     let buckets = match view.sessions().global {
         GlobalSessionsView::ByExpiry(buckets) => buckets,
         GlobalSessionsView::ById(_) => Vec::new(),
     };
     fields! {
         "expiry_time_to_session_ids": Json::object(buckets.iter().map(|bucket| (bucket.expires_epoch_ms, session_ids(&bucket.members)))),
-        "session_id_to_ephemeral_paths": paths_by_session(view.ephemerals()),
+        "session_id_to_ephemeral_paths": paths_by_session(view.ephemerals(), caller, VisiblePaths::has_znode),
     }
 }
 
-pub(super) fn watches(services: &Services) -> Fields {
-    fields! { "session_id_to_watched_paths": paths_by_session(services.view.watches_by_session()) }
+pub(super) fn watches(services: &Services, caller: &HttpCaller) -> Fields {
+    fields! { "session_id_to_watched_paths": paths_by_session(services.view.watches_by_session(), caller, VisiblePaths::has_path) }
 }
 
-pub(super) fn watches_by_path(services: &Services) -> Fields {
-    let paths = services.view.watches_by_path().into_iter().map(|(path, sessions)| (path, session_ids(&sessions)));
+pub(super) fn watches_by_path(services: &Services, caller: &HttpCaller) -> Fields {
+    let watched = services.view.watches_by_path();
+    let mut visible = VisiblePaths::new(caller);
+    let paths = watched.into_iter().filter(|(path, _)| visible.has_path(path)).map(|(path, sessions)| (path, session_ids(&sessions)));
     fields! { "path_to_session_ids": Json::Object(paths.collect()) }
 }
 

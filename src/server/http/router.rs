@@ -32,7 +32,7 @@ impl Router {
 
     pub(super) async fn route(&self, request: Request) -> Response {
         let name = name_in(&self.services, &request.path);
-        if let Err(refusal) = super::authorization::limit_clients(&self.services, self.web.hosts.as_ref(), &request, name).await {
+        if let Err(refusal) = super::authorization::limit_clients(&self.services, &request, name).await {
             return name.map_or_else(|| paddock_web::Error::from(refusal).response(), |name| refusal.response(name));
         }
         match request.path.as_str() {

@@ -7,6 +7,7 @@ use paddock_http::Request;
 use paddock_web::Error;
 use serde_json::{Value, json};
 
+use super::web::{HttpCaller, VisiblePaths, report_reader};
 use super::{Services, authorization, members, steps};
 use crate::admin::sessions::{Filter, SessionReport};
 use crate::ids::SessionId;
@@ -21,10 +22,17 @@ fn has_quorum(services: &Services) -> bool {
     services.node.ensemble.as_ref().is_none_or(|ensemble| ensemble.status().serving.is_some())
 }
 
-/// The `sessions` command. Like `dump`, it lists ephemeral paths regardless of their ACLs. It reveals nothing about other znodes.
+/// The `sessions` command. It counts all ephemeral znodes, but lists only the paths that the caller may see.
 pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Result<Value, Error> {
-    authorization::require_root(services, request).await?;
+    let caller = report_reader(services, request, authorization::require_root(services, request).await?).await;
     let mut filter = Filter::parse(request.query_pairs()).map_err(|reason| Error::new(400, "BAD_REQUEST", reason))?;
+    if let Some(path) = filter.path.clone() {
+        // The owners of a hidden path would reveal that the path exists.
+        let caller = caller.clone();
+        if !steps::once(move || VisiblePaths::new(&caller).has_path(&path)).await {
+            return Err(Error::new(403, "NOAUTH", "Not authorized: you may not list a znode above this path"));
+        }
+    }
     let node = Arc::clone(&services.node);
     let step = move |report: &mut SessionReport, _| {
         let batch: Vec<_> = node.view_sessions(|global, _| global.iter_after(filter.after).take(STEP_UNITS / 8).collect());
@@ -38,7 +46,8 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
         }
         Ok((!batch.is_empty() && report.next.is_none()).then_some(0))
     };
-    let mut report = steps::repeat(SessionReport::default(), Box::new(step)).await?;
+    let report = steps::repeat(SessionReport::default(), Box::new(step)).await?;
+    let mut report = steps::once(move || without_hidden_paths(report, &caller)).await;
     let ids = Vec::from_iter(report.sessions.iter().map(|row| row.id.clone()));
     for (server, answer) in members::ask_all(services, json!({"ask": "sessions", "ids": ids})).await {
         let Ok(addresses) = answer else {
@@ -54,6 +63,18 @@ pub(super) async fn report(services: &Arc<Services>, request: &Request) -> Resul
     }
     report.notes.extend((!has_quorum(services)).then(|| "this server has no quorum, so the list may be stale".to_owned()));
     Ok(json!(report))
+}
+
+fn without_hidden_paths(mut report: SessionReport, caller: &HttpCaller) -> SessionReport {
+    let mut visible = VisiblePaths::new(caller);
+    let mut has_protected_paths = false;
+    for row in &mut report.sessions {
+        has_protected_paths |= row.ephemerals.iter().any(|znode| !visible.has_path(&znode.path));
+        row.ephemerals.retain(|znode| visible.has_znode(&znode.path));
+    }
+    let note = "omitted the paths below znodes that you may not list; an administrator, or --config on a server's host, shows them";
+    report.notes.extend(has_protected_paths.then(|| note.to_owned()));
+    report
 }
 
 /// Starts to expire a session if this server has the client's connection or is the leader, and returns whether it did. Only the leader

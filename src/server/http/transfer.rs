@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::Services;
-use super::authorization::require_transfer;
+use super::authorization::{check_protected_znodes, require_transfer};
 use super::commands::{NOT_SERVING, answer, failure, name_in, respond};
 use super::ensemble_reports::current_leader;
 use super::json::{Fields, fields};
@@ -29,6 +29,8 @@ const UPLOAD_DISK_DIVISOR: u64 = 4;
 struct RateLimitedCommand {
     name: &'static str,
     is_enabled: bool,
+    /// Whether the caller was authorized regardless of the ACLs in the tree.
+    is_for_archiver: bool,
     interval: Duration,
     /// When the rate-limited command (`snapshot` or `restore`) last succeeded. Locked while the command runs.
     last: Arc<Mutex<Option<Instant>>>,
@@ -37,6 +39,7 @@ struct RateLimitedCommand {
 /// Permission from the rate limiter to run one `snapshot` or `restore` command.
 struct Permit {
     name: &'static str,
+    is_for_archiver: bool,
     last: OwnedMutexGuard<Option<Instant>>,
     address: std::net::IpAddr,
     identities: Vec<Identity>,
@@ -60,7 +63,9 @@ impl RateLimitedCommand {
         let last = Arc::clone(&self.last).try_lock_owned().ok();
         let wait = last.as_ref().and_then(|last| self.interval.checked_sub((**last)?.elapsed()));
         match last {
-            Some(last) if wait.is_none() => Ok(Permit { name, last, address: request.peer.ip(), identities }),
+            Some(last) if wait.is_none() => {
+                Ok(Permit { name, is_for_archiver: self.is_for_archiver, last, address: request.peer.ip(), identities })
+            }
             _ => {
                 limited_count.inc();
                 let seconds = wait.unwrap_or_default().as_secs() + 1;
@@ -71,6 +76,14 @@ impl RateLimitedCommand {
 }
 
 impl Permit {
+    /// The refusal, if a znode has become protected since the command was authorized.
+    fn late_refusal(&self, services: &Services) -> Option<Response> {
+        if self.is_for_archiver {
+            return None;
+        }
+        check_protected_znodes(services, self.address, &self.identities, self.name).err().map(|refusal| refusal.response(self.name))
+    }
+
     /// Audits the command. Only a success counts for the rate limit, so an operator who sent the wrong file can retry at once.
     fn end(mut self, services: &Services, response: Response) -> Response {
         let is_success = response.status == 200;
@@ -91,7 +104,8 @@ pub(super) struct Transfers {
 impl Transfers {
     pub(super) fn new(services: Arc<Services>) -> Self {
         let http = &services.settings.http;
-        let limited = |name, is_enabled, interval| RateLimitedCommand { name, is_enabled, interval, last: Arc::default() };
+        let limited =
+            |name, is_enabled, interval| RateLimitedCommand { name, is_enabled, is_for_archiver: false, interval, last: Arc::default() };
         Self {
             // ZooKeeper reads the rate limit interval as microseconds for snapshots. So does Paddock, as backup scripts rely on it.
             snapshots: limited("snapshot", http.snapshot_enabled, Duration::from_micros(http.rate_limit_interval_ms.into())),
@@ -104,6 +118,7 @@ impl Transfers {
     pub(super) fn for_archiver(services: Arc<Services>) -> Self {
         let mut transfers = Self::new(services);
         transfers.snapshots.is_enabled = true;
+        transfers.snapshots.is_for_archiver = true;
         transfers
     }
 
@@ -119,7 +134,14 @@ impl Transfers {
         let services = Arc::clone(&self.services);
         let is_streaming = request.query("streaming").is_none_or(|value| value.eq_ignore_ascii_case("true"));
         match self.snapshots.permit(&services, request, identities, &services.node.stats.metrics.counters.snapshot_rate_limited_count) {
-            Ok(turn) => blocking(move || turn.end(&services, take_snapshot(&services, is_streaming))).await,
+            Ok(turn) => {
+                blocking(move || {
+                    let response = take_snapshot(&services, is_streaming);
+                    let response = turn.late_refusal(&services).unwrap_or(response);
+                    turn.end(&services, response)
+                })
+                .await
+            }
             Err(refusal) => *refusal,
         }
     }
@@ -138,7 +160,14 @@ impl Transfers {
         let has_older_member = has_older_member(&services).await;
         match receive(&services, &mut request).await {
             // Once the upload is complete, the restore finishes even if the client disconnects.
-            Ok(upload) => blocking(move || turn.end(&services, restore_from(&services, &upload.into_inner(), has_older_member))).await,
+            Ok(upload) => {
+                blocking(move || {
+                    let upload = upload.into_inner();
+                    let response = turn.late_refusal(&services).unwrap_or_else(|| restore_from(&services, &upload, has_older_member));
+                    turn.end(&services, response)
+                })
+                .await
+            }
             Err(refusal) => turn.end(&services, refusal),
         }
     }

@@ -24,7 +24,7 @@ use crate::values::{
     Fault, Outcome, any, decode, decode_u32, decode_u32_or_off, decode_u64, decode_u64_or_off, host, is_true, kilobytes, not_empty,
     optional, optional_host, optional_port, positive, property_bool, ratio, strict, strict_bool, strict_or_off, typed,
 };
-use crate::{http, logs, memory_plan, metrics, sasl, store, tenants, tls, units, words};
+use crate::{administrators, http, logs, memory_plan, metrics, sasl, store, tenants, tls, units, words};
 
 pub(super) const TABLE: &[Section] = sections! {
     "Clients and sessions" ["docs/reference/limits.md"] {
@@ -465,9 +465,11 @@ pub(super) const TABLE: &[Section] = sections! {
         "admin.portUnification": Is("false"), Restart, http.port_unification = property_bool;
         /// HTTPS clients must present a certificate.
         "admin.needClientAuth": Is("false"), Restart, http.need_client_auth = property_bool;
-        /// Enables the `snapshot` command. An explicit `true` lets other hosts download protected znodes while `/` is open.
+        /// The administrators besides super users, such as `digest:backup:HASH, "x509:CN=ops,O=Example", sasl:ops, ip:192.0.2.0/24`.
+        "paddock.admin.identities": Unset("none"), Reload, http.administrators = administrators::parse;
+        /// Enables the `snapshot` command. An explicit `true` lets everyone with all permissions on `/` download protected znodes.
         "admin.snapshot.enabled": Is("true"), Restart, http.snapshot_enabled = property_bool;
-        /// Enables the `restore` command. An explicit `true` lets other hosts replace protected znodes while `/` is open.
+        /// Enables the `restore` command. An explicit `true` lets everyone with all permissions on `/` replace protected znodes.
         "admin.restore.enabled": Is("true"), Restart, http.restore_enabled = property_bool;
         /// The minimum interval between successful restores in ms, and between snapshots in µs, as in ZooKeeper. Earlier calls return 429.
         "admin.rateLimiterIntervalInMS": Is("300000"), Restart, http.rate_limit_interval_ms = |v| decode_u32(v, 0);
@@ -483,7 +485,7 @@ pub(super) const TABLE: &[Section] = sections! {
         "paddock.archive.port": Unset("none"), Restart, http.archive_port = |v| optional_port(v, 0);
         /// The archive port's bind address.
         "paddock.archive.address": Unset("all addresses"), Restart, http.archive_address = http::archive_address;
-        /// The `USER:HASH` (as in `superDigest`) that may read all data, on the archive port only. Super users also have access.
+        /// The `USER:HASH` (as in `superDigest`) that may read all data, on the archive port only. Administrators also have access.
         "paddock.archive.readerDigest": Unset("none"), Restart, http.archive_reader = http::archive_reader;
         /// Trusts the last `X-Forwarded-For` address. Enable this only if callers cannot bypass your proxy.
         "IPAuthenticationProvider.usexforwardedfor": Is("false"), Restart, http.trusts_forwarded_for = property_bool;

@@ -8,7 +8,7 @@ use super::*;
 use crate::Config;
 
 /// Sample values. Every key with an effect accepts at least one of them that differs from its default.
-const SAMPLES: [&str; 20] = [
+const SAMPLES: [&str; 21] = [
     "77",
     "7777",
     "1GiB",
@@ -27,6 +27,7 @@ const SAMPLES: [&str; 20] = [
     "SHA-256",
     "zk",
     "/a",
+    "sasl:ops",
     PROMETHEUS,
     "super:D/InIHSb7yEEbrWz8b9l71RjZJU=",
 ];

@@ -11,7 +11,7 @@ use super::scripts::Paddock;
 use super::step::kept;
 use crate::config::{self, Examined};
 use crate::console::guarded;
-use crate::migrate::{self, admin_commands_warning};
+use crate::migrate::{self, admin_commands_warnings};
 
 /// The lines that follow the list of changes.
 pub(crate) fn text(installation: &Installation, paddock: &Paddock) -> String {
@@ -29,7 +29,9 @@ pub(crate) fn text(installation: &Installation, paddock: &Paddock) -> String {
         }
     }
     let http = examined.as_ref().map(|examined| &examined.config.http);
-    lines.extend(admin_commands_warning(installation.releases().first().copied(), http).map(|warning| format!("Warning: {warning}.")));
+    lines.extend(
+        admin_commands_warnings(installation.releases().first().copied(), http).iter().map(|warning| format!("Warning: {warning}.")),
+    );
     match examined {
         Some(examined) => {
             let notices = examined.notices.iter().filter(|notice| notice.key == "paddock.memory");

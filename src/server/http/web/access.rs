@@ -7,9 +7,8 @@ use paddock_web::Error;
 use serde_json::{Value, json};
 
 use super::Services;
-use super::caller::HttpCaller;
+use super::caller::{HttpCaller, Visibility};
 use crate::config::{ClientAuth, Config};
-use crate::net::peers::HostCheck;
 use crate::proto::limits::AUTH_BYTES_PER_CONNECTION_MAX;
 use crate::request::auth::user_name;
 use crate::server::http::authorization;
@@ -23,36 +22,55 @@ enum Transport {
 }
 
 /// Authenticates the sender of a request, and rejects senders that the client ports would reject.
-pub(super) async fn admit(services: &Arc<Services>, hosts: Option<&HostCheck>, request: &Request) -> Result<HttpCaller, Error> {
-    let address = request.peer;
+pub(super) async fn admit(services: &Arc<Services>, request: &Request) -> Result<HttpCaller, Error> {
+    let mut identities = connection_identities(services, request).await?;
+    if request.header("authorization").is_some() {
+        let message = "authentication failed; use Basic, \"digest USER:PASSWORD\", or a certificate that the client port accepts";
+        let mut granted = authorization::identities(services, request).map_err(|_| Error::new(401, "AUTH_FAILED", message))?;
+        granted.retain(|identity| !identities.contains(identity));
+        identities.extend(granted);
+    }
+    if identities.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > AUTH_BYTES_PER_CONNECTION_MAX {
+        return Err(Error::new(401, "AUTH_FAILED", "the user name is too long"));
+    }
+    Ok(HttpCaller { services: Arc::clone(services), address: request.peer, identities: identities.into(), visibility: Visibility::ByAcl })
+}
+
+/// The caller of a report that lists paths, with the identities `granted` by its `Authorization` header. Nobody is rejected here, because
+/// the counts in a report do not depend on the caller.
+pub(in crate::server::http) async fn report_reader(services: &Arc<Services>, request: &Request, granted: Vec<Identity>) -> HttpCaller {
+    let is_administrator = authorization::is_administrator(services, &granted);
+    let identities = connection_identities(services, request).await.map(|own| [own, granted].concat());
+    let visibility = match &identities {
+        _ if is_administrator => Visibility::Everything,
+        Ok(identities) if authorization::has_enforced_scheme(services, identities) => Visibility::ByAcl,
+        _ => Visibility::Nothing,
+    };
+    HttpCaller { services: Arc::clone(services), address: request.peer, identities: identities.unwrap_or_default().into(), visibility }
+}
+
+/// The identities of the sender's address and certificate. Fails if the client ports would reject the sender's connection.
+async fn connection_identities(services: &Services, request: &Request) -> Result<Vec<Identity>, Error> {
     let certified = authorization::certificate_identities(services, request);
-    if let Some((hosts, certificate)) = hosts.zip(request.certificates.first()).filter(|_| !certified.is_empty()) {
-        hosts.verify(certificate, address.ip()).await.map_err(|error| Error::new(403, "NOT_A_CLIENT", &error.to_string()))?;
+    if let Some((hosts, certificate)) = services.client_hosts.as_ref().zip(request.certificates.first()).filter(|_| !certified.is_empty()) {
+        hosts.verify(certificate, request.peer.ip()).await.map_err(|error| Error::new(403, "NOT_A_CLIENT", &error.to_string()))?;
     }
     let transport = match request.is_secure {
         false => Transport::Plain,
         true if certified.is_empty() => Transport::Tls,
         true => Transport::TlsWithCertificate,
     };
-    check_ports(&services.with_current_ports(), request.is_loopback, transport)
+    check_ports(&services.with_current_ports(), authorization::is_local(request), transport)
         .map_err(|reason| Error::new(403, "NOT_A_CLIENT", reason))?;
-    let mut identities = [vec![Identity::of_address(address.ip())], certified].concat();
-    if request.header("authorization").is_some() {
-        let message = "authentication failed; use Basic, \"digest USER:PASSWORD\", or a certificate that the client port accepts";
-        let mut granted = authorization::identities(services, request).map_err(|_| Error::new(401, "AUTH_FAILED", message))?;
-        granted.retain(|identity| identity.scheme != "ip" && !identities.contains(identity));
-        identities.extend(granted);
-    }
-    if identities.iter().map(|identity| identity.scheme.len() + identity.id.len()).sum::<usize>() > AUTH_BYTES_PER_CONNECTION_MAX {
-        return Err(Error::new(401, "AUTH_FAILED", "the user name is too long"));
-    }
-    Ok(HttpCaller { services: Arc::clone(services), address, identities: identities.into() })
+    let address = authorization::address_identity(services, request)
+        .ok_or_else(|| Error::new(400, "BAD_REQUEST", "the header X-Forwarded-For must end with an IP address; check the proxy"))?;
+    Ok([vec![address], certified].concat())
 }
 
 /// The web page is on by default, so it must reject peers that cannot use a client port. `admin.data.enabled` lifts the restriction on
 /// addresses, but not the TLS requirements.
-fn check_ports(Config { network, tls, http, .. }: &Config, is_loopback: bool, transport: Transport) -> Result<(), &'static str> {
-    let reaches = |host: &Option<String>| authorization::reaches(is_loopback, host.as_deref());
+fn check_ports(Config { network, tls, http, .. }: &Config, is_local: bool, transport: Transport) -> Result<(), &'static str> {
+    let reaches = |host: &Option<String>| authorization::reaches(is_local, host.as_deref());
     if network.has_client_port && reaches(&network.client_port_address) {
         return Ok(());
     }
@@ -70,7 +88,7 @@ fn check_ports(Config { network, tls, http, .. }: &Config, is_loopback: bool, tr
 
 /// The caller's digest identity, or else its certificate identity.
 fn logged_in(caller: &HttpCaller) -> Result<&Identity, Error> {
-    let identity = caller.identities.iter().rfind(|identity| !matches!(identity.scheme.as_str(), "ip" | "super"));
+    let identity = caller.identities.iter().rfind(|identity| !matches!(identity.scheme.as_str(), "ip" | "world" | "super"));
     identity.ok_or_else(|| Error::new(401, "LOGIN_REQUIRED", "the page is read-only; log in to edit"))
 }
 
@@ -102,8 +120,9 @@ pub(super) async fn require_editor(caller: &HttpCaller) -> Result<(), Error> {
 pub(super) async fn login(caller: HttpCaller) -> Result<Value, Error> {
     let is_known = is_known(&caller).await?;
     let may_edit = is_known || caller.services.settings.http.data_enabled;
-    let may_read_history =
-        caller.services.settings.http.changes_enabled && authorization::may_read_log(&caller.services, &caller.identities);
+    // The page never sends `Authorization: ip`, so the history routes ignore the visitor's address.
+    let logins = Vec::from_iter(caller.identities.iter().filter(|identity| identity.scheme != "ip").cloned());
+    let may_read_history = caller.services.settings.http.changes_enabled && authorization::is_administrator(&caller.services, &logins);
     Ok(json!({"user": user_name(logged_in(&caller)?), "isKnown": is_known, "mayEdit": may_edit, "mayReadHistory": may_read_history}))
 }
 

@@ -13,11 +13,22 @@ use crate::tree::data_tree::DataTree;
 use crate::tree::store::NodeId;
 
 #[derive(Clone)]
-pub(super) struct HttpCaller {
+pub(in crate::server::http) struct HttpCaller {
     pub(super) services: Arc<Services>,
     pub(super) address: SocketAddr,
-    /// The first entry is the `ip` identity.
+    /// Never empty in a session, because a leader may mistake a write without identities for an observer master's substitute.
     pub(super) identities: Arc<[Identity]>,
+    pub(super) visibility: Visibility,
+}
+
+/// The znodes that a caller may see in reports. A caller that opens a session always has [`Self::ByAcl`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visibility {
+    /// The client ports would not serve the caller.
+    Nothing,
+    ByAcl,
+    /// The caller is an administrator.
+    Everything,
 }
 
 impl HttpCaller {
@@ -26,7 +37,17 @@ impl HttpCaller {
     }
 
     pub(super) fn is_allowed(&self, wanted: i32, acl: &AclList) -> bool {
-        self.services.context.settings.skip_acl || acl.allows(wanted, &self.identities)
+        self.bypasses_acls() || (self.visibility == Visibility::ByAcl && acl.allows(wanted, &self.identities))
+    }
+
+    pub(super) fn bypasses_acls(&self) -> bool {
+        match self.visibility {
+            Visibility::Nothing => false,
+            Visibility::ByAcl => {
+                self.services.context.settings.skip_acl || self.identities.iter().any(|identity| identity.scheme == "super")
+            }
+            Visibility::Everything => true,
+        }
     }
 
     /// Whether the caller could learn the znode's path by listing children from the root down.

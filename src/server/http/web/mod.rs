@@ -10,6 +10,7 @@ mod sizes;
 mod status;
 pub(super) mod top;
 mod tree_reader;
+mod visible_paths;
 
 use std::sync::Arc;
 
@@ -17,11 +18,12 @@ use paddock_http::{HttpThread, Method, Request, Response, blocking};
 use paddock_web::{Api, Error, Pending, Selection};
 use serde_json::Value;
 
-use self::caller::HttpCaller;
+pub(super) use self::access::report_reader;
+pub(super) use self::caller::HttpCaller;
 use self::status::StatusSource;
-use super::authorization::{challenged, identities, may_read_log};
+pub(super) use self::visible_paths::VisiblePaths;
+use super::authorization::{challenged, identities, is_administrator};
 use super::{Services, steps};
-use crate::net::peers::HostCheck;
 
 /// The maximum number of list rows in one response to the web page.
 const ROWS_MAX: usize = 200;
@@ -29,8 +31,6 @@ const ROWS_MAX: usize = 200;
 pub(super) struct Web {
     services: Arc<Services>,
     api: Api,
-    /// Checks that a client certificate matches the client's host. `None` unless `ssl.clientHostnameVerification` is on.
-    pub(super) hosts: Option<HostCheck>,
     /// Supplies the server status for the web page; `None` if the web page is disabled.
     status: Option<Arc<StatusSource>>,
 }
@@ -38,8 +38,7 @@ pub(super) struct Web {
 impl Web {
     pub(super) fn new(services: &Arc<Services>, thread: &HttpThread) -> Self {
         let status = services.settings.http.page_enabled.then(|| StatusSource::start(services, thread));
-        let hosts = services.settings.tls.client.verifies_connecting_host().then(HostCheck::for_clients);
-        Self { services: Arc::clone(services), api: Api::default(), hosts, status }
+        Self { services: Arc::clone(services), api: Api::default(), status }
     }
 
     pub(super) fn owns(path: &str) -> bool {
@@ -56,7 +55,7 @@ impl Web {
         if !self.services.settings.http.data_enabled {
             return Err(Error::new(403, "DISABLED", "data over HTTP is off; set admin.data.enabled=true"));
         }
-        let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
+        let caller = access::admit(&self.services, &request).await?;
         self.api.answer(&caller, request).await
     }
 
@@ -64,7 +63,7 @@ impl Web {
         let status = self.status.clone().ok_or_else(|| Error::new(404, "DISABLED", "the web page is off; set admin.page.enabled=true"))?;
         let resource = request.path.split('/').nth(2).unwrap_or_default().to_owned();
         if matches!(resource.as_str(), "data" | "acl" | "znode") {
-            let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
+            let caller = access::admit(&self.services, &request).await?;
             if request.method != Method::Get {
                 access::require_editor(&caller).await?;
             }
@@ -76,12 +75,12 @@ impl Web {
         } else if request.path == "/" {
             return Ok(paddock_web::document());
         } else if resource == "status" {
-            let is_privileged = identities(&self.services, &request).is_ok_and(|who| may_read_log(&self.services, &who));
+            let is_privileged = identities(&self.services, &request).is_ok_and(|who| is_administrator(&self.services, &who));
             return Ok(blocking(move || Response::json(200, &status.to_json(after.parse().unwrap_or(0), is_privileged))).await);
         } else if resource == "members" {
             return Ok(Response::json(200, &status.other_members().await));
         }
-        let caller = access::admit(&self.services, self.hosts.as_ref(), &request).await?;
+        let caller = access::admit(&self.services, &request).await?;
         let work: Pending<Value> = match (resource.as_str(), caller.clone()) {
             ("login", caller) => Box::pin(access::login(caller)),
             ("children", caller) => Box::pin(children(caller, path, Selection::new(&text, &after, ROWS_MAX))),

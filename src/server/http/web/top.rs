@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::caller::HttpCaller;
 use super::tree_reader::TreeReader;
-use super::{Services, sizes, steps};
+use super::{Services, report_reader, sizes, steps};
 use crate::admin::documents::QueryOutcome;
 use crate::admin::documents::top::{ServerLoad, TopReport};
 use crate::admin::top::{self, Query};
@@ -23,8 +23,8 @@ const COUNT_TIME: Duration = Duration::from_secs(1);
 /// The AdminServer's `top` command. It needs neither a session nor a leader, so it also works during an outage.
 pub(in crate::server::http) async fn command(services: &Arc<Services>, request: Request) -> Response {
     let make = async {
-        let identities = authorization::require_root(services, &request).await?.into();
-        report(HttpCaller { services: Arc::clone(services), address: request.peer, identities }, request.query_pairs().to_vec()).await
+        let identities = authorization::require_root(services, &request).await?;
+        report(report_reader(services, &request, identities).await, request.query_pairs().to_vec()).await
     };
     commands::report("top", &request, make).await
 }

@@ -62,7 +62,7 @@ impl TreeReader {
     /// prefix ends at a deleted znode, whose ACL may have protected the rest.
     pub(super) fn visible<'a>(&self, path: &'a str) -> &'a str {
         let path = &path[..path.floor_char_boundary(TEXT_BYTES_MAX)];
-        if self.caller.services.context.settings.skip_acl || self.caller.identities.iter().any(|identity| identity.scheme == "super") {
+        if self.caller.bypasses_acls() {
             return path;
         }
         path.match_indices('/').map(|(end, _)| &path[..end]).find(|ancestor| self.stat(ancestor).is_err()).unwrap_or(path)
