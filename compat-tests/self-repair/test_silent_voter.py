@@ -60,9 +60,8 @@ def test_initialize_survives_a_restart_but_not_the_first_leader(tmp_path, when):
         first, second, absent = cluster.all
         with proxy_of(cluster, absent):
             if when == "while_waiting":
-                c.launch(first, second)
-                await_vote_of(absent, first, second)
-                c.kill(second)
+                first.launch()
+                await_vote_of(absent, first)
                 c.succeed(first, "initialize", first.config_path)
                 c.wait_for(lambda: "declared this member new" in first.log_text(), "the end of the wait", c.SECONDS)
             else:
