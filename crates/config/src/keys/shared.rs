@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::{ClientAuth, Config, DigestAlgorithm, IdentitySource};
+use crate::{Administrator, ClientAuth, Config, DigestAlgorithm, IdentitySource};
 
 /// Which members must agree on a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +71,16 @@ pub(super) fn extra_bytes(Config { limits, .. }: &Config) -> i64 {
 pub(super) fn providers(Config { auth, sasl, tls, .. }: &Config) -> BTreeSet<String> {
     let schemes = [("ensemble", auth.ensemble_scheme), ("sasl", sasl.has_scheme), ("x509", tls.has_x509_scheme())];
     schemes.into_iter().filter(|(_, is_enabled)| *is_enabled).map(|(name, _)| name.to_owned()).collect()
+}
+
+/// The administrators without their password hashes. Networks are left out, because a list may name each member's own address.
+pub(super) fn administrators(Config { http, .. }: &Config) -> BTreeSet<String> {
+    let name = |entry: &Administrator| match entry {
+        Administrator::User(user) if user.0.starts_with("digest:") => user.0.rsplit_once(':').map(|(name, _)| name.to_owned()),
+        Administrator::User(user) => Some(user.0.clone()),
+        Administrator::Network(..) => None,
+    };
+    http.administrators.iter().filter_map(name).collect()
 }
 
 impl fmt::Display for SharedValue {

@@ -466,7 +466,8 @@ pub(super) const TABLE: &[Section] = sections! {
         /// HTTPS clients must present a certificate.
         "admin.needClientAuth": Is("false"), Restart, http.need_client_auth = property_bool;
         /// The administrators besides super users, such as `digest:backup:HASH, "x509:CN=ops,O=Example", sasl:ops, ip:192.0.2.0/24`.
-        "paddock.admin.identities": Unset("none"), Reload, http.administrators = administrators::parse;
+        "paddock.admin.identities": Unset("none"), Reload + Security(shared::administrators),
+            http.administrators = administrators::parse;
         /// Enables the `snapshot` command. An explicit `true` lets everyone with all permissions on `/` download protected znodes.
         "admin.snapshot.enabled": Is("true"), Restart, http.snapshot_enabled = property_bool;
         /// Enables the `restore` command. An explicit `true` lets everyone with all permissions on `/` replace protected znodes.

@@ -151,5 +151,7 @@ fn no_password_or_hash_is_announced() {
     for name in secrets {
         set(&mut config, &name, "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
     }
-    assert!(!format!("{:?}", shared_settings(&config)).contains("InIHS"));
+    set(&mut config, "paddock.admin.identities", "digest:ops:D/InIHSb7yEEbrWz8b9l71RjZJU=, ip:10.0.0.1");
+    let announced = format!("{:?}", shared_settings(&config));
+    assert!(announced.contains(r#""digest:ops""#) && !announced.contains("InIHS"));
 }
