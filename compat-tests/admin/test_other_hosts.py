@@ -14,6 +14,7 @@ KEY = "paddock.admin.identities"
 EXPOSED = {"admin.serverAddress": "0.0.0.0", "DigestAuthenticationProvider.superDigest": digest("super:s"),
            KEY: f"digest:{digest('ops:p')}"}
 OWNER_ONLY = ((31, "digest", digest("owner:p")),)
+RARE_PROXY_HEADERS = ("X-Forwarded-Host", "X-Envoy-External-Address", "CF-Connecting-IP", "True-Client-IP")
 # The source address, the destination address and further headers.
 ROUTES = {
     "local": (HOST, HOST, {}),
@@ -21,6 +22,7 @@ ROUTES = {
     "sidecar": ("127.0.0.6", OUTER_ADDRESS, {}),
     "HTTP sidecar": (HOST, HOST, {"X-Forwarded-Proto": "http"}),
     "proxy": (HOST, HOST, {"X-Forwarded-For": OUTER_ADDRESS}),
+    **{name: (HOST, HOST, {name: OUTER_ADDRESS}) for name in RARE_PROXY_HEADERS},
 }
 USERS = {"stranger": "ip", "owner": "digest owner:p", "super": "digest super:s", "ops": "digest ops:p"}
 
@@ -125,6 +127,7 @@ def test_a_proxied_visitor_is_not_local_and_has_only_a_trusted_forwarded_address
         same({route: shown(server, route) for route in expected}, expected)
         assert [b"/member" in call(server, "dump", route).body for route in expected] == [bool(paths) for paths in expected.values()]
         assert [call(server, "snapshot", route).status for route in expected] == [200, 403, 403]
+        assert {call(server, "snapshot", route).status for route in RARE_PROXY_HEADERS} == {403}
 
 
 def test_an_open_root_is_a_finding_only_if_it_exposes_protected_znodes(rig):

@@ -131,6 +131,11 @@ impl Request {
         self.headers.get_all(name).iter().next_back().map(|value| str::from_utf8(value.as_bytes()).unwrap_or("\u{fffd}"))
     }
 
+    /// The names of all headers, in lower case.
+    pub fn header_names(&self) -> impl Iterator<Item = &str> {
+        self.headers.keys().map(|name| name.as_str())
+    }
+
     /// The next piece of the body; `None` at its end.
     ///
     /// # Errors

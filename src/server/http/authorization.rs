@@ -76,9 +76,8 @@ impl From<Refusal> for paddock_web::Error {
     }
 }
 
-/// Headers that proxies add. Inside a service mesh, Envoy and Linkerd add only some of the last three.
-const PROXY_HEADERS: [&str; 7] =
-    ["forwarded", "via", "x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-client-cert", "l5d-client-id"];
+/// Parts of the header names that proxies, CDNs and service meshes add. Some add only one such header.
+const PROXY_MARKS: [&str; 7] = ["forwarded", "real-ip", "client-ip", "connecting-ip", "x-original-", "x-envoy-", "l5d-"];
 
 /// Authenticates the `Authorization` header, which may be `digest USER:PASSWORD`, `Basic ...` (treated as digest), `ip`, `x509` or
 /// `sasl ...` (encoded like Basic). A peer of the local socket can replace the data files, and so is a super user.
@@ -288,7 +287,7 @@ fn is_basic(request: &Request) -> bool {
 }
 
 fn is_proxied(request: &Request) -> bool {
-    PROXY_HEADERS.iter().any(|name| request.header(name).is_some())
+    request.header_names().any(|name| name == "via" || PROXY_MARKS.iter().any(|mark| name.contains(mark)))
 }
 
 /// Whether the request came over loopback and was not forwarded by a local proxy.
