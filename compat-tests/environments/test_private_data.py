@@ -60,6 +60,10 @@ def test_another_user_sees_the_status_of_a_running_server(folder):
         for words in (("status", "--config"), ("config",)):
             done = as_nobody(binary, *words, server.config_path)
             assert done.returncode == 0 and not re.search("cannot|no data yet|no snapshot", done.stdout + done.stderr), done
+        (folder / "backups").mkdir()
+        (folder / "backups").chmod(0o777)
+        done = as_nobody(binary, "backup", "--config", server.config_path, folder / "backups")
+        assert done.returncode != 0 and "add this user to the directory's group" in done.stderr, done
 
 
 def test_the_finding_gives_the_command_that_closes_an_existing_directory(folder):

@@ -218,7 +218,7 @@ impl Destination {
                     return Err(format!(
                         "the ACL of {:?} does not let this session create its children; give credentials that the ACL names, or those of \
                          the super user, with addauth",
-                        used.path
+                        self.full(&used.path)
                     ));
                 }
                 code => return Err(format!("the server refuses the ACL {} of {:?}: {code}", acl_text::list(&used.acl), used.path)),

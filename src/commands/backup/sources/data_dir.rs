@@ -81,6 +81,10 @@ fn load(directories: &DataPaths, needed: Zxid) -> Result<LoadedState> {
                 (format!("the files end with transaction {last}, but the running server has reached {needed}: check its disk"), ATTEMPTS)
             }
             Err(error @ StorageError::DigestMismatch { .. }) => (error.to_string(), SAME_FAILURES),
+            Err(StorageError::Io { path, source, .. }) if source.kind() == std::io::ErrorKind::PermissionDenied => {
+                let remedy = "Run the command as root or as the server's user, or add this user to the directory's group";
+                (format!("this user may not read {}. {remedy}", path.display()), SAME_FAILURES)
+            }
             Err(error) => (format!("the source cannot be read, and no server could start with it: {error}"), SAME_FAILURES),
         };
         let repeated = 1 + failures.iter().rev().take_while(|before| **before == failure).count();
