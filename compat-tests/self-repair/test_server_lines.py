@@ -49,6 +49,8 @@ def test_a_member_that_lost_its_lines_waits_and_rejoins(tmp_path, store, voters,
         c.expect_waiting(alone, "membership")
         assert "the voters 1, 2, 3, but" in c.waiting_line(alone) and four_letter(alone, "ruok") == "imok"
         assert c.command(alone, "repair", "--config", alone.config_path, "--give-up", "--yes", "--accept-loss").returncode == 2
+        refused = c.command(alone, "repair", "--config", alone.config_path, "--accept-membership")
+        assert refused.returncode != 0 and "still running (servers 2, 3)" in refused.stdout, refused
         written = c.create(others[0], c.values("late", 5))
         c.await_logged(written, *others)
         c.expect_no_service(alone, seconds=1)
@@ -83,6 +85,20 @@ def test_three_shrink_to_one_with_consent(tmp_path, voters, settings, way):
         c.expect_values(written, alone)
         c.expect_ready(alone)
         c.expect_values(written, alone.restart())
+
+
+def test_consent_covers_only_the_lines_that_it_named(tmp_path):
+    with Cluster(tmp_path, kinds=["paddock"] * 5) as cluster:
+        first, *_ = start_with(cluster, count_to(3))
+        c.stop(*cluster.all)
+        use_lines(cluster, first, (1, 4, 5))
+        first.config_path.write_text(first.config_text())
+        c.succeed(first, "repair", "--config", first.config_path, "--accept-membership")
+        use_lines(cluster, first, ())
+        first.config_path.write_text(first.config_text())
+        assert "--accept-membership" in c.succeed(first, "config", first.config_path)
+        first.launch()
+        c.expect_waiting(first, "membership")
 
 
 def test_renumbered_servers_serve_after_consent(tmp_path):

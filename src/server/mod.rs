@@ -26,6 +26,7 @@ mod testing;
 mod timers;
 
 pub(crate) use ensemble::election_lock::is_without_leader;
+pub(crate) use ensemble::server_lines::recorded::startup_warning as membership_warning;
 pub(crate) use ports::certificates::tls_options;
 pub(crate) use ports::credentials::Credentials;
 pub use process::log_filter::{WrongLevel, log_filter, reloadable};

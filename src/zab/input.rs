@@ -122,7 +122,7 @@ pub enum Input {
     /// An operator declares this empty server new (`paddock initialize`), so that it no longer waits for a running voter that is silent.
     /// This has no effect once the server has learned that the ensemble has data.
     Initialize,
-    /// An operator has deleted the record of the membership (`paddock repair --accept-membership`), so a configured quorum is enough.
+    /// An operator has replaced the stored record of the membership (`paddock repair --accept-membership`), so a configured quorum is enough.
     AcceptMembership,
     /// An operator asks any member to transfer leadership to the given server, or to any follower if `None`. Success is reported as
     /// `Reason::HandedOver`, and refusal as `FailoverEvent::TransferRefused`. On a learner, the request may also go unanswered.

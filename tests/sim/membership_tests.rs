@@ -51,15 +51,19 @@ fn a_server_that_has_lost_the_other_lines_starts_no_epoch() {
 }
 
 #[test]
-fn a_weight_that_makes_one_server_a_quorum_needs_consent() {
+fn a_weight_that_makes_one_server_a_quorum_needs_the_support_of_another() {
     play(3, |world| {
-        world.stop_all_after(500);
-        let weights = [(ServerId(1), 3), (ServerId(2), 1), (ServerId(3), 1)].into();
+        world.expect_writes(&[0, 1, 2]);
+        world.stop_workload();
+        world.pass(500);
+        let weights = [(ServerId(1), 1), (ServerId(2), 0), (ServerId(3), 0)].into();
         let verifier = QuorumVerifier::Hierarchical { groups: [(1, weights)].into() };
-        world.edit_lines(&[0], &Configuration { verifier, ..members::first(3, 0) });
+        world.edit_lines(&[0, 1, 2], &Configuration { verifier, ..members::first(3, 0) });
+        world.after(1, Event::Workload);
         world.restart(0);
         world.expect_no_leader();
         assert_eq!(world.absent_voters(0), [2, 3]);
+        world.expect_writes(&[0, 1]);
     });
 }
 

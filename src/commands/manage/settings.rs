@@ -14,7 +14,7 @@ use crate::client::words::{self, Answer};
 use crate::commands::locate::{LocalPorts, client_port};
 use crate::config::{self, Config, Examined, Level, MemoryPlan, as_typed, check_nearby};
 use crate::console;
-use crate::server::Credentials;
+use crate::server::{Credentials, membership_warning};
 
 /// zkServer.sh runs this check before each start, so an unresponsive KDC must not delay it for long.
 const KDC_TRIAL_LIMIT: Duration = Duration::from_secs(10);
@@ -111,6 +111,10 @@ fn check(examined: &Examined, arguments: &ShowSettings) -> ExitCode {
     let has_its_data = || check_nearby(&examined.config.storage).map_err(console::message).is_ok();
     let is_usable = examined.problems.is_empty() && has_its_data() && load().is_ok_and(passes);
     let compares = tries_certificates && !arguments.no_comparison;
+    let file = arguments.config.as_deref().filter(|_| is_usable && compares);
+    if let Some(warning) = file.and_then(|file| membership_warning(&examined.config, file)) {
+        console::message(format_args!("warning: {warning}"));
+    }
     if let Some(note) = examined.config.http.administrator_note().filter(|_| is_usable && compares) {
         console::message(format_args!("note: {note}"));
     }

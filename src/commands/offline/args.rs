@@ -280,7 +280,8 @@ pub struct RepairArguments {
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up"])]
     pub(crate) force_new_ensemble: bool,
     /// Let this server (running or stopped) serve with the server lines in zoo.cfg, although other voters wrote its data. Acknowledged
-    /// writes that only the removed servers have are lost. Changes no configuration file.
+    /// writes that only the removed servers have are lost. Changes no configuration file. Refuses while a quorum of removed servers
+    /// is reachable.
     #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up", "force_new_ensemble"])]
     pub(crate) accept_membership: bool,
     /// Print the report as JSON.

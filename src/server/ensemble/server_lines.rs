@@ -3,7 +3,7 @@
 //! With `reconfigEnabled`, the server writes a version into its file. Lines without a version are either a manual edit, which must apply,
 //! or come from a read-only or generated file, which must not undo a reconfiguration. A stored checksum tells the two cases apart.
 
-pub(in crate::server) mod recorded;
+pub(crate) mod recorded;
 
 use std::path::Path;
 

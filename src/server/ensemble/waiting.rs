@@ -254,7 +254,8 @@ fn watch(node: &Node, data_dir: &Path) {
                 let _ = remove_if_there(&RealFileSystem, data_dir, ACCEPT_LOSS_NAME);
             }
         } else if waiting.as_ref().is_some_and(|(reason, _)| *reason == MEMBERSHIP) {
-            if recorded::has_consent(&snap_dir) {
+            let wait = node.view_replica(|replica| replica.ordering().membership_wait());
+            if wait.is_some_and(|wait| recorded::has_consent(&snap_dir, &wait)) {
                 tracing::warn!("an operator has accepted the configured membership");
                 node.submit(vec![Input::Zab(zab::Input::AcceptMembership)]);
             }

@@ -1,6 +1,6 @@
 //! Reads and writes `paddock.members`, the membership under which this server last synchronized (`zab/membership_record.rs`).
 //!
-//! The first two lines are `currentEpoch=N` and `myid=N`. The rest has the format of `/zookeeper/config`. Deleting the file is the
+//! The first two lines are `currentEpoch=N` and `myid=N`. The rest has the format of `/zookeeper/config`. Deleting the file is an
 //! operator's consent to any membership.
 
 use std::path::Path;

@@ -125,10 +125,13 @@ impl Leader {
         }
         // A learner that has lost all its data supports this leader after comparing the data of all voters that it knows. Its ACKEPOCH does
         // not count while a reconfiguration is pending, because the comparison may have missed the added voters.
-        let counts = core.membership.counts(sid) && !(last_zxid == EMPTY && core.membership.pending().is_some());
+        let counts = !(last_zxid == EMPTY && core.membership.pending().is_some());
         let counts = counts && self.required_restore.is_none_or(|restore| handler.restore == Some(restore));
         let discovery = self.discovery.as_mut().expect("an elected leader discovers");
         let summary = current_epoch.filter(|_| counts).map(|current_epoch| HistorySummary { current_epoch, last_zxid });
+        // A voter that has just lost its weight can still support the leader. It cannot lead, so its newer history ends no leadership.
+        let was_voter = core.membership.is_participant(sid) && discovery.is_recorded(sid);
+        let summary = summary.filter(|summary| core.membership.counts(sid) || (was_voter && discovery.covers(summary)));
         handler.counts = summary.is_some_and(|summary| discovery.covers(&summary));
         // A leader that waits for more than a quorum (`rollback.rs`) has changed nothing yet, and can still yield to a newer history.
         let is_newer = self.phase == LeaderPhase::Acknowledging && summary.is_some() && last_zxid > Zxid::ZERO && !handler.counts;

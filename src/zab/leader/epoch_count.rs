@@ -70,6 +70,11 @@ impl Discovery {
         membership.contains_quorum(supporters) && self.recorded.as_ref().is_none_or(|recorded| !recorded.has_quorum_without(supporters))
     }
 
+    /// Whether `sid` had weight when the leader's data was written.
+    pub(super) fn is_recorded(&self, sid: ServerId) -> bool {
+        self.recorded.as_ref().is_some_and(|recorded| recorded.is_participant(sid) && recorded.weight(sid) > 0)
+    }
+
     /// The voters that have taken the current step, or `None` once discovery is over.
     pub(super) fn supporters(&self) -> Option<&BTreeSet<ServerId>> {
         (!self.is_over).then_some(if self.is_fixed { &self.promised } else { &self.informed })

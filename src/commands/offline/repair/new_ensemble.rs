@@ -11,7 +11,7 @@ use super::diagnosis::{self, Diagnosis, FileAction, RepairStep};
 use super::{FileEditor, RepairReport, refusal};
 use crate::commands::offline::args::RepairArguments;
 use crate::commands::offline::failure::{CORRUPT, OK, ToolError};
-use crate::config::{EnsembleSettings, Member, MemberAddress, Members, Role, with_dynamic_file};
+use crate::config::{EnsembleSettings, Member, Members, Role, with_dynamic_file};
 use crate::console::identity::as_caller;
 use crate::console::{guarded, new_file};
 use crate::ids::{Epoch, ServerId, Zxid};
@@ -120,15 +120,18 @@ fn print_next_steps(
     report.finish(true, &format!("This server is now the only member. The original files are in {}.", copies.display()), Some(copies))
 }
 
-fn names(servers: &BTreeSet<ServerId>) -> String {
+pub(super) fn names(servers: &BTreeSet<ServerId>) -> String {
     let ids: Vec<String> = servers.iter().map(ServerId::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "server" } else { "servers" }, ids.join(", "))
 }
 
+pub(super) fn accepts_connections(member: &Member) -> bool {
+    member.addresses.iter().any(|address| paddock_dial::connect(&address.host, address.election_port, CONNECT_LIMIT).is_ok())
+}
+
 /// Returns the other members whose election port accepts no connection, or fails if the remaining members are a quorum.
 fn absent_members(members: &Members, own: ServerId) -> Result<BTreeSet<ServerId>, ToolError> {
-    let accepts = |address: &MemberAddress| paddock_dial::connect(&address.host, address.election_port, CONNECT_LIMIT).is_ok();
-    let is_available = |sid: &ServerId| *sid == own || members.servers[sid].addresses.iter().any(accepts);
+    let is_available = |sid: &ServerId| *sid == own || accepts_connections(&members.servers[sid]);
     let (available, absent): (BTreeSet<ServerId>, BTreeSet<ServerId>) = members.servers.keys().copied().partition(is_available);
     if crate::replica::configuration(members, 0).verifier.contains_quorum(&available) {
         return Err(ToolError::Unfit(format!(

@@ -28,9 +28,17 @@ pub(in crate::server::ensemble) fn read(fs: &dyn FileSystem, snap_dir: &Path) ->
     Some(MembershipRecord { own, epoch, configuration: (READER.parse)(&lines)? })
 }
 
-/// Whether an operator has deleted the record, as `paddock repair --accept-membership` does. An unmounted directory is no consent.
-pub(in crate::server::ensemble) fn has_consent(snap_dir: &Path) -> bool {
-    snap_dir.join(membership_file::NAME).try_exists().is_ok_and(|exists| !exists) && snap_dir.join(inventory::LOCK).exists()
+/// Whether an operator has recorded the configured voters, or has deleted the record. An unmounted directory is no consent.
+pub(in crate::server::ensemble) fn has_consent(snap_dir: &Path, wait: &MembershipWait) -> bool {
+    let is_deleted = snap_dir.join(membership_file::NAME).try_exists().is_ok_and(|exists| !exists);
+    let is_replaced = || read(&RealFileSystem, snap_dir).is_some_and(|record| record.configuration.verifier == wait.configured);
+    (is_deleted && snap_dir.join(inventory::LOCK).exists()) || is_replaced()
+}
+
+/// What a server without other voters would say instead of serving with these settings.
+pub(crate) fn startup_warning(settings: &Config, config_file: &Path) -> Option<String> {
+    let IsolatedStart { wait, is_standalone } = IsolatedStart::check(&mut settings.clone())?;
+    Some(advice(&wait, is_standalone, &shlex::try_quote(&config_file.to_string_lossy()).ok()?).line)
 }
 
 /// A server without other voters that must not serve.
@@ -55,7 +63,8 @@ impl IsolatedStart {
         let lines = replica::configuration(&settings.ensemble.members, settings.ensemble.config_version);
         let record = read(&RealFileSystem, &snap_dir).filter(|record| record.is_current(current_epoch, &lines))?;
         let own = if is_standalone { record.own } else { join::server_id(settings) };
-        let wait = MembershipWait::of(&record.configuration.verifier, &QuorumVerifier::majority([own]), &[own].into())?;
+        let configured = if is_standalone { QuorumVerifier::majority([own]) } else { lines.verifier };
+        let wait = MembershipWait::of(&record.configuration.verifier, &configured, &[own].into())?;
         let ensemble = &mut settings.ensemble;
         (ensemble.members, ensemble.config_version) = Members::parse(&record.configuration.text).ok()?;
         ensemble.is_member = true;
@@ -70,10 +79,11 @@ impl IsolatedStart {
         tracing::warn!("{}", note.line);
         waiting::publish(&data_dir, Some(&note));
         node.ensemble.iter().for_each(|ensemble| _ = ensemble.isolation.set(note.line.clone()));
+        let wait = self.wait.clone();
         let run = move || {
             while !node.is_stopping() {
                 findings::set(Code::NotVoting, "", Some(note.line.clone()));
-                if has_consent(&data_dir.join(VERSION_DIR)) {
+                if has_consent(&data_dir.join(VERSION_DIR), &wait) {
                     waiting::publish(&data_dir, None);
                     node.repairs.start_with_membership();
                 }
