@@ -19,7 +19,7 @@ OPEN_TRANSACTION = ("BEGIN", "UPDATE shop.tasks SET done = -1 WHERE id = 1")
 LONG_SECONDS = 9
 
 
-def in_background(host: Database, *statements: str) -> None:
+def in_background(host: Database, *statements: str | bytes) -> None:
     def execute() -> None:
         with contextlib.suppress(pymysql.MySQLError), session(host, *statements):
             pass
@@ -126,3 +126,40 @@ def site_failover(network: Network, kind: str) -> None:
     wait("writes in the other site", lambda: pool.has_written(since))
     assert {row for row, _ in pool.acknowledged} <= db2.rows()
     assert done(db2, 1) != -1
+
+
+READS = (
+    "/* a report */ SELECT SLEEP(600), '\N{GRINNING FACE}'", b"SELECT SLEEP(600), _binary'\xff\xf0\x9f'", "-- a\n# b\n(select SLEEP(600))",
+    "WITH slow AS (SELECT SLEEP(600) AS updated) SELECT * FROM slow", "SET @locked = GET_LOCK('job', 600)",
+)
+WRITES = (
+    "/* SELECT */ CREATE TABLE shop.totals AS /* a */ SELECT SLEEP(600) AS total",
+    "/*!50000 UPDATE shop.tasks SET done = 1 WHERE 0 < */ (SELECT SLEEP(600))",
+    b"UPDATE shop.tasks SET done = SLEEP(600) + LENGTH(_binary'\xff\xf0\x9f\x98\x80') WHERE id = 2",
+)
+
+
+def statement_texts(network: Network, kind: str) -> None:
+    """No text of a statement affects the master's health, and only a statement that may write delays a switchover."""
+    db1, db2 = servers(network, kind)
+    set_up(db1, db2)
+    db1.sql(WORK)
+    with session(db1, "DO GET_LOCK('job', 0)"):
+        for statement in READS:
+            in_background(db1, statement)
+        time.sleep(4)
+        assert int(db1.sql("SHOW GLOBAL STATUS LIKE 'Threads_running'").split()[1]) > len(READS)
+        db2.command("switch", "db", "--dry-run")
+        for statement in WRITES:
+            with session(db1) as writer:
+                threading.Thread(target=execute_until_killed, args=(writer, statement), daemon=True).start()
+                db1.says(f"session {writer.thread_id()} of root")
+                db1.sql(f"KILL {writer.thread_id()}")
+        assert db1.state()["roles"]["db"]["term"]["term"] == 1
+        assert "db2 holds role db" in db2.command("switch", "db")
+    assert db1.server.poll() is None and "cannot list" not in db1.log()
+
+
+def execute_until_killed(link: pymysql.Connection, statement: str | bytes) -> None:
+    with contextlib.suppress(pymysql.MySQLError, OSError, AttributeError):
+        link.query(statement)

@@ -33,7 +33,7 @@ def draw(seed: int, count: int) -> list[str]:
 
 
 @contextlib.contextmanager
-def session(host: Database, *statements: str) -> Iterator[pymysql.Connection]:
+def session(host: Database, *statements: str | bytes) -> Iterator[pymysql.Connection]:
     """An administrator's session that stays open."""
     link = pymysql.connect(unix_socket=f"/proc/{host.anchor.pid}/root/run/mysqld/mysqld.sock", user="root", autocommit=True)
     try:

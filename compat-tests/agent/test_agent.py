@@ -227,6 +227,7 @@ def test_a_pair_survives_everyday_actions(network, database, number, mode):
 @pytest.mark.long
 @pytest.mark.parametrize(("database", "scenario"), [
     *itertools.product(MAIN, [upkeep.tls, upkeep.hosts_come_and_go, upkeep.hung_log, busy.site_failover]),
+    *itertools.product(KINDS, [busy.statement_texts]),
     *(pytest.param(database, logins.run, id=f"{database}-logins") for database in MAIN),
     ("mysql-8.4", upkeep.live_pair), ("mariadb", upkeep.replayed_last), ("mariadb-11.8", upkeep.replayed_last),
 ])

@@ -129,7 +129,7 @@ fn candidates_keep_their_bytes() {
         busy: Some("a \"backup\" by é".to_owned()),
         ..Candidate::default()
     };
-    assert_candidate("full", &full, Some(ForceOffer { awaited: ["db2".to_owned()].into() }));
+    assert_candidate("full", &full, Some(ForceOffer { awaited: ["db2".to_owned()].into(), statement: None }));
     assert_candidate("nothing-awaited", &full, Some(ForceOffer::default()));
 }
 

@@ -13,6 +13,7 @@ from .mariadb import connect
 NUMBERS = itertools.count(1000)
 DUPLICATE_ENTRY = 1062
 PAUSE = 0.1
+COMMENT = "/* thanks \N{GRINNING FACE} */"
 ERRORS = (pymysql.MySQLError, OSError, LookupError)
 
 
@@ -31,7 +32,7 @@ def resolve(server, name):
 def insert(link: pymysql.Connection, number: int) -> None:
     """A row that is there already counts as written, in the two ways that applications have for that."""
     try:
-        link.query(f"INSERT INTO shop.numbers VALUES ({number})" + (" ON DUPLICATE KEY UPDATE n = n" if number % 2 else ""))
+        link.query(f"{COMMENT} INSERT INTO shop.numbers VALUES ({number})" + (" ON DUPLICATE KEY UPDATE n = n" if number % 2 else ""))
     except pymysql.IntegrityError as error:
         if error.args[0] != DUPLICATE_ENTRY:
             raise

@@ -14,7 +14,7 @@ use crate::config::role::Recipe;
 use crate::ensemble::unless;
 use crate::failure::Failure;
 use crate::records::view::RoleView;
-use crate::records::{Action, Candidate, Condition, Request, json};
+use crate::records::{Action, Candidate, Condition, ForceOffer, Request, json};
 use crate::role::switchover::not_applied;
 use crate::session::reader::Reader;
 use crate::system::clock::Moment;
@@ -126,6 +126,7 @@ impl Operator {
             return self.role.busy(holder).or_else(|| self.role.standby_blocker(host));
         }
         match self.role.candidates.get(holder).and_then(|report| report.force.as_ref()) {
+            Some(ForceOffer { statement: Some(what), .. }) => Some(format!("on {holder}, {what}")),
             Some(offer) => self.role.standby_blocker(host).or_else(|| offer.awaited.contains(host).then(|| not_applied(host))),
             None => Some(format!("the agent on {holder} is starting or stopping")),
         }

@@ -258,6 +258,9 @@ pub(crate) struct Candidate {
 pub(crate) struct ForceOffer {
     /// The standbys for which even a forced switchover waits, because they have not applied a long write.
     pub awaited: BTreeSet<String>,
+    /// Describes a running statement that even a forced switchover does not abort.
+    #[serde(default, deserialize_with = "json::optional_line", skip_serializing_if = "Option::is_none")]
+    pub statement: Option<String>,
 }
 
 impl Candidate {

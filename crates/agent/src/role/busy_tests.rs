@@ -260,3 +260,22 @@ fn a_master_whose_agent_is_stopped_and_started_loses_no_commit() {
     let world = pair.world();
     assert!(world.databases.iter().all(|database| database.rows == world.acknowledged));
 }
+
+#[test]
+fn a_write_beside_nontransactional_tables_delays_every_planned_move_but_no_failover() {
+    for kind in ["force", "site failover", "partition"] {
+        let mut pair = with_web(LOSSLESS);
+        pair.world().databases[A].has_nontransactional_tables = true;
+        pair.world().databases[A].busy = Some(LONG_WRITE.to_owned());
+        match kind {
+            "force" => force_switch(&pair),
+            "site failover" => set(&pair, "web", A, None),
+            _ => pair.world().connections[A].is_partitioned = true,
+        }
+        pair.run(DELAY * 3);
+        assert_eq!(pair.world().databases[B].is_writable, kind == "partition", "{kind}");
+        assert_eq!(problem(&pair, A).contains("cannot be rolled back"), kind == "site failover");
+        pair.world().databases[A].busy = None;
+        pair.until(is_master(B));
+    }
+}

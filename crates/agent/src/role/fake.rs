@@ -51,6 +51,7 @@ pub(crate) struct Database {
     pub has_ordered_gtids: bool,
     /// Describes a running statement or a backup.
     pub busy: Option<String>,
+    pub has_nontransactional_tables: bool,
     /// The sessions that have an idle open transaction.
     pub idle_writers: BTreeSet<String>,
     /// Whether the next demotion is skipped, as for a server that was master before the agents started. `is_left_on` records that the last
@@ -395,6 +396,7 @@ impl FakeService {
             acknowledgers: world.replicates(1 - self.host).into(),
             busy: database.busy.clone().or(idle_writers.clone().next()),
             running: database.busy.clone(),
+            unabortable: database.busy.clone().filter(|_| database.has_nontransactional_tables),
             long_writers: idle_writers.chain(database.busy.clone()).collect(),
             is_adopted_writer: database.is_left_on,
             ..Probe::default()

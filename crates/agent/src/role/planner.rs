@@ -28,7 +28,7 @@ use super::sites::{SiteFacts, SiteMove, SiteWatch};
 use super::standbys::Standbys;
 use super::state::State;
 use super::succession::{self, Obstacle};
-use super::switchover::{Aborts, LongWrites, Obstacles};
+use super::switchover::{self, Aborts, LongWrites, Obstacles};
 use crate::config::role::Role;
 use crate::records::lease::Lease;
 use crate::records::names::one_line;
@@ -450,6 +450,7 @@ impl Planner<'_> {
         let awaited =
             self.view.candidates.iter().filter(|(_, other)| other.is_ready() && !long_writes.is_applied(other, Aborts::Everything));
         state.force_offer.awaited = awaited.map(|(host, _)| host.clone()).collect();
+        state.force_offer.statement = switchover::unabortable(probe);
     }
 
     /// Returns the switchover that is due, if nothing blocks it. An operator's request comes before an automatic move.

@@ -192,6 +192,9 @@ impl SiteWatch {
             let status = match (dependents.absent_partner(site), facts.successor(site, aborts)) {
                 (Some(role), _) => format!("{plan} and role {role}, which must move too, has a ready standby there"),
                 (None, None) => format!("{plan} and a standby there is ready"),
+                (None, Some((_, Some(blocker)))) if is_due && facts.obstacles.probe.unabortable.is_some() => {
+                    format!("the move to site {site} waits, because {blocker}")
+                }
                 (None, Some((_, Some(blocker)))) if is_due => match survivor.filter(|_| facts.obstacles.probe.running.is_some()) {
                     Some(other) => format!(
                         "the move to site {site} waits, because {blocker} and service {other} is still healthy in site {here}; to abort \

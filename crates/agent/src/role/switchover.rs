@@ -18,6 +18,7 @@ use crate::system::clock::Moment;
 pub(super) enum Aborts {
     Nothing,
     IdleTransactions,
+    /// All sessions, except for a statement that may write to a non-transactional table.
     Everything,
 }
 
@@ -65,6 +66,10 @@ impl LongWrites {
     }
 }
 
+pub(super) fn unabortable(probe: &Probe) -> Option<String> {
+    probe.unabortable.as_ref().map(|what| format!("{what}, and a non-transactional table cannot be rolled back"))
+}
+
 pub(crate) fn not_applied(host: &str) -> String {
     format!("{host} has not applied the last long write yet")
 }
@@ -88,7 +93,8 @@ impl Obstacles<'_> {
         };
         let standby = self.view.candidates.get(host)?;
         let is_silent = self.role.has_data() && standby.lag.is_none();
-        session
+        unabortable(self.probe)
+            .or(session)
             .or_else(|| self.view.standby_blocker(host))
             .or_else(|| is_silent.then(|| format!("{host} reports no replication lag")))
             .or_else(|| (!self.long_writes.is_applied(standby, aborts)).then(|| not_applied(host)))

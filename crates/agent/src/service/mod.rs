@@ -73,6 +73,8 @@ pub(crate) struct Probe {
     pub busy: Option<String>,
     /// Like `busy`, but without transactions that are idle or wait for a lock.
     pub running: Option<String>,
+    /// Describes a running statement that may write to a non-transactional table. No planned move aborts such a statement.
+    pub unabortable: Option<String>,
     /// The ids of all sessions that have a long write.
     pub long_writers: BTreeSet<String>,
     /// Whether the replication source has purged logs that this standby still needs.

@@ -57,6 +57,12 @@ impl Database {
             interrupts.then(|| "remove max-statement-time: a commit that it interrupts does not wait for the standby".to_owned()),
             loses_gtids
                 .then(|| "GTIDs would be off after a restart; run SET PERSIST enforce_gtid_consistency = ON, gtid_mode = ON".to_owned()),
+            (row.count("has_old_procedures") > 0).then(|| {
+                format!(
+                    "the stored procedures are outdated, so a demotion can kill the database; run `paddock agent setup {}`",
+                    self.role.name
+                )
+            }),
             named("channels", "the agent does not stop or move these replication channels"),
             named("accounts", "revoke READ_ONLY ADMIN from these accounts, which can write to a standby"),
         ];
@@ -82,6 +88,7 @@ impl Database {
         let mut all = self.option_findings(self.audit.options.as_ref(), has_events);
         all.extend(self.audit.found.iter().chain(&self.events.problem).chain(&self.audit.start_problem).cloned());
         all.extend(unsafe_settings(&self.status).into_iter().chain(self.tls_finding(&self.status)).chain(self.lasting_lock()));
+        all.extend(self.advisory_failure.iter().map(|(_, warning)| warning.clone()));
         if self.status.count("lacks_connections") > 0 {
             all.push(
                 "the database refuses new clients, because it has reached max_connections; close idle sessions, or raise it".to_owned(),

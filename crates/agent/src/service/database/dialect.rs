@@ -248,6 +248,14 @@ mod tests {
     }
 
     #[test]
+    fn no_statement_for_mysql_reads_a_table_that_fails_on_an_emoji() {
+        let sections = Sections::load(&MYSQL, None).unwrap();
+        for sql in sections.0.keys().map(|name| sections.sql(name, &[])) {
+            assert!(!sql.contains(" information_schema.processlist") && !sql.contains("innodb_trx"), "{sql}");
+        }
+    }
+
+    #[test]
     fn read_only_is_never_a_number_on_mariadb() {
         assert_eq!(MARIADB.statements.matches("@@read_only").count(), 1, "use the section `writable`");
     }

@@ -363,3 +363,19 @@ fn a_cancelled_binary_log_scan_counts_as_a_divergence() {
     assert!(errant.divergence.is_some() && !errant.needs_mend);
     check(host.database.mend(&during(&term), true), Err("timed out"));
 }
+
+#[test]
+fn a_database_whose_advisory_query_fails_is_healthy() {
+    for section in ["busy", "commits"] {
+        let mut host = Scripted::new("mysql", &format!("{section}) fail 3854;; position) row writable=1"));
+        let probe = host.database.probe(&Call::PLAIN).unwrap();
+        assert!(probe.warning.unwrap().contains("SQL error 3854") && probe.busy.unwrap().contains("cannot list"));
+        host.database.probe(&Call::PLAIN).unwrap();
+        assert_eq!(host.ran(&[section]).len(), 1);
+        host.respond("position) row writable=1");
+        host.database.advisory_failure.as_mut().unwrap().0 = crate::system::clock::Moment(0);
+        let probe = host.database.probe(&Call::PLAIN).unwrap();
+        assert_eq!(probe.warning.or(probe.busy), None);
+    }
+    assert!(Scripted::new("mysql", "position) fail 3854").database.probe(&Call::PLAIN).is_err());
+}

@@ -17,6 +17,7 @@ const EVENT_SILENCE_MAX: Duration = Duration::from_millis(2500);
 impl Database {
     pub(super) fn write_lease(&mut self, lease: Lease, is_synchronous: bool, is_promotion: bool, call: &Call<'_>) -> Result<(), String> {
         self.stuck_since = None;
+        self.leased_until = lease.off_at();
         let ClockSample { at, clock_ms, ticks, scheduler, uptime_ms, instance } = self.reading;
         let [until_ms, until_uptime_ms] = [clock_ms, uptime_ms].map(|read| read + lease.off_at().since(at).as_millis() as u64);
         let idle_seconds = lease.off_at().remaining().as_millis().div_ceil(1000).max(1);

@@ -241,6 +241,16 @@ BEGIN NOT ATOMIC
 END;;
 {long_write};;
 
+-- [processlist]
+information_schema.processlist
+
+-- [has_old_changes]
+id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx
+  WHERE trx_rows_modified > 0 AND trx_started <= CONVERT_TZ(NOW(), '+00:00', 'SYSTEM') - INTERVAL 2 SECOND)
+
+-- [awaits_row_lock]
+id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT')
+
 -- [committing]
 state IN ('Commit', 'Commit_implicit', 'Writing to binlog')
 

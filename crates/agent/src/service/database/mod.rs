@@ -12,6 +12,7 @@ mod client;
 mod copy;
 mod dialect;
 mod dump;
+mod engines;
 mod events;
 mod files;
 mod lease;
@@ -93,6 +94,11 @@ pub(crate) struct Database {
     status: Row,
     relay_log: Option<relay::RelayLog>,
     audit: audit::Audit,
+    engines: engines::Engines,
+    /// When to try the advisory queries of the health check again, and a warning about their last failure.
+    advisory_failure: Option<(Moment, String)>,
+    /// When the database's own lease expires.
+    leased_until: Moment,
     /// The trial logins to the local database and to a peer.
     logins: [login::LoginTrial; 2],
     /// Whether the last health check or demotion failed because of the agent's configuration.
@@ -134,6 +140,9 @@ impl Database {
             status: Row::default(),
             relay_log: None,
             audit: audit::Audit::default(),
+            engines: engines::Engines::default(),
+            advisory_failure: None,
+            leased_until: Moment(0),
             logins: Default::default(),
             is_misconfigured: false,
             verdict: None,
@@ -319,7 +328,10 @@ impl Database {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let mut second = None;
         let mut refusal = None;
-        let kill_at = Moment::now() + COMMIT_GRACE;
+        // A write to a non-transactional table may have begun since the last health check. It gets more time, but only within the lease.
+        let may_wait = self.is_healthy && !self.engines.are_transactional;
+        let patient_until = self.leased_until.min(Moment::now() + if may_wait { self.role.timeout / 6 } else { Duration::ZERO });
+        let kill_at = patient_until.max(Moment::now() + COMMIT_GRACE);
         client.send(&self.sql("demote", &[]));
         while client.receive()?.is_none() {
             if is_over() {

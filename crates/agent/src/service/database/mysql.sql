@@ -24,7 +24,7 @@ USE paddock_agent;;
 DROP PROCEDURE IF EXISTS kill_clients;;
 CREATE PROCEDURE kill_clients() BEGIN
   DECLARE client BIGINT UNSIGNED;
-  DECLARE clients CURSOR FOR SELECT id FROM information_schema.processlist
+  DECLARE clients CURSOR FOR SELECT id FROM {processlist}
     WHERE NOT db <=> 'paddock_agent' AND command NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon')
       AND user NOT IN ('system user', 'unauthenticated user', 'paddock_replication');
   DECLARE CONTINUE HANDLER FOR 1094 BEGIN END;
@@ -221,6 +221,21 @@ SELECT IFNULL(SUM(status = 'ENABLED'), 0) AS enabled_events, IFNULL(SUM(status L
   SUM(CRC32(CONCAT({event_key}, last_altered, status))) AS events_checksum
 FROM information_schema.events WHERE event_schema <> 'paddock_agent';;
 
+-- [processlist]
+-- On MySQL 9, `processlist` and `innodb_trx` of information_schema fail while any statement contains an emoji or binary data.
+performance_schema.processlist
+
+-- [has_old_changes]
+-- The transaction keeps this lock from its first write or SELECT FOR UPDATE.
+id IN (SELECT processlist_id FROM performance_schema.metadata_locks JOIN performance_schema.threads ON thread_id = owner_thread_id
+  LEFT JOIN performance_schema.events_transactions_current AS latest ON latest.thread_id = owner_thread_id AND latest.state = 'ACTIVE'
+  WHERE metadata_locks.object_type = 'TABLE' AND lock_type = 'SHARED_WRITE' AND lock_status = 'GRANTED' AND processlist_id IS NOT NULL
+    AND (timer_wait >= 2e12 OR processlist_time > 2))
+
+-- [awaits_row_lock]
+id IN (SELECT processlist_id FROM performance_schema.data_lock_waits JOIN performance_schema.threads ON thread_id = requesting_thread_id
+  WHERE processlist_id IS NOT NULL)
+
 -- [committing]
 state = 'waiting for handler commit'
 
@@ -276,6 +291,8 @@ SELECT CONCAT_WS(' ',
 SELECT variable_source = 'DYNAMIC' AND NOT EXISTS (
   SELECT 1 FROM performance_schema.persisted_variables WHERE variable_name = 'gtid_mode' AND variable_value = 'ON'
 ) AS has_unsaved_gtid_mode FROM performance_schema.variables_info WHERE variable_name = 'gtid_mode';;
+SELECT COUNT(*) AS has_old_procedures FROM information_schema.routines
+WHERE routine_schema = 'paddock_agent' AND routine_definition LIKE '%information_schema.processlist%' AND @@version NOT LIKE '8.%';;
 
 -- [facts]
 -- What `setup` and a copy need to know. A peer is asked for them too, as paddock_replication.
@@ -342,7 +359,7 @@ CLONE INSTANCE FROM paddock_replication@'{host}':{port} IDENTIFIED BY '{password
 
 -- [clones]
 -- A clone goes on when its client is gone, so the agent kills it.
-SELECT id FROM information_schema.processlist WHERE db = 'paddock_agent' AND info LIKE 'CLONE%' LIMIT 1;;
+SELECT id FROM {processlist} WHERE db = 'paddock_agent' AND info LIKE 'CLONE%' LIMIT 1;;
 
 -- [restored]
 -- After the server has started with the copy.

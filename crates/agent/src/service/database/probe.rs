@@ -19,6 +19,10 @@ use crate::system::process::POLL;
 const FREE_BYTES_MIN: u64 = 1 << 20;
 /// A backup may block the master's writes for this long before the agent reports a problem.
 const BLOCKED_MAX: Duration = Duration::from_secs(20);
+const ESSENTIAL_SECTIONS: &str = "position identify threads check events copy_request uptime persisted adopted";
+/// The error numbers of a shutdown, and of a connection that was killed or closed.
+const CONNECTION_LOST: [u32; 6] = [1053, 1317, 1927, 2006, 2013, 4031];
+const SESSIONS_UNKNOWN: &str = "the agent cannot list the database's sessions";
 
 impl Database {
     /// With `may_reuse_status`, the previous status stands in for one that a backup's lock makes unreadable.
@@ -65,6 +69,7 @@ impl Database {
         if !is_locked {
             self.poll_audit(is_new, call);
         }
+        self.poll_engines();
         self.ensure_read_only_start();
         self.keep_tls(call);
         let instance = self.relay_instance()?;
@@ -83,6 +88,7 @@ impl Database {
             acknowledgers: if is_standby_stalled { 0 } else { row.number("acknowledgers")? },
             busy: self.busy(),
             running: self.running(),
+            unabortable: self.unabortable(),
             long_writers: self.long_writers(),
             needs_copy: self.needs_copy(),
             is_adopted_writer,
@@ -135,6 +141,11 @@ impl Database {
         self.locker().or(Some(self.status.text(column)).filter(|text| !text.is_empty())).map(one_line)
     }
 
+    fn unabortable(&self) -> Option<String> {
+        let statement = Some(self.status.text("write_statement")).filter(|text| !text.is_empty() && !self.engines.are_transactional);
+        statement.map(one_line)
+    }
+
     fn long_writers(&self) -> BTreeSet<String> {
         let list = ["long_writers", "long_write"].map(|column| self.status.text(column)).into_iter().find(|text| !text.is_empty());
         list.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
@@ -174,13 +185,34 @@ impl Database {
         self.read_status_within(self.role.timeout / 2, call)
     }
 
+    /// The advisory sections describe the application's sessions. If only they fail, the database is healthy. They are then left out for a
+    /// session timeout, because each error closes the connection.
     pub(super) fn read_status_within(&mut self, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
+        let mut failure = None;
+        if self.advisory_failure.as_ref().is_none_or(|(retry_at, _)| Moment::now() >= *retry_at) {
+            // `busy` comes before `position`, so that the position includes every long write that is no longer listed.
+            match self.query_status(&format!("busy {ESSENTIAL_SECTIONS} commits"), limit, call) {
+                Err(QueryError::Sql { code: Some(code), .. }) if !CONNECTION_LOST.contains(&code) => failure = Some(code),
+                result => return result.inspect(|_| self.advisory_failure = None),
+            }
+        }
+        let mut row = self.query_status(ESSENTIAL_SECTIONS, limit, call)?;
+        if let Some(code) = failure {
+            let warning = format!(
+                "{SESSIONS_UNKNOWN} (SQL error {code}), so it detects no stalled commit, and a switchover needs --force; try the sections \
+                 [busy] and [commits] of `paddock agent hooks`"
+            );
+            self.advisory_failure = Some((Moment::now() + self.role.timeout, warning));
+        }
+        if row.text("writable") == "1" {
+            row.0.insert("long_write".to_owned(), SESSIONS_UNKNOWN.to_owned());
+        }
+        Ok(row)
+    }
+
+    fn query_status(&mut self, sections: &str, limit: Duration, call: &Call<'_>) -> Result<Row, QueryError> {
         let was_connected = self.client.is_some();
-        // `busy` comes before `position`, so that the position includes every long write that is no longer listed.
-        let statements = self.sql(
-            "busy position identify threads check events copy_request uptime persisted commits adopted",
-            &[("instance", &fastrand::u32(1..))],
-        );
+        let statements = self.sql(sections, &[("instance", &fastrand::u32(1..))]);
         let began = Moment::now();
         let mut is_first = true;
         loop {

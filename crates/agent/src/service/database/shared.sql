@@ -21,7 +21,7 @@ SUBSTRING_INDEX(IFNULL({lease_variable}, ''), ' paddock_agent */', -1)
 (LOCATE('paddock_lease ', {lease_variable}) <=> 4)
 
 -- [replicas]
-SELECT GROUP_CONCAT(host) AS replicas FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%';;
+SELECT GROUP_CONCAT(host) AS replicas FROM {processlist} WHERE command LIKE 'Binlog Dump%';;
 
 -- [refuse_writes]
 -- Before `setup` copies a peer's data and accounts.
@@ -37,23 +37,37 @@ SELECT settings FROM paddock_agent.tls;;
 -- [writer]
 CONCAT('session ', id, ' of ', user, '@', SUBSTRING_INDEX(host, ':', 1), ' has a long write')
 
+-- [only_reads]
+-- Whether the first word after any comments starts a read. As latin1, all bytes are valid text. A version comment can hold any statement.
+CONVERT(CAST(LEFT(info, 4096) AS BINARY) USING latin1) RLIKE CONCAT(
+  '(?is)^(?:[[:space:](]|/[*](?!M?!).*?[*]/|(?:[#]|--)[^\n]*|SET[[:space:]]+STATEMENT\\b.*?\\bFOR\\b)*+',
+  '(?:SELECT|SHOW|DO|TABLE|VALUES|EXPLAIN|DESCRIBE|CHECKSUM|WITH(?!.*\\b(?:UPDATE|DELETE)\\b))\\b')
+
 -- [long_write]
--- A transaction with changes, or a change of a definition, that has run for two seconds.
+-- A transaction with changes, or a statement that may write, that has run for two seconds.
 -- A statement that waits for a lock does not count as running, because an idle transaction can hold that lock for hours.
-SELECT MIN({writer}) AS long_write, GROUP_CONCAT(id) AS long_writers,
-  MIN(IF(command = 'Sleep' OR IFNULL(state, '') LIKE 'Waiting for %lock'
-    OR id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx WHERE trx_state = 'LOCK WAIT'), NULL, {writer})) AS running_write
-FROM information_schema.processlist
-WHERE NOT db <=> 'paddock_agent' AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Slave%' AND (
-  id IN (SELECT trx_mysql_thread_id FROM information_schema.innodb_trx
-    WHERE trx_rows_modified > 0 AND trx_started <= CONVERT_TZ(NOW(), '+00:00', 'SYSTEM') - INTERVAL 2 SECOND)
-  OR command IN ('Query', 'Execute') AND time >= 2
-    AND CONVERT(LEFT(info, 20) USING utf8mb4) RLIKE '^[[:space:]]*(ALTER|CREATE|DROP|OPTIMIZE|REPAIR|LOAD|INSERT|REPLACE|UPDATE|DELETE)'
-)
+SELECT MIN(IF(is_long, {writer}, NULL)) AS long_write, GROUP_CONCAT(IF(is_long, id, NULL)) AS long_writers,
+  MIN(IF(is_long AND is_running, {writer}, NULL)) AS running_write, MIN(IF(may_write AND is_running, {writer}, NULL)) AS write_statement
+FROM (
+  SELECT sessions.*, has_changes OR may_write AND time >= 2 AS is_long FROM (
+    SELECT id, user, host, time, {has_old_changes} AS has_changes,
+      command IN ('Query', 'Execute', 'Bulk_execute') AND time >= 1 AND NOT state <=> 'User lock' AND NOT ({only_reads}) AS may_write,
+      NOT (command = 'Sleep' OR state <=> 'User lock' OR IFNULL(state, '') LIKE 'Waiting for %lock' OR {awaits_row_lock}) AS is_running
+    FROM {processlist}
+    WHERE NOT db <=> 'paddock_agent' AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Slave%'
+  ) AS sessions
+) AS judged
+
+-- [engines]
+-- Each minute: whether an aborted statement can leave a part of its changes behind.
+SELECT EXISTS (
+  SELECT 1 FROM information_schema.tables WHERE table_schema NOT IN {own_schemas}
+    AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions = 'NO' OR engine = 'Aria')
+) AS has_nontransactional_tables;;
 
 -- [commits]
 -- With each probe: the oldest session that is in a commit, and how many wait for the standby. Any thread may wait for a whole group.
-SELECT MIN(id) AS committing, SUM(state LIKE '%semi-sync ACK%') AS awaiting_standby FROM information_schema.processlist
+SELECT MIN(id) AS committing, SUM(state LIKE '%semi-sync ACK%') AS awaiting_standby FROM {processlist}
 WHERE state LIKE '%semi-sync ACK%'
   OR {committing} AND time >= 1 AND command IN ('Query', 'Execute', 'Killed') AND NOT db <=> 'paddock_agent' AND user <> 'system user';;
 
