@@ -125,7 +125,7 @@ class Administrator:
 
     def paste(self, host: Database, block: str) -> str:
         block = localized(host, block).replace(",10.0.0.2,10.0.0.3", "")
-        block = block.replace("lossless = true", f'defaults_file = "admin.cnf"\nlossless = {json.dumps(self.is_lossless)}')
+        block = block.replace("\npeers = ", f'\ndefaults_file = "admin.cnf"\nlossless = {json.dumps(self.is_lossless)}\npeers = ')
         agent = host.agent.pid if has_agent(host) else "none"
         said = host.run("sh", "-ec", f'agent={agent}\npaddock() {{ "{self.program}" "$@"; }}\n{SYSTEMCTL}{block}')
         say(f"{host.name}: {block.splitlines()[0]} ... {said}")

@@ -127,6 +127,8 @@ def data(network):
     first.config.write_text(first.config.read_text().replace("[role.db]", '[role.db]\nrebuild = "auto"'))
     first.agent.send_signal(signal.SIGHUP)
     wait("a rebuilt standby", lambda: first.is_ready() and first.get("/role/db/readable")[0] == 200)
+    for command in ("check", "status"):
+        assert "no standby replaces a lost holder automatically" in first.command(command)
     journal(network)
 
 

@@ -105,7 +105,7 @@ def run(network: Network, kind: str) -> None:
     refused_reloads(db1)
     for host in both:
         write_login(host, "first")
-        edit(host, "lossless", 'defaults_file = "admin.cnf"\nlossless')
+        edit(host, "password_file", 'defaults_file = "admin.cnf"\npassword_file')
         host.agent.send_signal(signal.SIGHUP)
     wait("the reloads", lambda: all("resumed" in host.log() for host in both))
     lead(db1, db2)

@@ -95,7 +95,8 @@ def own_hooks(network: Network) -> None:
     wait("a standby again", first.start_agent().is_ready)
     with network.cut(second):
         sql(second, "INSERT INTO numbers VALUES (4)")
-        active([first])
+        first.says("it may lack writes that")
+        first.command("promote", "db", "--accept-loss")
         assert "INSERT 0 1" not in sql(second, "INSERT INTO numbers VALUES (0)", None)
         # Like a standby that was ahead of the new master, this server is now told apart only by its timeline.
         (second.disk / "pg.has-led").unlink()

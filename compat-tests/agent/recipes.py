@@ -143,7 +143,7 @@ def dump(network: Network) -> None:
     client = db2.folder / "client"
     client.write_text('#!/bin/sh\nexec mariadb "$@"\n')
     client.chmod(0o755)
-    edit(db2, "lossless", f'dump = "{faulty}"\nclient = "{client}"\nlossless')
+    edit(db2, "password_file", f'dump = "{faulty}"\nclient = "{client}"\npassword_file')
     restart_agent(db2)
     diverge(db2)
     said = db2.command("rebuild", "db", code=1)
@@ -338,7 +338,7 @@ def read_only_as_a_word(network: Network) -> None:
         client = host.folder / "client"
         client.write_text("""#!/bin/bash\nexec mariadb "$@" < <(sed -u "s/@@read_only/IF(@@read_only, 'NO_LOCK', 'OFF')/g")\n""")
         client.chmod(0o755)
-        edit(host, "lossless", f'client = "{client}"\nlossless')
+        edit(host, "password_file", f'client = "{client}"\npassword_file')
     set_up(db1, db2)
     with connect(db2.ip, seconds=30) as reader:
         reader.query("SELECT SLEEP(2)")
@@ -353,6 +353,7 @@ def upgrade(network: Network, program: str) -> None:
     db1, db2 = servers(network, "mariadb", "event-scheduler=ON\n")
     for host in (db1, db2):
         edit(host, host.control(), "")
+        edit(host, "password_file", "lossless = true\npassword_file")
         host.run(program, "agent", "setup", "db")
         host.start_agent(program)
     lead(db1, db2)

@@ -120,6 +120,7 @@ def released_statements(network: Network, kind: str, program: str, has_old_event
     db1, db2 = servers(network, kind)
     (db1.folder / "own.sql").write_text(old_events(db1) if has_old_events else db1.run(program, "agent", "hooks", db1.recipe))
     db1.configure(db1.role(db2) + 'statements = "own.sql"\n')
+    db2.configure(db2.role(db1) + "lossless = true\n")
     set_up(db1, db2)
     lead(db2, db1)
     db2.end_agent(signal.SIGUSR2)

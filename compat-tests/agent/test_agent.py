@@ -242,7 +242,7 @@ def test_an_upgrade_and_a_rollback_of_released_agents_lose_no_row(network, datab
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("scenario", [setbacks.beside_released, recipes.upgrade])
+@pytest.mark.parametrize("scenario", [setbacks.beside_released, recipes.upgrade, upkeep.upgrade_to_lossless])
 def test_this_agent_succeeds_a_released_agent(network, scenario, previous):
     scenario(network, previous)
 

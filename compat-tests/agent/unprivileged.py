@@ -65,7 +65,7 @@ def private_files(network: Network, kind: str) -> None:
         for name, text in (("admin.cnf", f"!include {host.folder}/login.cnf"), ("login.cnf", LOGIN)):
             (host.folder / name).touch(0o600)
             (host.folder / name).write_text(f"{text}\n")
-        edit(host, "lossless", 'defaults_file = "admin.cnf"\nlossless')
+        edit(host, "password_file", 'defaults_file = "admin.cnf"\npassword_file')
     said = set_up(db1, db2)
     assert "by a physical copy" in said, said
     db1.run("sh", "-ec", f"umask 077; echo {SECRET.decode()} > /run/secret")

@@ -160,7 +160,7 @@ def tls(network: Network, kind: str) -> None:
     lead(db1, db2)
     assert "by a physical copy" in db1.log() and db1.sql("SELECT COUNT(*) FROM shop.notes") == "2"
     assert capture.bytes > 1 << 20 and not capture.hits, "A ROW WAS SENT IN THE CLEAR"
-    edit(db2, "lossless", f'tls_ca = "{folder}/other-ca.pem"\nlossless')
+    edit(db2, "password_file", f'tls_ca = "{folder}/other-ca.pem"\npassword_file')
     db2.agent.send_signal(signal.SIGHUP)
     db2.says("certificate")
     assert "certificate" in db2.command("rebuild", "db", code=1)
@@ -258,6 +258,7 @@ def upgrade_and_roll_back(network: Network, kind: str, program: str) -> None:
     """The agents are replaced under load, the master's within its term. Meanwhile, each version forces a switchover from the other."""
     db1, db2 = servers(network, kind)
     for host in (db1, db2):
+        edit(host, "password_file", "lossless = true\npassword_file")
         host.run(program, "agent", "setup", "db")
         host.start_agent(program)
     lead(db1, db2)
@@ -282,3 +283,23 @@ def upgrade_and_roll_back(network: Network, kind: str, program: str) -> None:
     assert not overlaps(*watchers)
     assert not db2.insert(1)
     assert {row for writer in writers for row, _ in list(writer.acknowledged)} <= db1.rows()
+
+
+def upgrade_to_lossless(network: Network, program: str) -> None:
+    """A released pair without the key `lossless` becomes lossless, and asynchronous again by a reload, all in its first term."""
+    db1, db2 = servers(network, "mariadb")
+    for host in (db1, db2):
+        host.run(program, "agent", "setup", "db")
+        host.start_agent(program)
+    lead(db1, db2)
+    for host in (db2, db1):
+        host.end_agent(signal.SIGUSR2)
+        host.start_agent()
+        lead(db1, db2)
+    wait("waiting commits", lambda: db1.own().get("synchronous") and db2.is_ready())
+    for host in (db1, db2):
+        edit(host, "password_file", "lossless = false\npassword_file")
+        host.agent.send_signal(signal.SIGHUP)
+    wait("asynchronous commits", lambda: db1.sql("SELECT @@rpl_semi_sync_master_enabled") == "0")
+    lead(db1, db2)
+    assert db1.state()["roles"]["db"]["term"]["term"] == 1 and db1.insert(1)

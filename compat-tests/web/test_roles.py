@@ -24,6 +24,7 @@ needs = ["db"]
 ROLE = """\
 [role.db]
 address = "{name}.example.com:3306"
+lossless = false
 [role.db.hooks]
 promote = "while [ -e hold ]; do sleep 0.1; done"
 demote = "true"

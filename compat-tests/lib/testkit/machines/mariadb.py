@@ -1,6 +1,5 @@
 """A host with a MariaDB or MySQL server."""
 import contextlib
-import json
 import os
 import pathlib
 import re
@@ -103,7 +102,7 @@ class Database(Host):
         """The table of the role `db`."""
         (self.folder / "password").write_text("secret\n")
         return (f'[role.db]\nrecipe = "{self.recipe}"\naddress = "{self.ip}:3306"\npeers = ["{peer.ip}:3306"]\n'
-                f'password_file = "password"\nlossless = {json.dumps(lossless)}\n{self.control()}')
+                f'password_file = "password"\n{"" if lossless else "lossless = false"}\n{self.control()}')
 
     def launch_server(self):
         prefix = ["setpriv", f"--reuid={self.user}", f"--regid={self.user}", "--clear-groups"] if self.user else []

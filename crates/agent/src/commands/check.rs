@@ -9,6 +9,7 @@ use crate::config::role::Role;
 use crate::config::{Config, addresses};
 use crate::daemon::validation::{ask_servers, certificate_problems, load};
 use crate::ensemble::is_auth_failure;
+use crate::records::advice;
 use crate::service::database::Database;
 use crate::session::access::Denials;
 use crate::system::process::Program;
@@ -84,6 +85,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     text.extend(missing_checks(&config).map(|warning| format!("\nwarning: {warning}")));
     text.extend(certificate_problems().map(|problem| format!("\nwarning: tls: {problem}")));
     for (name, role) in &config.roles {
+        text.extend(role.has_manual_failover().then(|| format!("\nwarning: role {name}: {}", advice::manual_failover(name))));
         let Ok(database) = Database::new(role, &config.dir, &config.run_dir) else { continue };
         if let Err(why) = require_trusted_client(&config, role, author) {
             text.extend([format!("\nwarning: role {name}: the database was not checked: {why}")]);

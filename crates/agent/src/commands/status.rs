@@ -108,6 +108,9 @@ fn problems(view: &View, roster: &ServiceRoster, is_verbose: bool) -> Vec<String
             texts.push(format!("{kind} on {}: role {name}: {problem}", advice.host));
             texts.extend(advice.remedy.map(|remedy| format!("    {remedy}")));
         }
+        if role.token.is_some() && role.candidates.values().any(|report| report.has_manual_failover) {
+            texts.push(format!("note on role {name}: {}", advice::manual_failover(name)));
+        }
         for (host, report) in &role.candidates {
             texts.extend(report.busy.iter().map(|what| format!("note on {host}: role {name}: a switch would wait: {what}")));
         }

@@ -188,6 +188,12 @@ impl Config {
         let timeout = self.ensemble.timeout.as_millis();
         format!("{} {site} {timeout} {}{} {}", self.name, self.ensemble.chroot, self.root, roles.join(" "))
     }
+
+    /// Whether this configuration may continue the session of one with `identity`. The two may differ in a database's `lossless`.
+    pub(crate) fn continues(&self, identity: &str) -> bool {
+        let without_lossless = |identity: &str| identity.replace(" true true", " false true");
+        without_lossless(&self.identity()) == without_lossless(identity)
+    }
 }
 
 pub(crate) fn host_name(top: &Section<'_>) -> Result<String, String> {

@@ -24,9 +24,9 @@ const COMMON_KEYS: &[&str] = &[
     "last_resort",
     "site_failover",
     "site_failover_delay",
+    "lossless",
 ];
-const DATABASE_KEYS: &[&str] =
-    &["lossless", "socket", "defaults_file", "password_file", "client", "statements", "stop", "start", "copy_dir"];
+const DATABASE_KEYS: &[&str] = &["socket", "defaults_file", "password_file", "client", "statements", "stop", "start", "copy_dir"];
 const TLS_KEYS: &[&str] = &["tls_ca", "tls_cert", "tls_key", "tls_verify"];
 const MARIADB_KEYS: &[&str] = &["dump", "copy_port"];
 /// The default port on which the agent receives a copy of a peer's MariaDB files. Galera uses this port for state transfers, so many
@@ -113,7 +113,10 @@ pub(crate) struct Role {
     /// Whether the holder leaves a site in which a `same_site` service has had no healthy host for `site_failover_delay`.
     pub(crate) site_failover: bool,
     pub(crate) site_failover_delay: Duration,
+    /// Whether commits wait for the standby. That is possible only in a pair of databases.
     pub(crate) lossless: bool,
+    /// The key `lossless`, as written.
+    lossless_key: Option<bool>,
     pub(crate) rebuilds_itself: bool,
     pub(crate) max_lag: Duration,
     /// The session timeout, from which all lease deadlines are derived.
@@ -137,17 +140,22 @@ impl Role {
             Some(Duration::ZERO) => Err(section.error(key, "must be more than 0")),
             time => Ok(time.unwrap_or(Duration::from_secs(seconds))),
         };
+        let recipe = recipe(section)?;
+        let is_database = matches!(recipe, Recipe::Database(_));
+        let peers: Vec<Address> = section.strings("peers")?.unwrap_or_default().iter().map(peer).collect::<Result<_, _>>()?;
+        let lossless_key = section.boolean("lossless")?;
         let role = Self {
-            recipe: recipe(section)?,
+            recipe,
+            lossless: is_database && lossless_key.unwrap_or(peers.len() == 1),
+            lossless_key,
             name: name.to_owned(),
             path: section.parsed("path", names::znode)?.unwrap_or(format!("{root}/roles/{name}")),
             address: section.parsed("address", Address::parse)?,
-            peers: section.strings("peers")?.unwrap_or_default().iter().map(peer).collect::<Result<_, _>>()?,
+            peers,
             prefer: section.parsed("prefer", names::name)?,
             failback: section.boolean("failback")? == Some(true),
             site_failover: section.boolean("site_failover")? != Some(false),
             site_failover_delay: time("site_failover_delay", 30)?,
-            lossless: section.boolean("lossless")? == Some(true),
             rebuilds_itself: section.choice("rebuild", &["manual", "auto"])? == Some("auto"),
             max_lag: time("max_lag", 10)?,
             timeout,
@@ -155,7 +163,6 @@ impl Role {
             rebuild_timeout: time("rebuild_timeout", 86_400)?,
             last_resort: section.program("last_resort")?,
         };
-        let is_database = matches!(role.recipe, Recipe::Database(_));
         let lacks_rebuild = matches!(&role.recipe, Recipe::Hooks(hooks) if !hooks.contains_key("rebuild"));
         let faults = [
             (role.failback && role.prefer.is_none(), "failback", "requires the key prefer, which names the site to fail back to"),
@@ -188,10 +195,17 @@ impl Role {
         !matches!(&self.recipe, Recipe::Hooks(hooks) if !hooks.contains_key("position"))
     }
 
-    /// Summarizes the settings that must not change while this host is the service's master.
+    /// Whether a failover can lose acknowledged writes, and the configuration has not accepted that.
+    pub(crate) fn has_manual_failover(&self) -> bool {
+        self.is_candidate() && self.has_data() && !self.lossless && self.lossless_key != Some(false)
+    }
+
+    /// Summarizes the settings that must not change while this host is the service's master. `lossless` may change, and is included only so
+    /// that version 0.9.0 resumes the session after a downgrade.
     pub(crate) fn identity(&self) -> String {
         let address = self.address.as_ref().map(Address::to_string).unwrap_or_default();
-        format!("{} {} {address} {} {}", self.name, self.path, self.lossless, matches!(self.recipe, Recipe::Database(_)))
+        let is_database = matches!(self.recipe, Recipe::Database(_));
+        format!("{} {} {address} {} {is_database}", self.name, self.path, is_database && self.lossless_key == Some(true))
     }
 }
 

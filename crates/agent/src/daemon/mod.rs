@@ -302,7 +302,7 @@ fn prepare_reload(agent: &Agent) -> Result<(), String> {
     try_servers(agent, &new)?;
     try_databases(agent, &new)?;
     log("reloading");
-    if new.identity() != old.identity() || new.run_dir != old.run_dir {
+    if !new.continues(&old.identity()) || new.run_dir != old.run_dir {
         leave(agent);
     }
     Ok(())

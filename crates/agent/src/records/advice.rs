@@ -17,6 +17,14 @@ pub(crate) struct Advice<'a> {
     pub remedy: Option<String>,
 }
 
+/// Explains a role whose standbys may lack acknowledged writes.
+pub(crate) fn manual_failover(role: &str) -> String {
+    format!(
+        "no standby replaces a lost holder automatically, because it may lack acknowledged writes; after a failure, run `paddock agent \
+         promote {role} --accept-loss`; to accept such a loss in advance, set lossless = false on all hosts"
+    )
+}
+
 pub(crate) fn of_role<'a>(view: &View, name: &str, role: &'a RoleView) -> Vec<Advice<'a>> {
     let advise = |(host, report): (&'a String, &Candidate)| {
         Some(Advice { host, problem: without_gtid_sets(report.reason.as_ref()?), remedy: remedy(view, name, role, host) })

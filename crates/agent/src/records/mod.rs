@@ -87,6 +87,9 @@ pub(crate) struct Term {
     /// Why the role is in its site. A restored record has no placement, nor has one that was written before 0.8.0.
     #[serde(default, deserialize_with = "json::valid_or_default", skip_serializing_if = "Option::is_none")]
     pub(crate) placement: Option<RolePlacement>,
+    /// Whether the hosts in `in_step` may lack acknowledged writes, and the configuration of `host` has not accepted that.
+    #[serde(rename = "manual_failover", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_manual_failover: bool,
 }
 
 impl Term {
@@ -238,11 +241,14 @@ pub(crate) struct Candidate {
     /// chosen without comparing the two hosts' data.
     #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
     pub last_held: Option<u64>,
-    /// The candidate's `lossless` setting, which makes commits wait for a standby. `None` for a member of Patroni, and before the
-    /// first health check.
+    /// Whether the candidate is configured to make commits wait for a standby. `None` for a member of Patroni, and before the first health
+    /// check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lossless: Option<bool>,
-    /// Whether commits currently wait for a standby. Only an active master that is configured with `lossless = true` sets this field.
+    /// Whether the candidate replaces a lost holder only at an operator's request.
+    #[serde(rename = "manual_failover", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_manual_failover: bool,
+    /// Whether commits currently wait for a standby. Only the active master of a lossless pair sets this field.
     #[serde(rename = "synchronous", default, skip_serializing_if = "Option::is_none")]
     pub is_synchronous: Option<bool>,
     /// Describes a database session that delays a switchover, such as a long write or a backup.

@@ -513,12 +513,19 @@ pub(crate) struct Pair {
 }
 
 impl Pair {
-    /// Creates the two simulated hosts. `keys` holds extra TOML lines for the section that configures their database.
+    /// Creates the two simulated hosts. `keys` holds extra TOML lines for the section that configures their database. Replication
+    /// is asynchronous unless `keys` says otherwise.
     pub(crate) fn new(keys: &str) -> Self {
+        let lossless = if keys.contains("lossless") { "" } else { "lossless = false" };
+        Self::with_keys([1, 0].map(|peer| format!("peers = ['{}:1']\n{lossless}\n{keys}", NAMES[peer])))
+    }
+
+    /// Creates hosts that have only `recipe`, `address` and their own `keys`.
+    pub(crate) fn with_keys(keys: [String; 2]) -> Self {
         let dirs = [0, 1].map(|_| tempfile::tempdir().unwrap());
         let clock = &*Box::leak(Box::new(AtomicU64::new(1000)));
         let agents = [0, 1].map(|host| {
-            let table = format!("recipe = 'mariadb'\naddress = '{}:1'\npeers = ['{}:1']\n{keys}", NAMES[host], NAMES[1 - host]);
+            let table = format!("recipe = 'mariadb'\naddress = '{}:1'\n{}", NAMES[host], keys[host]);
             let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", S).unwrap();
             FakeAgent {
                 clock,

@@ -156,6 +156,8 @@ mod everyday_tests;
 #[cfg(test)]
 mod fake;
 #[cfg(test)]
+mod lossless_tests;
+#[cfg(test)]
 mod maintenance_tests;
 #[cfg(test)]
 mod recovery_tests;

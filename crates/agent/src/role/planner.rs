@@ -195,7 +195,13 @@ impl<'a> Planner<'a> {
             name,
             view: RoleView::default(),
             stamp: 0,
-            report: Candidate { site, address: role.address.clone(), lossless: Some(role.lossless), ..Candidate::default() },
+            report: Candidate {
+                site,
+                address: role.address.clone(),
+                lossless: Some(role.lossless),
+                has_manual_failover: role.has_manual_failover(),
+                ..Candidate::default()
+            },
             memory: TermState::default(),
             backoff: None,
             failures: 0,
@@ -277,7 +283,9 @@ impl<'a> Planner<'a> {
         let (other, _) =
             self.view.candidates.iter().find(|(host, other)| *host != self.name && other.lossless == Some(!self.role.lossless))?;
         let (with, without) = if self.role.lossless { (self.name, other.as_str()) } else { (other.as_str(), self.name) };
-        Some(format!("lossless is set on {with} but not on {without}, so no failover is lossless; set it on both"))
+        Some(format!(
+            "{with} is configured for lossless failover, but {without} is not; give both the same lossless, number of peers and version"
+        ))
     }
 
     /// On the active master, returns a warning if a configured peer has no connected agent.
@@ -422,6 +430,7 @@ impl Planner<'_> {
         // the role's znodes.
         let (token, lease) = state.machine.lease().filter(|(token, _)| self.view.token == Some(*token))?;
         state.draft.position = probe.position.clone();
+        state.draft.has_manual_failover = self.role.has_manual_failover();
         let before = state.draft.in_step.clone();
         let wants_standby = self.memory.standbys.update(now, self.role, &self.view, probe, &mut state.draft.in_step);
         if before != state.draft.in_step {
@@ -438,6 +447,9 @@ impl Planner<'_> {
         // A standby that the ensemble lists as in sync may be promoted. Commits must therefore keep waiting for a lost standby until its
         // removal from that list is committed.
         let is_synchronous = self.role.lossless && (wants_standby || (probe.is_synchronous && !state.has_no_sync_standby));
+        // Likewise, a pair that gains a third host keeps its guarantee until the ensemble has recorded that failover is manual.
+        let is_unannounced = state.draft.has_manual_failover && self.view.term.as_ref().is_none_or(|term| !term.has_manual_failover);
+        let is_synchronous = is_synchronous || (is_unannounced && probe.is_synchronous);
         assert!(!self.role.lossless || is_synchronous || state.draft.in_step.is_empty(), "commits wait for a standby that is listed");
         Some(Grant { token, lease, is_synchronous })
     }

@@ -28,6 +28,11 @@ pub(super) enum Obstacle<'a> {
          can lose acknowledged writes"
     )]
     WasNotInSync { holder: &'a str, role: &'a str },
+    #[error(
+        "it may lack writes that {holder} has acknowledged; bring {holder} back, or run `paddock agent promote {role} --accept-loss`, \
+         which abandons those writes"
+    )]
+    MayLackWrites { holder: &'a str, role: &'a str },
     #[error("it does not replicate from {0}, or is far behind")]
     NotReplicating(&'a str),
     #[error("it is not in sync with {0} yet")]
@@ -78,7 +83,9 @@ pub(super) fn obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: 
     } else if own.lag.is_some_and(|lag| lag > role.max_lag) && !role.lossless {
         Some(Obstacle::Lags(role.max_lag))
     } else if term.in_step.get(name) == Some(&own.instance) {
-        None
+        // While the role has a holder, the standby stays ready for a planned move.
+        let needs_consent = view.token.is_none() && (role.has_manual_failover() || term.has_manual_failover);
+        needs_consent.then_some(Obstacle::MayLackWrites { holder, role: &role.name })
     } else if view.token.is_none() {
         Some(Obstacle::WasNotInSync { holder, role: &role.name })
     } else if own.lag.is_none() {

@@ -348,7 +348,12 @@ fn synchronous_commits_and_mismatched_lossless_settings_are_reported() {
     pair.world().connections[B].is_partitioned = true;
     pair.world().view.candidates.get_mut("b").unwrap().lossless = Some(false);
     pair.tick();
-    assert!(pair.agent(A).problems.lock()["configuration of db"].as_ref().unwrap().starts_with("lossless is set on a but not on b"));
+    assert!(
+        pair.agent(A).problems.lock()["configuration of db"]
+            .as_ref()
+            .unwrap()
+            .starts_with("a is configured for lossless failover, but b is not")
+    );
 }
 
 #[test]

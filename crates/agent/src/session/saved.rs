@@ -25,7 +25,7 @@ impl SavedSession {
 
 /// Returns the previous agent's session credentials, if its configuration is compatible with `config`.
 pub(crate) fn saved_ticket(config: &Config) -> Option<Ticket> {
-    let saved = SharedFile::read::<SavedSession>(&config.run_dir.join("session")).filter(|saved| saved.identity == config.identity())?;
+    let saved = SharedFile::read::<SavedSession>(&config.run_dir.join("session")).filter(|saved| config.continues(&saved.identity))?;
     let password = u128::from_str_radix(&saved.password, 16).ok()?.to_be_bytes();
     Some(Ticket { session: SessionId(saved.id), password, ..Ticket::new(config.ensemble.timeout.as_millis() as i32) })
 }
@@ -34,6 +34,24 @@ pub(crate) fn saved_ticket(config: &Config) -> Option<Ticket> {
 mod tests {
     use super::*;
     use crate::golden_tests::assert_shared_file;
+
+    #[test]
+    fn a_session_outlives_a_change_of_lossless_and_of_the_version() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let config = |keys: &str| {
+            let top = "servers = '127.0.0.1'\nname = 'a'\n[role.db]\nrecipe = 'mysql'\npeers = ['b:1']";
+            std::fs::write(file.path(), format!("{top}\n{keys}")).unwrap();
+            Config::load(file.path()).unwrap()
+        };
+        // As version 0.9.0 writes and expects them.
+        let released = [false, true].map(|lossless| format!("a  6000 /paddock db /paddock/roles/db a:1 {lossless} true"));
+        for (key, index) in [("", 0), ("lossless = false", 0), ("lossless = true", 1)] {
+            let config = config(&format!("address = 'a:1'\n{key}"));
+            assert_eq!(config.identity(), released[index]);
+            assert!(released.iter().all(|identity| config.continues(identity)));
+        }
+        assert!(!config("address = 'a:2'").continues(&released[0]));
+    }
 
     #[test]
     fn a_saved_session_keeps_its_bytes() {

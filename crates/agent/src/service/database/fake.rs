@@ -81,7 +81,7 @@ impl Scripted {
         fs::write(path.join("password_file"), "secret").unwrap();
         fs::create_dir(path.join("data")).unwrap();
         let files = ["socket", "statements", "password_file"].map(|key| format!("{key} = '{}'\n", path.join(key).display())).concat();
-        let table = format!("recipe = '{recipe}'\naddress = '127.0.0.1:1'\npeers = ['127.0.0.1:2']\n{files}");
+        let table = format!("recipe = '{recipe}'\naddress = '127.0.0.1:1'\npeers = ['127.0.0.1:2']\nlossless = false\n{files}");
         let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", PATIENCE).unwrap();
         let mut database = Database::new(&role, path, path).unwrap();
         database.settings.client = path.join("mysqld").display().to_string();

@@ -153,7 +153,8 @@ impl Database {
             return Err(format!("unload the deprecated plugins {}, and run this command again", own.text("old_plugins")));
         } else if lines.is_empty() {
             let filters = audit::filters(own).filter(|_| self.role.lossless);
-            return filters.map_or(Ok(()), |why| Err(format!("lossless failover cannot be guaranteed; {why}")));
+            return filters
+                .map_or(Ok(()), |why| Err(format!("lossless failover cannot be guaranteed; {why}; to accept that, set lossless = false")));
         }
         let block = format!("[{}]\n{}", self.dialect.group, lines.join("\n"));
         if lines.iter().all(|line| survey.is_for_next_start(line)) {
