@@ -122,7 +122,8 @@ def test_render_refuses_what_is_unknown(scene):
     refusals = {"get('/none')": "/none: no such znode", "get('/text')": "/text: not JSON", "get('/lines')": "line break",
                 "text('/big')": "more than 65536", "text('/bytes')": "not UTF-8", "children('/list')": "/list/a;b",
                 "get('/deep')": "not JSON", "text('/list/' ~ text('/up'))": "not the path", "get('/object').a": "undefined",
-                "get('/object').b": "null",
+                "get('/object').b": "null", "get('/object').a | tojson": "undefined", "get('/object').b | int": "null",
+                "'b=' ~ get('/object').b": "null",
                 "role('db')": "role db", "children('/object', least=1)": "least", "text('/big', raw=true) * 17": "16 MiB"}
     (scene.folder / "file").write_text("old")
     for expression, reason in refusals.items():
@@ -254,6 +255,20 @@ def test_a_large_copy_and_a_large_rendering_are_whole(scene):
     assert {file.stat().st_mode & 0o777 for file in files} == {0o444}
     template = "{% for number in range(150) %}{{ text('/shop/' ~ number) }} {% endfor %}"
     assert scene.run(PADDOCK, "render", "/dev/stdin", text=template).split() == list(values.values())
+
+
+def test_many_quiet_znodes_are_fetched_together(scene):
+    """Through this link, one round trip for each znode would take minutes."""
+    link = Link(scene.server.port)
+    with scene.zk.transaction() as multi:
+        multi.create("/services")
+        for number in range(1500):
+            multi.create(f"/services/{number}")
+            multi.create(f"/services/{number}/port", b"%d" % number)
+    link.tell("slow")
+    template = "{% for name in children('/services') %}{{ get('/services/' ~ name ~ '/port') | int }} {% endfor %}"
+    scene.agent("web", f'session_timeout = "12s"\n[[render]]\ntemplate = "{template}"\nto = "ports"', link.address)
+    scene.wait_text("ports", " ".join(sorted(map(str, range(1500)))))
 
 
 @contextlib.contextmanager

@@ -126,7 +126,7 @@ impl<'a> Renderer<'a> {
     /// Returns whether the template keeps needing znodes that its snapshot lacks, because their paths change faster than they are read.
     fn count_miss(&mut self, reads: &Reads) -> bool {
         self.misses.take_if(|_| !reads.is_incomplete);
-        if !reads.is_incomplete || reads.wants.is_subset(&self.wants) {
+        if !reads.is_incomplete || !reads.has_changed || reads.wants.is_subset(&self.wants) {
             return false;
         }
         let (count, since) = self.misses.get_or_insert((0, Moment::now()));

@@ -17,9 +17,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
 use super::protocol::{self, FunctionCall, Outcome, PATH_BYTES_MAX, TemplateJob, encode};
+use super::strict;
 
-/// The maximum number of MiniJinja instructions per rendering.
-const FUEL: u64 = 5_000_000;
+/// The maximum number of MiniJinja instructions per rendering. Strings cost fuel by their length, three times for an operand of `~`.
+const FUEL: u64 = 15_000_000;
 const OUTPUT_BYTES_MAX: usize = 16 << 20;
 const RESIDENT_BYTES_MAX: u64 = 256 << 20;
 const CPU_SECONDS_MAX: i64 = 10;
@@ -35,7 +36,7 @@ pub(crate) fn run() -> io::Result<()> {
     std::thread::Builder::new().spawn(enforce_limits)?;
     let job: TemplateJob =
         receive().ok_or_else(|| io::Error::other("this command is internal; only the agent and `paddock render` start it"))?;
-    let result = compile(&job.source).and_then(|compiled| if job.host.is_none() { Ok(Json::Null) } else { render(&compiled, &job) });
+    let result = compile(&job).and_then(|compiled| if job.host.is_none() { Ok(Json::Null) } else { render(&compiled, &job) });
     send(&encode(result.map_err(|error| describe(&error))));
     Ok(())
 }
@@ -64,30 +65,34 @@ fn enforce_limits() {
     std::process::exit(1);
 }
 
-fn compile(source: &str) -> Result<Environment<'_>, Error> {
+fn compile(job: &TemplateJob) -> Result<Environment<'static>, Error> {
     let mut environment = Environment::new();
-    let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
-    environment.set_syntax(syntax?);
-    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build()?;
+    environment.set_syntax(syntax.clone());
     environment.set_auto_escape_callback(|_| AutoEscape::None);
-    environment.set_formatter(|output, state, value| {
-        if value.is_none() {
-            Err(unknown("null", "cannot be printed; test for it, or use tojson"))
-        } else {
-            minijinja::escape_formatter(output, state, value)
-        }
-    });
     environment.set_debug(true);
     environment.set_fuel(Some(FUEL));
     environment.set_recursion_limit(100);
-    environment.add_filter("quote", |text: String| format!("'{}'", text.replace('\'', r"'\''")));
-    environment.add_template(NAME, source)?;
+    if job.is_discovery {
+        environment.set_undefined_behavior(UndefinedBehavior::Chainable);
+        environment.add_filter("quote", |value: Value| value);
+        environment.add_template_owned(NAME, job.source.clone())?;
+    } else {
+        strict::enforce(&mut environment);
+        environment.add_template_owned(NAME, strict::guard_operands(&job.source, syntax))?;
+    }
     Ok(environment)
 }
 
 fn render(environment: &Environment<'_>, job: &TemplateJob) -> Result<Json, Error> {
-    let functions = ["role", "held", "get", "text", "children", "exists"]
-        .map(|function| (function, Value::from_function(move |name: String, options: Kwargs| call(function, &name, &options))));
+    let is_discovery = job.is_discovery;
+    let functions = ["role", "held", "get", "text", "children", "exists"].map(|function| {
+        let call = move |name: String, options: Kwargs| match call(function, &name, &options) {
+            Err(_) if is_discovery => Ok(Value::UNDEFINED),
+            result => result,
+        };
+        (function, Value::from_function(call))
+    });
     let texts = [("host", &job.host), ("site", &job.site)].map(|(key, text)| (key, text.as_deref().map(Value::from).unwrap_or_default()));
     let context = Value::from_pairs(functions.into_iter().chain(texts).chain([("stale", Value::from(job.is_stale))]));
     let mut output = Bounded(Vec::new());
@@ -116,7 +121,7 @@ fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
     Ok(value)
 }
 
-fn unknown(subject: &str, why: &str) -> Error {
+pub(super) fn unknown(subject: &str, why: &str) -> Error {
     Error::new(ErrorKind::InvalidOperation, protocol::unknown(subject, why))
 }
 

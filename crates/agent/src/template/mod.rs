@@ -6,8 +6,10 @@
 
 pub(crate) mod engine;
 mod protocol;
+mod strict;
 pub(crate) mod target;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Write};
@@ -30,6 +32,9 @@ use protocol::{EngineLine, FunctionCall, PATH_BYTES_MAX, TemplateJob, encode, un
 const DATA_BYTES_MAX: usize = 64 << 10;
 /// The punctuation that a child znode's name may contain unless the template passes `raw=true`.
 const NAME_PUNCTUATION: &str = "-_.:@=,+%[]";
+/// Fetching fewer znodes one by one is cheaper than another run of the engine.
+const MISSES_BEFORE_DISCOVERY: u32 = 3;
+const NOT_READ: &str = "not read yet";
 const OWN_FILE: &str = "/proc/self/exe";
 
 /// A template whose syntax has been validated.
@@ -74,6 +79,8 @@ pub(crate) struct Reads {
     pub wants: BTreeSet<Want>,
     /// Whether the template accessed a znode that was not cached yet.
     pub is_incomplete: bool,
+    /// Whether a value that the previous rendering had read has changed.
+    pub has_changed: bool,
     pub holders: Holders,
     /// The roles that the template looked up, with or without a holder.
     pub roles: BTreeSet<String>,
@@ -105,12 +112,23 @@ impl Template {
         is_stale: bool,
         fetch: Fetch<'_>,
     ) -> (Result<Vec<u8>, String>, Reads) {
-        let scope = Scope { snapshot: Mutex::new(snapshot), fetch, view, root: host_facts.root.clone(), reads: Mutex::default() };
-        let job = TemplateJob { source: self.source.clone(), host: Some(host_facts.host.clone()), site: host_facts.site.clone(), is_stale };
+        let job = TemplateJob {
+            source: self.source.clone(),
+            host: Some(host_facts.host.clone()),
+            site: host_facts.site.clone(),
+            is_stale,
+            is_discovery: false,
+        };
+        let scope = Scope::new(&job, snapshot, fetch, view, &host_facts.root);
         let answer = |call: &FunctionCall| encode(scope.answer(call));
         let mut last = self.last.lock();
-        let kept = last.take().filter(|last| last.job == job && last.calls.iter().all(|(call, old)| hash(&answer(call)) == *old));
-        let result = kept.map_or_else(|| evaluate(job, &answer), Ok).and_then(|rendering| last.insert(rendering).result.clone());
+        let is_outdated = |(call, old): &(FunctionCall, u64)| {
+            let differs = hash(&answer(call)) != *old;
+            scope.reads.lock().has_changed |= differs && *old != hash(&encode(Err(unknown(&call.name, NOT_READ))));
+            differs
+        };
+        let kept = last.take().filter(|last| last.job == job && !last.calls.iter().any(is_outdated));
+        let result = kept.map_or_else(|| evaluate(job.clone(), &answer), Ok).and_then(|rendering| last.insert(rendering).result.clone());
         (result, scope.reads.into_inner())
     }
 }
@@ -158,14 +176,42 @@ fn evaluate(job: TemplateJob, answer: &dyn Fn(&FunctionCall) -> String) -> Resul
 
 /// The data from which the template's function calls are answered during one rendering.
 struct Scope<'a> {
+    job: &'a TemplateJob,
     snapshot: Mutex<Arc<Snapshot>>,
     fetch: Fetch<'a>,
     view: Option<Arc<View>>,
-    root: String,
+    root: &'a str,
     reads: Mutex<Reads>,
+    /// How many uncached znodes the template has asked for, and the count at which `discover` runs next.
+    misses: Cell<u32>,
+    discover_at: Cell<u32>,
 }
 
-impl Scope<'_> {
+impl<'a> Scope<'a> {
+    fn new(job: &'a TemplateJob, snapshot: Arc<Snapshot>, fetch: Fetch<'a>, view: Option<Arc<View>>, root: &'a str) -> Self {
+        let discover_at = Cell::new(if job.is_discovery { u32::MAX } else { MISSES_BEFORE_DISCOVERY });
+        Self { job, snapshot: Mutex::new(snapshot), fetch, view, root, reads: Mutex::default(), misses: Cell::new(0), discover_at }
+    }
+
+    /// Runs the template a second time, without stopping at uncached znodes, so that they can all be fetched together. Some templates
+    /// cannot continue without a value, for example because they calculate with it. For those, the runs become ever rarer.
+    fn discover(&self, snapshot: &Arc<Snapshot>) {
+        self.misses.update(|count| count + 1);
+        if self.misses.get() < self.discover_at.get() {
+            return;
+        }
+        let job = TemplateJob { is_discovery: true, ..self.job.clone() };
+        let scope = Scope::new(&job, Arc::clone(snapshot), &|_, _, _| None, self.view.clone(), self.root);
+        // The actual rendering reports any error.
+        let _ = evaluate(job.clone(), &|call| encode(scope.answer(call)));
+        let wants = &mut self.reads.lock().wants;
+        let known = wants.len();
+        wants.extend(scope.reads.into_inner().wants);
+        if wants.len() == known {
+            self.discover_at.set(self.misses.get().saturating_mul(2));
+        }
+    }
+
     fn answer(&self, call: &FunctionCall) -> Result<Json, String> {
         let name = &call.name;
         match call.function.as_str() {
@@ -182,7 +228,7 @@ impl Scope<'_> {
         let mut reads = self.reads.lock();
         reads.wants.insert(want(path.to_owned()));
         reads.is_incomplete |= found.is_none();
-        found.ok_or_else(|| unknown(path, "not read yet"))
+        found.ok_or_else(|| unknown(path, NOT_READ))
     }
 
     fn read(&self, path: &str, part: Part) -> Result<Option<Arc<Content>>, String> {
@@ -194,10 +240,11 @@ impl Scope<'_> {
             self.read_siblings_ahead(path);
         }
         let mut snapshot = self.snapshot.lock();
-        if self.note(path, want, snapshot.get(path, part)).is_err()
-            && let Some(newer) = (self.fetch)(&self.reads.lock().wants, path, part)
-        {
-            *snapshot = newer;
+        if self.note(path, want, snapshot.get(path, part)).is_err() {
+            self.discover(&snapshot);
+            if let Some(newer) = (self.fetch)(&self.reads.lock().wants, path, part) {
+                *snapshot = newer;
+            }
         }
         self.note(path, want, snapshot.get(path, part))?.clone().map_err(|why| unknown(path, &why))
     }
@@ -237,7 +284,7 @@ impl Scope<'_> {
 
     fn view(&self, role: &str) -> Result<Arc<View>, String> {
         self.reads.lock().roles.insert(role.to_owned());
-        self.view.clone().map_or_else(|| self.note(&self.root, Want::View, self.snapshot.lock().view.clone()), Ok)
+        self.view.clone().map_or_else(|| self.note(self.root, Want::View, self.snapshot.lock().view.clone()), Ok)
     }
 
     fn held(&self, name: &str) -> Result<Json, String> {

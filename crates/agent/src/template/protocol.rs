@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 /// The maximum length of a znode path that a template may read. An oversized request would make the server close the connection.
 pub(super) const PATH_BYTES_MAX: usize = 4096;
 
-#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct TemplateJob {
     pub source: String,
     /// `None` if the template is only to be compiled.
@@ -15,6 +15,9 @@ pub(super) struct TemplateJob {
     pub site: Option<String>,
     #[serde(rename = "stale", default)]
     pub is_stale: bool,
+    /// Whether the run only discovers which znodes the template reads. It then continues after a call that fails.
+    #[serde(rename = "discovery", default)]
+    pub is_discovery: bool,
 }
 
 #[derive(Serialize, Deserialize)]
