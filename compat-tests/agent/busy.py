@@ -75,7 +75,7 @@ class BusyPair(AdministeredPair):
     def lagging_standby_reloaded(self) -> None:
         """Without `lossless`, a standby may lag only by max_lag."""
         if not self.lossless:
-            self.restart_standby_agent(signal.SIGTERM)
+            self.restart_standby_agent(signal.SIGUSR2)
         self.stop_applier()
         wait("a lag", lambda: self.standby.own()["lag_ms"] > 0)
         resumed = self.standby.log().count("resumed")
@@ -83,7 +83,7 @@ class BusyPair(AdministeredPair):
         wait("the reload", lambda: self.standby.log().count("resumed") > resumed)
         self.stays_in_sync(LONG_SECONDS if self.lossless else 4)
         if self.lossless:
-            self.restart_standby_agent(signal.SIGTERM)
+            self.restart_standby_agent(signal.SIGUSR2)
             self.restart_standby_agent(signal.SIGKILL)
             self.master.end_agent(signal.SIGKILL)
             self.master.start_agent()

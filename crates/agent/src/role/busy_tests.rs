@@ -191,13 +191,9 @@ fn quiet(keys: &str, is_lagging: bool) -> Pair {
 #[test]
 fn a_standby_stays_in_sync_while_an_agent_ends_and_starts_again() {
     for (keys, is_lagging) in [(LOSSLESS, true), (LOSSLESS, false), ("", false)] {
-        for (host, is_killed, pause) in [(B, false, S * 2 / 3), (B, true, S * 2 / 3), (A, true, S / 4)] {
+        for (host, pause) in [(B, S * 2 / 3), (A, S / 4)] {
             let mut pair = quiet(keys, is_lagging);
-            if is_killed {
-                pair.kill_agent(host);
-            } else {
-                pair.stop_agent(host);
-            }
+            pair.kill_agent(host);
             for tick in 0..200 {
                 if TICK * tick == pause {
                     pair.restart_agent(host);
@@ -205,7 +201,7 @@ fn a_standby_stays_in_sync_while_an_agent_ends_and_starts_again() {
                 pair.tick();
                 let mut world = pair.world();
                 let is_unchanged = is_in_sync(B)(&world) && world.databases[A].is_synchronous == (keys == LOSSLESS);
-                assert!(is_unchanged && world.commit(A), "{keys} {is_lagging} {host} {is_killed} {tick}");
+                assert!(is_unchanged && world.commit(A), "{keys} {is_lagging} {host} {tick}");
             }
             pair.tick();
             pair.world().databases[A].kill();
@@ -217,12 +213,12 @@ fn a_standby_stays_in_sync_while_an_agent_ends_and_starts_again() {
 }
 
 #[test]
-fn a_stopped_standby_leaves_the_list_after_one_timeout_or_as_soon_as_it_disconnects() {
-    for (is_cut, limit) in [(false, S), (true, Duration::ZERO)] {
+fn a_stopped_standby_leaves_the_list_at_once() {
+    for is_cut in [false, true] {
         let mut pair = quiet(LOSSLESS, true);
         pair.stop_agent(B);
         pair.world().is_replication_cut = is_cut;
-        assert!(pair.until(|world| !world.databases[A].is_synchronous) <= limit + TICK * 3);
+        assert!(pair.until(|world| !world.databases[A].is_synchronous) <= TICK * 3);
         assert!(!is_in_sync(B)(&pair.world()) && pair.world().commit(A));
     }
 }
@@ -278,4 +274,20 @@ fn a_write_beside_nontransactional_tables_delays_every_planned_move_but_no_failo
         pair.world().databases[A].busy = None;
         pair.until(is_master(B));
     }
+}
+
+#[test]
+fn a_switch_succeeds_between_the_idle_transactions_of_a_job() {
+    let mut pair = settled(LOSSLESS);
+    // Each transaction counts as long for 1.5 of its 3.5 s, and the standby's report is 2.1 s old.
+    write_ahead(&mut pair, TICK * 21, S * 4, |pair, tick| {
+        pair.world().databases[A].idle_writers = (tick % 35 >= 20).then(|| "7".to_owned()).into_iter().collect();
+        if tick > 35 {
+            assert!(pair.world().view.busy("a").is_none_or(|what| !what.contains("has not applied")), "{tick}");
+        }
+    });
+    pair.world().databases[A].idle_writers.clear();
+    pair.world().databases[B].applies_up_to = None;
+    pair.world().ask(Action::Switch, B);
+    assert!(pair.until(is_master(B)) < S / 2);
 }

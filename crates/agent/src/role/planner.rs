@@ -167,6 +167,8 @@ pub(super) struct Planner<'a> {
     /// Since when this host has had errant transactions that `mend` can reconcile. `mend_at` is the earliest time for the next attempt.
     mendable_since: Option<Moment>,
     mend_at: Moment,
+    /// Why the last health check has made a demotion necessary.
+    demotion_cause: Option<&'static str>,
     /// Whether the last demotion failed, so that the next one is only a repetition.
     is_demotion_pending: bool,
     /// The id of the last handled request to rebuild this standby from a copy of the master's data. `rebuild_at` is the earliest time for
@@ -208,6 +210,7 @@ impl<'a> Planner<'a> {
             divergence: None,
             mendable_since: None,
             mend_at: Moment(0),
+            demotion_cause: None,
             is_demotion_pending: false,
             rebuild_request: None,
             rebuild_at: Moment(0),
@@ -255,6 +258,7 @@ impl<'a> Planner<'a> {
         let is_on = state.machine.phase() == Phase::On;
         let may_stay_on = self.view.term.is_none() || (state.machine.token().is_some() && step != Step::Release);
         if probe.is_none() && self.is_adopted_writer && !may_stay_on {
+            self.demotion_cause = Some("the adopted master has failed its health check");
             state.machine.mark_unknown();
             return Task::Idle;
         }
@@ -265,6 +269,8 @@ impl<'a> Planner<'a> {
             self.report.instance = probe.instance;
             self.report.term = self.view.number();
             if probe.is_writable.is_some_and(|is_writable| is_writable != is_on) && !(self.is_adopted_writer && may_stay_on) {
+                self.demotion_cause =
+                    Some(if is_on { "the database has become read-only" } else { "the database is writable without the role" });
                 state.machine.mark_unknown();
                 return Task::Idle;
             }
@@ -486,8 +492,20 @@ impl Planner<'_> {
         state.is_demoting = true;
     }
 
-    /// Stops reporting the host as active, since `demote` may take long.
-    pub(crate) fn announce_demotion(&mut self, state: &mut State) {
+    /// Logs the cause of a demotion, and stops reporting the host as active, since `demote` may take long.
+    pub(crate) fn announce_demotion(&mut self, state: &mut State, at: Situation) {
+        let (level, cause) = match (self.demotion_cause.take(), &state.draft.successor) {
+            (Some(cause), _) => (Level::WARN, Some(cause.to_owned())),
+            _ if !state.is_guarded => (Level::INFO, None),
+            _ if at.is_leaving => (Level::INFO, Some("the agent is stopping".to_owned())),
+            (_, Some(successor)) => (Level::INFO, Some(format!("the role moves to {successor}"))),
+            _ if self.report.state == Condition::Failed => (Level::WARN, self.report.reason.clone()),
+            _ if state.machine.has_resigned() => (Level::WARN, Some("the term znode was changed, or run_dir is not writable".to_owned())),
+            _ => (Level::WARN, Some("the lease has ended; check the connection to the ensemble, and this host's load".to_owned())),
+        };
+        if let Some(cause) = cause.filter(|_| !self.is_demotion_pending) {
+            self.log(level, format!("demoting, because {cause}"));
+        }
         if self.report.state == Condition::Active {
             self.set(Condition::Starting, Some(Reason::other("it is being demoted")));
             self.publish(state);

@@ -119,7 +119,7 @@ impl Machine {
             Phase::Promoting | Phase::On if self.has_lease(now) => Step::Wait,
             Phase::Promoting | Phase::On | Phase::Unknown => Step::Demote,
             Phase::Off if self.has_lease(now) => Step::Promote,
-            Phase::Off if self.token().is_some() && self.token() == self.resigned => Step::Release,
+            Phase::Off if self.has_resigned() => Step::Release,
             Phase::Off if self.claim_at().is_some_and(|at| now >= at) => Step::Claim,
             Phase::Off => Step::Wait,
         }
@@ -190,6 +190,11 @@ impl Machine {
     pub(crate) fn resign(&mut self) {
         self.resigned = self.token().or(self.resigned);
         self.interrupt();
+    }
+
+    /// Whether this host has ended the term that it holds.
+    pub(crate) fn has_resigned(&self) -> bool {
+        self.token().is_some() && self.token() == self.resigned
     }
 
     fn interrupt(&mut self) {

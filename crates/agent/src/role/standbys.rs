@@ -11,16 +11,8 @@ use crate::records::{Candidate, Condition};
 use crate::service::Probe;
 use crate::system::clock::Moment;
 
-struct LastReport {
-    report: Candidate,
-    /// `None` for the first report that this master has seen, whose age is unknown.
-    changed_at: Option<Moment>,
-}
-
 #[derive(Default)]
 pub(super) struct Standbys {
-    /// The latest report of each listed standby, even if its znode is gone.
-    last_reports: BTreeMap<String, LastReport>,
     /// For each listed standby that is unhealthy, the time at which it became unhealthy.
     unhealthy_since: BTreeMap<String, Moment>,
     /// The standby's instance id, which changes when the standby restarts, and the replication position that it must reach to count as in
@@ -46,17 +38,13 @@ impl Standbys {
         }
         // A restarted agent reports nothing about its database until its first health check has ended.
         let is_starting = |report: &Candidate| report.state == Condition::Starting && (!role.lossless || probe.acknowledgers == 1);
-        self.note_reports(now, view, list);
         list.retain(|name, _| {
             let since = *self.unhealthy_since.entry(name.clone()).or_insert(now);
-            // A session expires only after a long silence. A report that vanishes soon after a change was therefore withdrawn by a
-            // stopping agent, which may start again. The master does not wait any longer for a host that has fallen silent.
-            let was_withdrawn = |last: &LastReport| last.changed_at.is_some_and(|at| since.since(at) < role.timeout / 2);
-            let may_return = |last: &LastReport| was_withdrawn(last) && (may_stay(&last.report) || is_starting(&last.report));
             match view.candidates.get(name) {
                 Some(report) if is_starting(report) => now.since(since) < role.timeout,
                 Some(report) => may_stay(report) || now.since(since) < role.timeout / 3,
-                None => self.last_reports.get(name).is_some_and(may_return) && now.since(since) < role.timeout,
+                // A restart keeps the session, so the agent was stopped or is lost. Its database may be stopped next.
+                None => false,
             }
         });
         self.unhealthy_since.retain(|name, _| list.contains_key(name) && !view.candidates.get(name).is_some_and(may_stay));
@@ -72,15 +60,5 @@ impl Standbys {
             }
         }
         view.candidates.values().any(is_healthy) || !list.is_empty()
-    }
-
-    fn note_reports(&mut self, now: Moment, view: &RoleView, list: &BTreeMap<String, u64>) {
-        self.last_reports.retain(|name, _| list.contains_key(name));
-        for (name, report) in view.candidates.iter().filter(|(name, _)| list.contains_key(*name)) {
-            let last = self.last_reports.entry(name.clone()).or_insert_with(|| LastReport { report: report.clone(), changed_at: None });
-            if last.report != *report {
-                *last = LastReport { report: report.clone(), changed_at: Some(now) };
-            }
-        }
     }
 }

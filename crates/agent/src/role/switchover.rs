@@ -25,6 +25,7 @@ pub(super) enum Aborts {
 /// The master's memory of its long writes.
 #[derive(Default)]
 pub(super) struct LongWrites {
+    /// The long writes that have been open while a statement was running. An idle transaction takes the standby no time to apply.
     open: BTreeSet<String>,
     was_running: bool,
     /// The master's positions after the latest long write, and after any others of the last half session timeout, oldest first. Until one
@@ -47,7 +48,7 @@ impl LongWrites {
             self.ends.pop_front();
         }
         self.has_any_ended |= has_ended;
-        self.open.clone_from(&probe.long_writers);
+        self.open = if probe.running.is_some() { probe.long_writers.clone() } else { &self.open & &probe.long_writers };
         self.was_running = probe.running.is_some();
     }
 

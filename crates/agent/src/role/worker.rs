@@ -145,7 +145,7 @@ impl<'a> Worker<'a> {
         let fenced = guard::fenced(agent.run_dir(), &candidacy.role.name);
         self.decide_and_save(|planner, state| planner.begin_demote(state, fenced));
         agent.save_answers();
-        self.decide(|planner, state, _| planner.announce_demotion(state));
+        self.decide(Planner::announce_demotion);
         // Read the lease again for each check, because renewals during the demotion postpone the fencing deadline.
         let is_over = |(_, lease): (i64, Lease)| agent.situation().now >= lease.fence_at();
         let is_late = || candidacy.state.lock().guarded_lease().is_some_and(is_over);

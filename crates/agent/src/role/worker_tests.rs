@@ -442,3 +442,22 @@ fn the_decisions_use_no_clock_lock_or_file() {
         assert!(files.iter().all(|text| !text.contains(banned)), "{banned}");
     }
 }
+
+#[test]
+fn every_demotion_logs_its_cause() {
+    let faults: [(&str, fn(&mut Pair)); 5] = [
+        ("the lease has ended", |pair| pair.world().connections[A].is_partitioned = true),
+        ("the role moves to b", |pair| pair.world().ask(Action::Switch, B)),
+        ("the agent is stopping", |pair| *pair.agent(A).is_leaving.lock() = true),
+        ("the database has become read-only", |pair| pair.world().databases[A].is_writable = false),
+        ("probe failed", |pair| pair.world().databases[A].kill()),
+    ];
+    for (cause, fault) in faults {
+        let mut pair = settled(LOSSLESS);
+        fault(&mut pair);
+        pair.run(S);
+        let log = pair.agent(A).log.lock().clone();
+        let causes: Vec<_> = log.iter().filter_map(|line| line.strip_prefix("role db: demoting, because ")).collect();
+        assert!(causes.len() == 1 && causes[0].starts_with(cause), "{log:?}");
+    }
+}
