@@ -33,7 +33,7 @@ def refused_reloads(master: Database) -> None:
         master.config.write_text(f"{plain}{line}\n")
         assert message in master.command("check", code=2)
         master.agent.send_signal(signal.SIGHUP)
-        master.says(message)
+        wait(message, lambda message=message: message in master.log())
     assert re.search(r"WARN .*the old configuration stays", master.log())
     assert "reloading" not in master.log() and master.metric("demotions_total") == demotions
     master.config.write_text(original)
@@ -44,7 +44,7 @@ def changed_password(master: Database, standby: Database) -> None:
     for host in (master, standby):
         host.says("new logins fail")
         assert host.metric("role_login_failing") == 1
-    assert "Access denied" in master.command("status") and master.insert(1)
+    assert "ERROR 1045" in master.command("status") and master.insert(1)
     # The master turns read-only by itself, and the standby takes over on its old connection.
     restart(master)
     active([standby])

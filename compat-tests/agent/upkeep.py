@@ -162,7 +162,7 @@ def tls(network: Network, kind: str) -> None:
     assert capture.bytes > 1 << 20 and not capture.hits, "A ROW WAS SENT IN THE CLEAR"
     edit(db2, "password_file", f'tls_ca = "{folder}/other-ca.pem"\npassword_file')
     db2.agent.send_signal(signal.SIGHUP)
-    db2.says("certificate")
+    db2.says("check tls_ca")
     assert "certificate" in db2.command("rebuild", "db", code=1)
     edit(db2, "other-ca", "own-ca")
     db2.agent.send_signal(signal.SIGHUP)

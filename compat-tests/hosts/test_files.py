@@ -80,7 +80,8 @@ def test_nginx_never_gets_an_empty_or_wrong_upstream(scene):
         assert read(scene.folder / "shop.conf") == good
 
     scene.put(f"/shop/backends/{one}", '{"weight": 0}')
-    stays('invalid parameter "weight=0"')
+    stays("check failed (exit status: 1): (see the agent's log")
+    assert 'invalid parameter "weight=0"' in read(agent.log) and b"weight" not in scene.zk.get("/paddock/hosts/web")[0]
     scene.zk.delete(f"/shop/backends/{one}")
     stays("fewer than min=1")
     scene.put(f"/shop/backends/{two}", '{"weight": 1}')

@@ -111,7 +111,7 @@ def test_a_failover_is_shown_as_it_happens(tmp_path, browser):
         page.sees(".holder", "db2 is master")
         start("db1", "east", "124")
         page.sees(".role tbody tr:first-child", "diverged")
-        page.sees(".role-notes", "only this host has: rows 121 to 124")
+        page.sees(".role-notes", "only this host has: (see the agent's log")
         page.sees(".role-notes", "with a copy from db2")
         page.sees(".changes li:first-child", "db2, failover")
         page.sees(".changes li:last-child", "Term 1: db1, first term")

@@ -21,7 +21,7 @@ use crate::agent::failed_reloads::FailedReloads;
 use crate::agent::file_lease::FileLease;
 use crate::agent::health::ServiceHealth;
 use crate::config::Config;
-use crate::records::names::one_line;
+use crate::records::names::{one_line, public_line};
 use crate::records::services::ServiceRoster;
 use crate::records::view::View;
 use crate::role::Candidacy;
@@ -132,12 +132,11 @@ impl Agent {
 
     /// Sets or clears the problem of the component named `part`. Changes are logged, and appear in `status`, `/state` and `/metrics`.
     pub(crate) fn set_problem(&self, part: &str, problem: Option<String>) {
-        let short = problem.as_deref().map(one_line);
-        let old = match &short {
+        let old = match &problem {
             Some(text) => self.problems.lock().insert(part.to_owned(), text.clone()),
             None => self.problems.lock().remove(part),
         };
-        if old != short {
+        if old.as_deref().map(one_line) != problem.as_deref().map(one_line) {
             let level = if problem.is_some() { Level::WARN } else { Level::INFO };
             log_at(level, format_args!("{part}: {}", problem.as_deref().unwrap_or("the problem is resolved")));
             self.wake();
@@ -149,7 +148,7 @@ impl Agent {
     }
 
     pub(crate) fn problems(&self) -> Vec<String> {
-        self.problems.lock().iter().map(|(part, text)| format!("{part}: {text}")).collect()
+        self.problems.lock().iter().map(|(part, text)| format!("{part}: {}", public_line(text))).collect()
     }
 
     /// Whether the process is about to exit or reload. Threads must then kill their child processes and return.

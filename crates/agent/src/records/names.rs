@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use paddock_console::characters::is_unsafe;
 use serde::{Deserialize, Serialize};
 
+use crate::system::log::without_foreign;
+
 const MESSAGE_CHARS_MAX: usize = 600;
 
 fn is_word(text: &str, length_max: usize) -> bool {
@@ -31,6 +33,11 @@ pub(crate) fn znode(text: &str) -> Result<String, String> {
 /// Truncates untrusted text to one short line, and replaces characters that are unsafe on a terminal.
 pub(crate) fn one_line(text: &str) -> String {
     text.trim().chars().take(MESSAGE_CHARS_MAX).map(|c| if is_unsafe(c) { ' ' } else { c }).collect()
+}
+
+/// Returns the part of a message that may leave this host, as one short line.
+pub(crate) fn public_line(message: &str) -> String {
+    one_line(&without_foreign(message))
 }
 
 /// Where a service listens.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::names::public_line;
 use super::{Candidate, HostReport, json};
 
 /// The kind of a candidate's [`Candidate::reason`].
@@ -58,7 +59,7 @@ pub(crate) struct RebuildFaults {
 impl Candidate {
     pub(crate) fn set_reason(&mut self, reason: Option<Reason>) {
         self.reason_code = reason.as_ref().map(|reason| reason.code);
-        self.reason = reason.map(|reason| reason.text);
+        self.reason = reason.map(|reason| public_line(&reason.text));
     }
 
     /// Returns the kind of `reason`. A missing or unknown code counts as [`ReasonCode::Other`].

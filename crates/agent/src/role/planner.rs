@@ -158,6 +158,8 @@ pub(super) struct Planner<'a> {
     stamp: i64,
     /// The status that this host will report as a candidate for master. Other hosts see the status only after `publish`.
     report: Candidate,
+    /// The reason in `report`, including the output of other programs.
+    logged_reason: Option<String>,
     memory: TermState,
     /// The time at which this host may retry a failed promotion, and the error of the failed attempt.
     backoff: Option<(Moment, String)>,
@@ -204,6 +206,7 @@ impl<'a> Planner<'a> {
                 has_manual_failover: role.has_manual_failover(),
                 ..Candidate::default()
             },
+            logged_reason: None,
             memory: TermState::default(),
             backoff: None,
             failures: 0,
@@ -352,17 +355,17 @@ impl<'a> Planner<'a> {
     }
 
     fn set(&mut self, condition: Condition, reason: Option<Reason>) {
-        let short = reason.as_ref().map(|reason| Reason::new(reason.code, one_line(&reason.text)));
-        if self.report.state != condition || self.report.reason.as_ref() != short.as_ref().map(|reason| &reason.text) {
+        let logged = std::mem::replace(&mut self.logged_reason, reason.as_ref().map(|reason| one_line(&reason.text)));
+        if self.report.state != condition || logged != self.logged_reason {
             let level = match condition {
                 Condition::Failed => Level::ERROR,
                 Condition::Diverged => Level::WARN,
                 _ => Level::INFO,
             };
-            self.log(level, format!("{}{}", condition.word(), reason.map(|why| format!(": {}", why.text)).unwrap_or_default()));
+            self.log(level, format!("{}{}", condition.word(), reason.as_ref().map(|why| format!(": {}", why.text)).unwrap_or_default()));
         }
         self.report.state = condition;
-        self.report.set_reason(short);
+        self.report.set_reason(reason);
         self.report.is_synchronous.take_if(|_| condition != Condition::Active);
     }
 }

@@ -13,7 +13,7 @@ use super::{Candidacy, State, guard};
 use crate::config::Config;
 use crate::records::Condition;
 use crate::records::lease::Lease;
-use crate::records::names::one_line;
+use crate::records::names::public_line;
 use crate::records::reason::Reason;
 use crate::service::{Call, Probe, Replication, Service};
 use crate::system::clock::Moment;
@@ -124,7 +124,7 @@ impl<'a> Worker<'a> {
         let progress = |text: &str| {
             let report = &mut candidacy.state.lock().report;
             if matches!(report.state, Condition::Rebuilding | Condition::Standby) {
-                report.set_reason(Some(Reason::other(one_line(text))));
+                report.set_reason(Some(Reason::other(text)));
                 agent.wake_session();
             }
         };
@@ -262,7 +262,7 @@ impl<'a> Worker<'a> {
                     self.decide(|planner, _, at| planner.copied(at.now));
                 }
                 let error = result.as_ref().err().map(ToString::to_string);
-                self.candidacy.state.lock().rebuild_faults.error = error.as_deref().map(one_line);
+                self.candidacy.state.lock().rebuild_faults.error = error.as_deref().map(public_line);
                 self.agent.set_problem(&format!("rebuild of {}", self.candidacy.role.name), error);
                 result
             }

@@ -11,6 +11,7 @@ use crate::config::role::Role;
 use crate::records::lease::Lease;
 use crate::records::position::Position;
 use crate::records::reason::{Reason, ReasonCode};
+use crate::system::log::foreign;
 use crate::system::process::{Output, Program, Running};
 
 const NO_REBUILD_HOOK: &str = "the role has no rebuild hook";
@@ -104,7 +105,7 @@ impl Service for Hooks {
     fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Errant, String> {
         match self.output("rejoin", call)? {
             Some(output) if output.status.code() == Some(DIVERGED) => {
-                let text = format!("only this host has: {}", output.stdout.trim());
+                let text = format!("only this host has: {}", foreign(output.stdout.trim()));
                 Ok(Errant::diverged(match self.programs.contains_key("rebuild") {
                     true => Reason::other(text),
                     false => Reason::new(ReasonCode::NoRebuildHook, format!("{text}; {NO_REBUILD_HOOK}")),

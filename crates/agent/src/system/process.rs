@@ -14,6 +14,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
 use crate::system::clock::Moment;
+use crate::system::log::foreign;
 
 /// The maximum number of bytes captured from each output stream.
 pub(crate) const OUTPUT_MAX: usize = 64 << 10;
@@ -153,7 +154,7 @@ impl Output {
             return Ok(self.stdout);
         }
         let said = if self.stderr.trim().is_empty() { self.stdout.trim() } else { self.stderr.trim() };
-        Err(format!("failed ({}){}{said}", self.status, if said.is_empty() { "" } else { ": " }))
+        Err(format!("failed ({}){}", self.status, if said.is_empty() { String::new() } else { format!(": {}", foreign(said)) }))
     }
 }
 

@@ -18,6 +18,7 @@ use serde_json::Value as Json;
 
 use super::protocol::{self, FunctionCall, Outcome, PATH_BYTES_MAX, TemplateJob, encode};
 use super::strict;
+use crate::system::log::foreign;
 
 /// The maximum number of MiniJinja instructions per rendering. Strings cost fuel by their length, three times for an operand of `~`.
 const FUEL: u64 = 15_000_000;
@@ -111,7 +112,7 @@ fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
     }
     send(&line);
     let outcome = receive().unwrap_or_else(|| Outcome::Error("the template engine returned no result".to_owned()));
-    let mut answer = outcome.into_result().map_err(|why| Error::new(ErrorKind::InvalidOperation, why))?;
+    let mut answer = outcome.into_result().map_err(own_error)?;
     if function == "get" {
         let parsed = serde_json::from_str(answer.as_str().unwrap_or_default());
         answer = parsed.map_err(|error| unknown(&name, &format!("not JSON ({error}); text() reads plain text")))?;
@@ -122,15 +123,25 @@ fn call(function: &str, name: &str, options: &Kwargs) -> Result<Value, Error> {
 }
 
 pub(super) fn unknown(subject: &str, why: &str) -> Error {
-    Error::new(ErrorKind::InvalidOperation, protocol::unknown(subject, why))
+    own_error(protocol::unknown(subject, why))
+}
+
+/// Marks an error whose text the agent has written.
+#[derive(Debug, thiserror::Error)]
+#[error("the agent has refused the value")]
+struct OwnError;
+
+fn own_error(why: String) -> Error {
+    Error::new(ErrorKind::InvalidOperation, why).with_source(OwnError)
 }
 
 fn describe(error: &Error) -> String {
     let why = match (error.kind(), error.detail()) {
         (ErrorKind::OutOfFuel, _) => format!("the template takes more than {FUEL} steps"),
         (ErrorKind::WriteFailure, _) => format!("the result has more than {}", size::format(OUTPUT_BYTES_MAX as u64)),
-        (ErrorKind::InvalidOperation, Some(detail)) => detail.to_owned(),
-        (kind, Some(detail)) => format!("{kind}: {detail}"),
+        (_, Some(detail)) if std::error::Error::source(error).is_some_and(|source| source.is::<OwnError>()) => detail.to_owned(),
+        // MiniJinja may quote a value.
+        (kind, Some(detail)) => format!("{kind}: {}", foreign(detail)),
         (kind, None) => kind.to_string(),
     };
     // Report only the line number. The line itself may contain a password, and errors are published in the host's znode.

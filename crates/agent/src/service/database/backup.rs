@@ -30,6 +30,7 @@ use super::swap::command_as;
 use super::{Call, Database};
 use crate::records::position::Position;
 use crate::system::clock::Moment;
+use crate::system::log::foreign;
 use crate::system::log::{log, warn};
 use crate::system::process::{self, Group, POLL, wait_readable};
 
@@ -222,7 +223,7 @@ fn receive_frames(input: &mut impl Read, output: &mut impl Write, seal: &mut Fra
 fn log_tail(log_file: &Path) -> String {
     let text = guarded::read_to_string(log_file).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(2)..].join(" ")
+    foreign(&lines[lines.len().saturating_sub(2)..].join(" "))
 }
 
 impl Database {

@@ -19,6 +19,7 @@ use paddock_console::guarded;
 use paddock_console::identity::{User, as_user};
 
 use super::files::{create_private_dir, open_entry};
+use crate::system::log::foreign;
 use crate::system::process::{self, Output, POLL, wait_readable};
 
 /// The path by which the program reaches its directory.
@@ -110,7 +111,7 @@ pub(super) fn read_options(defaults_file: Option<&Path>, limit: Duration) -> Res
         // Standard output contains passwords, and must not become part of an error.
         let Output { status, stdout, stderr } = process::run(&mut command, limit, &|| false)?;
         if !status.success() {
-            return Err(format!("my_print_defaults cannot read the option files ({status}): {}", stderr.trim()));
+            return Err(format!("my_print_defaults cannot read the option files ({status}): {}", foreign(stderr.trim())));
         }
         Ok(format!("[{name}]\n{}", stdout.lines().filter_map(option_line).collect::<String>()))
     };

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::records::position::Position;
 use crate::system::clock::Moment;
+use crate::system::log::foreign;
 use crate::system::process::{Group, OUTPUT_MAX, POLL, wait_readable};
 
 /// The output of the sentinel query that marks the end of each batch of statements.
@@ -54,7 +55,7 @@ impl Row {
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<u64, String> {
-        self.text(name).parse().map_err(|_| format!("the database gave {:?} for {name}, not a number", self.text(name)))
+        self.text(name).parse().map_err(|_| format!("the database gave {} for {name}, not a number", foreign(self.text(name))))
     }
 }
 
@@ -244,8 +245,10 @@ pub(super) fn classify(product: &str, text: &str) -> QueryError {
         Some("2002" | "2003") => "; start the database, or correct socket and peers",
         _ => "",
     };
-    let message = format!("{product}: {}{remedy}", error.split(" near '").next().unwrap_or(error));
     let code = error.strip_prefix("ERROR ").and_then(|rest| rest.split([' ', ':']).next()?.parse::<u32>().ok());
+    let number = code.map(|code| format!("ERROR {code} ")).unwrap_or_default();
+    let details = error.strip_prefix(&number).unwrap_or(error);
+    let message = format!("{product}: {number}{}{remedy}", foreign(details.split(" near '").next().unwrap_or(details)));
     // Search the whole message, because the server's error code can be nested inside a client error.
     let has = |texts: &[&str]| texts.iter().any(|text| message.contains(text));
     // For an unknown user, MySQL picks a random authentication plugin, so plugin errors also mean that authentication failed.
@@ -319,7 +322,7 @@ mod tests {
     #[test]
     fn error_messages_omit_the_sql_statement() {
         let printed = "-----\nCREATE USER u IDENTIFIED BY 'secret'\n-----\nERROR 1064 (42000) at line 1: bad syntax near 'secret'";
-        assert_eq!(classify("MariaDB", printed).to_string(), "MariaDB: ERROR 1064 (42000) at line 1: bad syntax");
+        assert_eq!(classify("MariaDB", printed).to_string(), "MariaDB: ERROR 1064 «(42000) at line 1: bad syntax»");
         assert!(!classify("MariaDB", "mariadb: unknown variable 'pasword=secret'").to_string().contains("secret"));
     }
 }

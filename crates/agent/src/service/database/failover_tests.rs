@@ -379,3 +379,11 @@ fn a_database_whose_advisory_query_fails_is_healthy() {
     }
     assert!(Scripted::new("mysql", "position) fail 3854").database.probe(&Call::PLAIN).is_err());
 }
+
+#[test]
+fn a_replication_error_is_published_without_its_row() {
+    let mut host = Scripted::new("mariadb", "position) row Last_SQL_Errno=1062 \"Last_SQL_Error=Duplicate entry 'secret'\"");
+    let remark = host.database.probe(&Call::PLAIN).unwrap().remark;
+    let public = crate::records::names::public_line(&remark);
+    assert!(remark.contains("secret") && public.contains("error 1062") && !public.contains("secret"), "{public}");
+}

@@ -6,6 +6,7 @@ use super::{Call, Database};
 use crate::records::names::Address;
 use crate::records::position::Position;
 use crate::service::{Probe, Replication};
+use crate::system::log::foreign;
 
 impl Database {
     /// Returns the configured replication source.
@@ -22,7 +23,7 @@ impl Database {
     pub(super) fn replication_state(&self, status: &Row) -> String {
         let [receiver, applier] = [self.dialect.receiver, self.dialect.applier].map(|column| status.text(column));
         let error = ["Last_SQL_Error", "Last_IO_Error"].into_iter().map(|column| status.text(column)).find(|error| !error.is_empty());
-        let error = error.map(|error| format!(": {}", without_details(error))).unwrap_or_default();
+        let error = error.map(|error| format!(": {}", foreign(&without_details(error)))).unwrap_or_default();
         let remedy = if [receiver, applier] == ["Yes"; 2] { "" } else { "; correct any error, and run STOP REPLICA; START REPLICA;" };
         format!("(receiver {receiver}, applier {applier}{error}){remedy}")
     }
@@ -62,8 +63,7 @@ impl Database {
         ["1236", "13114"].contains(&self.status.text("Last_IO_Errno")) && self.status.text("Last_IO_Error").contains("purged")
     }
 
-    /// Formats the last replication error with a remedy. The failed SQL statement is left out, because it may contain application data,
-    /// which must not reach the znode in which the error is published.
+    /// Formats the last replication error with a remedy.
     pub(super) fn remark(&self) -> String {
         self.remark_advising(&format!("run `paddock agent rebuild {}` here", self.role.name))
     }
@@ -79,7 +79,8 @@ impl Database {
             ["", error] => (error, String::new()),
             [error, _] => (error, format!("; correct that, or {rebuild}")),
         };
-        format!("{remedy} ({})", without_details(error))
+        let number = self.status.count(if self.status.text("Last_SQL_Error").is_empty() { "Last_IO_Errno" } else { "Last_SQL_Errno" });
+        format!("{remedy}; error {number}: {}", foreign(&without_details(error)))
     }
 
     /// Returns the transactions that were replicated from the master at the address `holder`. They do not mean that this standby has
