@@ -187,6 +187,24 @@ def test_render_checks_renames_and_reloads(scene):
         scene.run(*render[:-1], target, code=code)
 
 
+def test_only_a_new_file_with_a_protected_znode_is_private(scene):
+    scene.put("/open", "shown")
+    scene.zk.create("/secret", b"shown", acl=[make_digest_acl("ann", "word", all=True)])
+    (scene.folder / "login").write_text("digest:ann:word")
+    (scene.folder / "old").touch()
+    (scene.folder / "old").chmod(0o644)
+    znodes = {"new": "/secret", "old": "/secret", "public": "/open"}
+    tables = "".join(f"""[[render]]\ntemplate = "{{{{ text('{path}') }}}}"\nto = "{name}"\n""" for name, path in znodes.items())
+    config = f'auth_file = "login"\n{tables}'
+    said = scene.run(PADDOCK, "agent", "check", scene.configure("web", config))
+    assert "new: the file will get mode 0600" in said and "old: every user can read" in said and "public:" not in said
+    agent = scene.agent("web", config)
+    for name in znodes:
+        scene.wait_text(name, "shown")
+    assert [(scene.folder / name).stat().st_mode & 0o777 for name in znodes] == [0o600, 0o644, 0o644]
+    scene.wait_text(agent.log, "old: every user can read")
+
+
 def test_bad_tables_are_refused_with_line_and_key(scene):
     render = '[[render]]\ntemplate = "a"\nto = "a"\n'
     refusals = {'[[render]]\ntemplate = "{{"': "6: render.template", '[[render]]\nsource = "none"': "6: render.source",

@@ -5,15 +5,20 @@ use std::path::Path;
 use paddock_client::session::SessionError;
 use paddock_console::identity::User;
 
+use crate::config::output::Render;
 use crate::config::role::Role;
 use crate::config::{Config, addresses};
 use crate::daemon::validation::{ask_servers, certificate_problems, load};
 use crate::ensemble::is_auth_failure;
+use crate::output::file_mode::{self, FileMode};
+use crate::output::render::Renderer;
 use crate::records::advice;
 use crate::service::database::Database;
 use crate::session::access::Denials;
+use crate::session::mirror::Mirror;
 use crate::system::process::Program;
 use crate::system::{environment, trust};
+use crate::template::HostFacts;
 
 const SHELL_ONLY: &str =
     "; the login works only in this shell, because the service does not get its HOME (for ~/.my.cnf), MYSQL_PWD or PATH";
@@ -70,11 +75,31 @@ fn missing_checks(config: &Config) -> impl Iterator<Item = String> {
     config.serves.iter().filter_map(|(name, rules)| Some(format!("service {name} {}", check_problem(&rules.check.as_ref()?.program)?)))
 }
 
+/// Returns a warning for each file without `mode` that renders a protected znode, and is readable by every user or will be private.
+fn protected_files(config: &Config) -> Result<Vec<String>, String> {
+    let mirror = Mirror::start(config.ensemble.clone())?;
+    let warning = |render: &Render| {
+        let subscription = mirror.subscribe();
+        let host_facts = HostFacts { host: config.name.clone(), site: config.site.clone(), root: config.root.clone() };
+        let mut renderer = Renderer::new(&subscription, None, host_facts, config.ensemble.timeout);
+        // The znodes may not exist yet. The running agent reports that.
+        let _ = renderer.once(&render.template);
+        let mode = FileMode::load(&render.target, Some(file_mode::record(config, &render.target)));
+        let private = "the file will get mode 0600, because it renders a protected znode; set mode if other users must read it";
+        let text = mode.problem(&render.target, renderer.is_protected);
+        let text = text.or_else(|| (mode.is_new && renderer.is_protected).then(|| private.to_owned()))?;
+        Some(format!("render {}: {text}", render.target.path.display()))
+    };
+    Ok(config.outputs.renders.iter().filter(|render| render.target.mode.is_none()).filter_map(warning).collect())
+}
+
 pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     let config = load(file)?;
     addresses::unusable(&config).map_or(Ok(()), Err)?;
     let mut text = format!("{} is valid", file.display());
-    text += &match ask_servers(&config)? {
+    let answer = ask_servers(&config)?;
+    let protected = if answer.is_ok() { protected_files(&config)? } else { Vec::new() };
+    text += &match answer {
         Ok(Denials { role: Some(why), .. }) => return Err(config.error("auth_file", &why)),
         Ok(Denials { host, .. }) => host.map(|why| format!("\nwarning: {why}")).unwrap_or_default(),
         Err(why) if is_refusal(&why) => return Err(config.error("servers", &why.to_string())),
@@ -82,6 +107,7 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     };
     let missing = [addresses::missing_listener(&config), addresses::missing_service(&config), config.missing_writers()];
     text.extend(missing.iter().flatten().map(|warning| format!("\nwarning: {warning}")));
+    text.extend(protected.iter().map(|warning| format!("\nwarning: {warning}")));
     text.extend(missing_checks(&config).map(|warning| format!("\nwarning: {warning}")));
     text.extend(certificate_problems().map(|problem| format!("\nwarning: tls: {problem}")));
     for (name, role) in &config.roles {

@@ -132,6 +132,7 @@ fn render(section: &Section<'_>, read: ReadText) -> Result<Render, String> {
             .filter(|path| !path.is_dir())
             .ok_or_else(|| section.error("to", "must be the path of the output file, and not a directory"))?,
         mode: section.parsed("mode", parse_mode)?,
+        new_mode: None,
         check: section.program("check")?,
         reload: section.program("reload")?,
         timeout: section.duration("timeout")?.unwrap_or(Duration::from_secs(30)),

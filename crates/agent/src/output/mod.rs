@@ -3,6 +3,7 @@
 mod copy;
 pub(crate) mod dns;
 mod file_holders;
+pub(crate) mod file_mode;
 pub(crate) mod http;
 pub(crate) mod render;
 pub(crate) mod stale_files;

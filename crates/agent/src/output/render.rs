@@ -8,6 +8,7 @@ use std::time::Duration;
 use crate::agent::Agent;
 use crate::config::output::{Render, WhenStale};
 use crate::output::file_holders::FileHolders;
+use crate::output::file_mode::{self, FileMode};
 use crate::output::stale_files::StaleFile;
 use crate::records::snapshot::{Part, Snapshot, Want};
 use crate::session::mirror::{Mirror, Subscription, TOO_FAST};
@@ -44,6 +45,8 @@ pub(crate) struct Renderer<'a> {
     misses: Option<(u32, Moment)>,
     /// Where an agent saves the fallback.
     stale_file: Option<StaleFile>,
+    /// Whether the last rendering has read a znode that `world:anyone` cannot read.
+    pub is_protected: bool,
 }
 
 impl<'a> Renderer<'a> {
@@ -61,6 +64,7 @@ impl<'a> Renderer<'a> {
             roles: BTreeSet::new(),
             misses: None,
             stale_file: None,
+            is_protected: false,
         };
         renderer.want(BTreeSet::new());
         renderer
@@ -73,6 +77,7 @@ impl<'a> Renderer<'a> {
             // so always request the root.
             wants.insert(Want::Data("/".to_owned()));
         }
+        wants.extend((!wants.is_empty()).then_some(Want::Acls));
         if self.wants.is_empty() && !wants.is_empty() && self.subscription.state().fresh_until == Moment(0) {
             self.grace_until = Moment::now() + self.grace;
         }
@@ -99,7 +104,7 @@ impl<'a> Renderer<'a> {
         if Moment::now() >= deadline {
             return None;
         }
-        self.subscription.want(wants | &self.wants);
+        self.subscription.want(wants.union(&self.wants).cloned().chain([Want::Acls]).collect());
         let found = || Some(self.subscription.state().snapshot).filter(|snapshot| snapshot.get(path, part).is_some());
         pause(deadline, &|| found().is_some());
         // `pause` may have consumed the unpark token that the render loop waits for, so restore the token.
@@ -116,11 +121,27 @@ impl<'a> Renderer<'a> {
         }
         self.want(reads.wants);
         self.holders = reads.holders;
+        self.is_protected = reads.is_protected || (is_stale && self.is_protected);
         self.roles.extend(reads.roles);
         if is_outrun {
             return Some(Err(RenderError::Data(TOO_FAST.to_owned())));
         }
         (is_stale || (!reads.is_incomplete && Moment::now() < self.fresh_until())).then(|| result.map_err(RenderError::Data))
+    }
+
+    /// Renders the template once. Fails if no fresh data arrives for one session timeout.
+    pub(crate) fn once(&mut self, template: &Template) -> Result<Vec<u8>, RenderError> {
+        let began = Moment::now();
+        loop {
+            if let Some(result) = self.render(template, false) {
+                return result;
+            }
+            let time = (self.fresh_until().max(began) + self.grace * 2).remaining();
+            if time.is_zero() {
+                return Err(RenderError::Data(self.subscription.state().why_stale().to_owned()));
+            }
+            thread::park_timeout(time);
+        }
     }
 
     /// Returns whether the template keeps needing znodes that its snapshot lacks, because their paths change faster than they are read.
@@ -139,7 +160,9 @@ impl<'a> Renderer<'a> {
         let (content, reads) = self.evaluate(fallback, true);
         content.iter().for_each(|content| self.save_fallback(content));
         self.fallback_wants = reads.wants;
-        self.render(template, false)
+        let result = self.render(template, false);
+        self.is_protected |= reads.is_protected;
+        result
     }
 
     fn save_fallback(&self, content: &[u8]) {
@@ -191,10 +214,12 @@ impl<'a> Renderer<'a> {
         // `interval` does not delay the first update with fresh data.
         let mut has_been_fresh = false;
         let mut file = self.agent.map(|agent| FileHolders::load(agent, &render.target.path));
+        let mut mode = FileMode::load(&render.target, self.agent.map(|agent| file_mode::record(&agent.config, &render.target)));
         while !is_stopping() {
             let view = self.agent.map(Agent::view).unwrap_or_default();
             let is_stale = Moment::now() >= self.fresh_until();
             let content = self.next_content(render, is_stale);
+            let target = mode.prepare(&render.target, self.is_protected);
             has_been_fresh |= !is_stale;
             // A starting agent applies `stale` before a quorum could have answered. That is not reported as a problem.
             let is_starting = is_stale && Moment::now() < self.grace_until;
@@ -214,7 +239,8 @@ impl<'a> Renderer<'a> {
                     if let (Some(file), None) = (&file, &failed) {
                         file.publish(&[]);
                     }
-                    let result = render.target.install(content.as_deref(), &is_over);
+                    let result = target.install(content.as_deref(), &is_over);
+                    self.note_mode(render, &mut mode, !is_stale && matches!(result, Ok(_) | Err(RenderError::Reload(_))));
                     match (&mut file, &result) {
                         (Some(file), Ok(_) | Err(RenderError::Reload(_))) => file.installed(&self.holders),
                         (Some(file), Err(_)) => file.failed(&view),
@@ -244,6 +270,15 @@ impl<'a> Renderer<'a> {
         let affects_service =
             |agent: &Agent| agent.config.serves.values().any(|rules| agent.failed_reloads.is_failing_for(&render.target.path, rules));
         if self.agent.is_some_and(affects_service) { RETRY_FOR_SERVICE_MAX } else { RETRY_MAX }
+    }
+
+    fn note_mode(&self, render: &Render, mode: &mut FileMode, is_installed: bool) {
+        if is_installed {
+            mode.installed(&render.target);
+        }
+        if let Some(agent) = self.agent {
+            agent.set_problem(&format!("mode of {}", render.target.path.display()), mode.problem(&render.target, self.is_protected));
+        }
     }
 
     fn note_reload(&self, render: &Render, result: &Result<bool, RenderError>, is_cancelled: bool) {

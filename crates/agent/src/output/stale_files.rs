@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::agent::file_lease::{FILE, FileLease, SavedFileLease, inherited_lease};
 use crate::config::output::{Render, WhenStale};
 use crate::config::{self, Config};
+use crate::output::file_mode;
 use crate::system::clock::Moment;
 use crate::system::log::warn;
 use crate::system::process::{Program, own_program, wait_readable};
@@ -42,12 +43,16 @@ pub(crate) struct StaleFile {
     timeout: Duration,
     /// Where the last successful rendering of the fallback is saved. `None` if the file is to be removed.
     fallback: Option<PathBuf>,
+    /// Where the file's permissions are saved, if it has no `mode`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mode_record: Option<PathBuf>,
 }
 
 impl StaleFile {
     /// Returns `None` for `stale = "keep"`.
     pub(crate) fn of(config: &Config, render: &Render) -> Option<Self> {
-        let Target { path, mode, check, reload, timeout } = render.target.clone();
+        let Target { path, mode, check, reload, timeout, .. } = render.target.clone();
+        let mode_record = mode.is_none().then(|| file_mode::record(config, &render.target));
         // The name must not depend on how the path of the configuration file was written.
         let hash = crc32fast::hash(std::path::absolute(&path).as_ref().unwrap_or(&path).as_os_str().as_encoded_bytes());
         let saved = config.dir.join(format!("render-{hash:08x}.fallback"));
@@ -56,12 +61,13 @@ impl StaleFile {
             WhenStale::Fallback(_) => Some(saved),
             WhenStale::Remove => None,
         };
-        Some(Self { path, mode, check: check.map(|check| check.0), reload: reload.map(|reload| reload.0), timeout, fallback })
+        Some(Self { path, mode, check: check.map(|check| check.0), reload: reload.map(|reload| reload.0), timeout, fallback, mode_record })
     }
 
     fn target(&self) -> Target {
         let [check, reload] = [&self.check, &self.reload].map(|words| words.clone().map(Program));
-        Target { path: self.path.clone(), mode: self.mode, check, reload, timeout: self.timeout }
+        let new_mode = self.mode_record.as_deref().and_then(file_mode::saved);
+        Target { path: self.path.clone(), mode: self.mode, new_mode, check, reload, timeout: self.timeout }
     }
 
     pub(crate) fn save_fallback(&self, content: &[u8]) -> Result<(), String> {
@@ -236,7 +242,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("site.conf");
         std::fs::write(&path, "written by the operator").unwrap();
-        let file = StaleFile { path: path.clone(), mode: None, check: None, reload: None, timeout: SLEEP_MAX, fallback: None };
+        let file =
+            StaleFile { path: path.clone(), mode: None, check: None, reload: None, timeout: SLEEP_MAX, fallback: None, mode_record: None };
         let job = GuardedFiles { guard: 1, lease_file: dir.path().join(FILE), grace: Duration::ZERO, files: vec![file] };
         let lease_file = SharedFile::open(&job.lease_file, 0o600).unwrap();
         lease_file.write(&SavedFileLease { guard: 1, until: Some(Moment::now() + Duration::from_secs(15)) }).unwrap();
@@ -256,7 +263,7 @@ mod tests {
     #[test]
     fn the_instructions_of_the_guard_keep_their_bytes() {
         let timeout = Duration::from_secs(30);
-        let removed = StaleFile { path: "/a".into(), mode: None, check: None, reload: None, timeout, fallback: None };
+        let removed = StaleFile { path: "/a".into(), mode: None, check: None, reload: None, timeout, fallback: None, mode_record: None };
         let replaced = StaleFile {
             path: "/b".into(),
             mode: Some(0o640),
@@ -264,6 +271,7 @@ mod tests {
             reload: Some(vec!["reload".to_owned()]),
             timeout,
             fallback: Some("/b.fallback".into()),
+            mode_record: None,
         };
         let grace = Duration::from_millis(500);
         assert_json_file(

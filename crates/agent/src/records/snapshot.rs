@@ -18,6 +18,8 @@ pub(crate) enum Want {
     Tree(String),
     /// The znodes below this path in which agents record which host is the master of each service.
     View(String),
+    /// The ACL of each wanted znode, for [`Content::is_public`].
+    Acls,
 }
 
 /// The part of a znode that one request reads.
@@ -37,6 +39,8 @@ pub(crate) struct Content {
     pub names: Vec<String>,
     /// The zxid of the last change: the mzxid for data, and the pzxid for children.
     pub zxid: i64,
+    /// Whether `world:anyone` is known to have had read permission when this content was read.
+    pub is_public: bool,
 }
 
 /// The result of a znode read: the content, `None` if the znode is missing, or an error message.
@@ -107,7 +111,7 @@ impl Snapshot {
                     pending.extend(below(&path).into_iter().map(Want::Tree));
                     keys.extend([(path.clone(), Part::Data), (path, Part::Names)]);
                 }
-                Want::View(_) => {}
+                Want::View(_) | Want::Acls => {}
             }
         }
         read_ahead.retain(|key| !keys.contains(key));

@@ -82,6 +82,10 @@ impl Cache {
         self.absent.iter().take(BATCH_READS_MAX).take_while(fits).map(|(key, _)| key.clone()).collect()
     }
 
+    pub(crate) fn needs_acl(&self, key: &Key) -> bool {
+        self.wants.contains(&Want::Acls) && self.absent.contains_key(key)
+    }
+
     /// Stores the result of a read, if this cache is waiting for it.
     pub(crate) fn insert(&mut self, key: &Key, entry: &Entry) {
         if self.absent.remove(key).is_none() {
@@ -140,7 +144,7 @@ mod tests {
         for key in &batch {
             let names = (0..children).filter(|_| *key == ("/shop".to_owned(), Part::Names)).map(|number| number.to_string()).collect();
             let data = vec![0; if key.1 == Part::Data { bytes } else { 0 }];
-            cache.insert(key, &Ok(Some(Arc::new(Content { data, names, zxid: 1 }))));
+            cache.insert(key, &Ok(Some(Arc::new(Content { data, names, zxid: 1, is_public: false }))));
         }
         batch.into_iter().map(|(path, _)| path).collect()
     }

@@ -179,7 +179,8 @@ impl Mirror {
                 feed.read_roles(session, renewals, lease.sent)?;
                 keys.extend(feed.cache.batch());
             }
-            batch::read(session, &Vec::from_iter(keys), &mut |key, entry| {
+            let with_acl = keys.iter().filter(|key| feeds.iter().any(|feed| feed.cache.needs_acl(key))).cloned().collect();
+            batch::read(session, &Vec::from_iter(keys), &with_acl, &mut |key, entry| {
                 feeds.iter_mut().for_each(|feed| feed.cache.insert(key, entry));
             })?;
             // Only the events before the last response count. Later ones, which are still in the socket, belong to the next snapshot.

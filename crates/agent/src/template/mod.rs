@@ -81,6 +81,8 @@ pub(crate) struct Reads {
     pub is_incomplete: bool,
     /// Whether a value that the previous rendering had read has changed.
     pub has_changed: bool,
+    /// Whether the template has read the data or the children of a znode that `world:anyone` cannot read.
+    pub is_protected: bool,
     pub holders: Holders,
     /// The roles that the template looked up, with or without a holder.
     pub roles: BTreeSet<String>,
@@ -259,8 +261,14 @@ impl<'a> Scope<'a> {
         }
     }
 
+    fn content(&self, path: &str, part: Part) -> Result<Arc<Content>, String> {
+        let content = self.read(path, part)?.ok_or_else(|| unknown(path, "no such znode"))?;
+        self.reads.lock().is_protected |= !content.is_public;
+        Ok(content)
+    }
+
     fn data(&self, path: &str, is_raw: bool) -> Result<String, String> {
-        let content = self.read(path, Part::Data)?.ok_or_else(|| unknown(path, "no such znode"))?;
+        let content = self.content(path, Part::Data)?;
         if content.data.len() > DATA_BYTES_MAX && !is_raw {
             return Err(unknown(path, &format!("more than {DATA_BYTES_MAX} bytes; raw=true allows that")));
         }
@@ -269,7 +277,7 @@ impl<'a> Scope<'a> {
     }
 
     fn children(&self, path: &str, min: usize, is_raw: bool) -> Result<Json, String> {
-        let names = &self.read(path, Part::Names)?.ok_or_else(|| unknown(path, "no such znode"))?.names;
+        let names = &self.content(path, Part::Names)?.names;
         if names.len() < min {
             return Err(unknown(path, &format!("{} children, fewer than min={min}", names.len())));
         }

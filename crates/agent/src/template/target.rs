@@ -16,8 +16,10 @@ use crate::system::process::{self, Output, Program};
 #[derive(Clone)]
 pub(crate) struct Target {
     pub path: PathBuf,
-    /// The file's permissions. `None` keeps those of the existing file, or uses 0644 for a new file.
+    /// The file's permissions. `None` keeps those of the existing file, or uses `new_mode`.
     pub mode: Option<u32>,
+    /// The permissions of a file that does not exist. `None` means 0644.
+    pub new_mode: Option<u32>,
     pub check: Option<Program>,
     pub reload: Option<Program>,
     /// The time limit for each of `check` and `reload`.
@@ -48,6 +50,11 @@ fn beside(path: &Path, suffix: &str) -> PathBuf {
 }
 
 impl Target {
+    /// Returns the file's permissions, if it exists.
+    pub(crate) fn current_mode(&self) -> Option<u32> {
+        guarded::target_of(&self.path).and_then(|path| guarded::metadata(&path)).ok().map(|file| file.mode() & 0o777)
+    }
+
     /// Writes `content` to the file, or removes the file for `None`. Returns whether the file changed or a pending reload ran.
     pub(crate) fn install(&self, content: Option<&[u8]>, cancelled: &dyn Fn() -> bool) -> Result<bool, RenderError> {
         let (path, is_same) = self.replace(content, cancelled)?;
@@ -87,7 +94,7 @@ impl Target {
             None => mark().and_then(|()| guarded::remove_file(&path))?,
             Some(content) => {
                 let mut new = NewFile::at(beside(&path, &format!("{:08x}", fastrand::u32(..))), 0o600)?;
-                new.set_access(self.mode.or(old.as_ref().map(MetadataExt::mode)).unwrap_or(0o644), old.as_ref())?;
+                new.set_access(self.mode.or(old.as_ref().map(MetadataExt::mode)).or(self.new_mode).unwrap_or(0o644), old.as_ref())?;
                 new.write_all(content)?;
                 Self::run(self.check.as_ref(), new.path(), |command| process::run_check(command, self.timeout, cancelled))
                     .map_err(RenderError::Check)?;

@@ -1,7 +1,6 @@
 //! `paddock render`: renders one template from znodes, without a running agent.
 
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,10 +10,11 @@ use super::connection::{Connection, Exit, FAILED, USAGE, print};
 use super::signals;
 use crate::config::output::{Render, WhenStale};
 use crate::config::read_text;
+use crate::output::file_mode::FileMode;
 use crate::output::render::Renderer;
 use crate::records::names;
-use crate::session::mirror::{Mirror, Subscription};
-use crate::system::clock::{Moment, parse_duration};
+use crate::session::mirror::Mirror;
+use crate::system::clock::parse_duration;
 use crate::system::process::Program;
 use crate::template::target::{RenderError, Target, parse_mode};
 use crate::template::{HostFacts, Template};
@@ -40,7 +40,7 @@ pub struct Arguments {
     /// A shell command to run after the file has changed.
     #[arg(long, value_name = "COMMAND", requires = "to")]
     reload: Option<String>,
-    /// The output file's permissions. Defaults to those of the existing file, or 0644.
+    /// The output file's permissions. Defaults to those of the existing file, else 0600 if a znode is protected, else 0644.
     #[arg(long, requires = "to", value_parser = parse_mode)]
     mode: Option<u32>,
     /// The timeout for each check or reload command.
@@ -96,15 +96,17 @@ impl Arguments {
         let host = rustix::system::uname().nodename().to_string_lossy().split('.').next().unwrap_or_default().to_owned();
         let mut renderer =
             Renderer::new(&subscription, None, HostFacts { host, site: self.site.clone(), root: self.root.clone() }, timeout);
-        let Some(path) = &self.to else { return print(self.once(&mut renderer, &subscription, &template, timeout)?).map(|_| 0) };
+        let once = |renderer: &mut Renderer<'_>| renderer.once(&template).map_err(|failure| exit(&self.template, &failure));
+        let Some(path) = &self.to else { return print(once(&mut renderer)?).map(|_| 0) };
         if path.canonicalize().is_ok_and(|path| self.template.canonicalize().ok() == Some(path)) {
             return Err((USAGE, "--to would overwrite the template itself; choose another file".to_owned()));
         }
         let [check, reload] = [&self.check, &self.reload].map(|line| line.as_deref().map(Program::shell));
-        let target = Target { path: path.clone(), mode: self.mode, check, reload, timeout: self.timeout };
+        let target = Target { path: path.clone(), mode: self.mode, new_mode: None, check, reload, timeout: self.timeout };
         let stopping = || signals::stopping().map_err(|why| (FAILED, why));
         if !self.watch {
-            let content = self.once(&mut renderer, &subscription, &template, timeout)?;
+            let content = once(&mut renderer)?;
+            let target = FileMode::load(&target, None).prepare(&target, renderer.is_protected);
             let is_updated = target.install(Some(&content), &stopping()?).map_err(|failure| exit(path, &failure))?;
             return print(line(path, &Ok(is_updated), false)).map(|_| 0);
         }
@@ -119,26 +121,5 @@ impl Arguments {
             last = state;
         });
         Ok(0)
-    }
-
-    /// Renders the template once. Fails if no fresh data arrives for one session timeout.
-    fn once(
-        &self,
-        renderer: &mut Renderer<'_>,
-        subscription: &Subscription,
-        template: &Template,
-        timeout: Duration,
-    ) -> Result<Vec<u8>, Exit> {
-        let began = Moment::now();
-        loop {
-            if let Some(result) = renderer.render(template, false) {
-                return result.map_err(|failure| exit(&self.template, &failure));
-            }
-            let time = (renderer.fresh_until().max(began) + timeout).remaining();
-            if time.is_zero() {
-                return Err((FAILED, subscription.state().why_stale().to_owned()));
-            }
-            thread::park_timeout(time);
-        }
     }
 }

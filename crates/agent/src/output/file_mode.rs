@@ -1,0 +1,106 @@
+//! Chooses the permissions of a rendered file that has no `mode`. A new file is private if it renders a protected znode.
+//!
+//! An existing file keeps its mode, because its application may run as another user. An agent saves that mode, so that it also applies
+//! after `stale = "remove"` or a reboot has removed the file.
+
+use std::path::{Path, PathBuf};
+
+use paddock_console::{guarded, new_file};
+
+use crate::config::Config;
+use crate::system::log::warn;
+use crate::template::target::{Target, parse_mode};
+
+const PRIVATE: u32 = 0o600;
+const READABLE_BY_OTHERS: u32 = 0o004;
+
+pub(crate) struct FileMode {
+    record: Option<PathBuf>,
+    known: Option<u32>,
+    /// Whether the file has had no content other than the fallback, which says nothing about the znodes of the main template.
+    pub is_new: bool,
+}
+
+/// Returns where the mode of `target` is saved.
+pub(crate) fn record(config: &Config, target: &Target) -> PathBuf {
+    let path = std::path::absolute(&target.path).unwrap_or_else(|_| target.path.clone());
+    config.dir.join(format!("render-{:08x}.mode", crc32fast::hash(path.as_os_str().as_encoded_bytes())))
+}
+
+pub(super) fn saved(record: &Path) -> Option<u32> {
+    parse_mode(&guarded::read_to_string(record).ok()?).ok()
+}
+
+impl FileMode {
+    pub(crate) fn load(target: &Target, record: Option<PathBuf>) -> Self {
+        let known = target.current_mode().or_else(|| saved(record.as_deref()?));
+        Self { record, known, is_new: known.is_none() }
+    }
+
+    /// Returns the target with which to install a rendering. `is_protected` tells whether it has read a protected znode.
+    pub(crate) fn prepare(&mut self, target: &Target, is_protected: bool) -> Target {
+        if target.mode.is_some() {
+            return target.clone();
+        }
+        self.known = if self.is_new { self.known.or(is_protected.then_some(PRIVATE)) } else { target.current_mode().or(self.known) };
+        if let Some((record, mode)) = self.record.as_ref().zip(self.known).filter(|(record, mode)| saved(record) != Some(*mode)) {
+            let dir = guarded::create_dir_all(record.parent().unwrap_or(Path::new(".")));
+            if let Err(error) = dir.and_then(|()| new_file::write(record, format!("{mode:o}").as_bytes(), PRIVATE)) {
+                warn(format_args!("cannot write {}: {error}; make the agent's dir writable", record.display()));
+                self.record = None;
+            }
+        }
+        Target { mode: self.known.filter(|_| self.is_new), new_mode: self.known, ..target.clone() }
+    }
+
+    /// Records that the file has the content of the main template.
+    pub(crate) fn installed(&mut self, target: &Target) {
+        self.is_new = false;
+        self.prepare(target, false);
+    }
+
+    /// Describes a file that shows a protected znode to every user.
+    pub(crate) fn problem(&self, target: &Target, is_protected: bool) -> Option<String> {
+        let mode = self.known.filter(|mode| is_protected && target.mode.is_none() && mode & READABLE_BY_OTHERS != 0)?;
+        Some(format!("every user can read the file (mode {mode:04o}), although it renders a protected znode; set mode, such as \"0640\""))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn only_a_new_file_becomes_private() {
+        // Each step is a start of the agent, a fallback, a public or a secret rendering, or the file's removal.
+        for (steps, expected, has_problem) in [
+            ("public", 0o644, false),
+            ("secret", 0o600, false),
+            ("fallback secret", 0o600, false),
+            ("fallback public", 0o644, false),
+            ("secret remove start fallback", 0o600, false),
+            ("public secret", 0o644, true),
+            ("public remove start secret", 0o644, true),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let target =
+                Target { path: dir.path().join("file"), mode: None, new_mode: None, check: None, reload: None, timeout: Duration::ZERO };
+            let load = || FileMode::load(&target, Some(dir.path().join("record")));
+            let mut mode = load();
+            for step in steps.split(' ') {
+                if step == "start" {
+                    mode = load();
+                    continue;
+                }
+                mode.prepare(&target, step == "secret").install((step != "remove").then_some(step.as_bytes()), &|| false).unwrap();
+                if ["public", "secret"].contains(&step) {
+                    mode.installed(&target);
+                }
+            }
+            assert_eq!(target.current_mode(), Some(expected), "{steps}");
+            assert_eq!(mode.problem(&target, steps.contains("secret")).is_some(), has_problem, "{steps}");
+        }
+    }
+}
