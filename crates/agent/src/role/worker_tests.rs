@@ -445,7 +445,8 @@ fn the_decisions_use_no_clock_lock_or_file() {
 
 #[test]
 fn every_demotion_logs_its_cause() {
-    let faults: [(&str, fn(&mut Pair)); 5] = [
+    type Fault = fn(&mut Pair);
+    let faults: [(&str, Fault); 5] = [
         ("the lease has ended", |pair| pair.world().connections[A].is_partitioned = true),
         ("the role moves to b", |pair| pair.world().ask(Action::Switch, B)),
         ("the agent is stopping", |pair| *pair.agent(A).is_leaving.lock() = true),
