@@ -112,6 +112,13 @@ pub(super) fn run(file: &Path, author: Option<User>) -> Result<String, String> {
     text.extend(certificate_problems().map(|problem| format!("\nwarning: tls: {problem}")));
     for (name, role) in &config.roles {
         text.extend(role.has_manual_failover().then(|| format!("\nwarning: role {name}: {}", advice::manual_failover(name))));
+        text.extend(role.unfenced_time().map(|time| {
+            format!(
+                "\nwarning: role {name}: without a fence hook, a failover waits {} s (hook_timeout) for demote on the lost holder; add \
+                 fence, or lower hook_timeout",
+                time.as_secs_f64()
+            )
+        }));
         let Ok(database) = Database::new(role, &config.dir, &config.run_dir) else { continue };
         if let Err(why) = require_trusted_client(&config, role, author) {
             text.extend([format!("\nwarning: role {name}: the database was not checked: {why}")]);

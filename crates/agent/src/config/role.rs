@@ -200,6 +200,12 @@ impl Role {
         self.is_candidate() && self.has_data() && !self.lossless && self.lossless_key != Some(false)
     }
 
+    /// How long the service may keep running after the end of its lease, if no `fence` hook can stop it by force.
+    pub(crate) fn unfenced_time(&self) -> Option<Duration> {
+        matches!(&self.recipe, Recipe::Hooks(hooks) if hooks.contains_key("demote") && !hooks.contains_key("fence"))
+            .then_some(self.hook_timeout)
+    }
+
     /// Summarizes the settings that must not change while this host is the service's master. `lossless` may change, and is included only so
     /// that version 0.9.0 resumes the session after a downgrade.
     pub(crate) fn identity(&self) -> String {

@@ -90,6 +90,9 @@ pub(crate) struct Term {
     /// Whether the hosts in `in_step` may lack acknowledged writes, and the configuration of `host` has not accepted that.
     #[serde(rename = "manual_failover", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_manual_failover: bool,
+    /// How long the service on `host` may keep running after the end of its lease, if it has no `fence` hook.
+    #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
+    pub(crate) unfenced_ms: Option<u64>,
 }
 
 impl Term {

@@ -520,12 +520,13 @@ impl Pair {
         Self::with_keys([1, 0].map(|peer| format!("peers = ['{}:1']\n{lossless}\n{keys}", NAMES[peer])))
     }
 
-    /// Creates hosts that have only `recipe`, `address` and their own `keys`.
+    /// Creates hosts that have only `address` and their own `keys`. Without hooks, the recipe is `mariadb`.
     pub(crate) fn with_keys(keys: [String; 2]) -> Self {
         let dirs = [0, 1].map(|_| tempfile::tempdir().unwrap());
         let clock = &*Box::leak(Box::new(AtomicU64::new(1000)));
         let agents = [0, 1].map(|host| {
-            let table = format!("recipe = 'mariadb'\naddress = '{}:1'\n{}", NAMES[host], keys[host]);
+            let recipe = if keys[host].contains("[hooks]") { "" } else { "recipe = 'mariadb'" };
+            let table = format!("{recipe}\naddress = '{}:1'\n{}", NAMES[host], keys[host]);
             let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", S).unwrap();
             FakeAgent {
                 clock,

@@ -350,6 +350,10 @@ impl<'a> Planner<'a> {
         state.machine.claim_at().filter(|at| *at > now).map_or(until, |at| at.min(until))
     }
 
+    fn unfenced_ms(&self) -> Option<u64> {
+        self.role.unfenced_time().map(|time| time.as_millis() as u64)
+    }
+
     fn log(&mut self, level: Level, text: String) {
         self.effects.push(Effect::Log(level, text));
     }
@@ -440,6 +444,7 @@ impl Planner<'_> {
         let (token, lease) = state.machine.lease().filter(|(token, _)| self.view.token == Some(*token))?;
         state.draft.position = probe.position.clone();
         state.draft.has_manual_failover = self.role.has_manual_failover();
+        state.draft.unfenced_ms = self.unfenced_ms();
         let before = state.draft.in_step.clone();
         let wants_standby = self.memory.standbys.update(now, self.role, &self.view, probe, &mut state.draft.in_step);
         if before != state.draft.in_step {
@@ -695,10 +700,12 @@ impl Planner<'_> {
             _ => self.set(Condition::Standby, obstacle),
         }
         let accepts_loss = self.view.asked(Action::AcceptLoss).is_some_and(|request| request.host == self.name) && self.backoff.is_none();
-        let turn_at = state.machine.claim_at().map(|free| free + succession::claim_delay(self.role, &self.view, self.name, &self.report));
+        let demoted_at = state.machine.unchanged_since() + succession::demotion_time(self.role, &self.view, self.name).unwrap_or_default();
+        let free_at = state.machine.claim_at().map(|free| free.max(demoted_at));
+        let turn_at = free_at.map(|free| free + succession::claim_delay(self.role, &self.view, self.name, &self.report));
         let turn_at = turn_at.filter(|_| !self.yields_first_term(at.now, probe));
         let is_wanted = accepts_loss || (self.report.is_ready() && turn_at.is_some_and(|turn| at.now >= turn));
-        (step == Step::Claim && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
+        (step == Step::Claim && at.now >= demoted_at && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
     }
 
     /// Returns the lag samples to leave to a restarted agent, and the fencing token of the master that they describe.
@@ -753,6 +760,7 @@ impl Planner<'_> {
             address: self.report.address.clone(),
             since_ms,
             timeout: self.role.timeout,
+            unfenced_ms: self.unfenced_ms(),
             origin: prepared.origin,
             start: prepared.position.clone(),
             position: prepared.position,

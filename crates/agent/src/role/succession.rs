@@ -141,6 +141,13 @@ pub(super) fn unreported_host(role: &Role, view: &RoleView, name: &str, recovery
     host.cloned().or_else(|| role.peers.iter().find(|peer| !has_peer(peer)).map(Address::to_string))
 }
 
+/// Returns how long after its last renewal a holder without a `fence` hook may still be running `demote`. The last holder need not wait for
+/// itself. This host's own hooks count too, because version 0.9.0 does not record the holder's.
+pub(super) fn demotion_time(role: &Role, view: &RoleView, name: &str) -> Option<Duration> {
+    let term = view.term.as_ref().filter(|term| !term.is_released && (term.host != name || term.recovery.is_some()))?;
+    Some(term.timeout / 2 + term.unfenced_ms.map(Duration::from_millis).max(role.unfenced_time())?)
+}
+
 /// Returns how long this host waits before trying to become master, so that a better candidate can try first.
 pub(super) fn claim_delay(role: &Role, view: &RoleView, name: &str, own: &Candidate) -> Duration {
     match view.term.as_ref().and_then(|term| term.successor.as_deref()) {

@@ -462,3 +462,39 @@ fn every_demotion_logs_its_cause() {
         assert!(causes.len() == 1 && causes[0].starts_with(cause), "{log:?}");
     }
 }
+
+/// Returns a holder `a` and a standby, both with a `demote` hook, and with a `fence` hook as `fences` says.
+fn with_hooks(fences: [bool; 2]) -> Pair {
+    let mut pair =
+        Pair::with_keys(fences.map(|has_fence| format!("[hooks]\ndemote = 'x'\n{}", if has_fence { "fence = 'x'" } else { "" })));
+    pair.until(is_in_sync(B));
+    pair
+}
+
+#[test]
+fn without_a_fence_hook_a_successor_waits_for_the_longest_demotion() {
+    for fences in [[false, false], [false, true], [true, false], [true, true]] {
+        let mut pair = with_hooks(fences);
+        pair.world().connections[A].is_partitioned = true;
+        let lease = pair.agent(A).guard_state().unwrap().lease;
+        pair.until(is_master(B));
+        let wait = pair.now().since(lease.off_at());
+        let hook_timeout = pair.agent(A).candidacy.role.hook_timeout;
+        assert!(
+            if fences == [true; 2] { wait < S * 7 / 6 } else { wait >= hook_timeout && wait < hook_timeout + S / 6 },
+            "{fences:?} {wait:?}"
+        );
+    }
+}
+
+#[test]
+fn without_a_fence_hook_neither_a_release_nor_a_return_waits() {
+    let mut pair = with_hooks([false; 2]);
+    pair.world().connections[A].is_partitioned = true;
+    pair.run(S * 2);
+    pair.world().connections[A].is_partitioned = false;
+    assert!(pair.until(is_master(A)) < S * 2);
+    pair.until(is_in_sync(B));
+    pair.world().ask(Action::Switch, B);
+    assert!(pair.until(is_master(B)) < S / 3);
+}
