@@ -139,7 +139,7 @@ def test_the_program_is_dead_before_kazoo_has_the_lock(scene):
 
 @pytest.mark.profiles
 def test_the_program_ends_with_both_processes_and_with_its_znode(scene):
-    holder = scene.start(PADDOCK, "lock", "/a", *PATIENT, "--", "sh", "-c", "exec 9>a; flock 9; trap '' TERM; echo $PPID; exec sleep 300")
+    holder = scene.start(PADDOCK, "lock", "/a", *PATIENT, "--", "sh", "-c", "exec 9>a; flock 9; trap '' TERM; sleep 300 & echo $PPID; wait")
     scene.wait_text(holder.out, "\n")
     holder.send_signal(signal.SIGSTOP)
     os.kill(int(read(holder.out)), signal.SIGKILL)

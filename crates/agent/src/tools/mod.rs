@@ -2,6 +2,7 @@
 
 mod connection;
 mod contender;
+mod group_killer;
 mod lock;
 mod render;
 mod semaphore;

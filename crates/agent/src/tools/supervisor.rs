@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Both `paddock` processes enforce the deadline, so either one can be killed or suspended. On Linux, both are child subreapers, which lets
-//! them find descendants that left the process group. The kernel also kills the program if its parent dies.
+//! them find descendants that left the process group. The kernel also kills the program if its parent dies, and `group_killer` then kills
+//! the rest of its process group.
 //!
 //! Descendants may outlive the program for a limited time, as the `gzip` in `tee >(gzip)` does. The lock is held until they have exited.
 
@@ -26,6 +27,7 @@ use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionbio};
 use rustix::process::{self, Pid, Signal, WaitOptions};
 
 use super::connection::{Exit, warn};
+use super::group_killer::{self, GroupKiller};
 use super::signals;
 use crate::records::lease::Lease;
 use crate::system::clock::Moment;
@@ -57,19 +59,23 @@ pub(crate) struct Supervisor {
     pipe: PipeWriter,
     /// Child processes inherited from a shell that `exec`ed `paddock`. The user's command did not start them, so they must not be killed.
     inherited: Vec<Pid>,
+    _group_killer: Option<GroupKiller>,
 }
 
 impl Supervisor {
     pub(crate) fn start(program: &[OsString], token: i64, lease: Lease, child_timeout: Option<Duration>) -> io::Result<Self> {
         adopt_orphans()?;
-        let inherited = children();
         let (reader, pipe) = io::pipe()?;
-        fcntl_setfd(&reader, FdFlags::empty())?;
         ioctl_fionbio(&pipe, true)?;
         let mut options = vec![format!("--pipe={}", reader.as_raw_fd())];
         options.extend(child_timeout.map(|time| format!("--child-timeout={}", time.as_millis())));
-        let child = command(&options, lease, program).env("PADDOCK_TOKEN", token.to_string()).spawn()?;
-        Ok(Self { child, pipe, inherited })
+        let mut command = command(&options, lease, program);
+        let (group_killer, _killer_pipe) = GroupKiller::start(&mut command)?.unzip();
+        // The group killer counts as inherited, because only its handle may end it.
+        let inherited = children();
+        fcntl_setfd(&reader, FdFlags::empty())?;
+        let child = command.env("PADDOCK_TOKEN", token.to_string()).spawn()?;
+        Ok(Self { child, pipe, inherited, _group_killer: group_killer })
     }
 
     /// Tells the supervisor process when the last successful lock renewal was sent. `Moment(0)` makes the supervisor immediately kill the
@@ -108,6 +114,7 @@ impl Drop for Supervisor {
 
 fn command(options: &[String], lease: Lease, program: &[OsString]) -> Command {
     let mut command = own_program();
+    command.env_remove(group_killer::VARIABLE);
     command.arg("supervise").args(options).args([&lease.sent.0.to_string(), &lease.timeout.as_millis().to_string(), "--"]).args(program);
     command
 }
@@ -174,9 +181,14 @@ impl Arguments {
             }
             let _ = renewals.send(SupervisorInput::Signal(Signal::TERM));
         })?;
+        let mut killer = group_killer::connect()?;
         let program =
             Pid::from_child(&command(&[format!("--parent={}", std::process::id())], lease, &self.program).process_group(0).spawn()?);
-        Ok(self.watch(Job { program, exit: None }, lease, &inputs))
+        // A write cannot fail, because this process also has the pipe's reading end.
+        let _ = killer.as_mut().map(|killer| killer.write_all(format!("{}\n", program.as_raw_pid()).as_bytes()));
+        let status = self.watch(Job { program, exit: None }, lease, &inputs);
+        let _ = killer.as_mut().map(|killer| killer.write_all(b"\n"));
+        Ok(status)
     }
 
     /// Returns the exit status once no process of `job` is left.
