@@ -7,6 +7,7 @@ def journaling(role, name, journal):
         [role.{role}.hooks]
         promote = 'echo promote {name} $PADDOCK_TOKEN >> {journal}'
         demote = 'echo demote {name} 0 >> {journal}'
+        fence = 'echo demote {name} 0 >> {journal}'
     """
 
 
