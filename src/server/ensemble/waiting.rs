@@ -254,11 +254,7 @@ fn watch(node: &Node, data_dir: &Path) {
                 let _ = remove_if_there(&RealFileSystem, data_dir, ACCEPT_LOSS_NAME);
             }
         } else if waiting.as_ref().is_some_and(|(reason, _)| *reason == MEMBERSHIP) {
-            let wait = node.view_replica(|replica| replica.ordering().membership_wait());
-            if wait.is_some_and(|wait| recorded::has_consent(&snap_dir, &wait)) {
-                tracing::warn!("an operator has accepted the configured membership");
-                node.submit(vec![Input::Zab(zab::Input::AcceptMembership)]);
-            }
+            recorded::pass_on_consent(node, &snap_dir);
         } else if waiting.as_ref().is_some_and(|(_, note)| note.is_first_start) {
             if data_dir.join(MARKER_NAME).exists() && !std::mem::replace(&mut is_declared_new, true) {
                 tracing::warn!("an operator has declared this member new: it no longer waits for silent voters");

@@ -12,14 +12,14 @@ use std::{io, thread};
 use crate::config::{Config, Members};
 use crate::findings::{self, Code};
 use crate::ids::Epoch;
-use crate::replica::{self, READER};
+use crate::replica::{self, Input, READER};
 use crate::server::ensemble::{join, waiting};
 use crate::server::node::Node;
 use crate::storage::directory::VERSION_DIR;
 use crate::storage::membership_file::{self, MembershipFile};
 use crate::storage::waiting_note::WaitingNote;
 use crate::storage::{FileSystem, RealFileSystem, epoch_file, inventory};
-use crate::zab::{MembershipRecord, MembershipWait, QuorumVerifier};
+use crate::zab::{self, MembershipRecord, MembershipWait, QuorumVerifier};
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -29,10 +29,19 @@ pub(in crate::server::ensemble) fn read(fs: &dyn FileSystem, snap_dir: &Path) ->
 }
 
 /// Whether an operator has recorded the configured voters, or has deleted the record. An unmounted directory is no consent.
-pub(in crate::server::ensemble) fn has_consent(snap_dir: &Path, wait: &MembershipWait) -> bool {
+fn has_consent(snap_dir: &Path, wait: &MembershipWait) -> bool {
     let is_deleted = snap_dir.join(membership_file::NAME).try_exists().is_ok_and(|exists| !exists);
     let is_replaced = || read(&RealFileSystem, snap_dir).is_some_and(|record| record.configuration.verifier == wait.configured);
     (is_deleted && snap_dir.join(inventory::LOCK).exists()) || is_replaced()
+}
+
+/// Ends a member's wait if an operator has consented.
+pub(in crate::server::ensemble) fn pass_on_consent(node: &Node, snap_dir: &Path) {
+    let wait = node.view_replica(|replica| replica.ordering().membership_wait());
+    if wait.is_some_and(|wait| has_consent(snap_dir, &wait)) {
+        tracing::warn!("an operator has accepted the configured membership");
+        node.submit(vec![Input::Zab(zab::Input::AcceptMembership)]);
+    }
 }
 
 /// What a server without other voters would say instead of serving with these settings.
