@@ -5,7 +5,7 @@ import shutil
 import subprocess
 
 import pytest
-from testkit import HOST, Ensemble, Server, Writer, admin_settings, released, run_paddock, stage, sync, url, zk
+from testkit import HOST, Ensemble, Server, Writer, admin_settings, released_debug, run_paddock, stage, sync, url, zk
 
 KINDS = ("paddock", pytest.param("java", marks=pytest.mark.slow))
 SECONDS = 120
@@ -146,7 +146,7 @@ def test_this_version_and_the_last_release_share_a_directory(tmp_path, server):
     directory = tmp_path / "backups"
 
     def run_released(*words: object) -> dict[str, str]:
-        return json.loads(subprocess.check_output([released.program(), *map(str, words), "--json"], timeout=SECONDS))
+        return json.loads(subprocess.check_output([released_debug.program(), *map(str, words), "--json"], timeout=SECONDS))
 
     for _ in range(2):
         write(server)
