@@ -240,9 +240,10 @@ class Dice:
         elif kind < 8:
             password = self.random.choice(("bytes16", "short", "none"))
             wrong = {"bytes16": repr(bytes(range(16))), "short": "b'short'", "none": "None"}[password]
+            # Only ZooKeeper would close the owner's connection. The case owner-after-wrong-password compares that.
+            self.emit(other, "drop()")
             self.emit(session, f"connect(sid={other!r}, password={wrong}, timeout=600000)")
             self.emit(session, "closed()")
-            self.emit(other, "closed()")
             self.emit(other, f"connect(sid={other!r}, timeout=600000)")
             self.emit(session, "connect(timeout=600000)")
         else:

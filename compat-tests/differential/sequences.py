@@ -18,7 +18,7 @@ LONG_REQUESTS = 1_000_000
 RUNS_PER_PAIR = 8
 FLUSH_EVERY = 12
 # Steps that may end a connection. ZooKeeper then drops the events that it has queued for it and not written yet, so they are read first.
-ENDING_STEPS = ("send", "bytes", "frame", "connect", "handshake")
+ENDING_STEPS = ("send", "bytes", "frame", "connect", "handshake", "drop")
 COUNTS = ("zk_znode_count", "zk_ephemerals_count", "zk_digest_mismatches_count")
 SHRINK_SECONDS = 90
 
