@@ -157,16 +157,19 @@ def protect(rig, server, is_root_claimed):
     if is_root_claimed:
         intruders = ((31, "digest", digest("intruder:p")), (31, "sasl", "intruder"), (31, "x509", "CN=intruder,O=Paddock"))
         rig.client(server).set_acl("/", (*intruders, *owners, (1, "world", "anyone")))
+    return owner
 
 
 @pytest.mark.parametrize("is_root_claimed", [False, True], ids=["open root", "claimed root"])
 def test_no_http_route_bypasses_an_acl(rig, server, authority, is_root_claimed):
-    protect(rig, server, is_root_claimed)
+    owner = protect(rig, server, is_root_claimed)
     contexts = {name: certificates.context(authority, authority.issue(name)) for name in ("intruder", "ops")}
     found, expected = {}, {}
     for row in TABLE:
         answers = {}
         for who, caller in CALLERS.items():
+            # The protected child is ephemeral, and the client sends no pings.
+            owner.exists("/")
             tls = None if row.port == METRICS else contexts.get(caller.certificate)
             with contextlib.closing(connect(server, row.port, caller.source, tls)) as link:
                 answers[who] = send(link, row.request, caller)

@@ -55,7 +55,7 @@ def test_new_directories_are_private(folder, is_initialized):
 
 
 def test_another_user_sees_the_status_of_a_running_server(folder):
-    binary = shutil.copy(stage.paddock_binary(), folder)
+    binary = shutil.copy(stage.plain_binary(), folder)
     with servers.Server("paddock", folder / "server", {"preAllocSize": "1024"}) as server:
         for words in (("status", "--config"), ("config",)):
             done = as_nobody(binary, *words, server.config_path)
