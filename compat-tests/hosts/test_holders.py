@@ -14,7 +14,11 @@ from .scene import PADDOCK, SECONDS, blocks, end, read, wait_for
 
 AUTH = 'auth_file = "agent.auth"\n'
 PATIENT_AGENT = 'session_timeout = "12s"\n'
-HOOKS = '[role.db.hooks]\npromote = "echo promote >>$PADDOCK_NAME.hooks"\ndemote = "echo demote >>$PADDOCK_NAME.hooks || true"\n'
+HOOKS = """[role.db.hooks]
+promote = "echo promote >>$PADDOCK_NAME.hooks"
+demote = "echo demote >>$PADDOCK_NAME.hooks || true"
+fence = "echo demote >>$PADDOCK_NAME.hooks || true"
+"""
 
 
 def get(scene, host, path):
@@ -165,3 +169,8 @@ def test_roles_and_locks_survive_slow_commits(scene):
         assert '"ok":true' in get(scene, "db1", "/role/db/writable") and '"ok":true' in get(scene, "db2", "/role/db")
         time.sleep(0.2)
     assert (job.returncode, read(scene.folder / "db1.hooks")) == (0, hooks)
+
+
+def test_check_names_the_delay_of_a_role_without_fence(scene):
+    scene.configure("db1", HOOKS.partition("fence")[0])
+    assert "without a fence hook, a failover waits 30 s" in command(scene, "db1", "check")
