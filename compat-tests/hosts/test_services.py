@@ -203,6 +203,26 @@ def test_a_host_whose_reload_fails_leaves_service_unless_no_other_can_serve(scen
 
 
 @pytest.mark.slow
+def test_a_host_with_an_outdated_file_leaves_service_unless_most_hosts_have_one(scene):
+    scene.put("/a", "0")
+    scene.agent("db1", ROLE)
+    web1 = start_reloading(scene, "web1")
+    start_reloading(scene, "web2")
+    break_reloads(scene, "web1.other")
+    wait_status(scene, "db1", "serve web on: web2 off: web1 hosts")
+    assert "web1.other is outdated" in get(scene, "web1", "/serve/web")
+    command(scene, "web1", "may-serve", "web")
+    web1.send_signal(signal.SIGHUP)
+    scene.wait_text(web1.log, "resumed")
+    wait_for(lambda: "web1.other is outdated" in get(scene, "web1", "/serve/web"), "the same answer")
+    scene.zk.delete("/a")
+    wait_status(scene, "db1", "serve web on: web1 web2 hosts")
+    (scene.folder / "web1.other.typo").unlink()
+    scene.put("/a", "1")
+    wait_for(lambda: json.loads(scene.zk.get("/paddock/hosts/web1")[0])["services"]["web"]["current"], "a current host")
+
+
+@pytest.mark.slow
 def test_a_reload_that_keeps_a_host_out_of_service_is_retried_often(scene):
     """With pauses that double, ten attempts would take four minutes."""
     scene.put("/a", "0")

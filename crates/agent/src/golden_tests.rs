@@ -151,9 +151,9 @@ fn host_reports_keep_their_bytes() {
         ("cache".to_owned(), RebuildFaults { has_uncopied_tables: true, error: None }),
         ("db".to_owned(), RebuildFaults { has_uncopied_tables: false, error: Some("disk full".to_owned()) }),
     ];
-    let api = ServiceOffer { is_permitted: false, is_healthy: true, is_reload_failing: true, follows: [].into() };
+    let api = ServiceOffer { is_permitted: false, is_healthy: true, is_reload_failing: true, is_current: None, follows: [].into() };
     let follows = ["cache".to_owned(), "db".to_owned()].into();
-    let web = ServiceOffer { is_permitted: true, is_healthy: false, is_reload_failing: false, follows };
+    let web = ServiceOffer { is_permitted: true, is_healthy: false, is_reload_failing: false, is_current: None, follows };
     let full = HostReport {
         site: Some("a".to_owned()),
         addresses: vec!["10.0.0.1".parse().unwrap(), "::1".parse().unwrap()],

@@ -50,7 +50,7 @@ pub(crate) fn serve(agent: &Agent, rules: &Serve) -> Answer {
     Ok(until)
 }
 
-/// Whether clients should be sent to this host. A failing check or `reload` command takes the host out of service only if a better host can
+/// Whether clients should be sent to this host. A failing check or an outdated file takes the host out of service only if a better host can
 /// replace it, so that a fault which all hosts share cannot cause an outage.
 pub(crate) fn in_service(agent: &Agent, name: &str, rules: &Serve) -> Answer {
     let until = serve(agent, rules)?;
@@ -63,8 +63,15 @@ pub(crate) fn in_service(agent: &Agent, name: &str, rules: &Serve) -> Answer {
         Some(file) if agent.roster().is_some_and(|roster| other_hosts(agent, &roster, name).any(is_better)) => {
             Err(format!("the reload command of {file} keeps failing; `paddock agent status` shows its error"))
         }
-        _ => Ok(until),
+        _ => match agent.pending_files.lasting().filter(|_| can_be_spared(agent, name)) {
+            Some(file) => Err(format!("{file} is outdated; its update has failed, as `paddock agent status` shows, or is still running")),
+            None => Ok(until),
+        },
     }
+}
+
+fn can_be_spared(agent: &Agent, name: &str) -> bool {
+    agent.roster().is_some_and(|roster| roster.services.get(name).is_some_and(|service| service.can_spare(&agent.config.name)))
 }
 
 fn other_hosts<'a>(agent: &Agent, roster: &'a ServiceRoster, name: &str) -> impl Iterator<Item = &'a ServiceHost> {

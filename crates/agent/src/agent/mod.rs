@@ -6,6 +6,7 @@ pub(crate) mod answers;
 pub(crate) mod failed_reloads;
 pub(crate) mod file_lease;
 pub(crate) mod health;
+pub(crate) mod pending_files;
 mod worker_context;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use tracing::Level;
 use crate::agent::failed_reloads::FailedReloads;
 use crate::agent::file_lease::FileLease;
 use crate::agent::health::ServiceHealth;
+use crate::agent::pending_files::PendingFiles;
 use crate::config::Config;
 use crate::records::names::{one_line, public_line};
 use crate::records::services::ServiceRoster;
@@ -42,6 +44,7 @@ pub(crate) struct Agent {
     pub(crate) file_lease: FileLease,
     pub(crate) health: ServiceHealth,
     pub(crate) failed_reloads: FailedReloads,
+    pub(crate) pending_files: PendingFiles,
     /// The hosts of all services. `None` unless this agent needs them and has read them.
     pub(crate) roster: Mutex<Option<Arc<ServiceRoster>>>,
     is_leaving: AtomicBool,
@@ -60,10 +63,11 @@ impl Agent {
         may_serve: SharedFile,
         file_lease: FileLease,
         health: ServiceHealth,
-        failed_reloads: FailedReloads,
         wake_sender: UnixDatagram,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, String> {
+        Ok(Self {
+            failed_reloads: FailedReloads::open(&config)?,
+            pending_files: PendingFiles::open(&config)?,
             config,
             candidacies,
             reads_hosts: AtomicBool::new(false),
@@ -71,7 +75,6 @@ impl Agent {
             outdated_files: Mutex::default(),
             file_lease,
             health,
-            failed_reloads,
             roster: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             is_stopping: AtomicBool::new(false),
@@ -79,7 +82,7 @@ impl Agent {
             problems: Mutex::default(),
             listeners: Mutex::default(),
             wake_sender,
-        }
+        })
     }
 
     /// Returns the status of all services and hosts as last read from the ensemble. The data may be stale, which [`View::is_fresh`]
@@ -99,9 +102,10 @@ impl Agent {
         self.reads_hosts.load(Ordering::Relaxed) || !self.candidacies.is_empty() || self.may_leave_service()
     }
 
-    /// Whether a check or a `reload` command has failed, so that it depends on the other hosts whether this one is in service.
+    /// Whether a check fails or a file is outdated, so that it depends on the other hosts whether this one is in service.
     pub(crate) fn may_leave_service(&self) -> bool {
-        self.health.has_failure() || self.config.serves.values().any(|rules| self.failed_reloads.affects(rules))
+        self.health.has_failure()
+            || self.config.serves.values().any(|rules| self.failed_reloads.affects(rules) || !self.pending_files.is_current())
     }
 
     pub(crate) fn roster(&self) -> Option<Arc<ServiceRoster>> {

@@ -410,6 +410,7 @@ impl Link<'_> {
             is_permitted: answers::serve(agent, rules).is_ok(),
             is_healthy: agent.health.is_healthy(name),
             is_reload_failing: agent.failed_reloads.affects(rules),
+            is_current: Some(agent.pending_files.is_current()),
             follows: rules.needs.iter().filter(|_| rules.same_site).cloned().collect(),
         };
         let report = HostReport {

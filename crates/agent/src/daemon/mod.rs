@@ -25,7 +25,6 @@ use procfs::process::Process;
 use rustix::process::{Pid, WaitOptions, waitpid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::agent::failed_reloads::FailedReloads;
 use crate::agent::file_lease::FileLease;
 use crate::agent::health::ServiceHealth;
 use crate::agent::{Agent, answers};
@@ -150,8 +149,7 @@ pub(crate) fn run(config: Config) -> Result<(), Failure> {
     let file_lease = FileLease::open(&config)?;
     let mut file_guard = stale_files::spawn_guard(&config, &file_lease)?;
     let health = ServiceHealth::open(&config, is_resumed)?;
-    let failed_reloads = FailedReloads::open(&config)?;
-    let agent = Arc::new(Agent::new(config, candidacies, may_serve, file_lease, health, failed_reloads, wake_sender));
+    let agent = Arc::new(Agent::new(config, candidacies, may_serve, file_lease, health, wake_sender)?);
     agent.set_problem("writers", agent.config.missing_writers());
     let mut threads = start_parts(&agent)?;
     let for_link = Arc::clone(&agent);

@@ -226,6 +226,9 @@ impl<'a> Renderer<'a> {
             // Neither a slow command nor `interval` may delay the replacement of stale content.
             let expires = !is_stale && !matches!(render.when_stale, WhenStale::Keep);
             let is_over = || is_stopping() || (expires && Moment::now() >= self.fresh_until());
+            if content.is_some() {
+                self.set_pending(render, true);
+            }
             match content {
                 None => {}
                 Some(Err(failure)) => {
@@ -281,8 +284,15 @@ impl<'a> Renderer<'a> {
         }
     }
 
+    fn set_pending(&self, render: &Render, is_pending: bool) {
+        if let Some(agent) = self.agent.filter(|agent| !agent.config.serves.is_empty()) {
+            agent.set_problem("pending files", agent.pending_files.set(&render.target.path, is_pending).err());
+        }
+    }
+
     fn note_reload(&self, render: &Render, result: &Result<bool, RenderError>, is_cancelled: bool) {
         let Some(agent) = self.agent else { return };
+        self.set_pending(render, result.is_err());
         let saved = match result {
             Ok(_) => agent.failed_reloads.succeeded(&render.target.path),
             Err(RenderError::Reload(_)) if !is_cancelled => agent.failed_reloads.failed(&render.target.path, &self.roles),

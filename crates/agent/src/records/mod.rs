@@ -318,6 +318,9 @@ pub(crate) struct ServiceOffer {
     /// Whether the last `reload` has failed for a file that names a role which the service needs.
     #[serde(rename = "reload_failing")]
     pub is_reload_failing: bool,
+    /// Whether the host's application has the current content of all rendered files. Version 0.9.0 does not say.
+    #[serde(rename = "current", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "Option::is_none")]
+    pub is_current: Option<bool>,
     /// The roles whose holders must be in the host's site. Empty without `same_site`.
     #[serde(deserialize_with = "json::names")]
     pub follows: BTreeSet<String>,

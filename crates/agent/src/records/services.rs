@@ -66,6 +66,12 @@ impl KnownService {
         sites
     }
 
+    /// Whether at least half of the permitted hosts are healthy and current, given that `outdated` is permitted and is not current.
+    pub(crate) fn can_spare(&self, outdated: &str) -> bool {
+        let others = || self.hosts.iter().filter(|(name, host)| *name != outdated && host.offer.is_permitted);
+        others().filter(|(_, host)| host.is_healthy() && host.offer.is_current == Some(true)).count() * 2 > others().count()
+    }
+
     pub(crate) fn hosts_that(&self, is_wanted: impl Fn(&ServiceHost) -> bool) -> Vec<&str> {
         self.hosts.iter().filter(|(_, host)| is_wanted(host)).map(|(name, _)| name.as_str()).collect()
     }

@@ -181,7 +181,8 @@ fn accepting_data_loss_is_not_advised_while_another_host_can_take_over() {
 #[test]
 fn only_a_host_that_reports_a_working_reload_replaces_one_without() {
     let can_replace = |is_reload_failing| {
-        super::ServiceOffer { is_permitted: true, is_healthy: true, is_reload_failing, follows: [].into() }.can_replace_unreloaded(true)
+        super::ServiceOffer { is_permitted: true, is_healthy: true, is_reload_failing, is_current: None, follows: [].into() }
+            .can_replace_unreloaded(true)
     };
     assert_eq!([false, true].map(can_replace), [true, false]);
 }
@@ -233,5 +234,30 @@ fn the_status_omits_the_keys_that_only_agents_use() {
         let mut expected: serde_json::Map<_, _> = serde_json::from_str(golden(name)).unwrap();
         expected.remove(key).unwrap();
         assert_eq!(status.pointer(pointer), Some(&expected.into()));
+    }
+}
+
+#[test]
+fn an_outdated_host_leaves_only_if_half_of_the_permitted_hosts_are_healthy_and_current() {
+    use super::services::{KnownService, ServiceHost};
+
+    // The other hosts are current, outdated, failing, not permitted, or run the last release.
+    for (others, expected) in
+        [("", false), ("c", true), ("o", false), ("f", false), ("r", false), ("co", false), ("cco", true), ("cn", true), ("n", false)]
+    {
+        let host = |kind| {
+            let is_current = (kind != 'r').then_some(kind != 'o');
+            let offer = super::ServiceOffer {
+                is_permitted: kind != 'n',
+                is_healthy: kind != 'f',
+                is_reload_failing: false,
+                is_current,
+                follows: [].into(),
+            };
+            ServiceHost { site: None, is_serving: true, offer }
+        };
+        // The host's own report may still say that it is current.
+        let hosts = "c".chars().chain(others.chars()).enumerate().map(|(number, kind)| (number.to_string(), host(kind))).collect();
+        assert_eq!(KnownService { hosts, ..KnownService::default() }.can_spare("0"), expected, "{others}");
     }
 }

@@ -30,7 +30,8 @@ pub(super) fn set(pair: &Pair, service: &str, host: usize, health: Option<bool>)
     service.recorded.entry("db".to_owned()).or_default().insert(site.clone());
     service.hosts.remove(&site);
     if let Some(is_healthy) = health {
-        let offer = ServiceOffer { is_permitted: false, is_healthy, is_reload_failing: false, follows: ["db".to_owned()].into() };
+        let offer =
+            ServiceOffer { is_permitted: false, is_healthy, is_reload_failing: false, is_current: None, follows: ["db".to_owned()].into() };
         service.hosts.insert(site.clone(), ServiceHost { site: Some(site), is_serving: false, offer });
     }
 }
