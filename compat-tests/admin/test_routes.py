@@ -169,7 +169,7 @@ def test_no_http_route_bypasses_an_acl(rig, server, authority, is_root_claimed):
         answers = {}
         for who, caller in CALLERS.items():
             # The protected child is ephemeral, and the client sends no pings.
-            owner.exists("/")
+            owner.get_data("/secret")
             tls = None if row.port == METRICS else contexts.get(caller.certificate)
             with contextlib.closing(connect(server, row.port, caller.source, tls)) as link:
                 answers[who] = send(link, row.request, caller)
