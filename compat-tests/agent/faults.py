@@ -101,8 +101,10 @@ class Pair:
     def rebuild(self):
         """The transactions that the agent names must have all rows that the master lacks. It has the others from repeated writes."""
         reason = self.standby.own()["reason"]
-        named, rows = self.standby.diverged_rows(reason), self.standby.rows()
-        assert named and rows - self.master.rows() <= named, reason
+        # An aborted log write needs a copy even if it has left no GTID.
+        has_no_gtid = self.standby.name in self.was_full and "even at equal GTIDs" in reason
+        named, rows = set() if has_no_gtid else self.standby.diverged_rows(reason), self.standby.rows()
+        assert (named or has_no_gtid) and rows - self.master.rows() <= named, reason
         # MariaDB rolls back a transaction whose write to the binary log fails, although the log may keep its events.
         assert named <= rows or self.standby.name in self.was_full, reason
         assert self.standby.get("/role/db/readable")[0] == 503

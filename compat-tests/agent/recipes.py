@@ -280,12 +280,6 @@ def mistakes(network: Network, kind: str) -> None:
     db2.sql(f"STOP REPLICA; {ignore[db1.recipe]}")
     restart_agent(db2)
     db2.says("remove replicate-ignore-db")
-    if db1.recipe == "mariadb":
-        db1.sql("CREATE USER storefront; GRANT ALL ON *.* TO storefront; CREATE ROLE boss; GRANT READ_ONLY ADMIN ON *.* TO boss;"
-                "CREATE USER deputy; GRANT boss TO deputy")
-        assert all(account in db1.command("setup", "db") for account in ("storefront@%", "deputy@%"))
-        db1.end_agent(signal.SIGUSR2)
-        db1.start_agent().says("storefront@%")
 
 
 def waiting_commits(network: Network, kind: str) -> None:

@@ -16,6 +16,7 @@ from . import (
     hooks,
     locks,
     logins,
+    losses,
     postgresql,
     procedures,
     recipes,
@@ -109,6 +110,15 @@ def test_the_recipe_rebuilds_an_unprivileged_server(network, database, scenario)
                                       errant.failed_mend])
 def test_special_cases_of_mariadb_are_handled(network, scenario):
     scenario(network)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("database", "scenario"), [
+    *itertools.product(KINDS, [losses.weak_options, losses.filtered_standby, losses.crash_with_myisam]),
+    *itertools.product(KINDS[:2], [losses.privileged_account, losses.full_log_volume]),
+])
+def test_the_recipe_distrusts_a_standby_that_may_lack_rows(network, database, scenario):
+    scenario(network, database)
 
 
 @pytest.mark.long

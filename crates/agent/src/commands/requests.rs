@@ -99,7 +99,7 @@ impl Operator {
 
     fn failure(&self, what: &str) -> Failure {
         let line = |(host, report): (&String, &Candidate)| {
-            let why = report.reason.as_ref().or(report.busy.as_ref()).map(|why| format!(": {why}"));
+            let why = report.reason.as_ref().or(report.switch_refusal.as_ref()).or(report.busy.as_ref()).map(|why| format!(": {why}"));
             format!("\n  {host} is {}{}", report.state.word(), why.unwrap_or_default())
         };
         format!("role {}: {what}{}", self.name, self.role.candidates.iter().map(line).collect::<String>()).into()
@@ -117,6 +117,14 @@ impl Operator {
 
     pub(crate) fn view(&self) -> &RoleView {
         &self.role
+    }
+
+    fn require_no_refusal(&self) -> Result<(), Failure> {
+        let Some(term) = self.role.active() else { return Ok(()) };
+        match self.role.candidates.get(&term.host).and_then(|report| report.switch_refusal.as_ref()) {
+            Some(why) => Err(format!("role {}: nothing was changed, since on {}, {why}", self.name, term.host).into()),
+            None => Ok(()),
+        }
     }
 
     /// Returns why a switchover to `host` must wait, if it must.
@@ -143,6 +151,7 @@ impl Operator {
             }
             Some(_) => {}
         }
+        self.require_no_refusal()?;
         let best = |role: &RoleView| {
             let holder = &role.active()?.host;
             let ready =
@@ -160,6 +169,7 @@ impl Operator {
             self.wait(POLL_INTERVAL, &|_| false)?;
             blocker = self.switch_blocker(&host, is_forced);
         }
+        self.require_no_refusal()?;
         let remedy = match is_forced {
             true => "retry later, or raise --wait",
             false => {

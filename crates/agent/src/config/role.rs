@@ -28,7 +28,7 @@ const COMMON_KEYS: &[&str] = &[
 ];
 const DATABASE_KEYS: &[&str] = &["socket", "defaults_file", "password_file", "client", "statements", "stop", "start", "copy_dir"];
 const TLS_KEYS: &[&str] = &["tls_ca", "tls_cert", "tls_key", "tls_verify"];
-const MARIADB_KEYS: &[&str] = &["dump", "copy_port"];
+const MARIADB_KEYS: &[&str] = &["dump", "copy_port", "administrators"];
 /// The default port on which the agent receives a copy of a peer's MariaDB files. Galera uses this port for state transfers, so many
 /// firewalls between database hosts already allow it.
 const COPY_PORT: u16 = 4444;
@@ -84,6 +84,8 @@ pub(crate) struct DatabaseSettings {
     pub control: Option<(Program, Program)>,
     pub copy_dir: Option<PathBuf>,
     pub copy_port: u16,
+    /// The remote accounts, as `USER@HOST`, that may bypass `read_only`.
+    pub administrators: Vec<String>,
     /// If `None`, the agent uses the TLS settings that it found in the existing replication setup.
     pub tls: Option<Tls>,
 }
@@ -200,6 +202,11 @@ impl Role {
         self.is_candidate() && self.has_data() && !self.lossless && self.lossless_key != Some(false)
     }
 
+    /// Whether the configuration accepts that a failover loses acknowledged writes.
+    pub(crate) fn accepts_loss(&self) -> bool {
+        self.lossless_key == Some(false)
+    }
+
     /// How long the service may keep running after the end of its lease, if no `fence` hook can stop it by force.
     pub(crate) fn unfenced_time(&self) -> Option<Duration> {
         matches!(&self.recipe, Recipe::Hooks(hooks) if hooks.contains_key("demote") && !hooks.contains_key("fence"))
@@ -222,7 +229,16 @@ fn database(section: &Section<'_>, recipe: &str) -> Result<DatabaseSettings, Str
         return Err(section.error(if section.has("stop") { "start" } else { "stop" }, "missing; a physical copy needs both stop and start"));
     }
     let port = section.number("copy_port")?.map_or(Some(COPY_PORT), |port| port.try_into().ok().filter(|port| *port != 0));
+    let administrators = section.strings("administrators")?.unwrap_or_default();
+    if let Some(name) =
+        administrators.iter().find(|name| name.rsplit_once('@').is_none_or(|(_, host)| host.is_empty() || host.contains('\'')))
+    {
+        return Err(
+            section.error("administrators", format!("{name:?} is not an account; write USER@HOST without quotes, as in dba@10.0.%"))
+        );
+    }
     Ok(DatabaseSettings {
+        administrators,
         flavor,
         socket: section.path("socket")?.unwrap_or("/run/mysqld/mysqld.sock".into()),
         defaults_file: section.path("defaults_file")?,

@@ -93,6 +93,13 @@ pub(crate) struct Term {
     /// How long the service on `host` may keep running after the end of its lease, if it has no `fence` hook.
     #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
     pub(crate) unfenced_ms: Option<u64>,
+    /// Identifies the data on `host`. Only a database with the same number has the same data at the same position. Version 0.9.0 and hooks
+    /// give no number.
+    #[serde(default, deserialize_with = "json::number_or_none", skip_serializing_if = "Option::is_none")]
+    pub(crate) lineage: Option<u64>,
+    /// Whether the database on `host` has a replication filter, and its configuration has not accepted the loss.
+    #[serde(rename = "filtered", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_filtered: bool,
 }
 
 impl Term {
@@ -257,6 +264,9 @@ pub(crate) struct Candidate {
     /// Describes a database session that delays a switchover, such as a long write or a backup.
     #[serde(default, deserialize_with = "json::optional_line", skip_serializing_if = "Option::is_none")]
     pub busy: Option<String>,
+    /// Why this host, as holder, refuses every requested switchover.
+    #[serde(default, deserialize_with = "json::optional_line", skip_serializing_if = "Option::is_none")]
+    pub(crate) switch_refusal: Option<String>,
     /// What a forced switchover still waits for. Only an active holder sets this field.
     #[serde(default, deserialize_with = "json::valid_or_default", skip_serializing_if = "Option::is_none")]
     pub(crate) force: Option<ForceOffer>,

@@ -52,6 +52,9 @@ pub(crate) struct Database {
     /// Describes a running statement or a backup.
     pub busy: Option<String>,
     pub has_nontransactional_tables: bool,
+    pub has_privileged_account: bool,
+    pub has_filter: bool,
+    pub is_doubted: bool,
     /// The sessions that have an idle open transaction.
     pub idle_writers: BTreeSet<String>,
     /// Whether the next demotion is skipped, as for a server that was master before the agents started. `is_left_on` records that the last
@@ -399,6 +402,11 @@ impl FakeService {
             unabortable: database.busy.clone().filter(|_| database.has_nontransactional_tables),
             long_writers: idle_writers.chain(database.busy.clone()).collect(),
             is_adopted_writer: database.is_left_on,
+            lineage: Some(database.is_doubted.into()),
+            is_doubted: database.is_doubted,
+            is_filtered: database.has_filter,
+            takeover_obstacle: database.has_filter.then(|| "remove the filter".to_owned()),
+            switch_refusal: database.has_privileged_account.then(|| "revoke".to_owned()),
             ..Probe::default()
         }
     }
@@ -414,6 +422,10 @@ impl Service for FakeService {
         world.databases[self.host].follows_peer = false;
         world.databases[self.host].applies_up_to = None;
         Ok(self.probe_of(&world))
+    }
+
+    fn note_regression(&mut self) {
+        self.network.world.lock().databases[self.host].is_doubted = true;
     }
 
     fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {
@@ -467,11 +479,12 @@ impl Service for FakeService {
     fn divergence(&mut self, call: &Call<'_>, _: &Probe) -> Result<Errant, String> {
         let database = &self.enter("divergence", call)?.databases[self.host];
         Ok(match call.term.and_then(|term| database.data_position().beyond(&term.start, term.origin)) {
-            Some(list) => Errant::diverged(Reason::other(list)),
+            Some(list) => Errant { must_be_kept: database.has_privileged_account, ..Errant::diverged(Reason::other(list)) },
             None if database.has_flushed => Errant {
                 divergence: database.has_ordered_gtids.then(|| Reason::new(ReasonCode::AwaitsMend, "flushed")),
                 data_position: Some(database.data_position()),
                 needs_mend: true,
+                must_be_kept: false,
             },
             None => Errant::default(),
         })

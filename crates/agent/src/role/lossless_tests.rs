@@ -62,3 +62,62 @@ fn a_return_a_switchover_and_a_clean_stop_need_no_consent() {
     let world = pair.world();
     assert_eq!(world.databases[A].rows, world.acknowledged);
 }
+
+#[test]
+fn a_filter_on_either_host_stops_a_failover_but_not_the_holders_return() {
+    for host in [A, B] {
+        let mut pair = started([1, 1], ["", ""]);
+        pair.world().databases[host].has_filter = true;
+        pair.run(S);
+        assert!(pair.world().databases[A].is_writable);
+        lose_master(&mut pair);
+        assert!(reason(&pair, B).contains("remove the filter") && !pair.world().databases[B].is_writable);
+        pair.world().connections[A].is_partitioned = false;
+        pair.world().databases[A].is_down = false;
+        pair.until(is_master(A));
+    }
+}
+
+#[test]
+fn a_privileged_account_stops_a_switchover_and_an_automatic_rebuild() {
+    let mut pair = started([1, 1], ["rebuild = 'auto'"; 2]);
+    pair.world().databases[A].has_privileged_account = true;
+    pair.world().ask(Action::Switch, B);
+    pair.run(S * 2);
+    assert!(pair.world().databases[A].is_writable);
+    pair.world().databases[B].has_privileged_account = true;
+    pair.world().databases[B].rows.push((B, 1000));
+    pair.run(S * 3);
+    assert!(pair.world().databases[B].rows.contains(&(B, 1000)));
+    pair.world().ask(Action::Rebuild, B);
+    pair.until(|world| world.databases[B].rows == world.databases[A].rows);
+}
+
+#[test]
+fn a_doubted_holder_returns_only_if_the_standby_does_not_take_over() {
+    for (is_paused, expected) in [(false, B), (true, A)] {
+        let mut pair = started([1, 1], ["", ""]);
+        pair.world().view.is_paused = is_paused;
+        pair.world().databases[A].kill();
+        pair.tick();
+        pair.world().databases[A].is_down = false;
+        pair.world().databases[A].is_doubted = true;
+        pair.until(|world| world.view.number() == 2 && is_master(expected)(world));
+        assert_eq!(pair.world().view.term.as_ref().unwrap().lineage, Some(is_paused.into()));
+    }
+}
+
+#[test]
+fn a_holder_that_returns_without_its_last_rows_gets_a_new_lineage() {
+    let mut pair = started([1, 1], ["", ""]);
+    pair.world().view.is_paused = true;
+    assert!(pair.world().commit(A));
+    pair.world().databases[A].kill();
+    pair.world().databases[A].rows.pop();
+    pair.run(S);
+    pair.world().databases[A].is_down = false;
+    pair.run(S);
+    pair.world().ask(Action::AcceptLoss, A);
+    pair.until(is_master(A));
+    assert_eq!(pair.world().view.term.as_ref().unwrap().lineage, Some(1));
+}

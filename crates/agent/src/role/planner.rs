@@ -132,6 +132,8 @@ pub(super) enum Repair {
 pub(super) struct ClaimIntent {
     /// Whether an operator has accepted the loss of transactions that only the last master has.
     pub accepts_loss: bool,
+    /// Whether this host is the last master, and has lost some of its own transactions.
+    pub has_regressed: bool,
 }
 
 /// Planner state that is reset each time a master is elected.
@@ -166,6 +168,8 @@ pub(super) struct Planner<'a> {
     failures: u32,
     /// Describes this host's errant transactions, which the master lacks.
     divergence: Option<Reason>,
+    /// Whether only an operator may discard those transactions.
+    must_keep_errant: bool,
     /// Since when this host has had errant transactions that `mend` can reconcile. `mend_at` is the earliest time for the next attempt.
     mendable_since: Option<Moment>,
     mend_at: Moment,
@@ -211,6 +215,7 @@ impl<'a> Planner<'a> {
             backoff: None,
             failures: 0,
             divergence: None,
+            must_keep_errant: false,
             mendable_since: None,
             mend_at: Moment(0),
             demotion_cause: None,
@@ -268,6 +273,7 @@ impl<'a> Planner<'a> {
         if let Some(probe) = probe {
             self.is_adopted_writer = probe.is_adopted_writer;
             self.report.busy = probe.busy.clone();
+            self.report.switch_refusal = probe.switch_refusal.clone();
             self.report.position = probe.position.clone();
             self.report.instance = probe.instance;
             self.report.term = self.view.number();
@@ -445,6 +451,8 @@ impl Planner<'_> {
         state.draft.position = probe.position.clone();
         state.draft.has_manual_failover = self.role.has_manual_failover();
         state.draft.unfenced_ms = self.unfenced_ms();
+        state.draft.lineage = probe.lineage;
+        state.draft.is_filtered = probe.is_filtered;
         let before = state.draft.in_step.clone();
         let wants_standby = self.memory.standbys.update(now, self.role, &self.view, probe, &mut state.draft.in_step);
         if before != state.draft.in_step {
@@ -574,6 +582,7 @@ impl Planner<'_> {
 
     pub(crate) fn set_errant(&mut self, now: Moment, errant: Errant) {
         self.divergence = errant.divergence;
+        self.must_keep_errant = errant.must_be_kept;
         self.mendable_since = errant.needs_mend.then(|| self.mendable_since.unwrap_or(now));
         // Transactions without data must not make this host look more up to date than the master, which could then not return.
         if let Some(position) = errant.data_position {
@@ -611,6 +620,7 @@ impl Planner<'_> {
         let awaits_mend = !probe.needs_copy && self.mendable_since.is_some_and(|since| now.since(since) < REBUILD_PAUSE_MAX);
         let is_due = needs_copy
             && !awaits_mend
+            && !self.must_keep_errant
             && self.role.rebuilds_itself
             && !self.view.is_paused
             && now >= self.rebuild_at
@@ -682,7 +692,11 @@ impl Planner<'_> {
             _ => None,
         };
         self.backoff.take_if(|(until, _)| at.now >= *until);
-        let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report).map(|why| {
+        let is_last_holder = self.view.term.as_ref().is_some_and(|term| term.host == self.name);
+        let obstacle = succession::obstacle(self.role, &self.view, self.name, &self.report);
+        let has_regressed = is_last_holder && matches!(obstacle, Some(Obstacle::LostData(_) | Obstacle::PeerAhead(_)));
+        let own_obstacle = probe.takeover_obstacle.clone().filter(|_| self.view.term.is_some() && !is_last_holder);
+        let obstacle = obstacle.map(|why| {
             let cause = probe.follow_obstacle.as_ref().filter(|_| matches!(why, Obstacle::NotReplicating(_)));
             let code = if matches!(why, Obstacle::Lags(_)) { ReasonCode::Lags } else { ReasonCode::Other };
             Reason::new(code, format!("{why}{}{}", probe.remark, cause.map(|cause| format!("; {cause}")).unwrap_or_default()))
@@ -697,15 +711,18 @@ impl Planner<'_> {
             (Some(what), _) => self.set(Condition::Diverged, Some(what)),
             (_, Some((_, why))) => self.set(Condition::Failed, Some(Reason::other(why))),
             _ if at.is_leaving => self.set(Condition::Standby, Some(Reason::other("its agent is shutting down"))),
-            _ => self.set(Condition::Standby, obstacle),
+            _ => self.set(Condition::Standby, own_obstacle.map(Reason::other).or(obstacle)),
         }
         let accepts_loss = self.view.asked(Action::AcceptLoss).is_some_and(|request| request.host == self.name) && self.backoff.is_none();
         let demoted_at = state.machine.unchanged_since() + succession::demotion_time(self.role, &self.view, self.name).unwrap_or_default();
         let free_at = state.machine.claim_at().map(|free| free.max(demoted_at));
-        let turn_at = free_at.map(|free| free + succession::claim_delay(self.role, &self.view, self.name, &self.report));
+        // After a crash or a failed log write, the standby has the better copy of the same transactions.
+        let yields = probe.is_doubted && succession::has_equal_standby(&self.view, self.name, &self.report);
+        let delay = if yields { self.role.timeout } else { succession::claim_delay(self.role, &self.view, self.name, &self.report) };
+        let turn_at = free_at.map(|free| free + delay);
         let turn_at = turn_at.filter(|_| !self.yields_first_term(at.now, probe));
         let is_wanted = accepts_loss || (self.report.is_ready() && turn_at.is_some_and(|turn| at.now >= turn));
-        (step == Step::Claim && at.now >= demoted_at && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss })
+        (step == Step::Claim && at.now >= demoted_at && is_wanted && at.has_quorum()).then_some(ClaimIntent { accepts_loss, has_regressed })
     }
 
     /// Returns the lag samples to leave to a restarted agent, and the fencing token of the master that they describe.
@@ -762,6 +779,8 @@ impl Planner<'_> {
             timeout: self.role.timeout,
             unfenced_ms: self.unfenced_ms(),
             origin: prepared.origin,
+            lineage: prepared.lineage,
+            is_filtered: prepared.is_filtered,
             start: prepared.position.clone(),
             position: prepared.position,
             ..Term::default()

@@ -33,6 +33,11 @@ pub(super) enum Obstacle<'a> {
          which abandons those writes"
     )]
     MayLackWrites { holder: &'a str, role: &'a str },
+    #[error(
+        "{0} has a replication filter, which makes a switchover or failover lose rows; remove the filter there, or set lossless = false \
+         on all hosts"
+    )]
+    HolderFilters(&'a str),
     #[error("it does not replicate from {0}, or is far behind")]
     NotReplicating(&'a str),
     #[error("it is not in sync with {0} yet")]
@@ -66,6 +71,8 @@ pub(super) fn obstacle<'a>(role: &'a Role, view: &'a RoleView, name: &str, own: 
     let holder = &term.host;
     if holder == name && own.position.lacks(&term.position) {
         Some(Obstacle::LostData(&term.position))
+    } else if holder != name && term.is_filtered {
+        Some(Obstacle::HolderFilters(holder))
     } else if let Some(recovery) = &term.recovery {
         recovery_obstacle(role, view, name, own, (term, recovery))
     } else if holder == name {
@@ -162,6 +169,11 @@ pub(super) fn claim_delay(role: &Role, view: &RoleView, name: &str, own: &Candid
         own.position.lacks(&other.position) || (!other.position.lacks(&own.position) && rank(host, other) > rank(name, own))
     });
     if has_better { role.timeout / 3 } else { Duration::ZERO }
+}
+
+/// Whether a ready standby has all transactions of this host.
+pub(super) fn has_equal_standby(view: &RoleView, name: &str, own: &Candidate) -> bool {
+    view.candidates.iter().any(|(host, other)| host != name && other.is_ready() && other.position.covers(&own.position))
 }
 
 fn is_preferred(role: &Role, report: &Candidate) -> bool {

@@ -94,7 +94,10 @@ impl Obstacles<'_> {
         };
         let standby = self.view.candidates.get(host)?;
         let is_silent = self.role.has_data() && standby.lag.is_none();
+        // A site failover ends an outage, so it goes ahead like an unplanned failover.
+        let refusal = self.probe.switch_refusal.clone().filter(|_| aborts != Aborts::IdleTransactions);
         unabortable(self.probe)
+            .or(refusal)
             .or(session)
             .or_else(|| self.view.standby_blocker(host))
             .or_else(|| is_silent.then(|| format!("{host} reports no replication lag")))

@@ -239,6 +239,9 @@ impl<'a> Worker<'a> {
         };
         // Replace the failure of an earlier attempt, so that `prepare` can report its progress.
         self.decide(|planner, state, _| planner.publish(state));
+        if intent.has_regressed {
+            self.service.note_regression();
+        }
         let prepared = self.call(|service, call| service.prepare(call, intent.accepts_loss))?;
         let since_ms = self.agent.unix_ms();
         self.decide(|planner, state, _| planner.claim(state, &intent, prepared, since_ms));

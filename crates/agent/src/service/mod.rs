@@ -81,6 +81,16 @@ pub(crate) struct Probe {
     pub needs_copy: bool,
     /// Whether the database was already master before the agents managed it. Such a database stays writable while it waits to be elected.
     pub is_adopted_writer: bool,
+    /// See [`Term::lineage`].
+    pub lineage: Option<u64>,
+    /// Whether the other hosts may need a copy if this host takes the role.
+    pub is_doubted: bool,
+    /// See [`Term::is_filtered`].
+    pub is_filtered: bool,
+    /// Why this host must not replace another holder.
+    pub takeover_obstacle: Option<String>,
+    /// Why clients could keep writing to this database after a switchover.
+    pub switch_refusal: Option<String>,
 }
 
 /// Errant transactions, which a standby has and the master lacks.
@@ -92,6 +102,8 @@ pub(crate) struct Errant {
     pub data_position: Option<Position>,
     /// Whether the transactions change no data, and `mend` has not reconciled them yet.
     pub needs_mend: bool,
+    /// Whether the transactions may have been acknowledged, so that only an operator may discard them.
+    pub must_be_kept: bool,
 }
 
 impl Errant {
@@ -106,6 +118,8 @@ pub(crate) trait Service: Send {
     /// Prepares a standby for promotion. Returns the service's status, including the replication log position from which this host would
     /// start as master.
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String>;
+    /// Records that the last holder returns without some of its own transactions, whose positions it will use again.
+    fn note_regression(&mut self) {}
     /// Removes whatever keeps this standby from applying the transactions that it has received, because a promotion waits for them.
     fn catch_up(&mut self, _call: &Call<'_>) -> Result<(), String> {
         Ok(())

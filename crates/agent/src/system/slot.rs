@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The kernel's boot id. It is stored with each value, because deadlines on the boot clock are meaningless after a reboot.
-static BOOT: LazyLock<String> = LazyLock::new(|| procfs::sys::kernel::random::boot_id().unwrap_or_default());
+pub(crate) static BOOT: LazyLock<String> = LazyLock::new(|| procfs::sys::kernel::random::boot_id().unwrap_or_default());
 
 pub(crate) struct SharedFile {
     pub file: File,

@@ -1,5 +1,5 @@
-//! Finds unsafe settings in a working database, for `setup`, `check` and the agent's periodic audit. In a running agent, findings are only
-//! warnings and must not cause a failover.
+//! Finds unsafe settings in a working database, for `setup`, `check` and the agent's periodic audit. A finding may keep a standby from
+//! taking over, but must never take the role from its holder.
 
 use std::time::Duration;
 
@@ -19,6 +19,13 @@ pub(super) struct Audit {
     /// that wait for a standby.
     running: Option<Client>,
     found: Vec<String>,
+    /// The last result, and whether the server has restarted or changed its accounts or filters since.
+    pub(super) answer: Option<Row>,
+    pub(super) is_outdated: bool,
+    /// The part of the server's status that changes with a restart, its accounts and its filters, as of the last query.
+    fingerprint: String,
+    /// Describes an account that can write to a standby.
+    pub(super) privileged_accounts: Option<String>,
     /// Whether `found` warns about tables that prevent a copy.
     pub(super) has_uncopied_tables: bool,
     options: Option<Options>,
@@ -38,16 +45,27 @@ pub(super) fn unsafe_settings(row: &Row) -> Option<String> {
 /// Returns a warning about replication filters, with which a standby can lack data even though its GTID position is up to date. `row` holds
 /// the settings queried from the server.
 pub(super) fn filters(row: &Row) -> Option<String> {
-    let logged = [("Binlog_Do_DB", "binlog-do-db"), ("Binlog_Ignore_DB", "binlog-ignore-db")];
-    let logged = logged.into_iter().filter(|(column, _)| !row.text(column).is_empty()).map(|(_, option)| option);
-    let all: Vec<&str> = logged.chain(row.text("filters").split_whitespace()).collect();
+    let all: Vec<&str> = log_filters(row).chain(row.text("filters").split_whitespace()).collect();
     (!all.is_empty()).then(|| {
         format!("remove {} from my.cnf: data that is filtered out of replication is lost in a switchover or failover", all.join(", "))
     })
 }
 
+/// Returns the options that keep transactions out of the binary log.
+pub(super) fn log_filters(row: &Row) -> impl Iterator<Item = &str> {
+    let logged = [("Binlog_Do_DB", "binlog-do-db"), ("Binlog_Ignore_DB", "binlog-ignore-db")];
+    logged.into_iter().filter(|(column, _)| !row.text(column).is_empty()).map(|(_, option)| option)
+}
+
+fn fingerprint(status: &Row) -> String {
+    let parts = status.0.iter().filter(|(name, value)| {
+        !value.is_empty() && (name.starts_with("Replicate_") || ["account_changes", "server_started"].contains(&name.as_str()))
+    });
+    parts.flat_map(|(name, value)| [name.as_str(), value]).collect()
+}
+
 impl Database {
-    /// Returns warnings about the server's settings and accounts, which the caller has queried into `row`.
+    /// Returns warnings about the server's settings, which the caller has queried into `row`.
     pub(super) fn findings(&self, row: &Row, options: Option<&Options>) -> Vec<String> {
         let loses_gtids = row.text("has_unsaved_gtid_mode") == "1" && options.is_some_and(|options| !options.is_on("gtid-mode"));
         let named = |column, text: &str| Some(row.text(column)).filter(|names| !names.is_empty()).map(|names| format!("{text}: {names}"));
@@ -64,7 +82,6 @@ impl Database {
                 )
             }),
             named("channels", "the agent does not stop or move these replication channels"),
-            named("accounts", "revoke READ_ONLY ADMIN from these accounts, which can write to a standby"),
         ];
         all.into_iter().flatten().collect()
     }
@@ -83,11 +100,18 @@ impl Database {
         all.into_iter().flatten().collect()
     }
 
+    /// Whether remote clients can write without the role: with a privileged account, or just after a restart.
+    pub(super) fn may_accept_writes_as_standby(&self) -> bool {
+        let starts_writable = self.audit.options.as_ref().is_some_and(|options| !options.is_on(self.dialect.read_only_option));
+        self.is_mariadb() && (starts_writable || self.audit.privileged_accounts.is_some())
+    }
+
     pub(super) fn warnings(&self) -> Vec<String> {
         let has_events = self.status.count("enabled_events") + self.status.count("parked_events") > 0;
         let mut all = self.option_findings(self.audit.options.as_ref(), has_events);
         all.extend(self.audit.found.iter().chain(&self.events.problem).chain(&self.audit.start_problem).cloned());
         all.extend(unsafe_settings(&self.status).into_iter().chain(self.tls_finding(&self.status)).chain(self.lasting_lock()));
+        all.extend(self.lineage.file.error.clone());
         all.extend(self.advisory_failure.iter().map(|(_, warning)| warning.clone()));
         if self.status.count("lacks_connections") > 0 {
             all.push(
@@ -147,6 +171,10 @@ impl Database {
                     self.audit
                         .found
                         .extend(uncopied.map(|names| format!("{UNCOPIED}: {names}; convert them with ALTER TABLE on the master")));
+                    self.audit.privileged_accounts = self.privileged_accounts(&row, 1);
+                    self.audit.found.extend(self.audit.privileged_accounts.clone());
+                    self.audit.answer = Some(row);
+                    self.audit.is_outdated = false;
                     // Check the settings again sooner while there are warnings, so that a warning disappears soon after its cause is fixed.
                     self.audit.due =
                         self.audit.due.min(Moment::now() + if self.audit.found.is_empty() { INTERVAL } else { self.role.timeout });
@@ -161,7 +189,11 @@ impl Database {
                 log_at(tracing::Level::WARN, format_args!("role {}: {warning}", self.role.name));
             }
         }
-        if is_new || Moment::now() >= self.audit.due {
+        let fingerprint = fingerprint(&self.status);
+        let has_changed = fingerprint != self.audit.fingerprint;
+        self.audit.is_outdated |= is_new || has_changed;
+        if is_new || (has_changed && self.audit.running.is_none()) || Moment::now() >= self.audit.due {
+            self.audit.fingerprint = fingerprint;
             let options = ServerProcess::load(&self.process_file()).and_then(|process| process.options(self.dialect, call.cancelled));
             self.audit.options = options.or(self.audit.options.take());
             self.audit.running = self.connect().ok();

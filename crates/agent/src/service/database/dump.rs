@@ -88,6 +88,7 @@ impl Database {
         }
         let result = self.load(&incoming, plan.history, call).and_then(|()| self.verify_checksums(plan, &expected, call));
         result.map_err(|why| why + &kept.as_ref().map(|path| format!("; the old data is in {}", path.display())).unwrap_or_default())?;
+        self.forget_lineage()?;
         Ok(kept)
     }
 

@@ -15,6 +15,7 @@ pub(super) struct Engines {
     running: Option<Client>,
     /// False until the database has answered.
     pub are_transactional: bool,
+    pub has_answered: bool,
 }
 
 impl Database {
@@ -24,6 +25,7 @@ impl Database {
             self.engines.running = None;
             if let Ok(row) = result {
                 self.engines.are_transactional = row.count("has_nontransactional_tables") == 0;
+                self.engines.has_answered = true;
                 self.engines.due = Moment::now() + INTERVAL;
             }
         } else if Moment::now() >= self.engines.due {

@@ -63,6 +63,10 @@ pub(super) struct Scripted {
 impl Scripted {
     /// Creates a healthy, empty standby on port 1, with a peer on port 2. See `respond` for `responses`.
     pub(crate) fn new(recipe: &str, responses: &str) -> Self {
+        Self::with_keys(recipe, responses, "lossless = false")
+    }
+
+    pub(crate) fn with_keys(recipe: &str, responses: &str, keys: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let script = CLIENT.replace("VERSION", if recipe == "mysql" { "8.4.2" } else { "10.11.9-MariaDB" });
@@ -81,7 +85,7 @@ impl Scripted {
         fs::write(path.join("password_file"), "secret").unwrap();
         fs::create_dir(path.join("data")).unwrap();
         let files = ["socket", "statements", "password_file"].map(|key| format!("{key} = '{}'\n", path.join(key).display())).concat();
-        let table = format!("recipe = '{recipe}'\naddress = '127.0.0.1:1'\npeers = ['127.0.0.1:2']\nlossless = false\n{files}");
+        let table = format!("recipe = '{recipe}'\naddress = '127.0.0.1:1'\npeers = ['127.0.0.1:2']\n{keys}\n{files}");
         let role = Role::parse("db", &Section::parse(Path::new("f"), &table).unwrap(), "/paddock", PATIENCE).unwrap();
         let mut database = Database::new(&role, path, path).unwrap();
         database.settings.client = path.join("mysqld").display().to_string();

@@ -208,9 +208,11 @@ FROM (SELECT 1) AS server LEFT JOIN lease ON TRUE LIMIT 1;;
 SELECT HIGH_PRIORITY COUNT(*) > 0 AS has_event FROM mysql.event WHERE db = 'paddock_agent' AND status = 'ENABLED';;
 SELECT SUM(variable_name LIKE '%STATUS' AND variable_value = 'ON') AS synchronous,
   MAX(IF(variable_name LIKE '%CLIENTS', variable_value, '')) AS acknowledgers,
-  MAX(IF(variable_name LIKE 'THREADS%', variable_value, '0')) >= @@max_connections AS lacks_connections
+  MAX(IF(variable_name LIKE 'THREADS%', variable_value, '0')) >= @@max_connections AS lacks_connections,
+  SUM(IF(variable_name LIKE 'COM%', variable_value, '0')) AS account_changes
 FROM information_schema.global_status
-WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_CLIENTS', 'THREADS_CONNECTED');;
+WHERE variable_name IN ('RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_CLIENTS', 'THREADS_CONNECTED',
+  'COM_GRANT', 'COM_GRANT_ROLE', 'COM_REVOKE', 'COM_REVOKE_ALL', 'COM_REVOKE_ROLE', 'COM_ALTER_USER', 'COM_RENAME_USER', 'COM_DROP_USER');;
 
 -- [threads]
 -- With each probe. The relay log is intact as long as one of the two replication threads keeps running.
@@ -231,6 +233,10 @@ SELECT CONCAT_WS(' ', IF(@@log_bin, NULL, 'log-bin'), IF(@@log_slave_updates, NU
 ) AS missing, CONCAT_WS(' ', IF(@@gtid_strict_mode, NULL, 'gtid-strict-mode=1'),
   IF(@@sync_binlog = 1, NULL, 'sync-binlog=1'), IF(@@innodb_flush_log_at_trx_commit IN (1, 3), NULL, 'innodb-flush-log-at-trx-commit=1')
 ) AS weak, IF(@@global.tx_read_only, 'tx_read_only', '') AS forbids_writes, @@have_ssl <> 'YES' AS lacks_certificate;;
+
+-- [set_option]
+-- In `setup`, for each option in `weak`.
+SET GLOBAL {assignment};;
 
 -- [busy]
 -- With each probe: the sessions that a planned switch waits for. Without a plugin, MariaDB does not tell who holds a lock, so a statement
@@ -334,16 +340,18 @@ END;;
 SHOW MASTER STATUS;;
 SELECT GROUP_CONCAT(LOWER(REPLACE(variable_name, '_', '-')) SEPARATOR ' ') AS filters FROM information_schema.global_variables
 WHERE variable_name RLIKE '^REPLICATE_(WILD_)?(DO|IGNORE|REWRITE)_|^SLAVE_SKIP_ERRORS' AND variable_value NOT IN ('', 'OFF');;
-SELECT @@global.max_statement_time > 0 AS interrupts;;
+SELECT @@global.max_statement_time > 0 AS interrupts, @@version LIKE '10.10.%' AS super_bypasses;;
 -- The bit is READ_ONLY ADMIN. Before 10.11, SUPER implies it.
-WITH RECURSIVE mighty (user, host) AS (
-  SELECT user, host FROM mysql.global_priv
+WITH RECURSIVE mighty (user, host, is_direct, via) AS (
+  SELECT user, host, 1, user FROM mysql.global_priv
   WHERE CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) & IF(@@version LIKE '10.10.%', 1 << 33 | 1 << 15, 1 << 33)
-    AND IFNULL(JSON_VALUE(priv, '$.account_locked'), '0') IN ('0', 'false')
-  UNION SELECT holder.user, holder.host FROM mysql.roles_mapping AS holder JOIN mighty ON holder.role = mighty.user AND mighty.host = ''
+  UNION SELECT holder.user, holder.host, 0, holder.role
+  FROM mysql.roles_mapping AS holder JOIN mighty ON holder.role = mighty.user AND mighty.host = ''
 )
-SELECT GROUP_CONCAT(user, '@', host SEPARATOR ', ') AS accounts FROM mighty
-WHERE host NOT IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname)) AND (host <> '' OR user = 'PUBLIC');;
+SELECT GROUP_CONCAT(user, '@', host, IF(is_direct, '', CONCAT(' via ', via)) ORDER BY user, host SEPARATOR ', ') AS accounts
+FROM mighty JOIN mysql.global_priv USING (user, host)
+WHERE host NOT IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname)) AND (host <> '' OR user = 'PUBLIC')
+  AND IFNULL(JSON_VALUE(priv, '$.account_locked'), '0') IN ('0', 'false');;
 
 -- [facts]
 -- What `setup` and a copy need to know. A peer is asked for them too, as paddock_replication.

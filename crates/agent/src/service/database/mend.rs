@@ -22,6 +22,8 @@ use crate::system::process::{Group, POLL, wait_readable};
 
 const HARMLESS: &str = "these transactions change no data";
 const AWAITS_MEND: &str = "they changed no data, so paddock agent mend repairs this host without a rebuild or data loss";
+const PRIVILEGED_HINT: &str = "; clients may have written acknowledged rows while this host was a standby, so it is not rebuilt \
+     automatically; save those rows first";
 /// The number of empty transactions that are sent to the master in one query.
 const INJECT_BATCH: usize = 20;
 const ERRANT_MAX: usize = 1000;
@@ -122,7 +124,12 @@ impl Search<'_> {
 
 impl Database {
     /// Streams a large result to `take`, one tab-separated row at a time.
-    fn each_line(&self, statement: &str, call: &Call<'_>, take: &mut dyn FnMut(&str) -> Result<(), String>) -> Result<(), String> {
+    pub(super) fn each_line(
+        &self,
+        statement: &str,
+        call: &Call<'_>,
+        take: &mut dyn FnMut(&str) -> Result<(), String>,
+    ) -> Result<(), String> {
         let mut command = self.local(&self.settings.client);
         command.args([NO_LOCAL_FILES, "--batch", "--skip-column-names", "--quick", "--max-allowed-packet=1G", "--execute", statement]);
         let mut group = Group::spawn(command.stdout(Stdio::piped()).stderr(Stdio::null()))?;
@@ -198,16 +205,29 @@ impl Database {
         }
         let Some(term) = call.term.filter(|term| term.origin != probe.origin) else { return Ok(Errant::default()) };
         let shared = self.judge(term, probe, call)?;
+        let has_changed_data = self.verdict.as_ref().is_some_and(|verdict| verdict.gtids.is_err());
+        // The binary log does not name a transaction's account. The suspicion must outlast the `REVOKE`, which the operator is told to run.
+        let is_unprotected = self.may_accept_writes_as_standby();
+        let record = &mut self.lineage.file.record;
+        record.has_privileged_writes = has_changed_data && (record.has_privileged_writes || is_unprotected);
+        let hint = if record.has_privileged_writes { PRIVILEGED_HINT } else { "" };
+        let must_be_kept = record.has_privileged_writes || (self.is_mariadb() && self.audit.is_outdated);
+        if let Some(reason) = self.other_lineage(term).filter(|_| !has_changed_data) {
+            return Ok(Errant::diverged(reason));
+        }
         let (code, remark) =
             if self.role.rebuilds_itself { (ReasonCode::MendsItself, HARMLESS) } else { (ReasonCode::AwaitsMend, AWAITS_MEND) };
         Ok(match &self.verdict {
             None => Errant::default(),
-            Some(Verdict { list, gtids: Err(_), .. }) => Errant::diverged(Reason::other(format!("only this host has: {list}"))),
+            Some(Verdict { list, gtids: Err(_), .. }) => {
+                Errant { must_be_kept, ..Errant::diverged(Reason::other(format!("only this host has: {list}{hint}"))) }
+            }
             Some(Verdict { list, gtids: Ok(gtids), injected, .. }) => Errant {
                 // MySQL replicates despite errant GTIDs, and passes them on if it is promoted. MariaDB stops at the reused sequence number.
                 divergence: self.is_mariadb().then(|| Reason::new(code, format!("only this host has: {list}; {remark}"))),
                 data_position: Some(shared),
                 needs_mend: *injected < gtids.len(),
+                must_be_kept: false,
             },
         })
     }

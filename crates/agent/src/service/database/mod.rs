@@ -4,18 +4,22 @@
 //! where a scheduled event makes the server read-only on expiry, even if all of the agent's processes are dead. A promotion must therefore
 //! write the deadline before it makes the server writable.
 
+mod accounts;
 mod adoption;
 mod audit;
 mod backup;
 mod backup_access;
 mod client;
 mod copy;
+mod crash;
 mod dialect;
 mod dump;
 mod engines;
 mod events;
 mod files;
 mod lease;
+mod lineage;
+mod lineage_file;
 mod login;
 mod mend;
 mod peers;
@@ -95,6 +99,7 @@ pub(crate) struct Database {
     relay_log: Option<relay::RelayLog>,
     audit: audit::Audit,
     engines: engines::Engines,
+    lineage: lineage::Lineage,
     /// When to try the advisory queries of the health check again, and a warning about their last failure.
     advisory_failure: Option<(Moment, String)>,
     /// When the database's own lease expires.
@@ -141,6 +146,7 @@ impl Database {
             relay_log: None,
             audit: audit::Audit::default(),
             engines: engines::Engines::default(),
+            lineage: lineage::Lineage::default(),
             advisory_failure: None,
             leased_until: Moment(0),
             logins: Default::default(),
@@ -324,7 +330,8 @@ impl Database {
 /// These methods make the database read-only.
 impl Database {
     /// Makes the server read-only, killing clients that block the change. Calls `has_answered` whenever the server shows that it is alive.
-    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn()) -> Result<(), QueryError> {
+    /// Sets `was_blocked` if it kills clients.
+    fn make_read_only(&mut self, is_over: &dyn Fn() -> bool, has_answered: &dyn Fn(), was_blocked: &mut bool) -> Result<(), QueryError> {
         let mut client = self.client.take().map_or_else(|| self.connect(), Ok)?;
         let mut second = None;
         let mut refusal = None;
@@ -339,6 +346,7 @@ impl Database {
                     refusal.unwrap_or_else(|| QueryError::Failed(format!("{} did not become read-only in time", self.dialect.product)))
                 );
             } else if Moment::now() >= kill_at && refusal.is_none() {
+                *was_blocked = true;
                 second = second.or_else(|| self.connect().ok());
                 let error =
                     second.as_mut().and_then(|second| second.query(&self.sql("stop_clients", &[]), self.role.timeout, is_over).err());
@@ -360,9 +368,15 @@ impl Database {
         let is_over = || (call.cancelled)() || Moment::now() >= (began + limit).min(answered.get() + silence);
         // Abort any backup that is being sent to a peer, because its locks would block setting `read_only`.
         self.outgoing_copy.iter().for_each(|outgoing_copy| outgoing_copy.abort("its database was demoted"));
+        let mut was_blocked = false;
         // Try twice, because the first attempt may use a connection from before a server restart.
-        let mut attempt = || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over, &|| answered.set(Moment::now())) };
+        let mut attempt =
+            || if self.is_down() { Ok(()) } else { self.make_read_only(&is_over, &|| answered.set(Moment::now()), &mut was_blocked) };
         let result = attempt().or_else(|why| if is_over() || why.is_misconfiguration() { Err(why) } else { attempt() });
+        // Once the lease has ended, the database kills its clients by itself.
+        if was_blocked || (self.status.text("writable") == "1" && Moment::now() >= self.leased_until) {
+            self.note_aborted_commits();
+        }
         self.is_misconfigured = result.as_ref().is_err_and(QueryError::is_misconfiguration);
         let result = result.or_else(|why| if self.has_demoted_itself(&is_over) { Ok(()) } else { Err(why.to_string()) });
         self.stuck_since = result.is_err().then(|| self.stuck_since.unwrap_or_else(Moment::now));
@@ -386,7 +400,13 @@ impl Service for Database {
 
     fn prepare(&mut self, call: &Call<'_>, accepts_loss: bool) -> Result<Probe, String> {
         self.require_no_unmanaged_master(call)?;
-        self.drain_relay_log(call, accepts_loss)
+        let prepared = self.drain_relay_log(call, accepts_loss)?;
+        self.leave_corrupt_log(call)?;
+        Ok(prepared)
+    }
+
+    fn note_regression(&mut self) {
+        self.distrust(lineage_file::Doubt::Regression);
     }
 
     fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {
@@ -483,5 +503,7 @@ impl Service for Database {
 mod failover_tests;
 #[cfg(test)]
 mod fake;
+#[cfg(test)]
+mod lineage_tests;
 #[cfg(test)]
 mod setup_tests;

@@ -193,6 +193,10 @@ IF(@@global.transaction_read_only, 'transaction_read_only', '') AS forbids_write
 GROUP_CONCAT(IF(plugin_name IN ('rpl_semi_sync_master', 'rpl_semi_sync_slave'), plugin_name, NULL)) AS old_plugins, @@version AS version
 FROM information_schema.plugins WHERE plugin_status = 'ACTIVE';;
 
+-- [set_option]
+-- In `setup`, for each option in `weak`.
+SET PERSIST {assignment};;
+
 -- [persisted]
 -- With each probe. What SET PERSIST has written wins over my.cnf at the next start.
 SELECT IFNULL(SUM(variable_value NOT IN ('ON', '1')), 0) * @@persisted_globals_load AS persists_writable,

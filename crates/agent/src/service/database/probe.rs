@@ -11,6 +11,7 @@ use super::process::ServerProcess;
 use super::relay::APPLIER_PAUSED;
 use super::{Call, ClockSample, Database, copy};
 use crate::records::names::one_line;
+use crate::records::position::Position;
 use crate::service::Probe;
 use crate::system::clock::Moment;
 use crate::system::process::POLL;
@@ -29,6 +30,7 @@ impl Database {
     pub(super) fn examine(&mut self, call: &Call<'_>, may_reuse_status: bool) -> Result<Probe, QueryError> {
         self.resume_swap(call)?;
         self.require_filled()?;
+        self.load_lineage();
         let mut is_locked = may_reuse_status && self.is_status_locked(call)?;
         if !is_locked {
             match self.read_status(call) {
@@ -39,14 +41,17 @@ impl Database {
         if is_locked {
             self.status.0.insert("locker".to_owned(), "a session has locked the replication tables".to_owned());
         }
+        self.watch_log_volume(call.term);
         let reading = self.clock_sample()?;
         let row = &self.status;
         // An operator can override the status query, and a custom query may return the column `read_only` instead of `writable`.
         let is_writable = row.number("writable").or_else(|_| row.number("read_only").map(|read_only| u64::from(read_only == 0)))? == 1;
         self.check()?;
         let position = row.position("position")?;
-        let is_standby_stalled = self.stall.observe(reading.at, row, &position, self.role.timeout)?;
-        let is_blocked = is_writable && row.count("lock_blocks_writes") > 0;
+        let stall = self.stall.observe(reading.at, row, &position, self.role.timeout);
+        let is_standby_stalled = stall.inspect_err(|_| self.note_stalled_commit())?;
+        self.observe_lineage(&position, is_writable, call);
+        let is_blocked = is_writable && self.status.count("lock_blocks_writes") > 0;
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(reading.at));
         if self.adoption == Adoption::LeftOn && !is_writable {
             self.end_adoption()?;
@@ -70,10 +75,16 @@ impl Database {
             self.poll_audit(is_new, call);
         }
         self.poll_engines();
+        self.settle_lineage(is_writable);
         self.ensure_read_only_start();
         self.keep_tls(call);
+        self.describe(position, is_writable, is_standby_stalled, call)
+    }
+
+    fn describe(&mut self, position: Position, is_writable: bool, is_standby_stalled: bool, call: &Call<'_>) -> Result<Probe, QueryError> {
         let instance = self.relay_instance()?;
         let row = &self.status;
+        let record = &self.lineage.file.record;
         Ok(Probe {
             position,
             replication: self.replication(),
@@ -91,7 +102,12 @@ impl Database {
             unabortable: self.unabortable(),
             long_writers: self.long_writers(),
             needs_copy: self.needs_copy(),
-            is_adopted_writer,
+            is_adopted_writer: self.adoption == Adoption::LeftOn,
+            lineage: Some(self.lineage_id()),
+            is_doubted: record.doubt.is_some() || record.has_crashed,
+            is_filtered: record.filter.is_some(),
+            takeover_obstacle: self.takeover_obstacle(),
+            switch_refusal: self.audit.privileged_accounts.clone(),
         })
     }
 

@@ -91,8 +91,7 @@ impl Database {
         let starts_read_only = options.as_ref().map_or(started_read_only, |options| options.is_on(self.dialect.read_only_option));
         let starts_writable = self.would_start_writable(&own, Some(starts_read_only));
         let lines = self.missing_lines(&own, starts_read_only, &peers);
-        let mut warnings: Vec<String> =
-            untested.into_iter().chain(self.findings(&own, options.as_ref())).chain(audit::unsafe_settings(&own)).collect();
+        let mut warnings: Vec<String> = untested.into_iter().chain(self.findings(&own, options.as_ref())).collect();
         warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
         warnings.extend(self.sections.warnings());
         let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
@@ -133,6 +132,7 @@ impl Database {
             Ok(survey) => survey,
             Err(why) => return [vec![why], self.sections.warnings()].concat(),
         };
+        warnings.extend(audit::unsafe_settings(&own).into_iter().chain(self.privileged_accounts(&own, usize::MAX)));
         warnings.extend((!lines.is_empty()).then(|| format!("my.cnf lacks {}", lines.join(" "))));
         let persists = "the database would start writable; `setup` and the agent correct that with SET PERSIST_ONLY super_read_only";
         warnings.extend(starts_writable.then(|| persists.to_owned()).into_iter().chain(self.tls_finding(&own)));
@@ -152,7 +152,7 @@ impl Database {
         if !own.text("old_plugins").is_empty() {
             return Err(format!("unload the deprecated plugins {}, and run this command again", own.text("old_plugins")));
         } else if lines.is_empty() {
-            let filters = audit::filters(own).filter(|_| self.role.lossless);
+            let filters = audit::filters(own).filter(|_| !self.role.accepts_loss());
             return filters
                 .map_or(Ok(()), |why| Err(format!("lossless failover cannot be guaranteed; {why}; to accept that, set lossless = false")));
         }
@@ -227,6 +227,10 @@ impl Database {
         let view = read_role().unwrap_or_default();
         let facts = self.gather_facts(&survey, view.active(), replaces_data)?;
         let plan = facts.plan()?;
+        // A copy replaces this database's accounts.
+        if let Some(why) = self.privileged_accounts(own, usize::MAX).filter(|_| plan != Plan::Copy) {
+            return Err(why);
+        }
         let remains_master = facts.own.is_writable && plan != Plan::Copy && !facts.is_managed && facts.holder == Holder::Unknown;
         let mut warnings = survey.warnings.clone();
         warnings.extend((plan == Plan::StandBy && facts.has_diverged).then(|| self.divergence_warning()));
@@ -260,11 +264,34 @@ impl Database {
         if survey.starts_writable && plan != Plan::Copy {
             done += " At its next start, MySQL will be read-only until the agent promotes it.";
         }
+        done += &self.set_durable_options(&mut warnings)?;
         warnings.extend(self.tls_finding(own));
         let events = Some(own.text("event_names")).filter(|names| !names.is_empty());
         let events =
             events.map(|names| format!("\nThese events will run on the master, and only there; disable any that must not: {names}"));
         Ok(done + &events.unwrap_or_default() + &warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect::<String>())
+    }
+
+    /// Sets the dynamic options that lossless failover needs, and describes the change. Reads them again, because a copy restarts the server.
+    fn set_durable_options(&self, warnings: &mut Vec<String>) -> Result<String, String> {
+        let mut client = self.connect_without_schema(&[])?;
+        let row = client.query(&self.sql("check", &[]), self.role.hook_timeout, &|| false)?;
+        let lines: Vec<&str> = row.text("weak").split_whitespace().collect();
+        if self.role.accepts_loss() || lines.is_empty() {
+            warnings.extend(audit::unsafe_settings(&row));
+            return Ok(String::new());
+        }
+        for line in &lines {
+            let statement = self.sql("set_option", &[("assignment", &line.replace('-', "_"))]);
+            let result = client.query(&statement, self.role.hook_timeout, &|| false);
+            result.map_err(|why| format!("cannot set {line}: {why}; add it to my.cnf, restart the database and run this again"))?;
+        }
+        let lasting = if self.is_mariadb() { "Add them to my.cnf, so that they survive a restart" } else { "They survive a restart" };
+        Ok(format!(
+            "\nSet these options, without which a failover can lose rows. {lasting}:\n[{}]\n{}",
+            self.dialect.group,
+            lines.join("\n")
+        ))
     }
 
     fn divergence_warning(&self) -> String {

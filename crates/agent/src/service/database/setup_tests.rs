@@ -46,6 +46,16 @@ fn setup_reports_problems_and_changes_nothing_if_it_refuses() {
 }
 
 #[test]
+fn only_setup_sets_the_options_for_lossless_failover() {
+    for (keys, expected, count) in [("", r"[mariadbd]\nsync-binlog=1", 1), ("lossless = false", "warning: set these options", 0)] {
+        let mut host = Scripted::with_keys("mariadb", "2:login) fail 1045;; check) row weak=sync-binlog=1", keys);
+        check(host.database.setup(false, &|| None), Ok(expected));
+        check(host.database.probe(&Call::PLAIN), Ok("sync-binlog=1"));
+        assert_eq!(host.ran(&["set_option"]).len(), count);
+    }
+}
+
+#[test]
 fn setup_refuses_a_writable_database_if_another_host_was_the_last_master() {
     for (address, expected) in [("127.0.0.1:1", Ok("managed this role before")), ("127.0.0.1:2", Err("as the last master"))] {
         let mut host = Scripted::new("mysql", "facts) row writable=1 user_tables=1;; 2:login) fail 1045");

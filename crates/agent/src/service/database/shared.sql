@@ -27,6 +27,10 @@ SELECT GROUP_CONCAT(host) AS replicas FROM {processlist} WHERE command LIKE 'Bin
 -- Before `setup` copies a peer's data and accounts.
 SET GLOBAL read_only = ON;;
 
+-- [rotate_log]
+-- Before a promotion, if the binary log may end with a partial event.
+FLUSH LOCAL BINARY LOGS;;
+
 -- [publish_tls]
 -- The TLS file paths and verification mode, which a new host inherits.
 CREATE OR REPLACE SQL SECURITY INVOKER VIEW paddock_agent.tls AS SELECT '{settings}' AS settings;;

@@ -261,6 +261,7 @@ impl Database {
             swap.exchange().map_err(|error| unfinished(error.to_string()))?;
         }
         self.start_server(swap, call).map_err(unfinished)?;
+        self.forget_lineage()?;
         remove_durably(&journal)?;
         let kept = match &swap.kept {
             Some(path) if self.move_out(&old, path, swap.user(), call) => Some(path.clone()),
