@@ -183,7 +183,7 @@ def interrupted(network: Network, kind: str) -> None:
     for megabytes, words in ((4, "free up disk space"), (30, "No space left")):
         leave_free(megabytes)
         said = db2.command("rebuild", "db", code=1)
-        assert words in said and is_untouched(), said
+        assert words in (db2.log() if "see the agent's log" in said else said) and is_untouched(), said
     leave_free(400)
 
     sh("tc qdisc add dev h12 root tbf rate 20mbit burst 64k latency 50ms")
