@@ -54,7 +54,7 @@ pub(crate) struct Database {
     pub has_nontransactional_tables: bool,
     pub has_privileged_account: bool,
     pub has_filter: bool,
-    pub is_doubted: bool,
+    pub is_tainted: bool,
     /// The sessions that have an idle open transaction.
     pub idle_writers: BTreeSet<String>,
     /// Whether the next demotion is skipped, as for a server that was master before the agents started. `is_left_on` records that the last
@@ -402,8 +402,8 @@ impl FakeService {
             unabortable: database.busy.clone().filter(|_| database.has_nontransactional_tables),
             long_writers: idle_writers.chain(database.busy.clone()).collect(),
             is_adopted_writer: database.is_left_on,
-            lineage: Some(database.is_doubted.into()),
-            is_doubted: database.is_doubted,
+            lineage: Some(database.is_tainted.into()),
+            is_tainted: database.is_tainted,
             is_filtered: database.has_filter,
             takeover_obstacle: database.has_filter.then(|| "remove the filter".to_owned()),
             switch_refusal: database.has_privileged_account.then(|| "revoke".to_owned()),
@@ -425,7 +425,7 @@ impl Service for FakeService {
     }
 
     fn note_regression(&mut self) {
-        self.network.world.lock().databases[self.host].is_doubted = true;
+        self.network.world.lock().databases[self.host].is_tainted = true;
     }
 
     fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {

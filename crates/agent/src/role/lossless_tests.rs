@@ -94,14 +94,14 @@ fn a_privileged_account_stops_a_switchover_and_an_automatic_rebuild() {
 }
 
 #[test]
-fn a_doubted_holder_returns_only_if_the_standby_does_not_take_over() {
+fn a_tainted_holder_returns_only_if_the_standby_does_not_take_over() {
     for (is_paused, expected) in [(false, B), (true, A)] {
         let mut pair = started([1, 1], ["", ""]);
         pair.world().view.is_paused = is_paused;
         pair.world().databases[A].kill();
         pair.tick();
         pair.world().databases[A].is_down = false;
-        pair.world().databases[A].is_doubted = true;
+        pair.world().databases[A].is_tainted = true;
         pair.until(|world| world.view.number() == 2 && is_master(expected)(world));
         assert_eq!(pair.world().view.term.as_ref().unwrap().lineage, Some(is_paused.into()));
     }

@@ -717,7 +717,7 @@ impl Planner<'_> {
         let demoted_at = state.machine.unchanged_since() + succession::demotion_time(self.role, &self.view, self.name).unwrap_or_default();
         let free_at = state.machine.claim_at().map(|free| free.max(demoted_at));
         // After a crash or a failed log write, the standby has the better copy of the same transactions.
-        let yields = probe.is_doubted && succession::has_equal_standby(&self.view, self.name, &self.report);
+        let yields = probe.is_tainted && succession::has_equal_standby(&self.view, self.name, &self.report);
         let delay = if yields { self.role.timeout } else { succession::claim_delay(self.role, &self.view, self.name, &self.report) };
         let turn_at = free_at.map(|free| free + delay);
         let turn_at = turn_at.filter(|_| !self.yields_first_term(at.now, probe));

@@ -84,7 +84,7 @@ pub(crate) struct Probe {
     /// See [`Term::lineage`].
     pub lineage: Option<u64>,
     /// Whether the other hosts may need a copy if this host takes the role.
-    pub is_doubted: bool,
+    pub is_tainted: bool,
     /// See [`Term::is_filtered`].
     pub is_filtered: bool,
     /// Why this host must not replace another holder.

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use super::lineage_file::{Doubt, LineageFile};
+use super::lineage_file::{LineageFile, Taint};
 use super::{Call, Database, audit, copy, engines};
 use crate::records::Term;
 use crate::records::position::Position;
@@ -31,11 +31,11 @@ pub(super) struct Lineage {
 }
 
 impl Database {
-    pub(super) fn distrust(&mut self, doubt: Doubt) {
-        log_at(tracing::Level::WARN, format_args!("role {}: {doubt}, so equal GTIDs no longer prove equal data", self.role.name));
+    pub(super) fn distrust(&mut self, taint: Taint) {
+        log_at(tracing::Level::WARN, format_args!("role {}: {taint}, so equal GTIDs no longer prove equal data", self.role.name));
         let record = &mut self.lineage.file.record;
         record.id = Some(fastrand::u32(1..).into());
-        record.doubt = Some(doubt);
+        record.taint = Some(taint);
         self.save_lineage();
     }
 
@@ -64,10 +64,10 @@ impl Database {
         // On a running standby, `mend` lowers the position.
         let has_regressed = (has_restarted || is_writable) && position.lacks(&record.position);
         let own_term = call.term.filter(|term| self.is_own(term));
-        if has_regressed || (record.doubt.is_none() && own_term.is_some_and(|term| position.lacks(&term.position))) {
-            self.distrust(Doubt::Regression);
+        if has_regressed || (record.taint.is_none() && own_term.is_some_and(|term| position.lacks(&term.position))) {
+            self.distrust(Taint::Regression);
         } else if has_crashed && record.weak_boot.as_ref().is_some_and(|boot| *boot != *BOOT) {
-            self.distrust(Doubt::PowerFailure);
+            self.distrust(Taint::PowerFailure);
         }
         let is_weak = ["sync-binlog", "innodb-flush-log"].iter().any(|option| self.status.text("weak").contains(option));
         let record = &mut self.lineage.file.record;
@@ -80,8 +80,8 @@ impl Database {
         }
         // A new copy has the holder's lineage. The last holder has the one that it has published, even if its file is outdated.
         if let Some(published) = call.term.and_then(|term| term.lineage) {
-            record.doubt.take_if(|_| own_term.is_some() && record.id == Some(published));
-            if record.doubt.is_none() && (record.id.is_none() || own_term.is_some()) {
+            record.taint.take_if(|_| own_term.is_some() && record.id == Some(published));
+            if record.taint.is_none() && (record.id.is_none() || own_term.is_some()) {
                 record.id = Some(published);
             }
         }
@@ -91,7 +91,7 @@ impl Database {
     pub(super) fn settle_lineage(&mut self, is_writable: bool) {
         let record = &mut self.lineage.file.record;
         if self.engines.has_answered && std::mem::take(&mut record.has_crashed) && !self.engines.are_transactional {
-            self.distrust(Doubt::Crash);
+            self.distrust(Taint::Crash);
         }
         let is_replica = !is_writable && self.source_of(&self.status).is_some();
         let record = &mut self.lineage.file.record;
@@ -104,7 +104,7 @@ impl Database {
             record.has_skipped_rows |= skips_rows && record.filter.is_some();
             // A copy is of no use before the filter is gone.
             if record.filter.is_none() && std::mem::take(&mut record.has_skipped_rows) {
-                self.distrust(Doubt::Filter);
+                self.distrust(Taint::Filter);
             }
         }
         self.save_lineage();
@@ -130,13 +130,13 @@ impl Database {
         lineage.was_log_blocked |= free.is_some_and(|free| free < EXHAUSTED_BYTES);
         if lineage.was_holder && lineage.was_log_blocked && !lineage.is_undisturbed && !lineage.is_failure_recorded {
             lineage.is_failure_recorded = true;
-            self.distrust(Doubt::FailedLogWrite);
+            self.distrust(Taint::FailedLogWrite);
         }
     }
 
     /// Crash recovery stops reading a binary log file at a partial event, and would roll back the acknowledged commits that follow it.
     pub(super) fn leave_corrupt_log(&mut self, call: &Call<'_>) -> Result<(), String> {
-        if self.lineage.file.record.doubt.is_none() {
+        if self.lineage.file.record.taint.is_none() {
             return Ok(());
         }
         self.query_evicting_clients(&self.sql("rotate_log", &[]), call).map(drop)
@@ -145,9 +145,9 @@ impl Database {
     /// Explains why this standby needs a copy, whatever its GTIDs are.
     pub(super) fn other_lineage(&self, term: &Term) -> Option<Reason> {
         let record = &self.lineage.file.record;
-        let cause = match record.doubt {
+        let cause = match record.taint {
             _ if record.filter.is_some() => return None,
-            Some(doubt) => doubt.to_string(),
+            Some(taint) => taint.to_string(),
             None if record.id.zip(term.lineage).is_some_and(|(own, published)| own != published) => {
                 "a master has had a crash, a failed log write, a rollback or a replication filter since this host was copied".to_owned()
             }

@@ -17,7 +17,7 @@ const POSITION_INTERVAL: Duration = Duration::from_secs(60);
 /// Why a database's GTIDs may not describe its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Doubt {
+pub(super) enum Taint {
     #[error("a commit was aborted while the binary log could not be written")]
     FailedLogWrite,
     #[error("the database's GTID position has gone backwards")]
@@ -38,7 +38,7 @@ pub(super) struct Record {
     /// The lineage. `None` until this host has seen the holder's.
     pub id: Option<u64>,
     /// Why `id` is new. Cleared once this host has published `id` as holder.
-    pub doubt: Option<Doubt>,
+    pub taint: Option<Taint>,
     pub position: Position,
     pub server_started: String,
     /// A binary log file that the server has written since `server_started`.
@@ -98,7 +98,7 @@ impl Database {
             file.saved = std::fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
             match file.saved.clone() {
                 Some(record) => file.record = record,
-                None => self.distrust(Doubt::Unreadable),
+                None => self.distrust(Taint::Unreadable),
             }
         } else if file.saved.is_some() && path.try_exists().is_ok_and(|exists| !exists) {
             file.finish_write();

@@ -72,15 +72,15 @@ fn a_position_that_goes_backwards_in_a_restart_needs_a_copy() {
 }
 
 #[test]
-fn a_doubted_holder_starts_a_new_log_and_the_standby_must_copy_it() {
+fn a_tainted_holder_starts_a_new_log_and_the_standby_must_copy_it() {
     let mut holder = Scripted::new("mysql", "threads) row position=0-1-4");
     let own = Term { origin: 1, position: Position::parse("0-1-5").unwrap(), ..peer_term(&holder) };
     let (probe, errant) = settle(&mut holder, &own);
-    assert!(probe.is_doubted && errant.divergence.is_none());
+    assert!(probe.is_tainted && errant.divergence.is_none());
     holder.database.leave_corrupt_log(&Call::PLAIN).unwrap();
     assert_eq!(holder.ran(&["rotate_log"]).len(), 1);
     let next = Term { lineage: probe.lineage, position: probe.position, ..own };
-    assert!(!settle(&mut holder, &next).0.is_doubted);
+    assert!(!settle(&mut holder, &next).0.is_tainted);
 
     let mut standby = Scripted::new("mysql", "");
     let term = peer_term(&standby);
@@ -101,7 +101,7 @@ fn a_blocked_log_counts_only_if_a_commit_was_aborted() {
         if is_aborted {
             host.database.note_aborted_commits();
         }
-        assert_eq!(settle(&mut host, &own).0.is_doubted, is_blocked && is_aborted);
+        assert_eq!(settle(&mut host, &own).0.is_tainted, is_blocked && is_aborted);
     }
 }
 

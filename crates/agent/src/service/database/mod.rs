@@ -406,7 +406,7 @@ impl Service for Database {
     }
 
     fn note_regression(&mut self) {
-        self.distrust(lineage_file::Doubt::Regression);
+        self.distrust(lineage_file::Taint::Regression);
     }
 
     fn catch_up(&mut self, call: &Call<'_>) -> Result<(), String> {

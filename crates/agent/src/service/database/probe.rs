@@ -104,7 +104,7 @@ impl Database {
             needs_copy: self.needs_copy(),
             is_adopted_writer: self.adoption == Adoption::LeftOn,
             lineage: Some(self.lineage_id()),
-            is_doubted: record.doubt.is_some() || record.has_crashed,
+            is_tainted: record.taint.is_some() || record.has_crashed,
             is_filtered: record.filter.is_some(),
             takeover_obstacle: self.takeover_obstacle(),
             switch_refusal: self.audit.privileged_accounts.clone(),

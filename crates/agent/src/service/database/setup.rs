@@ -272,7 +272,7 @@ impl Database {
         Ok(done + &events.unwrap_or_default() + &warnings.iter().map(|warning| format!("\nwarning: {warning}")).collect::<String>())
     }
 
-    /// Sets the dynamic options that lossless failover needs, and describes the change. Reads them again, because a copy restarts the server.
+    /// Sets the dynamic options that lossless failover needs, and describes the change. Reads them again, since a copy restarts the server.
     fn set_durable_options(&self, warnings: &mut Vec<String>) -> Result<String, String> {
         let mut client = self.connect_without_schema(&[])?;
         let row = client.query(&self.sql("check", &[]), self.role.hook_timeout, &|| false)?;
