@@ -143,6 +143,17 @@ def test_the_master_follows_healthy_hosts_but_not_against_an_operator(scene):
     assert json.loads(command(scene, "dba", "status", "--json"))["roles"]["db"]["term"]["term"] == 4
 
 
+@pytest.mark.long
+def test_a_role_follows_another_that_the_service_needs(scene):
+    roles = ROLE + ROLE.replace("role.db", "role.cache") + "check = 'test ! -e $PADDOCK_NAME.broken'\n"
+    for site in "ab":
+        scene.agent(f"db{site}", f'site = "{site}"\n' + roles)
+        scene.agent(f"web{site}", f'site = "{site}"\n' + WEB.replace('"db"', '"db", "cache"'))
+        wait_code(scene, "weba", 200)
+    (scene.folder / "dba.broken").touch()
+    wait_code(scene, "webb", 200)
+
+
 def reloading(host, file, template):
     reload = f"echo >>{host}.{file}.runs; test ! -e {host}.{file}.typo"
     return f"""[[render]]\ntemplate = "{template}"\nto = "{host}.{file}"\nreload = "{reload}"\n"""

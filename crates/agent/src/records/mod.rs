@@ -258,6 +258,9 @@ pub(crate) struct Candidate {
     /// Whether the candidate replaces a lost holder only at an operator's request.
     #[serde(rename = "manual_failover", default, deserialize_with = "json::valid_or_default", skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_manual_failover: bool,
+    /// If `site_failover` is off, the only sites to which this host moves the role without an operator.
+    #[serde(default, deserialize_with = "json::valid_or_default", skip_serializing_if = "Option::is_none")]
+    pub(crate) automatic_sites: Option<BTreeSet<String>>,
     /// Whether commits currently wait for a standby. Only the active master of a lossless pair sets this field.
     #[serde(rename = "synchronous", default, skip_serializing_if = "Option::is_none")]
     pub is_synchronous: Option<bool>,

@@ -110,10 +110,10 @@ pub(crate) struct ServiceRoster {
 pub(crate) struct Dependents {
     /// For each service, the sites in which it has had hosts, and whether each site has a healthy host now.
     pub services: BTreeMap<String, BTreeMap<String, bool>>,
-    /// The other roles that those services follow, each with the sites in which the role is held or to which it can switch.
-    pub partners: BTreeMap<String, BTreeSet<String>>,
-    /// The partners that an operator has paused.
-    pub paused_partners: BTreeSet<String>,
+    /// The roles that each service follows.
+    pub needs: BTreeMap<String, BTreeSet<String>>,
+    /// The other roles that those services follow.
+    pub partners: BTreeMap<String, RoleView>,
     /// The services that have no connected host in any site. They may have been retired.
     pub disconnected: BTreeSet<String>,
     /// The sites in which any of the services has a connected host.
@@ -136,29 +136,13 @@ impl Dependents {
         self.services.iter().any(|(name, sites)| sites.get(site) == Some(&false) && !self.disconnected.contains(name))
     }
 
-    /// Returns a service that has a healthy host in `site`.
-    pub(crate) fn healthy_service(&self, site: &str) -> Option<&String> {
-        self.services.iter().find(|(_, sites)| sites.get(site) == Some(&true)).map(|(name, _)| name)
-    }
-
     pub(crate) fn has_healthy_host(&self, site: &str) -> bool {
-        self.healthy_service(site).is_some()
+        self.services.values().any(|sites| sites.get(site) == Some(&true))
     }
 
     /// Returns the site and the name of each service that has had hosts in only one site.
     pub(crate) fn single_site_services(&self) -> impl Iterator<Item = (&String, &String)> {
         self.services.iter().filter(|(_, sites)| sites.len() == 1).filter_map(|(name, sites)| Some((sites.keys().next()?, name)))
-    }
-
-    /// Returns another role that would have to move to `site` too, but is paused. That role's wait starts again when it is resumed, so
-    /// this role's wait must too. Otherwise the services would have no host between the two moves.
-    pub(crate) fn paused_partner(&self, site: &str) -> Option<&String> {
-        self.paused_partners.iter().find(|role| self.partners.get(*role).is_some_and(|sites| !sites.contains(site)))
-    }
-
-    /// Returns another role that would have to move to `site` too, but cannot.
-    pub(crate) fn absent_partner(&self, site: &str) -> Option<&String> {
-        self.partners.iter().find(|(_, sites)| !sites.contains(site)).map(|(role, _)| role)
     }
 }
 
@@ -196,9 +180,9 @@ impl ServiceRoster {
                 if roles.iter().any(|role| *role == next) && found.services.insert(name.clone(), service.sites()).is_none() {
                     found.disconnected.extend(service.hosts.is_empty().then(|| name.clone()));
                     found.connected_sites.extend(service.hosts.values().filter_map(ServiceHost::bound_site).cloned());
+                    found.needs.insert(name.clone(), roles.iter().copied().cloned().collect());
                     for other in roles.into_iter().filter(|other| *other != role) {
-                        found.partners.insert(other.clone(), views.get(other).map(possible_sites).unwrap_or_default());
-                        found.paused_partners.extend(views.get(other).filter(|view| view.is_paused).map(|_| other.clone()));
+                        found.partners.insert(other.clone(), views.get(other).cloned().unwrap_or_default());
                         pending.push(other);
                     }
                 }
@@ -217,15 +201,10 @@ impl ServiceRoster {
     }
 }
 
-fn possible_sites(role: &RoleView) -> BTreeSet<String> {
-    let standbys = role.candidates.values().filter(|report| report.is_ready() && !role.is_paused).map(|report| &report.site);
-    standbys.chain(role.active().map(|term| &term.site)).flatten().cloned().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::records::{Candidate, Condition, json};
+    use crate::records::json;
 
     fn add(roster: &mut ServiceRoster, host: &str, site: &str, serves: &Value, services: &Value) {
         let report = json!({ "site": site, "addresses": [], "serves": serves, "problems": [], "rebuild_faults": {}, "services": services });
@@ -262,13 +241,9 @@ mod tests {
         let mut roster = ServiceRoster::default();
         let offers = json!({ "web": offer(true, &["db"]), "api": offer(true, &["db", "cache"]), "mail": offer(true, &["queue"]) });
         add(&mut roster, "web1", "a", &json!({ "web": true, "api": true, "mail": true }), &offers);
-        let standby = Candidate { state: Condition::Standby, site: Some("b".to_owned()), ..Candidate::default() };
-        let mut views =
-            BTreeMap::from([("db".to_owned(), RoleView { candidates: [("db2".to_owned(), standby)].into(), ..RoleView::default() })]);
+        let views = BTreeMap::from([("db".to_owned(), RoleView { is_paused: true, ..RoleView::default() })]);
         let found = roster.dependents("cache", &views);
         assert_eq!(Vec::from_iter(found.services.keys()), ["api", "web"]);
-        assert_eq!(json!(found.partners), json!({ "db": ["b"] }));
-        views.get_mut("db").unwrap().is_paused = true;
-        assert_eq!(json!(roster.dependents("cache", &views).partners), json!({ "db": [] }));
+        assert_eq!(found.partners, views);
     }
 }

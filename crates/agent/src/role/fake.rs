@@ -188,6 +188,13 @@ impl World {
         }
     }
 
+    /// Reads the role of the simulation `other` under the name `cache`, as if both shared one ensemble.
+    pub(crate) fn exchange(&mut self, other: &mut Self) {
+        self.zxid = self.zxid.max(other.zxid);
+        other.zxid = self.zxid;
+        self.partners.insert("cache".to_owned(), other.view.clone());
+    }
+
     pub(crate) fn delete_znodes(&mut self) {
         self.zxid += 1;
         self.view = RoleView::default();

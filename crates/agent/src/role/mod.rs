@@ -12,6 +12,7 @@
 //! socket. The two threads communicate through a [`Candidacy`], so that a slow service cannot delay a lease renewal, and a slow ensemble
 //! cannot delay a demotion. A third thread writes `term_file`. If the whole agent fails, the `guard` process turns the service off.
 
+mod group;
 pub(crate) mod guard;
 mod known_term;
 mod lag;
@@ -155,6 +156,8 @@ mod busy_tests;
 mod everyday_tests;
 #[cfg(test)]
 mod fake;
+#[cfg(test)]
+mod group_tests;
 #[cfg(test)]
 mod lossless_tests;
 #[cfg(test)]

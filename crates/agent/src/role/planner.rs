@@ -208,6 +208,7 @@ impl<'a> Planner<'a> {
                 address: role.address.clone(),
                 lossless: Some(role.lossless),
                 has_manual_failover: role.has_manual_failover(),
+                automatic_sites: (!role.site_failover).then(|| role.prefer.iter().filter(|_| role.failback).cloned().collect()),
                 ..Candidate::default()
             },
             logged_reason: None,
@@ -313,7 +314,7 @@ impl<'a> Planner<'a> {
         ))
     }
 
-    /// On the active master, explains what happens about a service that has healthy hosts only in another site.
+    /// On the active master, explains what happens about a service that cannot serve in this site.
     pub(crate) fn site_problem(&self) -> Option<String> {
         self.memory.sites.problem.clone().filter(|_| self.report.state == Condition::Active)
     }

@@ -327,8 +327,8 @@ fn the_wait_starts_again_when_another_role_that_the_service_needs_is_resumed() {
     drop(world);
     pair.run(DELAY * 2);
     assert!(problem(&pair, A).contains("role cache, which must move too, is paused"));
-    let term = Some(Term { site: Some("b".to_owned()), is_active: true, ..Term::default() });
-    pair.world().partners.insert("cache".to_owned(), RoleView { term, token: Some(1), ..RoleView::default() });
+    let standby = Candidate { state: Condition::Standby, site: Some("b".to_owned()), ..Candidate::default() };
+    pair.world().partners.insert("cache".to_owned(), RoleView { candidates: [("b".to_owned(), standby)].into(), ..RoleView::default() });
     assert!(pair.until(is_master(B)) >= DELAY);
 }
 

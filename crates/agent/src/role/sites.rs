@@ -1,6 +1,6 @@
 //! Decides when the holder moves its role to another site without an operator. A *site failover* leaves a site whose `same_site` services
 //! have no healthy host. A *failback* goes to the preferred site, and a *return* to a site in which a site failover has stranded a service.
-//! All are ordinary planned switchovers, so none can lose data.
+//! A role also *follows* the other roles of its split `group`. All are ordinary planned switchovers, so none can lose data.
 //!
 //! Two growing waits bound the number of moves. A site failover waits longer directly after another one, which stops a fault that follows
 //! the master. A failback or return waits longer after each site failover, which stops the cycle that an intermittent fault causes without
@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::group::{RoleGroup, Split};
 use super::switchover::{Aborts, Obstacles};
 use crate::config::role::Role;
 use crate::records::Candidate;
@@ -29,6 +30,16 @@ pub(super) struct SiteMove {
     pub placement: RolePlacement,
     /// The reason, as a suffix for the log message.
     pub remark: String,
+}
+
+/// A site in which a service could serve that cannot serve in the holder's site.
+struct BetterSite<'a> {
+    site: &'a String,
+    cause: String,
+    /// For how long the site must have been better.
+    wait: Duration,
+    /// The placement to record with the handover.
+    placement: RolePlacement,
 }
 
 /// What the holder knows when it decides.
@@ -79,31 +90,42 @@ impl SiteWatch {
         let better_since = std::mem::take(&mut self.better_since);
         let ready_since = std::mem::take(&mut self.ready_since);
         let dependents = facts.dependents?;
+        let group = RoleGroup { role: &facts.obstacles.role.name, view: facts.obstacles.view, dependents };
+        let split = group.split();
         if let Some(here) = facts.here {
-            placement.is_pinned &= !dependents.has_healthy_host(here) || dependents.is_failing(here);
+            // A split shows only after the ensemble has recorded this host's promotion.
+            let is_united = group.view.active().is_some() && split.is_none();
+            placement.is_pinned &= !dependents.has_healthy_host(here) || dependents.is_failing(here) || !is_united;
             placement.home.take_if(|home| *home == SiteId::of(here));
         }
         self.problem = None;
-        let failover = self.site_failover(facts, dependents, *placement, &better_since);
-        let back = self.go_back(facts, dependents, *placement, &ready_since);
+        let sites = match &split {
+            Some(split) => Vec::from_iter(self.site_of_group(facts, dependents, *placement, split)),
+            None => self.healthier_sites(facts, group, *placement),
+        };
+        let failover = self.leave(facts, group, sites, &better_since);
+        let back = self.go_back(facts, group, split.as_ref(), *placement, &ready_since);
         let is_pending = !self.better_since.is_empty() || !self.ready_since.is_empty();
         if facts.now.since(*self.calm_since.get_or_insert(facts.now)) >= CALM_PERIOD && !is_pending {
             placement.moves = placement.moves.saturating_sub(1);
             placement.streak = placement.streak.saturating_sub(1);
             self.calm_since = Some(facts.now);
         }
-        failover.or(back)
+        // In a split group, both moves go to the same site, but only a failback leaves the next wait unchanged.
+        if split.is_some() { back.or(failover) } else { failover.or(back) }
     }
 
     /// Returns the failback or return that is due.
     fn go_back(
         &mut self,
         facts: SiteFacts<'_>,
-        dependents: &Dependents,
+        group: RoleGroup<'_>,
+        split: Option<&Split<'_>>,
         placement: RolePlacement,
         timers: &BTreeMap<String, Moment>,
     ) -> Option<SiteMove> {
         let role = facts.obstacles.role;
+        let dependents = group.dependents;
         let preferred = role.prefer.as_ref().filter(|_| role.failback);
         // A return out of the preferred site would only cause a failback.
         if preferred.is_some() && preferred == facts.here {
@@ -118,22 +140,25 @@ impl SiteWatch {
                 wait.as_secs_f64()
             ));
         }
-        let is_held = placement.is_pinned && facts.here.is_some_and(|here| dependents.is_failing(here));
+        let is_pinned = placement.is_pinned || group.pinned_partner().is_some();
+        let is_held = is_pinned && facts.here.is_some_and(|here| dependents.is_failing(here));
         if is_held || facts.obstacles.view.is_paused {
             return None;
         }
         let has_hosts_here = facts.here.is_some_and(|here| dependents.connected_sites.contains(here));
         let mut due = None;
         for site in preferred.into_iter().chain(home.map(|(site, _)| site)).filter(|site| dependents.can_serve(site)) {
+            if split.is_some_and(|split| split.site != Ok(site)) {
+                continue;
+            }
             if has_hosts_here && !dependents.has_healthy_host(site) {
                 self.problem.get_or_insert(format!(
                     "the role does not fail back, because no service has a host in site {site}; start their agents, or change prefer"
                 ));
                 continue;
             }
-            if let Some(other) = dependents.paused_partner(site) {
-                self.problem =
-                    Some(format!("the role does not move back to site {site}, because role {other}, which must move too, is paused"));
+            if let Some(why) = group.restricted_partner(site) {
+                self.problem = Some(format!("the role does not move back to site {site}, because {why}"));
                 continue;
             }
             let Some((host, blocker)) = facts.successor(site, Aborts::Nothing) else { continue };
@@ -141,7 +166,7 @@ impl SiteWatch {
             self.ready_since.insert(site.clone(), since);
             let remark = match home {
                 // The services would be unable to serve in either site.
-                _ if dependents.absent_partner(site).is_some() => continue,
+                _ if group.absent_partner(site).is_some() => continue,
                 _ if preferred == Some(site) => " to fail back".to_owned(),
                 Some((_, service)) => format!(" to return to the hosts of service {service}"),
                 None => continue,
@@ -149,7 +174,7 @@ impl SiteWatch {
             if facts.now.since(since) < wait {
                 continue;
             }
-            if let Some(blocker) = blocker {
+            if let Some(blocker) = blocker.or_else(|| group.busy_partner(site)) {
                 // A failback that waits is no problem, because every service can serve.
                 let status = home
                     .map(|(_, service)| format!("service {service} has hosts only in site {site}; the return waits, because {blocker}"));
@@ -162,34 +187,81 @@ impl SiteWatch {
         due
     }
 
-    fn site_failover(
+    /// Returns the sites to which a site failover may go.
+    fn healthier_sites<'a>(&mut self, facts: SiteFacts<'_>, group: RoleGroup<'a>, placement: RolePlacement) -> Vec<BetterSite<'a>> {
+        let Some(here) = facts.here else { return Vec::new() };
+        let dependents = group.dependents;
+        let role = facts.obstacles.role;
+        let sites: BTreeSet<&String> = dependents.services.values().flat_map(BTreeMap::keys).collect();
+        let wait = wait(role, placement.streak);
+        let mut better = Vec::new();
+        for (site, service) in sites.into_iter().filter_map(|site| Some((site, dependents.rescued(here, site)?))) {
+            let cause = format!("service {service} has no healthy host in site {here}");
+            if let Some(why) = obstacle(facts, group, placement, here, site) {
+                self.problem.get_or_insert(format!("{cause}; the role does not move to site {site}, because {why}"));
+            } else {
+                better.push(BetterSite { site, cause, wait, placement: after_failover(dependents, placement, here) });
+            }
+        }
+        better
+    }
+
+    /// Returns the site to which this role must follow its split group.
+    fn site_of_group<'a>(
         &mut self,
         facts: SiteFacts<'_>,
         dependents: &Dependents,
         placement: RolePlacement,
+        split: &Split<'a>,
+    ) -> Option<BetterSite<'a>> {
+        let role = facts.obstacles.role;
+        let here = facts.here?;
+        let cause = format!("service {} needs roles that are held in different sites", split.service);
+        let site = match &split.site {
+            Ok(site) if *site != here => *site,
+            other => {
+                let status = other.as_ref().map_or_else(String::clone, |_| format!("the other roles move to site {here}"));
+                self.problem = Some(format!("{cause}; {status}"));
+                return None;
+            }
+        };
+        let failover = after_failover(dependents, placement, here);
+        let (wait, placement) = match split.leader {
+            // The operator may be about to switch this role too, and that command would take it back.
+            Some(leader) if leader.is_pinned => (role.timeout, RolePlacement::default()),
+            // The leader has already waited. The move still counts, so that two opposite failbacks slow each other down.
+            Some(leader) => (Duration::ZERO, RolePlacement { moves: failover.moves, ..leader }),
+            None if placement.streak == 0 => (role.timeout, failover),
+            None => (wait(role, placement.streak), failover),
+        };
+        Some(BetterSite { site, cause, wait, placement })
+    }
+
+    /// Returns the move to one of `sites` that is due.
+    fn leave(
+        &mut self,
+        facts: SiteFacts<'_>,
+        group: RoleGroup<'_>,
+        sites: Vec<BetterSite<'_>>,
         timers: &BTreeMap<String, Moment>,
     ) -> Option<SiteMove> {
         let role = facts.obstacles.role;
         let here = facts.here?;
-        let sites: BTreeSet<&String> = dependents.services.values().flat_map(BTreeMap::keys).collect();
-        let wait = wait(role, placement.streak);
         // A running statement is worth waiting for only if it may belong to a service that still works.
-        let survivor = dependents.healthy_service(here);
+        let survivor = group.working_service(here);
         let aborts = if survivor.is_some() { Aborts::IdleTransactions } else { Aborts::Everything };
+        // A role without a holder must not keep the other roles of a split group apart.
+        let is_split = group.split().is_some();
         let mut due = Vec::new();
-        for (site, service) in sites.into_iter().filter_map(|site| Some((site, dependents.rescued(here, site)?))) {
-            let cause = format!("service {service} has no healthy host in site {here}");
-            if let Some(why) = obstacle(facts, dependents, placement, here, site) {
-                self.problem.get_or_insert(format!("{cause}; the role does not move to site {site}, because {why}"));
-                continue;
-            }
+        for BetterSite { site, cause, wait, placement } in sites {
             let since = timers.get(site).copied().unwrap_or(facts.now);
             self.better_since.insert(site.clone(), since);
             let is_due = facts.now.since(since) >= wait;
             // These conditions do not reset the timer. A partner that is switching over is briefly in neither site, and this role must
             // follow it at once.
             let plan = format!("the role moves to site {site} once that has lasted {} s", wait.as_secs_f64());
-            let status = match (dependents.absent_partner(site), facts.successor(site, aborts)) {
+            let absent = group.absent_partner(site).filter(|_| !is_split);
+            let status = match (absent, facts.successor(site, aborts)) {
                 (Some(role), _) => format!("{plan} and role {role}, which must move too, has a ready standby there"),
                 (None, None) => format!("{plan} and a standby there is ready"),
                 (None, Some((_, Some(blocker)))) if is_due && facts.obstacles.probe.unabortable.is_some() => {
@@ -204,36 +276,43 @@ impl SiteWatch {
                     None => format!("the move to site {site} waits for the standby to catch up; {blocker}"),
                 },
                 (None, Some((host, _))) => {
-                    due.extend(is_due.then(|| (site, host, cause.clone())));
+                    due.extend(
+                        is_due.then(|| (site, SiteMove { successor: host.clone(), placement, remark: format!(", because {cause}") })),
+                    );
                     plan
                 }
             };
             self.problem = Some(format!("{cause}; {status}"));
         }
-        let (_, host, cause) = due.into_iter().min_by_key(|(site, ..)| role.prefer.as_ref() != Some(*site))?;
-        // The first stranded site counts, so that two sites with a service of their own do not take the role from each other.
-        let home = stranded(dependents, placement).or_else(|| dependents.single_site_services().find(|(site, _)| *site == here));
-        let placement = RolePlacement {
-            is_pinned: false,
-            moves: placement.moves.saturating_add(1).min(MOVES_MAX),
-            streak: placement.streak.saturating_add(1).min(MOVES_MAX),
-            home: home.map(|(site, _)| SiteId::of(site)),
-        };
-        Some(SiteMove { successor: host.clone(), placement, remark: format!(", because {cause}") })
+        due.into_iter().min_by_key(|(site, _)| role.prefer.as_ref() != Some(*site)).map(|(_, due)| due)
+    }
+}
+
+/// Returns the placement after a site failover out of the site `here`.
+fn after_failover(dependents: &Dependents, placement: RolePlacement, here: &str) -> RolePlacement {
+    // The first stranded site counts, so that two sites with a service of their own do not take the role from each other.
+    let home = stranded(dependents, placement).or_else(|| dependents.single_site_services().find(|(site, _)| *site == here));
+    RolePlacement {
+        is_pinned: false,
+        moves: placement.moves.saturating_add(1).min(MOVES_MAX),
+        streak: placement.streak.saturating_add(1).min(MOVES_MAX),
+        home: home.map(|(site, _)| SiteId::of(site)),
     }
 }
 
 /// Returns why the role must stay in the site `here`, although a service could serve only in `site`.
-fn obstacle(facts: SiteFacts<'_>, dependents: &Dependents, placement: RolePlacement, here: &str, site: &str) -> Option<String> {
+fn obstacle(facts: SiteFacts<'_>, group: RoleGroup<'_>, placement: RolePlacement, here: &str, site: &str) -> Option<String> {
     if !facts.obstacles.role.site_failover {
         Some("site_failover is off".to_owned())
     } else if facts.obstacles.view.is_paused {
         Some("the role is paused".to_owned())
-    } else if let Some(other) = dependents.paused_partner(site) {
-        Some(format!("role {other}, which must move too, is paused"))
+    } else if let Some(why) = group.restricted_partner(site) {
+        Some(why)
     } else if placement.is_pinned {
         Some("an operator switched it to a site without healthy hosts".to_owned())
+    } else if let Some(other) = group.pinned_partner() {
+        Some(format!("an operator switched role {other}, which must move too, to a site without healthy hosts"))
     } else {
-        dependents.rescued(site, here).map(|service| format!("service {service} has no healthy host there"))
+        group.dependents.rescued(site, here).map(|service| format!("service {service} has no healthy host there"))
     }
 }
