@@ -31,10 +31,11 @@ def start(network, number):
             "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "replicator"}},
             "pg_hba": ["host all,replication all 10.0.0.0/24 trust"], "basebackup": {"checkpoint": "fast"},
             "parameters": {"unix_socket_directories": "/run", "dynamic_shared_memory_type": "mmap"},
+            "recovery_conf": {"recovery_min_apply_delay": "10s"},
         },
     }))
     host.patroni = host.launch("patroni", *UNPRIVILEGED, sys.executable, "-m", "patroni", "patroni.yml")
-    return host.configure('[role.db]\nrecipe = "patroni"\npath = "/service/shop"').start_agent()
+    return host.configure('[role.db]\nrecipe = "patroni"\npath = "/service/shop"\nmax_lag = "1s"').start_agent()
 
 
 def run(network):
@@ -44,6 +45,13 @@ def run(network):
     wait("a streaming standby", lambda: second.get("/role/db/readable")[0] == 200)
     assert not second.is_active() and "patronictl" in second.command("switch", "db", code=1)
     first.run("psql", "-h", first.ip, "-U", "postgres", "-c", "CREATE TABLE numbers (n int)")
+
+    def is_unreadable_after_a_write():
+        first.run("psql", "-h", first.ip, "-U", "postgres", "-c", "INSERT INTO numbers VALUES (1)")
+        return second.get("/role/db/readable")[0] == 503
+
+    wait("a lagging standby", is_unreadable_after_a_write)
+    wait("a standby that has caught up", lambda: second.get("/role/db/readable")[0] == 200)
     first.patroni.terminate()
     active([second])
     wait("the new address", lambda: f"{second.ip}:5432" in first.get("/role/db")[1])

@@ -290,7 +290,7 @@ fn recipe(section: &Section<'_>) -> Result<Recipe, String> {
     match section.choice("recipe", &["mariadb", "mysql", "patroni"])? {
         Some(recipe @ ("mariadb" | "mysql")) => Ok(Recipe::Database(Box::new(database(section, recipe)?))),
         Some(_) => {
-            section.allow(&["recipe", "path", "member"])?;
+            section.allow(&["recipe", "path", "member", "max_lag"])?;
             Ok(Recipe::Patroni { member: section.parsed("member", names::name)? })
         }
         None => {

@@ -5,6 +5,7 @@ pub(crate) mod access;
 mod batch;
 mod cache;
 pub(crate) mod mirror;
+mod patroni_lag;
 pub(crate) mod reader;
 pub(crate) mod renewals;
 pub(crate) mod saved;

@@ -23,6 +23,7 @@ use paddock_proto::records::data::Stat;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::patroni_lag::LeaderPositions;
 use crate::config::role::{Recipe, Role};
 use crate::ensemble::{explain, unless};
 use crate::records::json::{self, RecordError};
@@ -112,6 +113,8 @@ impl Znodes for Session {
 pub(crate) struct Reader {
     data: BTreeMap<String, Znode>,
     children: BTreeMap<String, Vec<String>>,
+    /// The leader's positions for each Patroni cluster, by path.
+    patroni: BTreeMap<String, LeaderPositions>,
 }
 
 fn fetch(session: &mut dyn Znodes, path: &str, watch: bool) -> Result<Znode, SessionError> {
@@ -123,7 +126,10 @@ impl Reader {
     /// Invalidates the cache entries that a watch event affects. The caller must pass in every event of the session.
     pub(crate) fn forget(&mut self, event: &Event) {
         match event {
-            Event::Missed => *self = Self::default(),
+            Event::Missed => {
+                self.data.clear();
+                self.children.clear();
+            }
             Event::Changed { path, .. } => {
                 self.data.remove(path);
                 self.children.remove(path);
@@ -284,14 +290,24 @@ impl Reader {
         let leader_path = format!("{path}/leader");
         if let Some((data, stat)) = self.get(session, &leader_path)? {
             let host = names::name(&String::from_utf8_lossy(&data)).map_err(|why| bad(&leader_path, why))?;
-            let member = self.parsed(session, &format!("{path}/members/{host}"), patroni_member)?.unwrap_or_default();
+            let member_path = format!("{path}/members/{host}");
+            let member = self.parsed(session, &member_path, patroni_member)?.unwrap_or_default();
             let is_active = member.state == Condition::Active;
+            if is_active && let Some((data, stat)) = self.get(session, &member_path)? {
+                self.patroni.entry(path.to_owned()).or_default().record(&data, stat.mtime);
+            }
             let since_ms = stat.ctime.unsigned_abs();
             view.term = Some(Term { number: member.term, host, address: member.address, since_ms, is_active, ..Term::default() });
             view.token = Some(stat.czxid);
         }
         for name in self.list(session, &format!("{path}/members"))? {
-            let Ok(Some(mut member)) = split(self.parsed(session, &format!("{path}/members/{name}"), patroni_member))? else { continue };
+            let Ok(Some((data, stat))) = split(self.get(session, &format!("{path}/members/{name}")).map_err(Fault::from))? else {
+                continue;
+            };
+            let Ok(mut member) = patroni_member(&data) else { continue };
+            if let (Some(lag), Some(leader)) = (&mut member.lag, self.patroni.get(path)) {
+                *lag = leader.lag(&data, stat.mtime);
+            }
             if member.state == Condition::Active && view.active().is_none_or(|term| term.host != name) {
                 member.state = Condition::Failed;
                 member.reason = Some("Patroni reports this member as a primary, but it is not the leader".to_owned());
