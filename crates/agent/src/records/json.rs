@@ -90,7 +90,7 @@ pub(super) fn word_or_none<'de, D: Deserializer<'de>, T: DeserializeOwned>(from:
 }
 
 /// Reads a value, or returns the default in place of a missing or invalid one.
-pub(super) fn valid_or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(from: D) -> Result<T, D::Error> {
+pub(crate) fn valid_or_default<'de, D: Deserializer<'de>, T: DeserializeOwned + Default>(from: D) -> Result<T, D::Error> {
     Ok(T::deserialize(Value::deserialize(from)?).unwrap_or_default())
 }
 

@@ -5,6 +5,8 @@
 //! A host that detects such a loss writes its own record back, marked with [`Recovery`]. A host that knows a newer record overwrites it in
 //! turn, so the newest record wins. `succession` then decides which host may start the next term.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::config::role::Role;
@@ -16,6 +18,8 @@ use crate::session::reader::Versions;
 /// `paddock restore` skips at least this many epochs. The jump in zxids reveals a restore even to a host that remembers nothing newer than
 /// the backup.
 pub(super) const RESTORE_EPOCHS: i64 = 100;
+/// Keeps the record small if hosts get new names all the time.
+const HOSTS_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct KnownTerm {
@@ -32,6 +36,9 @@ pub(super) struct KnownTerm {
     /// not be overwritten automatically with a copy from the master.
     #[serde(rename = "passed_over")]
     pub is_passed_over: bool,
+    /// The candidates that this host has seen, if the role has data but no `peers`. Any of them may have held a term that is now lost.
+    #[serde(default, deserialize_with = "json::valid_or_default", skip_serializing_if = "BTreeSet::is_empty")]
+    hosts: BTreeSet<String>,
 }
 
 /// Whether `address` is neither this host's nor one of its `peers`. Always false if no peers are configured.
@@ -74,7 +81,18 @@ impl KnownTerm {
         if let Some(known) = known.filter(|known| rank(term, version) < rank(known, self.version) && counts(known)) {
             return Some(format!("the ensemble has an older record (term {}) than this host (term {})", term.number, known.number));
         }
-        self.is_passed_over |= !follows_from(term, known);
+        let is_passed_over = !follows_from(term, known);
+        self.is_passed_over |= is_passed_over;
+        let needs_hosts = role.has_data() && role.peers.is_empty();
+        // An operator who has accepted the loss of the absent hosts need not do so again.
+        if is_passed_over || !needs_hosts {
+            self.hosts.clear();
+        }
+        for host in view.candidates.keys() {
+            if needs_hosts && self.hosts.len() < HOSTS_MAX {
+                self.hosts.insert(host.clone());
+            }
+        }
         self.term = Some(Term { placement: None, ..term.clone() });
         self.version = version;
         self.token = self.token.max(view.token.or(term.recovery.as_ref().map(|recovery| recovery.token)).unwrap_or(0));
@@ -98,6 +116,7 @@ impl KnownTerm {
         let recovery = term.recovery.get_or_insert(Recovery { version: self.version, ..Recovery::default() });
         recovery.token = self.token;
         recovery.awaited.extend(std::mem::take(&mut term.in_step).into_keys().chain([term.host.clone()]));
+        recovery.awaited.extend(self.hosts.iter().cloned());
         Some(term)
     }
 

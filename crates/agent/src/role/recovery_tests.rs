@@ -65,6 +65,30 @@ fn the_last_master_gets_the_next_term_and_the_old_one_is_rebuilt() {
 }
 
 #[test]
+fn without_peers_a_recovery_waits_for_a_host_that_was_not_in_sync() {
+    let mut pair = Pair::with_keys([A, B].map(|_| "[hooks]\ndemote = 'x'\nfence = 'x'\nposition = 'x'".to_owned()));
+    pair.until(is_in_sync(B));
+    lose_host(&mut pair.world(), B);
+    pair.run(S * 3);
+    lose_host(&mut pair.world(), A);
+    pair.world().connections[B].is_partitioned = false;
+    pair.world().databases[B].is_down = false;
+    pair.run(S * 2);
+    pair.world().ask(Action::AcceptLoss, B);
+    pair.until(is_master(B));
+    assert!(pair.world().commit(B));
+    lose_host(&mut pair.world(), B);
+    pair.world().delete_znodes();
+    pair.world().connections[A].is_partitioned = false;
+    pair.world().databases[A].is_down = false;
+    pair.run(S * 5);
+    assert!(reason(&pair, A).contains("b may have newer data"));
+    heal(&mut pair.world());
+    pair.until(is_master(B));
+    assert_safety(&pair.world());
+}
+
+#[test]
 fn the_old_master_waits_for_the_most_up_to_date_host() {
     for record_loss in RECORD_LOSSES {
         let (mut pair, backup) = failed_over(AUTO);
