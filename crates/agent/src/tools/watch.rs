@@ -1,7 +1,7 @@
 //! `paddock watch`: reports changes to a znode or subtree. It compares consistent snapshots instead of forwarding watch events, so that it
 //! also reports the net effect of changes made during an outage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -23,7 +23,7 @@ use crate::system::process::{Group, POLL};
 
 /// Prints a line of JSON, or runs a program, for the state of a znode and for each change.
 ///
-/// Changes that come while the program runs, or while no server answers, are reported together afterwards.
+/// Changes that come while the program runs, or while no server answers, are reported together afterwards. A failed run is repeated.
 ///
 /// Exit codes: 0 ended by a signal or by --once, 1 a znode cannot be read or the program cannot be run, 2 bad arguments.
 #[derive(Args)]
@@ -50,6 +50,57 @@ pub struct Arguments {
 /// Maps each path to the znode's data and, unless the watch is recursive, the names of its children.
 type Znodes = BTreeMap<String, (Arc<Content>, Option<Vec<String>>)>;
 
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// What the output or the program has been told.
+#[derive(Default)]
+struct Reports {
+    /// The state of the last successful report.
+    accepted: Option<Znodes>,
+    /// The state of the last report, successful or not.
+    latest: Option<Znodes>,
+    /// The paths in all failed reports since then. The program may have applied some, so the next report repeats them even if their
+    /// changes have been undone.
+    unconfirmed: BTreeSet<String>,
+    /// When to repeat a failed report, and the delay that led to that time.
+    retry: Option<(Moment, Duration)>,
+}
+
+impl Reports {
+    fn is_retry_due(&self) -> bool {
+        self.retry.is_some_and(|(at, _)| Moment::now() >= at)
+    }
+
+    fn line(&self, znodes: &Znodes) -> String {
+        let changes = changes(self.accepted.as_ref().unwrap_or(&Znodes::new()), znodes, &self.unconfirmed);
+        format!("{}\n", json!({ "event": if self.accepted.is_none() { "initial" } else { "changed" }, "changes": changes }))
+    }
+
+    fn accept(&mut self, znodes: Znodes) {
+        *self = Self { accepted: Some(znodes.clone()), latest: Some(znodes), ..Self::default() };
+    }
+
+    /// Records a failed report, and returns the delay before the next attempt.
+    fn fail(&mut self, znodes: Znodes) -> Duration {
+        let accepted = |path: &String| self.accepted.as_ref()?.get(path);
+        let paths = znodes.keys().chain(self.accepted.iter().flat_map(BTreeMap::keys));
+        self.unconfirmed.extend(paths.filter(|path| accepted(path) != znodes.get(*path)).cloned());
+        self.latest = Some(znodes);
+        let delay = self.retry.map_or(RETRY_DELAY_MIN, |(_, delay)| RETRY_DELAY_MAX.min(delay * 2));
+        self.retry = Some((Moment::now() + delay, delay));
+        delay
+    }
+}
+
+enum Delivery {
+    Done,
+    /// The program has failed, for this reason.
+    Failed(String),
+    /// Standard output has been closed.
+    Closed,
+}
+
 impl Arguments {
     pub(crate) fn run(&self) -> Result<u8, Exit> {
         let mirror = Mirror::start(self.connection.ensemble()?).map_err(|why| (FAILED, why))?;
@@ -57,39 +108,42 @@ impl Arguments {
         let path = || self.path.clone();
         let subscription = mirror.subscribe();
         subscription.want(if self.recursive { [Want::Tree(path())].into() } else { [Want::Data(path()), Want::Names(path())].into() });
-        let mut reported = None::<Znodes>;
+        let mut reports = Reports::default();
         let mut was_stale = false;
         let mut seen = Arc::default();
         while !is_stopping() {
             let state = subscription.state();
-            if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && reported.is_none()) {
+            if let Some(why) = state.error.as_ref().filter(|_| state.is_denied && reports.latest.is_none()) {
                 return Err((FAILED, why.clone()));
             }
-            let is_stale = Moment::now() >= state.fresh_until && (reported.is_some() || state.error.is_some());
+            let is_stale = Moment::now() >= state.fresh_until && (reports.latest.is_some() || state.error.is_some());
             if is_stale != std::mem::replace(&mut was_stale, is_stale) {
                 if is_stale {
                     warn(&format!("{}; trying again", state.why_stale()));
                 }
-                if self.program.is_empty() && !self.once && reported.is_some() {
+                if self.program.is_empty() && !self.once && reports.latest.is_some() {
                     print(format!("{}\n", json!({ "event": if is_stale { "stale" } else { "fresh" }, "changes": [] })))?;
                 }
             }
-            if !Arc::ptr_eq(&seen, &state.snapshot)
+            if (!Arc::ptr_eq(&seen, &state.snapshot) || reports.is_retry_due())
                 && let Some(znodes) = self.read(&state.snapshot)
             {
                 let znodes = znodes.map_err(|why| (FAILED, why))?;
-                let is_first = reported.is_none();
-                let changes = changes(&reported.unwrap_or_default(), &znodes);
-                reported = Some(znodes);
                 seen = state.snapshot;
-                let is_news = if is_first { !self.once } else { !changes.is_empty() };
-                let line = json!({ "event": if is_first { "initial" } else { "changed" }, "changes": changes });
-                if is_news && (!self.deliver(format!("{line}\n"), &is_stopping)? || self.once) {
-                    break;
+                if self.once && reports.latest.is_none() {
+                    reports.accept(znodes);
+                } else if reports.latest.as_ref() != Some(&znodes) || reports.is_retry_due() {
+                    match self.deliver(reports.line(&znodes), &is_stopping)? {
+                        Delivery::Failed(why) if self.once => return Err((FAILED, why)),
+                        Delivery::Failed(why) => warn(&format!("{why}; trying again in {:?}, or at the next change", reports.fail(znodes))),
+                        Delivery::Done if !self.once => reports.accept(znodes),
+                        Delivery::Done | Delivery::Closed => break,
+                    }
                 }
                 continue;
             }
-            thread::park_timeout(if is_stale { Duration::from_secs(60) } else { state.fresh_until.remaining().max(POLL) });
+            let pause = if is_stale { Duration::from_secs(60) } else { state.fresh_until.remaining() };
+            thread::park_timeout(reports.retry.map_or(pause, |(at, _)| pause.min(at.remaining())).max(POLL));
         }
         Ok(0)
     }
@@ -106,10 +160,11 @@ impl Arguments {
         })
     }
 
-    /// Prints `line` or, if the user gave `paddock watch` a program, runs that program with `line` as its input. Returns `false` if
-    /// standard output has been closed.
-    fn deliver(&self, line: String, is_stopping: &dyn Fn() -> bool) -> Result<bool, Exit> {
-        let Some((program, arguments)) = self.program.split_first() else { return print(line) };
+    /// Prints `line` or, if the user gave `paddock watch` a program, runs that program with `line` as its input.
+    fn deliver(&self, line: String, is_stopping: &dyn Fn() -> bool) -> Result<Delivery, Exit> {
+        let Some((program, arguments)) = self.program.split_first() else {
+            return Ok(if print(line)? { Delivery::Done } else { Delivery::Closed });
+        };
         let mut group = Group::spawn(Command::new(program).args(arguments).stdin(Stdio::piped())).map_err(|why| (FAILED, why))?;
         let input = group.child().stdin.take();
         let deadline = Moment::now() + self.timeout;
@@ -120,21 +175,19 @@ impl Arguments {
             thread::sleep(POLL);
         }
         let why = match group.finish().map_err(|error| (FAILED, error.to_string()))? {
-            status if status.success() || is_stopping() => return Ok(true),
+            status if status.success() || is_stopping() => return Ok(Delivery::Done),
             _ if Moment::now() >= deadline => format!("{program:?} did not finish within {:?} and was killed", self.timeout),
             status => format!("{program:?} failed ({status})"),
         };
-        if self.once {
-            return Err((FAILED, why));
-        }
-        warn(&why);
-        Ok(true)
+        Ok(Delivery::Failed(why))
     }
 }
 
-fn changes(old: &Znodes, new: &Znodes) -> Vec<Value> {
-    let deleted = old.keys().rev().filter(|path| !new.contains_key(*path)).map(|path| json!({ "type": "deleted", "path": path }));
-    let written = new.iter().filter(|(path, znode)| old.get(*path) != Some(znode)).map(|(path, (content, children))| {
+fn changes(old: &Znodes, new: &Znodes, unconfirmed: &BTreeSet<String>) -> Vec<Value> {
+    let gone: BTreeSet<&String> = old.keys().chain(unconfirmed).filter(|path| !new.contains_key(*path)).collect();
+    let deleted = gone.into_iter().rev().map(|path| json!({ "type": "deleted", "path": path }));
+    let written = new.iter().filter(|(path, znode)| old.get(*path) != Some(znode) || unconfirmed.contains(*path));
+    let written = written.map(|(path, (content, children))| {
         let kind = if old.contains_key(path) { "changed" } else { "created" };
         let fields = [("type", json!(kind)), ("path", json!(path)), ("mzxid", json!(content.zxid))].into_iter();
         let mut change: Map<_, _> =
