@@ -152,6 +152,24 @@ def test_the_program_ends_with_both_processes_and_with_its_znode(scene):
     assert holder.wait(STEP_SECONDS) == 76 and not is_alive(scene.folder / "b")
 
 
+def test_without_a_shell_the_program_ends_with_all_processes_named_paddock(scene):
+    hide_shell = ("unshare", "--map-root-user", "--mount", "bash", "-ec", 'mount --bind /dev/null /bin/sh; exec "$@"', "bash")
+    program = "exec 9>a; flock 9; trap '' TERM; sleep 300 & echo $PPID; wait"
+    holder = scene.start(*hide_shell, PADDOCK, "lock", "/a", *PATIENT, "--", "bash", "-c", program)
+    scene.wait_text(holder.out, "\n")
+    supervisor = read(holder.out).strip()
+
+    def children_named_paddock():
+        found = subprocess.run(["pgrep", "--parent", str(holder.pid), os.path.basename(PADDOCK)[:15]], capture_output=True, text=True)
+        return found.stdout.split()
+
+    wait_for(lambda: children_named_paddock() == [supervisor], "another name for the third process")
+    holder.send_signal(signal.SIGSTOP)
+    os.kill(int(supervisor), signal.SIGKILL)
+    holder.kill()
+    wait_for(lambda: not is_alive(scene.folder / "a"), "the program's end")
+
+
 @pytest.mark.profiles
 def test_a_lock_outlasts_its_timeout_and_broken_connections(scene):
     link = scene.breakable_link()
@@ -353,6 +371,26 @@ def test_watch_runs_one_program_at_a_time(scene):
     scene.wait_text(watch.out, '"children":["child"]')
     assert "failed" in read(watch.log) and not (scene.folder / "overlaps").exists()
     scene.wait_text(scene.start(PADDOCK, "watch", "/rate", "--timeout", "100ms", "--", "sleep", "300").log, "was killed")
+
+
+def test_watch_repeats_a_failed_run_until_the_program_has_every_change(scene):
+    scene.put("/shop/a", "1")
+    program = "if [ -e broken ]; then cat >>failed; exit 1; fi; cat"
+    (scene.folder / "broken").touch()
+    watch = scene.start(PADDOCK, "watch", "/shop", "--recursive", *PATIENT, "--", "sh", "-c", program)
+    scene.wait_text(watch.log, "trying again")
+    (scene.folder / "broken").unlink()
+    scene.wait_text(watch.out, '"initial"}\n')
+    (scene.folder / "broken").touch()
+    scene.put("/shop/a", "2")
+    scene.put("/shop/brief")
+    scene.wait_text("failed", "/shop/brief")
+    scene.zk.delete("/shop/brief")
+    scene.wait_text("failed", "deleted")
+    (scene.folder / "broken").unlink()
+    scene.wait_text(watch.out, '"changed"}\n')
+    changes = lines(watch.out)[1]["changes"]
+    assert [(change["type"], change["path"]) for change in changes] == [("deleted", "/shop/brief"), ("changed", "/shop/a")]
 
 
 def test_a_single_attempt_names_a_hung_server(scene):

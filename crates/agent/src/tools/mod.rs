@@ -28,6 +28,9 @@ pub enum Tool {
     /// Internal: renders one template.
     #[command(hide = true)]
     TemplateEngine,
+    /// Internal: kills the process group of a lock's program if its supervisors are gone.
+    #[command(hide = true)]
+    GroupKiller,
 }
 
 impl Tool {
@@ -39,6 +42,7 @@ impl Tool {
             Self::Watch(arguments) => arguments.run(),
             Self::Render(arguments) => arguments.run(),
             Self::Supervise(arguments) => arguments.run(),
+            Self::GroupKiller => group_killer::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
             Self::TemplateEngine => crate::template::engine::run().map(|()| 0).map_err(|error| (connection::FAILED, error.to_string())),
         };
         let code = result.unwrap_or_else(|(code, why)| {

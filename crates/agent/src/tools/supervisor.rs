@@ -59,7 +59,7 @@ pub(crate) struct Supervisor {
     pipe: PipeWriter,
     /// Child processes inherited from a shell that `exec`ed `paddock`. The user's command did not start them, so they must not be killed.
     inherited: Vec<Pid>,
-    _group_killer: Option<GroupKiller>,
+    _group_killer: GroupKiller,
 }
 
 impl Supervisor {
@@ -70,7 +70,7 @@ impl Supervisor {
         let mut options = vec![format!("--pipe={}", reader.as_raw_fd())];
         options.extend(child_timeout.map(|time| format!("--child-timeout={}", time.as_millis())));
         let mut command = command(&options, lease, program);
-        let (group_killer, _killer_pipe) = GroupKiller::start(&mut command)?.unzip();
+        let (group_killer, _killer_pipe) = GroupKiller::start(&mut command)?;
         // The group killer counts as inherited, because only its handle may end it.
         let inherited = children();
         fcntl_setfd(&reader, FdFlags::empty())?;
