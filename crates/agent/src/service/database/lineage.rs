@@ -99,11 +99,13 @@ impl Database {
             if record.server_started == self.status.text("server_started") {
                 row.text("File").clone_into(&mut record.log_file);
             }
-            record.filter = audit::filters(row).filter(|_| !self.role.accepts_loss());
+            let filter = audit::filters(row);
+            let has_filter = filter.is_some();
+            record.filter = filter.filter(|_| !self.role.accepts_loss());
             let skips_rows = (is_replica && !row.text("filters").is_empty()) || (is_writable && audit::log_filters(row).next().is_some());
-            record.has_skipped_rows |= skips_rows && record.filter.is_some();
-            // A copy is of no use before the filter is gone.
-            if record.filter.is_none() && std::mem::take(&mut record.has_skipped_rows) {
+            // `lossless = false` accepts the skipped rows only while it is set. A copy is of no use before the filter is gone.
+            record.has_skipped_rows |= skips_rows;
+            if !has_filter && !self.role.accepts_loss() && std::mem::take(&mut record.has_skipped_rows) {
                 self.distrust(Taint::Filter);
             }
         }

@@ -119,6 +119,22 @@ fn a_standby_with_a_filter_cannot_take_over_and_needs_a_copy_afterwards() {
 }
 
 #[test]
+fn skipped_rows_are_accepted_only_while_lossless_is_false() {
+    let filtered = "threads) row Source_Host=b Replicate_Do_DB=x;; audit) row filters=replicate-do-db";
+    let mut host = Scripted::with_keys("mysql", filtered, "");
+    let term = peer_term(&host);
+    let lossless = host.database.role.clone();
+    settle(&mut host, &term);
+    host.database.role = Scripted::new("mysql", "").database.role.clone();
+    let (probe, errant) = settle(&mut host, &term);
+    assert!(probe.takeover_obstacle.is_none() && errant.divergence.is_none());
+    host.respond("threads) row Source_Host=b");
+    assert!(settle(&mut host, &term).1.divergence.is_none());
+    host.database.role = lossless;
+    assert!(divergence(&mut host, &term).contains("has had a replication filter"));
+}
+
+#[test]
 fn writes_beside_a_privileged_account_are_kept_even_after_a_revoke() {
     let responses =
         |changes, accounts| format!("threads) row position=0-2-9,0-1-10 account_changes={changes};; audit) row accounts={accounts}");
