@@ -7,12 +7,14 @@ use super::client::Row;
 /// Returns the statement that takes the privilege from an entry of the column `accounts`: `USER@HOST`, or `USER@HOST via ROLE`.
 fn revoke(entry: &str, row: &Row) -> String {
     let quoted = |name: &str| format!("'{}'", name.replace('\'', "''"));
-    let direct = if row.count("super_bypasses") > 0 { "SUPER, READ_ONLY ADMIN ON *.*" } else { "READ_ONLY ADMIN ON *.*" };
-    let granted = entry.split_once(" via ").map_or_else(|| direct.to_owned(), |(_, role)| quoted(role));
-    match account(entry).rsplit_once('@') {
-        Some((user, host)) if !host.is_empty() => format!("REVOKE {granted} FROM {}@{};", quoted(user), quoted(host)),
-        _ => format!("REVOKE {granted} FROM PUBLIC;"),
-    }
+    let privileges = if row.count("super_bypasses") > 0 { "SUPER, READ_ONLY ADMIN ON *.*" } else { "READ_ONLY ADMIN ON *.*" };
+    let grantee = match (entry.split_once(" via "), entry.rsplit_once('@')) {
+        // Revoking the role itself would also take the application's other privileges.
+        (Some((_, role)), _) => quoted(role),
+        (None, Some((user, host))) if !host.is_empty() => format!("{}@{}", quoted(user), quoted(host)),
+        _ => "PUBLIC".to_owned(),
+    };
+    format!("REVOKE {privileges} FROM {grantee};")
 }
 
 fn account(entry: &str) -> &str {
@@ -48,7 +50,7 @@ mod tests {
         let responses = r#"2:login) fail 1045;; audit) row "accounts=PUBLIC@, dba@10.%, o'x@% via boss, shop@%""#;
         let mut host = Scripted::new("mariadb", responses);
         host.database.settings.administrators = vec!["dba@10.%".to_owned()];
-        let statements = "sql_log_bin = 0; REVOKE READ_ONLY ADMIN ON *.* FROM PUBLIC; REVOKE 'boss' FROM 'o''x'@'%'; \
+        let statements = "sql_log_bin = 0; REVOKE READ_ONLY ADMIN ON *.* FROM PUBLIC; REVOKE READ_ONLY ADMIN ON *.* FROM 'boss'; \
                           REVOKE READ_ONLY ADMIN ON *.* FROM 'shop'@'%';";
         check(host.database.setup(false, &|| None), Err(statements));
         assert!(host.ran(&["install", "user"]).is_empty());

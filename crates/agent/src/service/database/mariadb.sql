@@ -341,11 +341,11 @@ SHOW MASTER STATUS;;
 SELECT GROUP_CONCAT(LOWER(REPLACE(variable_name, '_', '-')) SEPARATOR ' ') AS filters FROM information_schema.global_variables
 WHERE variable_name RLIKE '^REPLICATE_(WILD_)?(DO|IGNORE|REWRITE)_|^SLAVE_SKIP_ERRORS' AND variable_value NOT IN ('', 'OFF');;
 SELECT @@global.max_statement_time > 0 AS interrupts, @@version LIKE '10.10.%' AS super_bypasses;;
--- The bit is READ_ONLY ADMIN. Before 10.11, SUPER implies it.
+-- The bit is READ_ONLY ADMIN. Before 10.11, SUPER implies it. `via` is the role that has the privilege itself.
 WITH RECURSIVE mighty (user, host, is_direct, via) AS (
   SELECT user, host, 1, user FROM mysql.global_priv
   WHERE CAST(JSON_VALUE(priv, '$.access') AS UNSIGNED) & IF(@@version LIKE '10.10.%', 1 << 33 | 1 << 15, 1 << 33)
-  UNION SELECT holder.user, holder.host, 0, holder.role
+  UNION SELECT holder.user, holder.host, 0, mighty.via
   FROM mysql.roles_mapping AS holder JOIN mighty ON holder.role = mighty.user AND mighty.host = ''
 )
 SELECT GROUP_CONCAT(user, '@', host, IF(is_direct, '', CONCAT(' via ', via)) ORDER BY user, host SEPARATOR ', ') AS accounts
