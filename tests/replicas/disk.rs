@@ -9,7 +9,7 @@ use paddock::proto::txn::{Body, Txn};
 use paddock::replica::Restored;
 use paddock::tree::data_tree::DataTree;
 use paddock::tree::stat::OwnerRules;
-use paddock::zab::{HistorySlice, Input, MembershipRecord, Recovered};
+use paddock::zab::{HistorySlice, Input, Recovered};
 
 use crate::harm;
 use crate::store::Store;
@@ -28,7 +28,6 @@ pub(crate) enum Write {
     /// Installs a leader's snapshot at this zxid.
     Install(Zxid, Snapshot),
     Loss(Option<Zxid>),
-    Membership(MembershipRecord),
     Diverged(bool),
 }
 
@@ -43,7 +42,6 @@ pub(crate) struct Disk {
     install_count: u32,
     pub has_diverged: bool,
     pub loss: Option<Zxid>,
-    membership: Option<MembershipRecord>,
     /// Corruption prevents the server from loading its files.
     is_corrupt: bool,
     /// The txn after which the tree has a corrupt value that no checksum on this disk detects.
@@ -80,7 +78,7 @@ impl Disk {
 
     /// A copy of the files of a server with the memory store.
     pub(crate) fn backup(&self) -> Self {
-        Self { history: self.history.clone(), queue: VecDeque::new(), store: None, membership: self.membership.clone(), ..*self }
+        Self { history: self.history.clone(), queue: VecDeque::new(), store: None, ..*self }
     }
 
     pub(crate) fn wipe(&mut self, seed: u64) {
@@ -145,13 +143,9 @@ impl Disk {
                 self.current_epoch = Some(epoch);
                 (Input::CurrentEpochStored(epoch), None)
             }
-            // Zab expects no answer to the next three writes, and an extra tick is harmless.
+            // Zab expects no answer to these two writes, and an extra tick is harmless.
             Write::Loss(record) => {
                 self.loss = record;
-                (Input::Tick, None)
-            }
-            Write::Membership(record) => {
-                self.membership = Some(record);
                 (Input::Tick, None)
             }
             Write::Diverged(has_diverged) => {
@@ -229,7 +223,7 @@ impl Disk {
         Recovered {
             accepted_epoch,
             current_epoch,
-            membership: self.membership.clone(),
+            membership: None,
             last_zxid,
             recent,
             is_uninitialized: is_corrupt,

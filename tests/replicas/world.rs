@@ -636,7 +636,8 @@ impl World {
                 return assert!(self.has_harm || reason == KeepReason::Unconfirmed, "no server doubts its data");
             }
             DiskOp::StoreLoss(record) => Write::Loss(record),
-            DiskOp::StoreMembership(record) => Write::Membership(*record),
+            // No server here restarts with edited lines. `tests/sim` covers that.
+            DiskOp::StoreMembership(_) => return,
             DiskOp::StoreDiverged { has_diverged, .. } => Write::Diverged(has_diverged),
             op => panic!("{op:?} is not simulated"),
         };

@@ -42,6 +42,7 @@ pub(crate) enum Write {
     File(Configuration),
     Diverged(bool),
     Loss(Option<Zxid>),
+    /// Keeps its place in the order, but takes no time, because a further random draw would change what each recorded seed reproduces.
     Membership(MembershipRecord),
     Restore(RestoreRecord),
 }
@@ -62,7 +63,6 @@ enum Step {
     FinishInstall,
     Diverged(bool),
     Loss(Option<Zxid>),
-    Membership(MembershipRecord),
     Restore(RestoreRecord),
 }
 
@@ -258,7 +258,7 @@ impl Disk {
             }
             let write = self.queue.pop_front().expect("there is a front");
             self.plan(write);
-            if !is_append {
+            if !is_append && self.is_busy() {
                 break;
             }
         }
@@ -305,10 +305,7 @@ impl Disk {
                 self.busy.push(Step::Loss(record));
                 self.busy_inputs.push(Input::Tick);
             }
-            Write::Membership(record) => {
-                self.busy.push(Step::Membership(record));
-                self.busy_inputs.push(Input::Tick);
-            }
+            Write::Membership(record) => self.membership = Some(record),
             Write::Restore(record) => {
                 self.busy.push(Step::Restore(record));
                 self.busy_inputs.push(Input::Tick);
@@ -344,7 +341,6 @@ impl Disk {
             Step::CutLog(to) => self.log.retain(|(zxid, _)| *zxid <= to),
             Step::Diverged(has_diverged) => self.has_diverged = has_diverged,
             Step::Loss(record) => self.loss = record,
-            Step::Membership(record) => self.membership = Some(record),
             Step::Restore(record) => self.restore = Some(record),
             Step::File(configuration) => self.file = Some(configuration),
             Step::AddSnapshot(zxid, state) => drop(self.snapshots.insert(zxid, state)),
