@@ -31,6 +31,8 @@ def install(space: Space) -> None:
     space.wait_ready(3)
     with writer.writing(space, "paddock") as client:
         client.check("installed", 3)
+        # The page's backup must work on a tree with ACLs.
+        space.run("kubectl", "exec", "paddock-0", "--", "paddock", "cli", "create", "/secret", "value", "ip:192.0.2.1:cdrwa")
         assert "written" in space.step("Shell and backup")
         assert "backup.json" in space.run("tar", "-tf", "backups.tar")
         before = set(space.addresses().values())
