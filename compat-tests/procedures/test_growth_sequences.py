@@ -80,6 +80,9 @@ def test_growth_keeps_sessions_after_failed_attempts(site, order, between):
             fleet.aside = set("BC")
             fleet.declare(["A"], [], is_standalone)
             site.start([fleet["A"]])
+            # The old server cannot know whether the new ones have synchronized, in which case they are a quorum.
+            wait_for(lambda: "--accept-membership" in cluster.waiting_line(fleet["A"]), "the reason for the wait", SECONDS)
+            site.repair(fleet["A"], "--accept-membership")
             site.expect(site.state, keeps_sessions=True)
     list_three_members(site)
     site.start(fleet[name] for name in order)
