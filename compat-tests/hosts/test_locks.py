@@ -1,5 +1,6 @@
 """`paddock lock`, `elect` and `watch`, beside kazoo and Curator."""
 import os
+import pathlib
 import signal
 import socket
 import subprocess
@@ -371,6 +372,25 @@ def test_watch_runs_one_program_at_a_time(scene):
     scene.wait_text(watch.out, '"children":["child"]')
     assert "failed" in read(watch.log) and not (scene.folder / "overlaps").exists()
     scene.wait_text(scene.start(PADDOCK, "watch", "/rate", "--timeout", "100ms", "--", "sleep", "300").log, "was killed")
+
+
+def test_watch_once_succeeds_only_after_a_change(scene):
+    def start(*options):
+        return scene.start(PADDOCK, "watch", "/go", *PATIENT, *options)
+
+    def is_handling_signals(process):
+        return any(read(name) == "signals\n" for name in pathlib.Path(f"/proc/{process.pid}/task").glob("*/comm"))
+
+    for options, sign, code in ((["--once"], signal.SIGINT, -2), (["--once"], signal.SIGTERM, -15), ([], signal.SIGTERM, 0)):
+        watch = start(*options)
+        wait_for(lambda watch=watch: is_handling_signals(watch), "the signal handler")
+        watch.send_signal(sign)
+        assert watch.wait(SECONDS) == code
+    interrupted, once = start("--once", "--", "sh", "-c", "echo began; sleep 300"), start("--once")
+    wait_for(lambda: scene.put("/go", "\x9b\u202e") or (once.poll() == 0 and read(interrupted.out)), "the end of --once")
+    assert read(once.out).isascii() and lines(once.out)[0]["changes"][0]["data"] == "\x9b\u202e"
+    interrupted.terminate()
+    assert interrupted.wait(SECONDS) == -signal.SIGTERM
 
 
 def test_watch_repeats_a_failed_run_until_the_program_has_every_change(scene):

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use paddock_console::characters::json_escaped;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -172,7 +173,7 @@ impl Queue {
         let mut last = Value::Null;
         let mut announce = |line: Value| {
             if is_election && line != last {
-                let _ = print(format!("{line}\n"));
+                let _ = print(json_escaped(&line.to_string(), false) + "\n");
                 last = line;
             }
         };

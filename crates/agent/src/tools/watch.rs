@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use paddock_console::characters::json_escaped;
 use paddock_console::notation::add_data;
 use serde_json::{Map, Value, json};
 
@@ -25,7 +26,7 @@ use crate::system::process::{Group, POLL};
 ///
 /// Changes that come while the program runs, or while no server answers, are reported together afterwards. A failed run is repeated.
 ///
-/// Exit codes: 0 ended by a signal or by --once, 1 a znode cannot be read or the program cannot be run, 2 bad arguments.
+/// Exit codes: 0 ended by --once, or by a signal without --once, 1 a znode cannot be read or the program cannot be run, 2 bad arguments.
 #[derive(Args)]
 pub struct Arguments {
     /// The znode. It need not exist.
@@ -34,7 +35,7 @@ pub struct Arguments {
     /// Watches the whole subtree, instead of the znode's data and the names of its children.
     #[arg(short, long)]
     recursive: bool,
-    /// Reports only the next change, and exits.
+    /// Reports only the next change, and exits. If a signal comes first, the command dies of that signal.
     #[arg(long)]
     once: bool,
     /// Kills the program if a run takes longer than this.
@@ -74,7 +75,8 @@ impl Reports {
 
     fn line(&self, znodes: &Znodes) -> String {
         let changes = changes(self.accepted.as_ref().unwrap_or(&Znodes::new()), znodes, &self.unconfirmed);
-        format!("{}\n", json!({ "event": if self.accepted.is_none() { "initial" } else { "changed" }, "changes": changes }))
+        let line = json!({ "event": if self.accepted.is_none() { "initial" } else { "changed" }, "changes": changes });
+        json_escaped(&line.to_string(), false) + "\n"
     }
 
     fn accept(&mut self, znodes: Znodes) {
@@ -99,6 +101,8 @@ enum Delivery {
     Failed(String),
     /// Standard output has been closed.
     Closed,
+    /// A signal has ended the run of the program.
+    Interrupted,
 }
 
 impl Arguments {
@@ -137,7 +141,8 @@ impl Arguments {
                         Delivery::Failed(why) if self.once => return Err((FAILED, why)),
                         Delivery::Failed(why) => warn(&format!("{why}; trying again in {:?}, or at the next change", reports.fail(znodes))),
                         Delivery::Done if !self.once => reports.accept(znodes),
-                        Delivery::Done | Delivery::Closed => break,
+                        Delivery::Done | Delivery::Closed => return Ok(0),
+                        Delivery::Interrupted => break,
                     }
                 }
                 continue;
@@ -145,7 +150,8 @@ impl Arguments {
             let pause = if is_stale { Duration::from_secs(60) } else { state.fresh_until.remaining() };
             thread::park_timeout(reports.retry.map_or(pause, |(at, _)| pause.min(at.remaining())).max(POLL));
         }
-        Ok(0)
+        // A script must not mistake the signal for the change that it awaits.
+        Ok(self.once.then(signals::reraise_stop).flatten().unwrap_or(0))
     }
 
     fn read(&self, snapshot: &Snapshot) -> Option<Result<Znodes, String>> {
@@ -175,7 +181,8 @@ impl Arguments {
             thread::sleep(POLL);
         }
         let why = match group.finish().map_err(|error| (FAILED, error.to_string()))? {
-            status if status.success() || is_stopping() => return Ok(Delivery::Done),
+            status if status.success() => return Ok(Delivery::Done),
+            _ if is_stopping() => return Ok(Delivery::Interrupted),
             _ if Moment::now() >= deadline => format!("{program:?} did not finish within {:?} and was killed", self.timeout),
             status => format!("{program:?} failed ({status})"),
         };
