@@ -59,7 +59,7 @@ pub(crate) fn in_service(agent: &Agent, name: &str, rules: &Serve) -> Answer {
         return Err(format!("the check of service {name} fails on this host"));
     }
     let is_better = |host: &ServiceHost| host.offer.can_replace_unreloaded(is_healthy);
-    match agent.failed_reloads.lasting(rules) {
+    match agent.pending_files.lasting_reload_failure(rules) {
         Some(file) if agent.roster().is_some_and(|roster| other_hosts(agent, &roster, name).any(is_better)) => {
             Err(format!("the reload command of {file} keeps failing; `paddock agent status` shows its error"))
         }

@@ -3,7 +3,6 @@
 //! The session thread publishes each read of the ensemble as an immutable [`View`], so that other threads never wait for the network.
 
 pub(crate) mod answers;
-pub(crate) mod failed_reloads;
 pub(crate) mod file_lease;
 pub(crate) mod health;
 pub(crate) mod pending_files;
@@ -18,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tracing::Level;
 
-use crate::agent::failed_reloads::FailedReloads;
 use crate::agent::file_lease::FileLease;
 use crate::agent::health::ServiceHealth;
 use crate::agent::pending_files::PendingFiles;
@@ -43,7 +41,6 @@ pub(crate) struct Agent {
     pub(crate) outdated_files: Mutex<BTreeMap<PathBuf, Vec<String>>>,
     pub(crate) file_lease: FileLease,
     pub(crate) health: ServiceHealth,
-    pub(crate) failed_reloads: FailedReloads,
     pub(crate) pending_files: PendingFiles,
     /// The hosts of all services. `None` unless this agent needs them and has read them.
     pub(crate) roster: Mutex<Option<Arc<ServiceRoster>>>,
@@ -66,7 +63,6 @@ impl Agent {
         wake_sender: UnixDatagram,
     ) -> Result<Self, String> {
         Ok(Self {
-            failed_reloads: FailedReloads::open(&config)?,
             pending_files: PendingFiles::open(&config)?,
             config,
             candidacies,
@@ -105,7 +101,7 @@ impl Agent {
     /// Whether a check fails or a file is outdated, so that it depends on the other hosts whether this one is in service.
     pub(crate) fn may_leave_service(&self) -> bool {
         self.health.has_failure()
-            || self.config.serves.values().any(|rules| self.failed_reloads.affects(rules) || !self.pending_files.is_current())
+            || self.config.serves.values().any(|rules| self.pending_files.is_reload_failing(rules) || !self.pending_files.is_current())
     }
 
     pub(crate) fn roster(&self) -> Option<Arc<ServiceRoster>> {

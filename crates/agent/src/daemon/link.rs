@@ -409,7 +409,7 @@ impl Link<'_> {
         let offer = |name: &str, rules: &Serve| ServiceOffer {
             is_permitted: answers::serve(agent, rules).is_ok(),
             is_healthy: agent.health.is_healthy(name),
-            is_reload_failing: agent.failed_reloads.affects(rules),
+            is_reload_failing: agent.pending_files.is_reload_failing(rules),
             is_current: Some(agent.pending_files.is_current()),
             follows: rules.needs.iter().filter(|_| rules.same_site).cloned().collect(),
         };

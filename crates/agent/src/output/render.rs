@@ -227,7 +227,7 @@ impl<'a> Renderer<'a> {
             let expires = !is_stale && !matches!(render.when_stale, WhenStale::Keep);
             let is_over = || is_stopping() || (expires && Moment::now() >= self.fresh_until());
             if content.is_some() {
-                self.set_pending(render, true);
+                self.note_update(render, false, false);
             }
             match content {
                 None => {}
@@ -249,7 +249,7 @@ impl<'a> Renderer<'a> {
                         (Some(file), Err(_)) => file.failed(&view),
                         (None, _) => {}
                     }
-                    self.note_reload(render, &result, is_over());
+                    self.note_update(render, result.is_ok(), matches!(result, Err(RenderError::Reload(_))) && !is_over());
                     let result = result.map_err(|failure| failure.to_string());
                     backoff = if failed.as_ref() == Some(&content) { self.retry_max(render).min(backoff * 2) } else { RETRY_FIRST };
                     failed = result.is_err().then_some(content);
@@ -271,7 +271,7 @@ impl<'a> Renderer<'a> {
 
     fn retry_max(&self, render: &Render) -> Duration {
         let affects_service =
-            |agent: &Agent| agent.config.serves.values().any(|rules| agent.failed_reloads.is_failing_for(&render.target.path, rules));
+            |agent: &Agent| agent.config.serves.values().any(|rules| agent.pending_files.is_reload_failing_for(&render.target.path, rules));
         if self.agent.is_some_and(affects_service) { RETRY_FOR_SERVICE_MAX } else { RETRY_MAX }
     }
 
@@ -284,21 +284,15 @@ impl<'a> Renderer<'a> {
         }
     }
 
-    fn set_pending(&self, render: &Render, is_pending: bool) {
-        if let Some(agent) = self.agent.filter(|agent| !agent.config.serves.is_empty()) {
-            agent.set_problem("pending files", agent.pending_files.set(&render.target.path, is_pending).err());
-        }
-    }
-
-    fn note_reload(&self, render: &Render, result: &Result<bool, RenderError>, is_cancelled: bool) {
-        let Some(agent) = self.agent else { return };
-        self.set_pending(render, result.is_err());
-        let saved = match result {
-            Ok(_) => agent.failed_reloads.succeeded(&render.target.path),
-            Err(RenderError::Reload(_)) if !is_cancelled => agent.failed_reloads.failed(&render.target.path, &self.roles),
-            Err(_) => return,
+    /// Records whether the application has the file's content. Only services depend on that.
+    fn note_update(&self, render: &Render, is_current: bool, has_reload_failed: bool) {
+        let Some(agent) = self.agent.filter(|agent| !agent.config.serves.is_empty()) else { return };
+        let saved = if is_current {
+            agent.pending_files.note_current(&render.target.path)
+        } else {
+            agent.pending_files.note_pending(&render.target.path, has_reload_failed.then_some(&self.roles))
         };
-        agent.set_problem("failed reloads", saved.err());
+        agent.set_problem("pending files", saved.err());
     }
 
     /// Parks the thread until it is unparked, a retry is due, or the data has to be checked for staleness.
