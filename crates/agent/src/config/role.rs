@@ -84,7 +84,7 @@ pub(crate) struct DatabaseSettings {
     pub control: Option<(Program, Program)>,
     pub copy_dir: Option<PathBuf>,
     pub copy_port: u16,
-    /// The remote accounts, as `USER@HOST`, that may bypass `read_only`.
+    /// The accounts, as `USER@HOST`, that may bypass `read_only`.
     pub administrators: Vec<String>,
     /// If `None`, the agent uses the TLS settings that it found in the existing replication setup.
     pub tls: Option<Tls>,
@@ -205,6 +205,13 @@ impl Role {
     /// Whether the configuration accepts that a failover loses acknowledged writes.
     pub(crate) fn accepts_loss(&self) -> bool {
         self.lossless_key == Some(false)
+    }
+
+    /// Whether commits wait for the standby, if its agent reports `standby_lossless`. A standby that reports `false` acknowledges nothing,
+    /// and could never take over from a lossless master. Without the key, the master therefore does as the standby does. That also keeps
+    /// the failover of a pair in which only the master has been upgraded from version 0.9.0.
+    pub(crate) fn is_lossless_beside(&self, standby_lossless: Option<bool>) -> bool {
+        self.lossless && (self.lossless_key.is_some() || standby_lossless != Some(false))
     }
 
     /// How long the service may keep running after the end of its lease, if no `fence` hook can stop it by force.

@@ -403,7 +403,7 @@ impl FakeService {
             instance: database.instance,
             origin: self.host as u64 + 1,
             is_synchronous: database.is_synchronous,
-            acknowledgers: world.replicates(1 - self.host).into(),
+            acknowledgers: (world.replicates(1 - self.host) && self.network.agents[1 - self.host].candidacy.role.lossless).into(),
             busy: database.busy.clone().or(idle_writers.clone().next()),
             running: database.busy.clone(),
             unabortable: database.busy.clone().filter(|_| database.has_nontransactional_tables),

@@ -48,6 +48,24 @@ fn an_asynchronous_standby_replaces_a_lost_holder_only_with_consent() {
 }
 
 #[test]
+fn a_master_without_the_key_keeps_a_standby_that_acknowledges_nothing() {
+    let mut pair = started([1, 1], ["", "lossless = false"]);
+    for host in [B, A] {
+        pair.world().ask(Action::Switch, host);
+        pair.until(|world| is_master(host)(world) && is_in_sync(1 - host)(world));
+    }
+    pair.run(S / 3);
+    lose_master(&mut pair);
+    assert!(pair.world().databases[B].is_writable);
+
+    let mut pair = Pair::with_keys(["peers = ['b:1']\nlossless = true", "peers = ['a:1']\nlossless = false"].map(String::from));
+    pair.until(is_master(A));
+    pair.run(S * 2);
+    lose_master(&mut pair);
+    assert!(!pair.world().databases[B].is_writable, "an explicit lossless = true holds");
+}
+
+#[test]
 fn a_return_a_switchover_and_a_clean_stop_need_no_consent() {
     let mut pair = started([2, 2], ["", ""]);
     lose_master(&mut pair);

@@ -357,6 +357,10 @@ impl<'a> Planner<'a> {
         state.machine.claim_at().filter(|at| *at > now).map_or(until, |at| at.min(until))
     }
 
+    fn is_lossless(&self) -> bool {
+        self.role.is_lossless_beside(self.view.candidates.iter().find(|(host, _)| *host != self.name).and_then(|(_, other)| other.lossless))
+    }
+
     fn unfenced_ms(&self) -> Option<u64> {
         self.role.unfenced_time().map(|time| time.as_millis() as u64)
     }
@@ -411,7 +415,7 @@ impl Planner<'_> {
         self.memory.sites = SiteWatch::default();
         let (token, lease) = state.machine.lease().expect("promote needs a lease");
         assert!(lease.covers(now), "a promotion begins within its lease");
-        let is_synchronous = self.role.lossless && !(state.has_no_sync_standby && state.draft.in_step.is_empty());
+        let is_synchronous = self.is_lossless() && !(state.has_no_sync_standby && state.draft.in_step.is_empty());
         Ok(Some(Grant { token, lease, is_synchronous }))
     }
 
@@ -455,7 +459,8 @@ impl Planner<'_> {
         state.draft.lineage = probe.lineage;
         state.draft.is_filtered = probe.is_filtered;
         let before = state.draft.in_step.clone();
-        let wants_standby = self.memory.standbys.update(now, self.role, &self.view, probe, &mut state.draft.in_step);
+        let is_lossless = self.is_lossless();
+        let wants_standby = self.memory.standbys.update(now, self.role, is_lossless, &self.view, probe, &mut state.draft.in_step);
         if before != state.draft.in_step {
             self.effects.push(Effect::WakeSession);
         }
@@ -469,11 +474,11 @@ impl Planner<'_> {
         }
         // A standby that the ensemble lists as in sync may be promoted. Commits must therefore keep waiting for a lost standby until its
         // removal from that list is committed.
-        let is_synchronous = self.role.lossless && (wants_standby || (probe.is_synchronous && !state.has_no_sync_standby));
+        let is_synchronous = is_lossless && (wants_standby || (probe.is_synchronous && !state.has_no_sync_standby));
         // Likewise, a pair that gains a third host keeps its guarantee until the ensemble has recorded that failover is manual.
         let is_unannounced = state.draft.has_manual_failover && self.view.term.as_ref().is_none_or(|term| !term.has_manual_failover);
         let is_synchronous = is_synchronous || (is_unannounced && probe.is_synchronous);
-        assert!(!self.role.lossless || is_synchronous || state.draft.in_step.is_empty(), "commits wait for a standby that is listed");
+        assert!(!is_lossless || is_synchronous || state.draft.in_step.is_empty(), "commits wait for a standby that is listed");
         Some(Grant { token, lease, is_synchronous })
     }
 

@@ -24,20 +24,28 @@ impl Standbys {
     /// Updates the in-sync `list`, and returns whether commits should wait for a standby. The master's health check (`probe`) must be newer
     /// than the standbys' reports (`view`). Otherwise a standby could be removed for losing its connection to a master that has in fact
     /// crashed.
-    pub(crate) fn update(&mut self, now: Moment, role: &Role, view: &RoleView, probe: &Probe, list: &mut BTreeMap<String, u64>) -> bool {
+    pub(crate) fn update(
+        &mut self,
+        now: Moment,
+        role: &Role,
+        is_lossless: bool,
+        view: &RoleView,
+        probe: &Probe,
+        list: &mut BTreeMap<String, u64>,
+    ) -> bool {
         let replicates = |report: &Candidate| {
             let is_connected = report.state == Condition::Standby && report.lag.is_some();
-            is_connected && report.term == view.number() && (!role.lossless || probe.acknowledgers == 1)
+            is_connected && report.term == view.number() && (!is_lossless || probe.acknowledgers == 1)
         };
         let is_healthy = |report: &Candidate| replicates(report) && report.lag.is_some_and(|lag| lag <= role.max_lag);
         // With `lossless`, lag does not matter: a listed standby has received every commit, even if it has not applied it yet.
-        let may_stay = |report: &Candidate| if role.lossless { replicates(report) } else { is_healthy(report) };
-        if role.lossless && (!probe.is_synchronous || probe.acknowledgers > 1) {
+        let may_stay = |report: &Candidate| if is_lossless { replicates(report) } else { is_healthy(report) };
+        if is_lossless && (!probe.is_synchronous || probe.acknowledgers > 1) {
             list.clear();
             self.threshold = None;
         }
         // A restarted agent reports nothing about its database until its first health check has ended.
-        let is_starting = |report: &Candidate| report.state == Condition::Starting && (!role.lossless || probe.acknowledgers == 1);
+        let is_starting = |report: &Candidate| report.state == Condition::Starting && (!is_lossless || probe.acknowledgers == 1);
         list.retain(|name, _| {
             let since = *self.unhealthy_since.entry(name.clone()).or_insert(now);
             match view.candidates.get(name) {
@@ -55,7 +63,7 @@ impl Standbys {
             // A restarted standby loses transactions that it acknowledged but did not apply, so it must catch up again.
             self.threshold.take_if(|(instance, _)| *instance != report.instance);
             let mut has_caught_up = || report.position.covers(&self.threshold.get_or_insert((report.instance, probe.position.clone())).1);
-            if !role.lossless || (probe.is_synchronous && has_caught_up()) {
+            if !is_lossless || (probe.is_synchronous && has_caught_up()) {
                 list.insert(name.clone(), report.instance);
             }
         }

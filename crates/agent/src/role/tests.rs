@@ -37,7 +37,7 @@ fn a_standby_is_in_sync_once_it_has_all_asynchronous_commits() {
     let mut listed = |holder, is_synchronous, report| {
         let view = RoleView { candidates: [("b".to_owned(), report)].into(), ..RoleView::default() };
         let probe = Probe { position: at(holder), is_synchronous, acknowledgers: 1, ..Probe::default() };
-        standbys.update(Moment(0), &lossless(), &view, &probe, &mut list);
+        standbys.update(Moment(0), &lossless(), true, &view, &probe, &mut list);
         list.get("b").copied()
     };
     assert_eq!(listed(10, false, standby(10, 1)), None);
@@ -56,7 +56,10 @@ fn a_standby_whose_agent_is_starting_stays_in_sync_longer_while_it_acknowledges_
         let mut list = [("b".to_owned(), 1)].into();
         let view = RoleView { candidates: [("b".to_owned(), Candidate { state, ..Candidate::default() })].into(), ..RoleView::default() };
         let probe = Probe { is_synchronous: true, acknowledgers, ..Probe::default() };
-        assert_eq!((0..9).find(|second| !standbys.update(Moment(second * 1000), &lossless(), &view, &probe, &mut list)), Some(removed_at));
+        assert_eq!(
+            (0..9).find(|second| !standbys.update(Moment(second * 1000), &lossless(), true, &view, &probe, &mut list)),
+            Some(removed_at)
+        );
     }
 }
 
