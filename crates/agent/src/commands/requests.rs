@@ -119,12 +119,16 @@ impl Operator {
         &self.role
     }
 
-    fn require_no_refusal(&self) -> Result<(), Failure> {
-        let Some(term) = self.role.active() else { return Ok(()) };
-        match self.role.candidates.get(&term.host).and_then(|report| report.switch_refusal.as_ref()) {
-            Some(why) => Err(format!("role {}: nothing was changed, since on {}, {why}", self.name, term.host).into()),
-            None => Ok(()),
+    /// Waits up to `patience` for the holder to withdraw a refusal, because its agent needs two health checks to notice a `REVOKE`.
+    fn require_no_refusal(&mut self, patience: Duration) -> Result<(), Failure> {
+        let refusal = |role: &RoleView| {
+            let holder = &role.active()?.host;
+            role.candidates.get(holder)?.switch_refusal.as_ref().map(|why| format!("on {holder}, {why}"))
+        };
+        if refusal(&self.role).is_some() {
+            self.wait(patience, &|role| refusal(role).is_none())?;
         }
+        refusal(&self.role).map_or(Ok(()), |why| Err(format!("role {}: nothing was changed, since {why}", self.name).into()))
     }
 
     /// Returns why a switchover to `host` must wait, if it must.
@@ -151,7 +155,7 @@ impl Operator {
             }
             Some(_) => {}
         }
-        self.require_no_refusal()?;
+        self.require_no_refusal(limit.min(self.config.ensemble.timeout))?;
         let best = |role: &RoleView| {
             let holder = &role.active()?.host;
             let ready =
@@ -169,7 +173,7 @@ impl Operator {
             self.wait(POLL_INTERVAL, &|_| false)?;
             blocker = self.switch_blocker(&host, is_forced);
         }
-        self.require_no_refusal()?;
+        self.require_no_refusal(Duration::ZERO)?;
         let remedy = match is_forced {
             true => "retry later, or raise --wait",
             false => {

@@ -111,6 +111,7 @@ fn problems(view: &View, roster: &ServiceRoster, is_verbose: bool) -> Vec<String
         if role.token.is_some() && role.candidates.values().any(|report| report.has_manual_failover) {
             texts.push(format!("note on role {name}: {}", advice::manual_failover(name)));
         }
+        texts.extend(advice::awaited_demotion(role).map(|text| format!("note on role {name}: {text}")));
         for (host, report) in &role.candidates {
             texts.extend(report.busy.iter().map(|what| format!("note on {host}: role {name}: a switch would wait: {what}")));
         }
@@ -201,6 +202,22 @@ mod tests {
         let mut view = with_code(ReasonCode::Lags, Some(7));
         view.roles.get_mut("db").unwrap().candidates.get_mut("db2").unwrap().state = Condition::Standby;
         assert!(lines(&view, false).concat().ends_with("raise max_lag"));
+    }
+
+    #[test]
+    fn the_wait_for_a_lost_holder_without_a_fence_hook_is_explained() {
+        for (token, is_released, unfenced_ms, expected) in [
+            (None, false, Some(30_000), true),
+            (Some(7), false, Some(30_000), false),
+            (None, true, Some(30_000), false),
+            (None, false, None, false),
+        ] {
+            let term = Term { host: "db1".to_owned(), timeout: Duration::from_secs(6), is_released, unfenced_ms, ..Term::default() };
+            let candidates = [("db2".to_owned(), Candidate { state: Condition::Standby, ..Candidate::default() })].into();
+            let role = RoleView { term: Some(term), token, candidates, ..RoleView::default() };
+            let view = View { roles: [("db".to_owned(), role)].into(), ..View::default() };
+            assert_eq!(lines(&view, false).concat().contains("takes over 33 s after db1 was lost"), expected);
+        }
     }
 
     #[test]

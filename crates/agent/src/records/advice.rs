@@ -1,6 +1,8 @@
 //! Explains why a host is not ready, for `paddock agent status` and the web page. A remedy must name only commands that can work in the
 //! role's current state.
 
+use std::time::Duration;
+
 use serde::Serialize;
 
 use super::position::Position;
@@ -23,6 +25,20 @@ pub(crate) fn manual_failover(role: &str) -> String {
         "no standby replaces a lost holder automatically, because it may lack acknowledged writes; after a failure, run `paddock agent \
          promote {role} --accept-loss`; to accept such a loss in advance, set lossless = false on all hosts"
     )
+}
+
+/// Explains why a ready standby does not take a role at once whose holder was lost without a `fence` hook.
+pub(crate) fn awaited_demotion(role: &RoleView) -> Option<String> {
+    let term = role.term.as_ref().filter(|term| role.token.is_none() && !term.is_released)?;
+    let wait = term.timeout / 2 + Duration::from_millis(term.unfenced_ms?);
+    role.candidates.iter().any(|(host, report)| *host != term.host && report.is_ready()).then(|| {
+        format!(
+            "a standby takes over {} s after {} was lost, because demote may still be running there; to shorten that wait, add a fence \
+             hook, or lower hook_timeout",
+            wait.as_secs_f64(),
+            term.host
+        )
+    })
 }
 
 pub(crate) fn of_role<'a>(view: &View, name: &str, role: &'a RoleView) -> Vec<Advice<'a>> {
