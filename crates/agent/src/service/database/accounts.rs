@@ -1,4 +1,4 @@
-//! Finds the remote MariaDB accounts that `read_only` does not stop. After a switchover, their clients can keep writing to the former
+//! Finds the MariaDB accounts that `read_only` does not stop. After a switchover, their clients can keep writing to the former
 //! master, whose rows never reach the new one. The agent only prints the `REVOKE` statements, and never runs them.
 
 use super::Database;

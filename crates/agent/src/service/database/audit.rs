@@ -28,7 +28,7 @@ pub(super) struct Audit {
     pub(super) privileged_accounts: Option<String>,
     /// Whether `found` warns about tables that prevent a copy.
     pub(super) has_uncopied_tables: bool,
-    options: Option<Options>,
+    pub(super) options: Option<Options>,
     /// The error from the last attempt to persist `super_read_only`, which makes MySQL start read-only. The next attempt is at
     /// `persist_at`.
     start_problem: Option<String>,
@@ -69,10 +69,8 @@ impl Database {
     pub(super) fn findings(&self, row: &Row, options: Option<&Options>) -> Vec<String> {
         let loses_gtids = row.text("has_unsaved_gtid_mode") == "1" && options.is_some_and(|options| !options.is_on("gtid-mode"));
         let named = |column, text: &str| Some(row.text(column)).filter(|names| !names.is_empty()).map(|names| format!("{text}: {names}"));
-        let interrupts = self.role.lossless && row.text("interrupts") == "1";
         let all = [
             filters(row),
-            interrupts.then(|| "remove max-statement-time: a commit that it interrupts does not wait for the standby".to_owned()),
             loses_gtids
                 .then(|| "GTIDs would be off after a restart; run SET PERSIST enforce_gtid_consistency = ON, gtid_mode = ON".to_owned()),
             (row.count("has_old_procedures") > 0).then(|| {
@@ -87,8 +85,8 @@ impl Database {
     }
 
     /// Returns warnings about `my.cnf` settings that would be unsafe at the next restart.
-    pub(super) fn option_findings(&self, options: Option<&Options>, has_events: bool) -> Vec<String> {
-        let Some(options) = options else { return Vec::new() };
+    fn option_findings(&self, has_events: bool) -> Vec<String> {
+        let Some(options) = &self.audit.options else { return Vec::new() };
         let product = self.dialect.product;
         let read_only = self.dialect.read_only_option;
         let all = [
@@ -100,7 +98,7 @@ impl Database {
         all.into_iter().flatten().collect()
     }
 
-    /// Whether remote clients can write without the role: with a privileged account, or just after a restart.
+    /// Whether clients can write without the role: with a privileged account, or just after a restart.
     pub(super) fn may_accept_writes_as_standby(&self) -> bool {
         let starts_writable = self.audit.options.as_ref().is_some_and(|options| !options.is_on(self.dialect.read_only_option));
         self.is_mariadb() && (starts_writable || self.audit.privileged_accounts.is_some())
@@ -108,10 +106,10 @@ impl Database {
 
     pub(super) fn warnings(&self) -> Vec<String> {
         let has_events = self.status.count("enabled_events") + self.status.count("parked_events") > 0;
-        let mut all = self.option_findings(self.audit.options.as_ref(), has_events);
+        let mut all = self.option_findings(has_events);
         all.extend(self.audit.found.iter().chain(&self.events.problem).chain(&self.audit.start_problem).cloned());
         all.extend(unsafe_settings(&self.status).into_iter().chain(self.tls_finding(&self.status)).chain(self.lasting_lock()));
-        all.extend(self.lineage.file.error.clone());
+        all.extend(self.lineage.file.error.iter().chain(&self.engines.warning).cloned());
         all.extend(self.advisory_failure.iter().map(|(_, warning)| warning.clone()));
         if self.status.count("lacks_connections") > 0 {
             all.push(

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::Database;
-use super::client::Client;
+use super::client::{Client, Row};
 use crate::system::clock::Moment;
 
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -16,15 +16,23 @@ pub(super) struct Engines {
     /// False until the database has answered.
     pub are_transactional: bool,
     pub has_answered: bool,
+    pub warning: Option<String>,
 }
 
 impl Database {
+    /// Names the non-transactional tables in `row`. On MySQL, the warning about tables that prevent a copy already does that.
+    pub(super) fn engine_warning(&self, row: &Row) -> Option<String> {
+        let names = Some(row.text("nontransactional_tables")).filter(|names| !names.is_empty() && self.is_mariadb())?;
+        Some(format!("a crash needs a rebuild while these tables are not InnoDB: {names}; convert them with ALTER TABLE on the master"))
+    }
+
     pub(super) fn poll_engines(&mut self) {
         if let Some(client) = &mut self.engines.running {
             let Some(result) = client.receive().transpose() else { return };
             self.engines.running = None;
             if let Ok(row) = result {
-                self.engines.are_transactional = row.count("has_nontransactional_tables") == 0;
+                self.engines.are_transactional = row.text("nontransactional_tables").is_empty();
+                self.engines.warning = self.engine_warning(&row);
                 self.engines.has_answered = true;
                 self.engines.due = Moment::now() + INTERVAL;
             }
@@ -43,9 +51,22 @@ mod tests {
     use crate::service::{Call, Service};
 
     #[test]
+    fn nontransactional_tables_are_named_before_a_crash() {
+        for names in ["", "shop.old"] {
+            let mut host = Scripted::new("mariadb", &format!("engines) row nontransactional_tables={names}"));
+            while !host.database.engines.has_answered {
+                host.database.poll_engines();
+            }
+            for warnings in [host.database.warnings(), host.database.inspect()] {
+                assert_eq!(warnings.concat().contains("not InnoDB: shop.old"), !names.is_empty(), "{warnings:?}");
+            }
+        }
+    }
+
+    #[test]
     fn a_write_statement_is_protected_unless_all_tables_are_known_to_be_transactional() {
         for (answer, expected) in
-            [("row has_nontransactional_tables=0", None), ("row has_nontransactional_tables=1", Some("7")), ("fail 1142", Some("7"))]
+            [("row nontransactional_tables=", None), ("row nontransactional_tables=shop.old", Some("7")), ("fail 1142", Some("7"))]
         {
             let mut host = Scripted::new("mysql", &format!("busy) row write_statement=7;; engines) {answer}"));
             host.database.poll_engines();

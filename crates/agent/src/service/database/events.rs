@@ -14,7 +14,7 @@ use super::{Call, Database};
 use crate::system::clock::Moment;
 
 /// How often a standby asks the master which scheduled SQL events are disabled. Polling is needed because the master disables a completed
-/// event without writing to the binary log.
+/// event without writing to the binary log. From the time at which a one-time event is due, the standby asks at every health check.
 const ASK_INTERVAL: Duration = Duration::from_secs(30);
 const LIST: &str = "disabled-events";
 
@@ -95,7 +95,9 @@ impl Database {
         let statements = self.sql("events disabled_events", &[]);
         let mut client = self.connect_to(&source)?;
         let Ok(row) = self.query_peer(&mut client, &source, &statements, self.role.timeout / 8, call.cancelled) else { return Ok(()) };
-        self.events.ask_at = Moment::now() + ASK_INTERVAL;
+        // The master's clock counts whole seconds, so the event may be due a second earlier.
+        let until_due = row.number("next_completion").map_or(ASK_INTERVAL, |seconds| Duration::from_secs(seconds.saturating_sub(1)));
+        self.events.ask_at = Moment::now() + until_due.min(ASK_INTERVAL);
         // Replicated events arrive as `DISABLE ON SLAVE`, and a new master enables or disables them in batches. Until the master has
         // finished, its list of disabled events is incomplete, so keep the previously saved entries too.
         let old = self.disabled_events();
@@ -139,7 +141,20 @@ impl Database {
 
 #[cfg(test)]
 mod tests {
-    use super::alter;
+    use super::super::fake::{Scripted, row};
+    use super::{Call, alter};
+
+    #[test]
+    fn a_standby_learns_at_once_that_a_due_event_has_completed() {
+        for (next_completion, expected) in [("0", true), ("3600", false), ("NULL", false)] {
+            let mut host = Scripted::new("mariadb", &format!("2:disabled_events) row next_completion={next_completion}"));
+            host.database.status = row("parked_events=1 Master_Host=127.0.0.1 Master_Port=2");
+            host.database.reconcile_events(false, &Call::PLAIN).unwrap();
+            host.respond("2:disabled_events) row disabled=once");
+            host.database.reconcile_events(false, &Call::PLAIN).unwrap();
+            assert_eq!(host.database.disabled_events().contains("once"), expected);
+        }
+    }
 
     #[test]
     fn event_names_are_quoted() {

@@ -2,6 +2,7 @@
 
 use super::Database;
 use super::fake::Scripted;
+use super::process::Options;
 use crate::records::Term;
 use crate::records::position::Position;
 use crate::service::{Call, Errant, Probe, Service};
@@ -41,9 +42,8 @@ fn restart_agent(host: &mut Scripted) {
 
 #[test]
 fn only_a_crash_with_nontransactional_tables_needs_a_copy() {
-    for (is_clean, has_tables) in [(true, 1), (false, 0), (false, 1)] {
-        let responses =
-            |started| format!("threads) row server_started={started};; engines) row has_nontransactional_tables={has_tables};; {LOGS}");
+    for (is_clean, tables) in [(true, "shop.old"), (false, ""), (false, "shop.old")] {
+        let responses = |started| format!("threads) row server_started={started};; engines) row nontransactional_tables={tables};; {LOGS}");
         let mut host = Scripted::new("mysql", &responses(1));
         let term = peer_term(&host);
         assert_eq!(divergence(&mut host, &term), "");
@@ -53,10 +53,47 @@ fn only_a_crash_with_nontransactional_tables_needs_a_copy() {
         host.respond(&responses(2));
         for _ in 0..2 {
             restart_agent(&mut host);
-            assert_eq!(divergence(&mut host, &term).contains("has crashed"), !is_clean && has_tables == 1);
+            assert_eq!(divergence(&mut host, &term).contains("has crashed"), !is_clean && !tables.is_empty());
         }
         host.database.forget_lineage().unwrap();
         assert_eq!(divergence(&mut host, &term), "");
+    }
+}
+
+#[test]
+fn only_a_power_failure_with_unsynced_commits_needs_a_copy() {
+    for (weak, has_rebooted, is_clean, expected) in [
+        ("sync-binlog=1", true, false, true),
+        ("innodb-flush-log-at-trx-commit=1", true, false, true),
+        ("sync-binlog=1", false, false, false),
+        ("sync-binlog=1", true, true, false),
+        ("gtid-strict-mode=1", true, false, false),
+    ] {
+        let mut host = Scripted::new("mariadb", &format!("threads) row server_started=1 weak={weak};; {LOGS}"));
+        let term = peer_term(&host);
+        settle(&mut host, &term);
+        if let Some(boot) = host.database.lineage.file.record.weak_boot.as_mut().filter(|_| has_rebooted) {
+            "an earlier boot".clone_into(boot);
+        }
+        if is_clean {
+            std::fs::write(host.database.dir.join("clean"), "").unwrap();
+        }
+        restart_agent(&mut host);
+        // Correcting the options during the restart brings no commit back.
+        host.respond(&format!("threads) row server_started=2;; {LOGS}"));
+        assert_eq!(divergence(&mut host, &term).contains("the host has crashed without"), expected, "{weak} {has_rebooted} {is_clean}");
+    }
+}
+
+#[test]
+fn errant_rows_are_kept_if_the_server_starts_writable() {
+    for (options, expected) in [("--read-only=1", false), ("--log-bin", true)] {
+        let mut host = Scripted::new("mariadb", "threads) row position=0-2-9,0-1-10");
+        host.database.audit.options = Some(Options::parse(options));
+        let term = peer_term(&host);
+        let (probe, errant) = settle(&mut host, &term);
+        assert_eq!(errant.must_be_kept, expected);
+        assert_eq!(probe.warning.is_some_and(|text| text.contains("add read-only=1")), expected);
     }
 }
 

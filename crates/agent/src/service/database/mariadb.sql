@@ -340,7 +340,7 @@ END;;
 SHOW MASTER STATUS;;
 SELECT GROUP_CONCAT(LOWER(REPLACE(variable_name, '_', '-')) SEPARATOR ' ') AS filters FROM information_schema.global_variables
 WHERE variable_name RLIKE '^REPLICATE_(WILD_)?(DO|IGNORE|REWRITE)_|^SLAVE_SKIP_ERRORS' AND variable_value NOT IN ('', 'OFF');;
-SELECT @@global.max_statement_time > 0 AS interrupts, @@version LIKE '10.10.%' AS super_bypasses;;
+SELECT @@version LIKE '10.10.%' AS super_bypasses;;
 -- The bit is READ_ONLY ADMIN. Before 10.11, SUPER implies it. `via` is the role that has the privilege itself.
 WITH RECURSIVE mighty (user, host, is_direct, via) AS (
   SELECT user, host, 1, user FROM mysql.global_priv
@@ -350,7 +350,10 @@ WITH RECURSIVE mighty (user, host, is_direct, via) AS (
 )
 SELECT GROUP_CONCAT(user, '@', host, IF(is_direct, '', CONCAT(' via ', via)) ORDER BY user, host SEPARATOR ', ') AS accounts
 FROM mighty JOIN mysql.global_priv USING (user, host)
-WHERE host NOT IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname)) AND (host <> '' OR user = 'PUBLIC')
+-- The local accounts of the packages and of the agent are administrators by nature.
+WHERE NOT (host IN ('localhost', '127.0.0.1', '::1', LOWER(@@hostname))
+    AND (user IN ('root', 'mysql', 'debian-sys-maint') OR HEX(CONCAT(user, '@', host)) = HEX(CURRENT_USER())))
+  AND (host <> '' OR user = 'PUBLIC')
   AND IFNULL(JSON_VALUE(priv, '$.account_locked'), '0') IN ('0', 'false');;
 
 -- [facts]

@@ -112,7 +112,7 @@ impl ServerProcess {
 pub(super) struct Options(String);
 
 impl Options {
-    fn parse(text: &str) -> Self {
+    pub(crate) fn parse(text: &str) -> Self {
         Self(text.to_lowercase().replace('_', "-").replace("--loose-", "--"))
     }
 

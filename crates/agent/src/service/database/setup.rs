@@ -17,6 +17,9 @@ use crate::system::clock::Moment;
 
 /// The `my.cnf` line that makes MariaDB start read-only.
 pub(super) const READ_ONLY_LINE: &str = "read-only=1";
+/// The `my.cnf` line that leaves the start of MariaDB's scheduler to the agent. `read_only` does not stop an administrator's events, which
+/// would otherwise run on a crashed master as soon as it restarts.
+const SCHEDULER_LINE: &str = "event-scheduler=0";
 /// The query timeout for `paddock agent check`. It is short because the command runs on every `systemctl reload`.
 const CHECK_LIMIT: Duration = Duration::from_secs(3);
 
@@ -41,7 +44,7 @@ impl Survey {
 
     /// Whether this `my.cnf` line matters only at the next start, and `setup` can verify it without a restart.
     pub(crate) fn is_for_next_start(&self, line: &str) -> bool {
-        line == READ_ONLY_LINE && self.knows_options
+        [READ_ONLY_LINE, SCHEDULER_LINE].contains(&line) && self.knows_options
     }
 }
 
@@ -79,7 +82,8 @@ impl Database {
         let mut plain = Client::start(self.local(&self.settings.client), self.dialect.product)?;
         let untested = self.dialect.check_version(plain.query("SELECT @@version AS version;;", limit, &|| false)?.text("version"))?;
         let mut client = self.connect_without_schema(&[])?;
-        let own = client.query(&self.sql("facts check audit events event_names persisted source replicas", &[]), limit, &|| false)?;
+        let own =
+            client.query(&self.sql("facts check audit engines events event_names persisted source replicas", &[]), limit, &|| false)?;
         let peers = self.ask_peers(limit);
         let options = self.server_process(&own).and_then(|process| process.options_within(limit, self.dialect, &|| false));
         // Once `read_only` was changed at runtime, its startup value is unknown. Assume that an earlier `setup` has checked it.
@@ -90,9 +94,13 @@ impl Database {
         };
         let starts_read_only = options.as_ref().map_or(started_read_only, |options| options.is_on(self.dialect.read_only_option));
         let starts_writable = self.would_start_writable(&own, Some(starts_read_only));
-        let lines = self.missing_lines(&own, starts_read_only, &peers);
+        let mut lines = self.missing_lines(&own, starts_read_only, &peers);
+        let starts_scheduler = self.is_mariadb() && options.as_ref().is_some_and(|options| options.is_on("event-scheduler"));
+        if starts_scheduler && !own.text("missing").contains("event-scheduler") {
+            lines.push(SCHEDULER_LINE.to_owned());
+        }
         let mut warnings: Vec<String> = untested.into_iter().chain(self.findings(&own, options.as_ref())).collect();
-        warnings.extend(self.option_findings(options.as_ref().filter(|_| lines.is_empty()), !own.text("event_names").is_empty()));
+        warnings.extend(self.engine_warning(&own));
         warnings.extend(self.sections.warnings());
         let uncopied = Some(own.text("uncopied")).filter(|names| !names.is_empty());
         warnings.extend(uncopied.map(|names| format!("no copy can be made while these tables are not InnoDB: {names}")));

@@ -63,11 +63,11 @@ FROM (
 ) AS judged
 
 -- [engines]
--- Each minute: whether an aborted statement can leave a part of its changes behind.
-SELECT EXISTS (
-  SELECT 1 FROM information_schema.tables WHERE table_schema NOT IN {own_schemas}
-    AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions = 'NO' OR engine = 'Aria')
-) AS has_nontransactional_tables;;
+-- Each minute: some of the tables in which an aborted statement can leave a part of its changes behind.
+SELECT IFNULL(GROUP_CONCAT(name SEPARATOR ', '), '') AS nontransactional_tables FROM (
+  SELECT CONCAT(table_schema, '.', table_name) AS name FROM information_schema.tables WHERE table_schema NOT IN {own_schemas}
+    AND engine IN (SELECT engine FROM information_schema.engines WHERE transactions = 'NO' OR engine = 'Aria') LIMIT 5
+) AS found;;
 
 -- [commits]
 -- With each probe: the oldest session that is in a commit, and how many wait for the standby. Any thread may wait for a whole group.
@@ -81,6 +81,9 @@ LEFT(SHA2(CONCAT(HEX(event_schema), '.', HEX(event_name)), 256), 16)
 -- [disabled_events]
 -- The master is asked for them, since replication parks enabled and disabled events alike.
 SELECT IFNULL(GROUP_CONCAT({event_key}), '') AS disabled FROM information_schema.events WHERE status = 'DISABLED';;
+-- The seconds until the master runs a one-time event, and thereby disables it.
+SELECT GREATEST(0, MIN(TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), CONVERT_TZ(execute_at, time_zone, '+00:00')))) AS next_completion
+FROM information_schema.events WHERE event_schema <> 'paddock_agent' AND status <> 'DISABLED';;
 
 -- [some_events]
 -- The agent then runs ALTER EVENT on each.
