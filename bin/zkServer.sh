@@ -226,7 +226,11 @@ case ${1:-} in
     "$@"
     ;;
   stop)
-    set_pid_file
+    if ! set_pid_file; then
+      echo "FAILED TO STOP"
+      echo "The PID file cannot be found, because $ZOOCFG cannot be read or has no dataDir. Give the server's configuration file." >&2
+      exit 1
+    fi
     stop
     ;;
   restart)
@@ -250,5 +254,6 @@ case ${1:-} in
     ;;
   *)
     echo "Usage: $0 [--config <conf-dir>] {start|start-foreground|stop|version|restart|status|print-cmd}" >&2
+    exit 2
     ;;
 esac

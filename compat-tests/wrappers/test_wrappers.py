@@ -101,6 +101,8 @@ def test_start_status_restart_and_stop_work_in_each_shell(tmp_path, packages, sh
         assert place.run("zkServer.sh", "restart")[:2] == (0, "Stopping zookeeper ... STOPPED\nStarting zookeeper ... STARTED\n")
         second = place.pid()
         assert second != first and not is_alive(first) and is_alive(second)
+        for slip in (("stop", "--config", place.conf), ("stop", "zo.cfg"), ("stopp",)):
+            assert place.run("zkServer.sh", *slip)[0] != 0 and is_alive(second), slip
         assert place.run("zkServer.sh", "stop")[:2] == (0, "Stopping zookeeper ... STOPPED\n")
         assert not is_alive(second) and not pid_file.exists()
         missing = f"Stopping zookeeper ... no zookeeper to stop (could not find file {pid_file})\n"
@@ -144,8 +146,9 @@ def test_output_and_exit_statuses_match_zookeepers_scripts(tmp_path, genuine):
                 text = (out + usage).replace(str(scripts), "BIN").replace(str(place.folder), "HOME").replace(str(place.port), "PORT")
                 answers.append((command, code, re.sub(r"process \d+", "process PID", text)))
             both.append(answers)
-    for genuine_answer, own in zip(*both, strict=True):
-        assert own == genuine_answer
+    for (command, code, text), own in zip(*both, strict=True):
+        # ZooKeeper's script exits with 0 after its usage message.
+        assert own == (command, 2 if command == ("nonsense",) else code, text)
 
 
 def word(port, host=servers.HOST):
