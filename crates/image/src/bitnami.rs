@@ -162,8 +162,8 @@ fn with_files(container: &Container) -> (Container, Vec<(&'static str, String)>)
     let mut unreadable = Vec::new();
     for name in names().chain(["JVMFLAGS"]) {
         let Some(file) = container.get(&format!("{name}_FILE")) else { continue };
-        match fs::read_to_string(file) {
-            Ok(text) => drop(resolved.variables.insert(name.to_owned(), text.trim_end_matches('\n').to_owned())),
+        match fs::File::open(file).and_then(paddock_properties::secret::read) {
+            Ok(text) => drop(resolved.variables.insert(name.to_owned(), text)),
             Err(error) => unreadable.push((name, format!("cannot read {file}, which {name}_FILE names: {error}"))),
         }
     }
@@ -335,7 +335,9 @@ fn accounts(container: &Container, logins: &Logins) -> Result<Vec<(String, Strin
 fn sections(container: &Container, logins: &Logins) -> Result<String, Stop> {
     let quote = |text: &str| format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"));
     let section = |name: &str, options: Vec<(String, &str)>| {
-        let options: Vec<_> = options.iter().map(|(option, value)| format!("\n    {}={}", quote(option), quote(value))).collect();
+        // In a value, `${` would begin the name of a property.
+        let line = |(option, value): &(String, &str)| format!("\n    {}={}", quote(option), quote(&value.replace("${", "${$}{")));
+        let options: Vec<_> = options.iter().map(line).collect();
         format!("{name} {{\n    org.apache.zookeeper.server.auth.DigestLoginModule required{};\n}};\n", options.concat())
     };
     let accounts = accounts(container, logins)?;

@@ -222,6 +222,31 @@ fn bitnami_credentials_reach_the_jaas_file_unchanged() {
 }
 
 #[test]
+fn passwords_read_back_from_the_generated_files() {
+    const PASSWORD: &str = "\\u00e9\\é${x}${{y}}$\"😀\\";
+    let saved = format!("secret=\u{feff}{PASSWORD}\r\n");
+    let scene = Scene::new(
+        "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k|ZOO_TLS_CLIENT_TRUSTSTORE_FILE=/t|ZOO_ENABLE_AUTH=yes|\
+         ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE=ROOT/secret|ZOO_SERVER_USERS=app|ZOO_SERVER_PASSWORDS_FILE=ROOT/secret|\
+         ZOO_CLIENT_USER=app|ZOO_CLIENT_PASSWORD_FILE=ROOT/secret",
+        &[&saved],
+    );
+    let plan = scene.plan().expect("it starts");
+    assert_eq!(plan.translation.owners, [("app".to_owned(), PASSWORD.to_owned())]);
+    let file = scene.root.path().join("zoo.cfg");
+    files::write_with_logins(&file, &plan.translation).expect("writable");
+    assert_eq!(paddock_config::examine(&file, &[]).expect("readable").values["ssl.keyStore.password"], PASSWORD);
+    let jaas = paddock_sasl::Jaas::read(&file.with_file_name("zoo_jaas.conf"), &Default::default()).expect("valid");
+    let client = paddock_sasl::Client::of_section(
+        jaas.section("Client").expect("there"),
+        None,
+        paddock_sasl::ServiceName { pattern: String::new(), canonicalizes: false },
+    )
+    .expect("valid");
+    assert_eq!(client.password(), Some(("app", PASSWORD)));
+}
+
+#[test]
 fn the_official_style_finds_data_in_a_subdirectory() {
     let dirs = |files: &[&str]| {
         let scene = Scene::new("", files);

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use paddock_properties::file::escape_value;
+
 use crate::container::Container;
 
 /// Extra `zoo.cfg` lines, separated by whitespace. This variable comes from the official image, but works with all styles.
@@ -28,8 +30,10 @@ pub(crate) struct Translation {
 }
 
 impl Translation {
-    /// Sets a key, replacing its existing line if there is one.
+    /// Sets a key, replacing its existing line if there is one. A password is taken literally. Other values keep their escapes, as in the
+    /// original images.
     pub(crate) fn set(&mut self, key: &str, value: impl std::fmt::Display) {
+        let value = if key.to_ascii_lowercase().ends_with("password") { escape_value(&value.to_string()) } else { value.to_string() };
         let line = format!("{key}={value}");
         match self.lines.iter_mut().find(|line| line.split_once('=').is_some_and(|(known, _)| known == key)) {
             Some(earlier) => *earlier = line,

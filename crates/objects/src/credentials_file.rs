@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 
-const BYTES_MAX: u64 = 1 << 20;
 /// A file that was modified more recently than this may still be growing.
 const WRITING_TIME: Duration = Duration::from_secs(2);
 
@@ -81,8 +80,7 @@ impl<F: CredentialsFormat> CredentialsFile<F> {
 /// Returns the text, and whether the file has just been modified.
 fn read(path: &Path) -> io::Result<(String, bool)> {
     let file = File::open(path)?;
-    let mut text = String::new();
-    (&file).take(BYTES_MAX).read_to_string(&mut text)?;
+    let text = paddock_properties::secret::read_lines(&file)?;
     let age = file.metadata()?.modified()?.elapsed().unwrap_or_else(|future| future.duration());
     Ok((text, age < WRITING_TIME))
 }

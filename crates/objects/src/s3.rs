@@ -155,7 +155,7 @@ impl AwsProfile {
         let Self { path, name: profile } = self;
         let is_head =
             |line: &str| line.strip_prefix('[').and_then(|rest| rest.split_once(']')).is_some_and(|(name, _)| name.trim() == profile);
-        let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+        let lines = text.lines().map(str::trim);
         let section = lines.skip_while(|line| !is_head(line)).skip(1).take_while(|line| !line.starts_with('['));
         let pairs: Vec<_> = section.filter_map(|line| line.split_once(['=', ':'])).map(|(key, value)| (key.trim(), value.trim())).collect();
         let find = |key: &str| pairs.iter().find(|(name, value)| name.eq_ignore_ascii_case(key) && !value.is_empty()).map(|pair| pair.1);

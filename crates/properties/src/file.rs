@@ -47,6 +47,11 @@ pub fn escape(text: &str) -> String {
     text.encode_utf16().map(|unit| if unit < 128 { char::from(unit as u8).to_string() } else { format!("\\u{unit:04x}") }).collect()
 }
 
+/// Escapes a value so that it reads back unchanged, even with backslashes and line ends.
+pub fn escape_value(text: &str) -> String {
+    escape(&text.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r"))
+}
+
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | 0x0c)
 }

@@ -3,3 +3,4 @@
 pub mod encoding;
 pub mod file;
 pub mod flags;
+pub mod secret;

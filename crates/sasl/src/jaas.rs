@@ -232,6 +232,8 @@ impl Parser<'_> {
         while let Some((before, (name, after))) = value.split_once("${").and_then(|(before, rest)| Some((before, rest.split_once('}')?))) {
             let found = self.properties.get(name).cloned().or_else(|| match name {
                 "/" | "file.separator" => Some("/".to_owned()),
+                // Java has no way to write `${` in a value.
+                "$" => Some("$".to_owned()),
                 "user.home" => Some(std::env::home_dir()?.display().to_string()),
                 "user.dir" => Some(std::env::current_dir().ok()?.display().to_string()),
                 "user.name" => std::env::var("USER").ok(),

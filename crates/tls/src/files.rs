@@ -4,6 +4,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use paddock_console::{named_files, size};
+use paddock_properties::secret;
 
 use crate::options::{Error, Options, Store};
 use crate::store::{Contents, Fault, ROUNDS_MAX};
@@ -54,19 +55,17 @@ impl File {
             let text = format!("the type {kind} is not supported; use PEM, PKCS12 or JKS: `keytool -importkeystore` converts a store");
             return Err(options.file_error(&format!("{group}.type"), &store.path, &text));
         }
-        let read = |key: &str, path: &Path| {
-            let remedy = || encoding_remedy(path).unwrap_or("check the path, and that this user may read it".to_owned());
-            let text = |error| format!("cannot read the file: {error}; {}", remedy());
-            read_bounded(path).map_err(|error| options.file_error(key, path, &text(error)))
+        let unreadable = |key: &str, path: &Path, error: io::Error| {
+            let remedy = encoding_remedy(path).unwrap_or("check the path, and that this user may read it".to_owned());
+            options.file_error(key, path, &format!("cannot read the file: {error}; {remedy}"))
         };
         let password_key = format!("{group}.password{}", if store.password_file.is_some() { "Path" } else { "" });
         let password = match &store.password_file {
-            Some(path) => {
-                String::from_utf8_lossy(&read(&password_key, path)?).trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).into()
-            }
+            Some(path) => open_regular(path).and_then(secret::read).map_err(|error| unreadable(&password_key, path, error))?,
             None => store.password.unwrap_or_default(),
         };
-        Ok(Self { key, bytes: read(key, &store.path)?, path: store.path, password, password_key })
+        let bytes = read_bounded(&store.path).map_err(|error| unreadable(key, &store.path, error))?;
+        Ok(Self { key, bytes, path: store.path, password, password_key })
     }
 
     pub(crate) fn error(&self, options: &Options, text: &str) -> Error {
@@ -108,13 +107,17 @@ fn encoding_remedy(path: &Path) -> Option<String> {
     Some(format!("as in ZooKeeper, the configuration file is read as ISO 8859-1, so write {typed} as {escaped}"))
 }
 
-pub(crate) fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+fn open_regular(path: &Path) -> io::Result<std::fs::File> {
     // Check the file type first, because opening a FIFO would block.
     if !named_files::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
+    named_files::open(path)
+}
+
+pub(crate) fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if named_files::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
+    if open_regular(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other(format!("it has over {}", size::format(FILE_BYTES_MAX))));
     }
     Ok(bytes)

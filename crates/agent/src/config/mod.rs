@@ -118,6 +118,12 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
+/// Reads a password or credentials, without surrounding whitespace.
+pub(crate) fn read_secret(file: &Path) -> Result<String, String> {
+    let text = named_files::open(file).and_then(paddock_properties::secret::read);
+    text.map(|text| text.trim().to_owned()).map_err(|error| format!("cannot read {}: {error}", file.display()))
+}
+
 /// Reads a TOML file. The parser keeps CRLF in multi-line strings, where a shell would take the CR as part of each line's last word.
 pub(crate) fn read_toml(file: &Path) -> Result<String, String> {
     read_text(file).map(|text| text.replace("\r\n", "\n"))
@@ -221,8 +227,8 @@ pub(crate) fn ensemble(top: &Section<'_>) -> Result<Ensemble, String> {
     let (hosts, chroot) = servers.ok_or_else(|| top.error("servers", "missing; write servers = \"zk1,zk2,zk3\" above the first table"))?;
     let mut auth = Vec::new();
     if let Some(file) = top.path("auth_file")? {
-        let text = read_text(&file).map_err(|why| top.error("auth_file", why))?;
-        let credentials = text.trim().strip_prefix("digest:").filter(|rest| rest.contains(':') && !rest.contains('\n'));
+        let text = read_secret(&file).map_err(|why| top.error("auth_file", why))?;
+        let credentials = text.strip_prefix("digest:").filter(|rest| rest.contains(':') && !rest.contains('\n'));
         let credentials = credentials.ok_or_else(|| top.error("auth_file", "the file must have one line, digest:USER:PASSWORD"))?;
         auth.push(("digest".to_owned(), credentials.to_owned()));
     }

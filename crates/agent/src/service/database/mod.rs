@@ -46,7 +46,7 @@ use paddock_console::identity::{self, User};
 use tokio::net::unix::UCred;
 
 use super::{Call, Errant, Probe, Service};
-use crate::config::read_text;
+use crate::config::read_secret;
 use crate::config::role::{DatabaseSettings, Flavor, Recipe, Role};
 use crate::records::lease::Lease;
 use crate::records::names::Address;
@@ -262,10 +262,11 @@ impl Database {
     fn password(&self) -> Result<String, String> {
         let file = &self.settings.password_file;
         let most = self.dialect.password_chars_max;
-        let text = read_text(file).map_err(|why| format!("{why}; put the replication user's password there, the same on each database"))?;
-        let is_plain = (1..=most).contains(&text.trim().len()) && text.trim().chars().all(|c| c.is_ascii_graphic() && !"'\\".contains(c));
+        let text =
+            read_secret(file).map_err(|why| format!("{why}; put the replication user's password there, the same on each database"))?;
+        let is_plain = (1..=most).contains(&text.len()) && text.chars().all(|c| c.is_ascii_graphic() && !"'\\".contains(c));
         is_plain
-            .then(|| text.trim().to_owned())
+            .then_some(text)
             .ok_or_else(|| format!("{} must contain 1 to {most} ASCII characters, with no spaces, ' or \\", file.display()))
     }
 }
