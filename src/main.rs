@@ -8,11 +8,11 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser};
+use clap::{ArgMatches, FromArgMatches};
 use paddock::bench;
 use paddock::commands::locate;
 use paddock::commands::offline;
-use paddock::commands::{ProgramCommand, manage};
+use paddock::commands::{ProgramCommand, command_line, manage};
 use paddock::commands::{archive, backup, history, restore};
 use paddock::config::{self, Loaded};
 use paddock::console;
@@ -44,21 +44,17 @@ const TASKS: [(&str, &[&str]); 8] = [
     ("learn about this program", &["version", "man", "completions", "help"]),
 ];
 
-/// A drop-in replacement for Apache ZooKeeper: the server, a shell, and tools for operators.
-#[derive(Parser)]
-#[command(version)]
-struct Arguments {
-    #[command(subcommand)]
-    command: ProgramCommand,
-}
-
-fn command_line() -> clap::Command {
-    locate::with_config_option(Arguments::command())
-}
-
+/// Exits if the words are invalid, or ask for help.
 fn parse(words: &[OsString]) -> (ProgramCommand, ArgMatches) {
-    let matches = manual::list_by_task(command_line(), &TASKS).get_matches_from(words);
-    (Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command, matches)
+    let matches = command_line::parse(&mut manual::list_by_task(command_line::definition(), &TASKS), words);
+    matches.and_then(|matches| Ok((ProgramCommand::from_arg_matches(&matches)?, matches))).unwrap_or_else(|error| match error.print() {
+        // clap's own `exit` reports success for a help text that could not be written.
+        Err(cause) if !error.use_stderr() && cause.kind() != std::io::ErrorKind::BrokenPipe => {
+            console::message(format_args!("paddock: cannot write to standard output: {cause}"));
+            std::process::exit(1)
+        }
+        _ => std::process::exit(error.exit_code()),
+    })
 }
 
 fn main() -> ExitCode {
@@ -124,8 +120,8 @@ fn run(command: ProgramCommand) -> ExitCode {
         ProgramCommand::EntryPoint(arguments) => paddock_image::enter(&arguments),
         ProgramCommand::Version { features: false } => manage::version(),
         ProgramCommand::Version { features: true } => manage::features(),
-        ProgramCommand::Completions(arguments) => manual::completions(command_line(), &arguments),
-        ProgramCommand::Man(arguments) => manual::pages(command_line(), &arguments),
+        ProgramCommand::Completions(arguments) => manual::completions(command_line::definition(), &arguments),
+        ProgramCommand::Man(arguments) => manual::pages(command_line::definition(), &arguments),
         ProgramCommand::Log(arguments) => offline::run_log(&arguments),
         ProgramCommand::Snapshot(arguments) => offline::run_snapshot(&arguments),
         ProgramCommand::Repair(arguments) => offline::run_repair(&arguments),

@@ -1,8 +1,12 @@
 //! Tests that the command line is consistent: the list of commands, how they locate a server, and the version that they report.
 
+#[path = "command_line/parsing.rs"]
+mod parsing;
 #[path = "released/program.rs"]
 #[expect(dead_code, reason = "only the servers are needed here")]
 mod program;
+#[path = "command_line/slips.rs"]
+mod slips;
 
 use std::fs;
 use std::net::{Ipv6Addr, TcpListener};
@@ -191,6 +195,55 @@ fn a_subtree_is_restored_from_the_admin_server_of_an_option_or_a_variable() {
     assert!(run(&format!("{restore} backups --admin-server {list}"), &[], 2).contains("cannot be used with"));
     run("backup --config zoo.cfg backups", &[], 0);
     run("restore backups --data-dir restored", &WRONG_VARIABLES, 0);
+}
+
+#[test]
+fn a_script_needs_consent_to_overwrite_or_delete_but_not_to_create() {
+    let (_server, dir, _) = standalone();
+    let run = |line: &str, code| paddock(dir.path(), line, &[], code);
+    for line in ["create /a old", "set /a new", "create /b", "create /b/newer"] {
+        run(&format!("cli --config zoo.cfg {line}"), 0);
+    }
+    for (options, check, kept) in [("--path /a --to-zxid 2", "get /a", "new"), ("--path /b --to-zxid 8 --prune", "ls /b", "newer")] {
+        let is_kept = || run(&format!("cli --config zoo.cfg {check}"), 0).contains(kept);
+        assert!(run(&format!("restore --config zoo.cfg {options}"), 1).contains("Add --yes") && is_kept(), "{options}");
+        run(&format!("restore --config zoo.cfg {options} --yes"), 0);
+        assert!(!is_kept(), "{options}");
+    }
+    assert!(run("restore --config zoo.cfg --path /a --to-zxid 2 --into /copy", 0).contains("1 znodes to create"));
+}
+
+#[test]
+fn history_escapes_an_invisible_character_in_its_command_and_its_json() {
+    let (_server, dir, _) = standalone();
+    for verb in ["create", "delete"] {
+        paddock(dir.path(), &format!("cli --config zoo.cfg {verb} /a\u{202e}b"), &[], 0);
+    }
+    let text = paddock(dir.path(), "history / --config zoo.cfg", &[], 0);
+    assert!(text.contains(r"undo: paddock undo $'/a\342\200\256b' --deletion"), "{text}");
+    let json = paddock(dir.path(), "history / --config zoo.cfg --json", &[], 0);
+    assert!(json.contains(r#""path": "/a\u202eb""#) && !json.contains('\u{202e}'), "{json}");
+}
+
+#[test]
+fn purge_and_history_use_only_the_log_directory_of_their_server() {
+    let root = TempDir::new().expect("a temporary folder");
+    let run = |line: &str, code| paddock(root.path(), line, &[], code);
+    let [_one, two] = ["one", "two"].map(|name| {
+        let dir = root.path().join(name);
+        fs::create_dir(&dir).expect("the folder can be written");
+        Server::start(&dir, &format!("dataLogDir={}\n", dir.join("txns").display()))
+    });
+    run("cli --config one/zoo.cfg create /a", 0);
+    assert!(run("history /a --from one/data", 0).contains("create /a"));
+    assert!(run("purge one/data two/data -n 3", 1).contains("wrong directory"));
+    assert!(run("purge one/data one/txns -n 3", 1).contains("swapped"));
+    assert!(run("purge one/txns two/data -n 3", 1).contains("is another directory"));
+    drop(two);
+    assert!(run("purge one/txns two/data -n 3", 1).contains("of a running server"));
+    for directories in ["one/txns one/data", "one/data", "two/txns two/data"] {
+        run(&format!("purge {directories} -n 3"), 0);
+    }
 }
 
 #[test]

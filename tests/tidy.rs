@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 /// The modules of the library, and the crates that it exports as modules, from top to bottom: imports point down this list only.
 const MODULES: &[&str] = &[
     "main",
+    "commands::command_line",
     "commands::manage",
     "commands::offline",
     "commands::restore",
@@ -23,6 +24,7 @@ const MODULES: &[&str] = &[
     "commands::archive",
     "commands::backup",
     "commands::outcome",
+    "commands::server_files",
     "commands::locate",
     "shell",
     "bench",

@@ -95,7 +95,8 @@ def test_two_archivers_keep_the_retention_and_corruption_is_found(tmp_path):
     for ms in (began_ms, now_ms() + 60_000):
         assert "line-000001 covers" in first.refusal("--to-time", moment(ms))
     assert "delete" in first.run("history", max(live), "--from", target)
-    first.run("restore", target, "--path", "/w", "--to-time", moment(ended_ms), "--server", server.address, "--save", tmp_path / "saved")
+    rollback = ("--path", "/w", "--to-time", moment(ended_ms), "--yes", "--save", tmp_path / "saved")
+    first.run("restore", target, "--server", server.address, *rollback)
     with zk.Client(server.host, server.port) as client:
         assert client.get_data(max(live))[0] == live[max(live)].data
 

@@ -328,7 +328,7 @@ def test_a_concurrent_change_stops_a_restore_and_a_second_run_resumes(tmp_path, 
         said = restore.communicate(timeout=STEP_SECONDS)[1].decode()
     assert restore.returncode == 1 and "another client has changed /app/z" in said and "2000 of 2500 operations" in said, said
     assert client.get_data("/app/z")[0] == b"concurrent"
-    run(testbed, *words, says="499 znodes to create, 1 to change")
+    run(testbed, *words, "--yes", says="499 znodes to create, 1 to change")
     same(without_counters(tree(client, "/app")), without_counters(before))
 
 

@@ -97,6 +97,8 @@ def test_consent_covers_only_the_lines_that_it_named(tmp_path):
         use_lines(cluster, first, ())
         first.config_path.write_text(first.config_text())
         assert "--accept-membership" in c.succeed(first, "config", first.config_path)
+        diagnosis = c.command(first, "repair", "--config", first.config_path)
+        assert diagnosis.returncode == 1 and "--accept-membership" in diagnosis.stdout and "can start" not in diagnosis.stdout, diagnosis
         first.launch()
         c.expect_waiting(first, "membership")
 

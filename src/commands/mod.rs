@@ -3,11 +3,13 @@
 pub mod archive;
 pub mod backup;
 mod command;
+pub mod command_line;
 pub mod history;
 pub mod locate;
 pub mod manage;
 pub mod offline;
 mod outcome;
 pub mod restore;
+mod server_files;
 
 pub use command::ProgramCommand;

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use crate::commands::locate::LocateError;
+use crate::commands::server_files::ServerFilesError;
 use crate::console;
 
 /// Wrong arguments.
@@ -47,6 +48,12 @@ impl From<crate::storage::StorageError> for BackupError {
     }
 }
 
+impl From<ServerFilesError> for BackupError {
+    fn from(error: ServerFilesError) -> Self {
+        Self::new(error)
+    }
+}
+
 impl From<LocateError> for BackupError {
     fn from(error: LocateError) -> Self {
         match error {
@@ -68,7 +75,8 @@ pub(crate) struct BackupReport {
 impl BackupReport {
     pub(crate) fn print(&self, json: bool, status: ExitCode) -> ExitCode {
         print_notes(&self.notes);
-        if json { console::finish(format_args!("{:#}\n", self.json), status) } else { console::finish(printable(&self.text), status) }
+        let text = if json { console::characters::json_escaped(&format!("{:#}\n", self.json), true) } else { printable(&self.text) };
+        console::finish(text, status)
     }
 }
 

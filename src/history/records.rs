@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::console::quoting::quoted;
 use crate::ids::{SessionId, Zxid};
 use crate::proto::txn::TxnHeader;
 
@@ -37,16 +38,9 @@ impl ReportRecord {
             if what.id.is_empty() {
                 what.id = format!("{zxid}..{}", what.last_zxid);
             }
-            let is_plain = what.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".,".contains(&byte));
-            let id = if is_plain { what.id.clone() } else { quoted(&what.id) };
-            what.undo = format!("paddock undo {} --deletion {id} {source}", quoted(&what.path));
+            what.undo = format!("paddock undo {} --deletion {} {source}", quoted(&what.path), quoted(&what.id));
         }
     }
-}
-
-/// Quotes `word` as a single argument for `sh`.
-pub(crate) fn quoted(word: &str) -> String {
-    shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
 /// A change or deletion, with the header fields of its first txn.

@@ -2,6 +2,7 @@
 //! `dataLogDir` is not mistaken for an empty log, which would silently lose txns.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -40,7 +41,9 @@ pub struct Directories {
 
 /// The content of the snapshot directory's lock file: `dataDir` and `dataLogDir`, or nothing if they are the same.
 fn note(data_dir: &Path, data_log_dir: &Path) -> String {
-    if data_dir == data_log_dir { String::new() } else { format!("{}\n{}", data_dir.display(), data_log_dir.display()) }
+    // A command that reads the note may have another working directory.
+    let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).display().to_string();
+    if data_dir == data_log_dir { String::new() } else { format!("{}\n{}", absolute(data_dir), absolute(data_log_dir)) }
 }
 
 /// Takes shared locks on the parents of the `version-2` directories. They exclude a restore even after `version-2` was moved aside.
@@ -174,7 +177,7 @@ pub(crate) fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Pat
     let newest = newest_log(fs, log_dir)?;
     let snap_dir = snap_dir.to_path_buf();
     let path = log_dir.to_path_buf();
-    let is_left_behind = before != path
+    let is_left_behind = !is_same_directory(&before, &path)
         && has_later_txns(fs, &before, newest.as_deref()).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot check the previous dataLogDir for transaction logs that were left behind");
             newest.is_none()
@@ -186,24 +189,10 @@ pub(crate) fn check_log_dir(fs: &dyn FileSystem, data_dir: &Path, snap_dir: &Pat
     if newest.is_some() || exists(&lock)? { Ok(()) } else { Err(StorageError::LogDirectoryEmpty { path, snap_dir, lock }) }
 }
 
-/// The server's `dataLogDir`, if it has txns that `data_log_dir` lacks. Unlike `check_log_dir`, this ignores a log that is lost or
-/// unreadable, because tools must still be able to read the remaining files.
-pub(crate) fn later_log_dir(fs: &dyn FileSystem, data_dir: &Path, data_log_dir: &Path) -> Option<PathBuf> {
-    let checked = check_log_dir(fs, data_dir, &data_dir.join(VERSION_DIR), &data_log_dir.join(VERSION_DIR));
-    let Err(StorageError::LogElsewhere { path, before, .. }) = checked else { return None };
-    // A running server can start a log file between the listings of one directory under two names.
-    let is_later = before.canonicalize().ok() != path.canonicalize().ok() && newest_log(fs, &before).ok()?.is_some();
-    before.parent().filter(|_| is_later).map(Path::to_path_buf)
-}
-
-/// Prevents a tool with a wrong `dataLogDir` from taking the last snapshot for the server's current state.
-pub(crate) fn require_latest_log(fs: &dyn FileSystem, data_dir: &Path, data_log_dir: &Path) -> Result<(), String> {
-    let Some(used) = later_log_dir(fs, data_dir, data_log_dir) else { return Ok(()) };
-    Err(format!(
-        "the server's transaction log is in {}, and {} lacks its newest transactions. Correct dataLogDir",
-        used.display(),
-        data_log_dir.display()
-    ))
+/// Whether two paths lead to one directory, for example through a symbolic link, a bind mount or a relative path.
+pub(crate) fn is_same_directory(one: &Path, other: &Path) -> bool {
+    let identity = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    one == other || identity(one).is_some_and(|one| identity(other) == Some(one))
 }
 
 /// The newest log file.
@@ -248,16 +237,10 @@ pub(crate) fn noted_log_dir(fs: &dyn FileSystem, lock: &Path, data_dir: &Path) -
     let note = whole_file::read(fs, lock, NOTE_BYTES_MAX)?;
     let note = String::from_utf8_lossy(&note);
     let Some((owner, log_dir)) = note.split_once('\n') else { return Ok(None) };
-    let original = Path::new(owner).join(VERSION_DIR).join(LOCK_NAME);
-    let is_copy = Path::new(owner) != data_dir && fs.exists(&original).context("look for", &original)?;
+    let original = Path::new(owner).join(VERSION_DIR);
+    let is_other = !is_same_directory(&original, &data_dir.join(VERSION_DIR));
+    let is_copy = is_other && fs.exists(&original.join(LOCK_NAME)).context("look for", &original)?;
     Ok((!is_copy).then(|| Path::new(log_dir).join(VERSION_DIR)))
-}
-
-/// The `dataLogDir` with which a Paddock server has last used the data directory.
-pub(crate) fn log_dir_of_last_run(fs: &dyn FileSystem, data_dir: &Path) -> Result<PathBuf, StorageError> {
-    let lock = data_dir.join(VERSION_DIR).join(LOCK_NAME);
-    let noted = if fs.exists(&lock).context("look for", &lock)? { noted_log_dir(fs, &lock, data_dir)? } else { None };
-    Ok(noted.as_deref().and_then(Path::parent).unwrap_or(data_dir).to_path_buf())
 }
 
 /// Whether a data directory looks like that of a member of an ensemble, for tools without the configuration. A standalone server may have

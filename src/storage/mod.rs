@@ -56,7 +56,7 @@ pub(crate) use names::{LOCK_NAME, MARK_NAME, SnapshotName, list_logs, parse_snap
 pub(crate) use names::{log_name, parse_log_name, remove_if_there};
 pub use purge::{Retention, purge};
 pub use recovery::{RecoveryOptions, RecoveryReport, recover};
-pub(crate) use recovery::{Restore, inspect, rebuild};
+pub(crate) use recovery::{Restore, check_misplaced_files, inspect, rebuild};
 pub(crate) use recovery::{divergence, lost_members, membership_file, missing_log, ran_alone, salvage, scrub, waiting_note};
 pub use replacement::install::ReceivedSnapshot;
 pub(crate) use replacement::marker as replacement_marker;

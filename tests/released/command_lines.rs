@@ -9,7 +9,8 @@ use std::ffi::OsString;
 use super::{command_line, shell};
 
 fn parse<'a>(arguments: impl Iterator<Item = &'a str>) -> Result<clap::ArgMatches, clap::Error> {
-    command_line().try_get_matches_from(shell::with_two_dashes(std::iter::once("paddock").chain(arguments).map(OsString::from)))
+    let words = shell::with_two_dashes(std::iter::once("paddock").chain(arguments).map(OsString::from));
+    command_line::parse(&mut command_line::definition(), &words)
 }
 
 #[test]

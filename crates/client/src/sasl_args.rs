@@ -1,21 +1,21 @@
 //! The `--sasl` options that all client commands share, and the equivalent ZooKeeper client properties.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 use std::{fmt, thread};
 
 use clap::Args;
+use paddock_console::quoting::quoted;
 use paddock_console::switch;
+use paddock_properties::secret;
 use paddock_sasl::{Client, Error, JAAS_KEY, Jaas, KRB5_KEY, KerberosOptions, Section, ServiceName, realm_flags};
 
 use super::transport::Transport;
 
 const HEADING: &str = "SASL";
 const SECTION: &str = "Client";
-const PASSWORD_FILE_BYTES_MAX: u64 = 64 << 10;
 
 type Properties = BTreeMap<String, String>;
 
@@ -29,7 +29,7 @@ pub struct SaslArguments {
     /// The password for DIGEST-MD5. Other users can read a command line: prefer the environment variable or a file.
     #[arg(long, env = "PADDOCK_SASL_PASSWORD", hide_env_values = true, help_heading = HEADING, value_name = "TEXT")]
     pub sasl_password: Option<String>,
-    /// A file whose first line is the DIGEST-MD5 password.
+    /// A file whose first line is the DIGEST-MD5 password. Takes precedence over --sasl-password.
     #[arg(long, env = "PADDOCK_SASL_PASSWORD_FILE", help_heading = HEADING, value_name = "FILE")]
     pub sasl_password_file: Option<PathBuf>,
     /// Authenticates with Kerberos, using the ticket obtained by kinit.
@@ -63,7 +63,7 @@ impl SaslArguments {
         let texts = [("user", self.sasl_user.clone()), ("service", self.sasl_service.clone()), ("section", self.sasl_section.clone())];
         let files = [("password-file", &self.sasl_password_file), ("keytab", &self.sasl_keytab), ("jaas", &self.sasl_jaas)];
         let all = texts.into_iter().chain(files.map(|(flag, path)| (flag, path.as_ref().map(|path| path.display().to_string()))));
-        let line: String = all.filter_map(|(flag, text)| Some(format!(" --sasl-{flag} '{}'", text?.replace('\'', r"'\''")))).collect();
+        let line: String = all.filter_map(|(flag, text)| Some(format!(" --sasl-{flag} {}", quoted(&text?)))).collect();
         line + if self.sasl_kerberos { " --sasl-kerberos" } else { "" }
     }
 
@@ -143,11 +143,9 @@ impl SaslArguments {
 
     fn password(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.sasl_password_file else { return Ok(self.sasl_password.clone()) };
-        let mut bytes = Vec::new();
         let file = paddock_console::named_files::open_to_send(path, &["-sasl-password-file", "PADDOCK_SASL_PASSWORD_FILE"]);
-        let read = file.and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_end(&mut bytes));
-        read.map_err(|error| Error::new(format!("--sasl-password-file {}: {error}", path.display())))?;
-        match String::from_utf8_lossy(&paddock_properties::encoding::decode(&bytes)).split(['\r', '\n']).next() {
+        let text = file.and_then(secret::read).map_err(|error| Error::new(format!("--sasl-password-file {}: {error}", path.display())))?;
+        match text.lines().next() {
             None | Some("") => {
                 Err(Error::new(format!("--sasl-password-file {}: its first line is empty; put the password there", path.display())))
             }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use clap::Args;
+use paddock_console::quoting::quoted;
 use paddock_console::switch;
 use paddock_tls::{Options, Store};
 
@@ -16,7 +17,7 @@ const HEADING: &str = "TLS";
 #[allow(missing_docs)]
 #[derive(Args, Clone, Default)]
 pub struct TlsArguments {
-    /// Connects with TLS. --tls-ca and --tls-cert imply it.
+    /// Connects with TLS. The other TLS options imply it, but --tls=false takes precedence.
     #[arg(long, env = "PADDOCK_TLS", help_heading = HEADING, value_name = "BOOL", value_parser = switch::parse)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true", hide_possible_values = true)]
     pub tls: Option<bool>,
@@ -32,13 +33,13 @@ pub struct TlsArguments {
     /// The password of --tls-cert and --tls-key. Other users can read a command line: prefer the environment variable or a file.
     #[arg(long, env = "PADDOCK_TLS_PASSWORD", hide_env_values = true, help_heading = HEADING, value_name = "TEXT")]
     pub tls_password: Option<String>,
-    /// A file with the password of --tls-cert and --tls-key.
+    /// A file with the password of --tls-cert and --tls-key. Takes precedence over --tls-password.
     #[arg(long, env = "PADDOCK_TLS_PASSWORD_FILE", help_heading = HEADING, value_name = "FILE")]
     pub tls_password_file: Option<PathBuf>,
     /// The password of --tls-ca.
     #[arg(long, env = "PADDOCK_TLS_CA_PASSWORD", hide_env_values = true, help_heading = HEADING, value_name = "TEXT")]
     pub tls_ca_password: Option<String>,
-    /// A file with the password of --tls-ca.
+    /// A file with the password of --tls-ca. Takes precedence over --tls-ca-password.
     #[arg(long, env = "PADDOCK_TLS_CA_PASSWORD_FILE", help_heading = HEADING, value_name = "FILE")]
     pub tls_ca_password_file: Option<PathBuf>,
     /// Certificate revocation lists: PEM or DER.
@@ -73,7 +74,7 @@ impl TlsArguments {
     #[must_use]
     pub fn command_line(&self) -> String {
         let mut line = self.tls.map(|is_on| format!(" --tls={is_on}")).unwrap_or_default();
-        line.extend(self.files().iter().map(|(flag, path)| format!(" --tls-{flag} '{}'", path.to_string_lossy().replace('\'', r"'\''"))));
+        line.extend(self.files().iter().map(|(flag, path)| format!(" --tls-{flag} {}", quoted(&path.to_string_lossy()))));
         line + if self.tls_any_host { " --tls-any-host" } else { "" }
     }
 

@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod characters;
+pub mod consent;
 pub mod duration;
 pub mod guarded;
 pub mod identity;
@@ -11,6 +12,7 @@ pub mod named_files;
 pub mod new_file;
 pub mod notation;
 pub mod processes;
+pub mod quoting;
 pub mod size;
 pub mod switch;
 pub mod systemd;
@@ -88,16 +90,6 @@ fn write(output: &mut impl Write, bytes: &[u8]) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// Reads the answer to a `[y/N]` prompt from standard input. Only `y` and `yes`, in any case, confirm.
-///
-/// # Errors
-/// Standard input cannot be read.
-pub fn read_confirmation() -> io::Result<bool> {
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use paddock_client::servers::{self, Host};
 use paddock_client::target::{self, Usage};
 use paddock_client::transport::Transport;
 use paddock_console::duration;
+use paddock_console::quoting::quoted;
 
 use super::release::Release;
 
@@ -161,11 +162,11 @@ impl Plan {
         if let Some(twice) = hosts.iter().enumerate().find_map(|(index, host)| hosts[..index].contains(host).then_some(host)) {
             return Err(format!("connection string {given:?}: {twice} is listed twice"));
         }
-        let config = common.config.as_ref().map_or_else(|| "/path/to/zoo.cfg".to_owned(), |file| shell_word(&file.to_string_lossy()));
+        let config = common.config.as_ref().map_or_else(|| "/path/to/zoo.cfg".to_owned(), |file| quoted(&file.to_string_lossy()));
         Ok(Self {
             transport: target::transport(connect, &hosts, None, Usage::Znodes)?,
             hosts,
-            servers: given.to_owned() + &connect.tls.command_line() + &connect.sasl.command_line(),
+            servers: quoted(given) + &connect.tls.command_line() + &connect.sasl.command_line(),
             config,
             target: common.to,
             release: common.release,
@@ -174,12 +175,6 @@ impl Plan {
             timeout: common.timeout,
         })
     }
-}
-
-/// Quotes `text` as a single shell word, if necessary.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]
@@ -207,12 +202,6 @@ mod tests {
         };
         assert!(parse("check zk1").is_ok() && parse("check --server zk1").is_ok());
         assert!(parse("check").is_err_and(|error| error.to_string().contains("Usage")));
-    }
-
-    #[test]
-    fn a_path_is_quoted_as_one_shell_word() {
-        assert_eq!(shell_word("/etc/zookeeper/zoo.cfg"), "/etc/zookeeper/zoo.cfg");
-        assert_eq!(shell_word("a b/$c's"), r"'a b/$c'\''s'");
     }
 
     #[test]

@@ -74,7 +74,11 @@ pub fn run(action: &Action, read_files: fn(&Config) -> DigestCharset) -> ExitCod
     match report {
         Ok(report) => {
             let code = if report.is_go() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-            if common.json { console::finish(format_args!("{:#}\n", report.to_json()), code) } else { console::finish(&report, code) }
+            if common.json {
+                console::finish(console::characters::json_escaped(&format!("{:#}\n", report.to_json()), true), code)
+            } else {
+                console::finish(&report, code)
+            }
         }
         Err(why) => console::fail(why, INVALID_INVOCATION),
     }

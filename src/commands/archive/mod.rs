@@ -35,6 +35,7 @@ pub(crate) use args::ArchiveArguments;
 use args::ArchiveCommand;
 pub(super) use reader::Archive;
 use rustix::fs::Mode;
+pub(super) use store::is_url;
 
 use crate::commands::outcome::{BackupError, finish};
 

@@ -67,6 +67,13 @@ impl fmt::Display for ObjectStore {
     }
 }
 
+/// Whether an argument is meant as a URL, even if it lacks a slash. As a path, it would name a local directory such as `s3:`.
+pub(crate) fn is_url(text: &str) -> bool {
+    let Some((scheme, rest)) = text.split_once(':') else { return false };
+    let is_scheme = scheme.starts_with(|c: char| c.is_ascii_alphabetic()) && scheme.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
+    is_scheme && (rest.starts_with('/') || ["s3", "gs", "az"].iter().any(|store| scheme.eq_ignore_ascii_case(store)))
+}
+
 impl ObjectStore {
     /// Creates the store for a read-only command, without accessing the location.
     pub(super) fn new(location: &Path) -> Result<Self> {
@@ -89,7 +96,7 @@ impl ObjectStore {
             let objects = Objects::new(&text, environment, limits).map_err(BackupError::Arguments)?;
             return Ok(Self::Bucket(text.trim_end_matches('/').to_owned(), Box::new(objects)));
         }
-        if ["s3:", "gs:", "az:"].iter().any(|scheme| text.to_ascii_lowercase().starts_with(scheme)) {
+        if is_url(&text) {
             return Err(BackupError::Arguments(format!("the location must be a directory, {FORMS}")));
         }
         Ok(Self::Directory(location.to_path_buf(), None))

@@ -17,8 +17,9 @@ use crate::client::target::{self, Usage};
 use crate::client::transport::Transport;
 use crate::commands::locate::{ADMIN_VARIABLE, client_port, first_reachable, named_address};
 use crate::commands::outcome::{BackupError, Result};
+use crate::commands::server_files::ServerFiles;
 use crate::config;
-use crate::history::records::quoted;
+use crate::console::quoting::quoted;
 use crate::storage::RecoveryOptions;
 use crate::storage::directory::is_of_member;
 
@@ -65,8 +66,8 @@ pub struct Arguments {
     /// Source: this data directory (dataDir).
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// With --data-dir: the directory of the transaction log (dataLogDir), if it is separate.
-    #[arg(long, value_name = "DIR", requires = "data_dir")]
+    /// With --data-dir: the directory of the transaction log (dataLogDir) [default: the one of the server's last run].
+    #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with_all = ["config", "quorum", "admin_server"])]
     pub(crate) data_log_dir: Option<PathBuf>,
     /// Source: the ensemble with these quorum addresses. Use it if the configured addresses cannot be reached from here.
     #[arg(long, value_name = "HOST:PORT,…")]
@@ -204,6 +205,11 @@ impl DataPaths {
         }
     }
 
+    /// Opens the directories of a server that has data, as opposed to the target of a restore.
+    pub(crate) fn open(&self) -> Result<ServerFiles> {
+        Ok(ServerFiles::open(&self.data_dir, self.is_log_dir_given.then_some(&self.data_log_dir))?.require_log_dir()?)
+    }
+
     pub(crate) fn options(&self) -> RecoveryOptions {
         let is_member = self.is_member == Some(true);
         RecoveryOptions { is_member, ..RecoveryOptions::new(&self.data_dir, &self.data_log_dir, self.trust_empty) }
@@ -265,7 +271,8 @@ impl Arguments {
             return Err(BackupError::Arguments("--server cannot be used with another source".to_owned()));
         }
         if let Some(directories) = DataPaths::given(self.config.as_deref(), self.data_dir.as_deref(), self.data_log_dir.as_deref())? {
-            return Ok(BackupSource::Directory(directories.into()));
+            let data_log_dir = directories.open()?.data_log_dir;
+            return Ok(BackupSource::Directory(DataPaths { data_log_dir, ..directories }.into()));
         }
         let variable = std::env::var(ADMIN_VARIABLE).ok().filter(|_| self.connect.server.is_none());
         Ok(match (&self.connect.server, &self.quorum, self.admin_server.as_ref().or(variable.as_ref())) {

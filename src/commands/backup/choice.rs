@@ -12,8 +12,8 @@ use super::manifest;
 use super::series::by_source;
 use super::sources::log_copy::around;
 use crate::commands::outcome::{BackupError, Result};
+use crate::console::quoting::quoted;
 use crate::history::Moment;
-use crate::history::records::quoted;
 use crate::history::time_search::{ClockStep, TimeCandidate, TxnStamp, require_one};
 use crate::ids::Zxid;
 
@@ -36,8 +36,9 @@ pub(crate) fn choose(path: &Path, moment: Moment) -> Result<BackupChoice> {
     let mut backups = sources.pop().unwrap_or_default();
     let Some((index, zxid)) = best(&backups, moment)? else {
         let ranges = backups.iter().rev().map(|backup| format!("{} has {}", backup.path.display(), backup.manifest.range()));
+        let asked = if let Moment::Zxid(zxid) | Moment::Before(zxid) = moment { format!(" ({zxid})") } else { String::new() };
         return Err(BackupError::new(format!(
-            "no backup can be restored to that point: {}. If `paddock history` still shows that point on a server, take a backup there \
+            "no backup can be restored to that point{asked}: {}. If `paddock history` still shows that point on a server, take a backup there \
              with --history 1000, which includes the older logs",
             ranges.chain(notes).collect::<Vec<_>>().join("; ")
         )));
@@ -115,7 +116,10 @@ fn candidates(path: &Path, moment: Moment) -> Result<(Vec<StoredBackup>, Vec<Str
     let paths = list(path)?;
     if paths.is_empty() {
         let hint = if path.join("version-2").exists() {
-            format!("it is a copy of a data directory. `paddock backup --data-dir {} FOLDER` makes a backup of it", path.display())
+            format!(
+                "it is a copy of a data directory. `paddock backup --data-dir {} FOLDER` makes a backup of it",
+                quoted(&path.to_string_lossy())
+            )
         } else {
             "give a directory that `paddock backup` or `paddock archive` has written".to_owned()
         };
@@ -192,6 +196,8 @@ fn reach(backup: &StoredBackup, moment: Moment) -> Result<Option<BackupReach>> {
         Moment::Before(zxid) => (next == Some(zxid)).then_some(BackupReach::Exact(last)),
         Moment::Zxid(zxid) if zxid == last => Some(BackupReach::Exact(zxid)),
         Moment::Zxid(zxid) if next.is_some_and(|next| skips_epochs(last, next) && zxid < next.previous()) => None,
+        // An epoch without txns has only its first zxid, which `srvr` shows after an election.
+        Moment::Zxid(zxid) if zxid.counter() != 0 && (last == Zxid::ZERO || zxid.epoch() != last.epoch()) => None,
         Moment::Zxid(zxid) => Some(earlier(zxid)),
         Moment::Time(_) | Moment::End => logged.filter(|zxid| range.contains(zxid)).map(earlier),
     })

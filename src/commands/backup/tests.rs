@@ -522,6 +522,28 @@ fn wrong_sources_and_targets_are_explained() {
 }
 
 #[test]
+fn a_zxid_from_an_epoch_that_the_source_never_had_is_refused() {
+    let place = Place::new(0);
+    place.append(0x1_0000_0001, 0x1_0000_0003);
+    place.append(0x3_0000_0001, 0x3_0000_0002);
+    place.back_up(None).expect("an intact source");
+    let restore = |zxid: &str| place.restore(&place.path("backups"), zxid, Some(zxid), None);
+    // The first has lost its 0x.
+    for zxid in ["100000002", "0x200000001"] {
+        assert_refused(restore(zxid), "no backup can be restored");
+    }
+    for zxid in ["0x100000009", "0x200000000"] {
+        assert_eq!(restore(zxid).expect("restored").json["last_zxid"], "0x100000003");
+    }
+}
+
+#[test]
+fn an_empty_json_object_is_not_a_history() {
+    let query = crate::history::report::ReportQuery { path: "/a".to_owned(), is_recursive: false, since_ms: None, limit: 1 };
+    assert_refused(Past::Member(admin_server(&[(200, "", b"{}".as_slice())])).report(&query, false), "not a valid history");
+}
+
+#[test]
 fn a_backup_of_restored_data_warns_unless_the_sessions_were_kept() {
     let place = Place::new(3);
     place.back_up(None).expect("an intact source");

@@ -1,16 +1,14 @@
 //! Connects `paddock undo` and `paddock restore --path` to the running ensemble that they write to.
 
-use std::io::{self, Write as _};
-
 use crate::client::connect_args::SessionArguments;
 use crate::client::servers::{self, Host};
 use crate::client::session::{self, Session};
 use crate::client::target::{self, Usage};
 use crate::commands::backup::args::DataPaths;
 use crate::commands::outcome::{BackupError, Result};
-use crate::console;
+use crate::console::consent::{self, NoConsent};
 use crate::history::SubtreeZnode;
-use crate::shell::subtree::restore::{PastZnode, ZnodeKind};
+use crate::shell::subtree::restore::{PastZnode, Plan, ZnodeKind};
 use crate::tree::stat::OwnerKind;
 
 /// The maximum number of writes of each kind to list. `--dry-run` lists all of them.
@@ -62,7 +60,13 @@ pub(crate) fn in_session<T>(servers: &Servers, work: impl FnOnce(&mut Session) -
     outcome.map_err(BackupError::Other)
 }
 
-pub(crate) fn ask_user(question: &str) -> Result<()> {
-    let _ = write!(io::stderr(), "{question}? [y/N] ");
-    if console::read_confirmation().unwrap_or(false) { Ok(()) } else { Err(BackupError::new("nothing was written")) }
+/// Gets consent for `plan`. A script needs none for a plan that only creates znodes.
+pub(crate) fn confirm(plan: &Plan, question: &str, has_yes: bool) -> Result<()> {
+    match consent::ask(question, has_yes) {
+        Err(NoConsent::Declined) => Err(BackupError::new("nothing was written")),
+        Err(NoConsent::NoTerminal) if plan.replaces() => Err(BackupError::new(
+            "nothing was written, because znodes would be overwritten or deleted, and there is no terminal to ask on. Add --yes to proceed",
+        )),
+        Ok(()) | Err(NoConsent::NoTerminal) => Ok(()),
+    }
 }

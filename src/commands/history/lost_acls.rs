@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::console::characters::{is_unsafe, replaced};
 use crate::console::notation::acl_entry;
-use crate::history::records::quoted;
+use crate::console::quoting::quoted;
 use crate::proto::records::data::Acl;
 use crate::shell::subtree::restore::PresentZnode;
 use crate::shell::text::parse_acl;
@@ -18,7 +18,7 @@ pub(super) struct LostAcl {
     /// The ACL at the time of the deletion.
     acl: String,
     current: String,
-    /// `None` if a command line cannot express the path or the ACL exactly.
+    /// `None` if a command line cannot express the ACL exactly.
     command: Option<String>,
 }
 
@@ -35,14 +35,14 @@ impl LostAcl {
         let acl = acl_list(past);
         let command = format!("paddock cli {connection} setAcl -v {} {} {}", present.stat.aversion, quoted(path), quoted(&acl));
         // Clients choose the ids, and an id that contains a comma could parse as additional entries.
-        let is_exact = parse_acl(&acl).is_ok_and(|parsed| parsed == past) && !acl.contains(is_unsafe) && !command.contains(is_unsafe);
+        let is_exact = parse_acl(&acl).is_ok_and(|parsed| parsed == past) && !acl.contains(is_unsafe);
         Some(Self { path: path.to_owned(), acl, current: acl_list(&present.acl), command: is_exact.then_some(command) })
     }
 
     pub(super) fn describe(&self) -> String {
         let remedy = match &self.command {
             Some(command) => format!("restore the ACL: {command}"),
-            None => "setAcl cannot express this path or ACL. Restore the ACL with a client library, or with `restore --path`".to_owned(),
+            None => "setAcl cannot express this ACL. Restore it with a client library, or with `restore --path`".to_owned(),
         };
         let [path, acl, current] = [&self.path, &self.acl, &self.current].map(|text| replaced(text, false));
         format!("{path} was recreated and has lost its ACL\n    before: {acl}\n    now:    {current}\n    {remedy}\n")

@@ -23,7 +23,7 @@ use crate::history::report::{self, ReportQuery};
 use crate::history::{Files, HistorySource, Moment, ReplayVisitor, Subtree, TxnVisitor, writers};
 use crate::ids::Zxid;
 use crate::storage::RealFileSystem;
-use crate::storage::directory::{VERSION_DIR, later_log_dir, require_latest_log};
+use crate::storage::directory::VERSION_DIR;
 use crate::storage::snapshot_request::{RequestError, WRITERS};
 
 /// The read timeout is long because a member scans its log before it sends the first byte.
@@ -114,13 +114,17 @@ pub(super) fn ask(member: &Address, target: &str, silence_max: Duration) -> std:
 impl Past {
     /// The files of a server.
     pub(crate) fn of_server(paths: &DataPaths) -> Result<Self> {
-        let options = paths.options();
+        let files = paths.open()?;
+        let options = files.options();
         for dir in [&options.snap_dir, &options.log_dir] {
             std::fs::read_dir(dir).map_err(|error| {
                 BackupError::new(format!("cannot read {}: {error}. Run this on the server's host, as its user", dir.display()))
             })?;
         }
-        require_latest_log(&RealFileSystem, &paths.data_dir, &paths.data_log_dir).map_err(BackupError::new)?;
+        if !paths.is_log_dir_given && !files.has_logs() {
+            let dir = files.data_dir.display();
+            print_notes(&[format!("{dir} has no transaction log. If the server has a dataLogDir, give its zoo.cfg instead")]);
+        }
         Ok(Self::Local { source: Box::new(Files::new(&options.snap_dir, &options.log_dir)), data_dir: Some(paths.data_dir.clone()) })
     }
 
@@ -139,7 +143,7 @@ impl Past {
             return Ok(Self::Local { source: Box::new(Backups(place.to_path_buf())), data_dir: None });
         }
         if place.join(VERSION_DIR).exists() {
-            return Self::of_server(&DataPaths::new(place, later_log_dir(&RealFileSystem, place, place).as_deref()));
+            return Self::of_server(&DataPaths::new(place, None));
         }
         let kinds = "a backup, a directory of backups, an archive, a data directory (with version-2 in it), a zoo.cfg, or http://HOST:8080";
         Err(BackupError::new(format!("{} holds no history: give {kinds}", place.display())))
@@ -186,8 +190,10 @@ impl Past {
                 let target =
                     format!("/v1/history{}?recursive={}&limit={}{since}{all}", url_encoded(&query.path), query.is_recursive, query.limit);
                 let answer = ask(member, &target, SILENCE_MAX).map_err(BackupError::new)?;
-                ReportRecord::deserialize(&answer)
-                    .map_err(|error| BackupError::new(format!("{}: the response is not a valid history: {error}", member.origin())))
+                let invalid = |why: &str| BackupError::new(format!("{}: the response is not a valid history: {why}", member.origin()));
+                let report = ReportRecord::deserialize(&answer).map_err(|error| invalid(&error.to_string()))?;
+                // Every key has a default, so any JSON object would pass for an empty history.
+                if report.path == query.path { Ok(report) } else { Err(invalid("check that this is the address of an AdminServer")) }
             }
             Self::Local { source, data_dir } => {
                 let mut report = report::collect(source.as_mut(), query, lists_routine).map_err(BackupError::Other)?;

@@ -13,7 +13,8 @@ use crate::commands::backup::args::{DataPaths, missing_source};
 use crate::commands::locate::ADMIN_VARIABLE;
 use crate::commands::outcome::{BackupReport, Result};
 use crate::console;
-use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, RoutineRecord, TxnEntry, ZnodeContent, quoted, to_json};
+use crate::console::quoting::quoted;
+use crate::history::records::{ChangeRecord, DeletionRecord, ReportRecord, RoutineRecord, TxnEntry, ZnodeContent, to_json};
 use crate::history::report::ReportQuery;
 use crate::shell::subtree::value_diff;
 use crate::times::Times;
@@ -208,7 +209,7 @@ mod tests {
         let shown = render(&report);
         let lines: Vec<_> = shown.lines().skip(3).collect();
         let by = "    by digest:eve\u{fffd}    undo: rm from 192.0.2.1:5, session 0x1 on member 2";
-        assert_eq!(lines, [by, r#"    undo: paddock undo "/a'; rm x" --deletion '0x7..0x9;' --config z"#]);
+        assert_eq!(lines, [by, r#"    undo: paddock undo '/a'\''; rm x' --deletion '0x7..0x9;' --config z"#]);
     }
 
     #[test]

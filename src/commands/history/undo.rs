@@ -1,14 +1,13 @@
 //! `paddock undo`: creates the znodes that a deletion has removed, and changes no other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::json;
 
-use super::live_ensemble::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
+use super::live_ensemble::{LISTED_MAX, Servers, confirm, in_session, past_znode, servers_of};
 use super::lost_acls::LostAcl;
 use super::options::znode_path;
 use super::past::{Past, place_of};
@@ -17,8 +16,8 @@ use crate::commands::backup::args::{DataPaths, missing_source};
 use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
 use crate::commands::outcome::{BackupError, BackupReport, Result, printable};
 use crate::console;
+use crate::console::quoting::quoted;
 use crate::history::Subtree;
-use crate::history::records::quoted;
 use crate::history::removed::{DeletionId, Removed};
 use crate::shell::subtree::restore::{Deleted, DeniedWrites, LeftOut, Plan, PresentZnode};
 use crate::times::{self, Times};
@@ -235,9 +234,7 @@ fn apply(plan: &Plan, arguments: &UndoArguments, servers: &Servers) -> Result<BT
     if arguments.dry_run {
         return Ok(BTreeSet::new());
     }
-    if !arguments.yes && io::stdin().is_terminal() {
-        ask_user("Write this")?;
-    }
+    confirm(plan, "Write this?", arguments.yes)?;
     let progress = &mut |done, all| console::status(format_args!("{done} of {all} operations"));
     in_session(servers, |session| plan.write_missing(session, progress))
 }

@@ -83,7 +83,7 @@ pub(super) struct EnsembleOptions {
     #[arg(id = "ensemble", long = "ensemble", conflicts_with_all = ["live", "no_version"])]
     pub(super) is_on: bool,
     /// The AdminServers for --ensemble, of which the first reachable one is used. Defaults to PADDOCK_ADMIN_SERVER, or 127.0.0.1:8080.
-    #[arg(long, value_name = "URL,…", requires = "ensemble")]
+    #[arg(long, value_name = "URL,…", requires = "ensemble", conflicts_with_all = ["live", "no_version"])]
     admin_server: Option<String>,
 }
 

@@ -13,8 +13,8 @@ use rustix::fs::Access;
 use socket2::{Domain, Socket, Type};
 
 use crate::config::{Config, HostPort, MemoryPlan, SnapshotCompression, StorageSettings};
+use crate::console::quoting::quoted;
 use crate::database::{DatabaseSettings, Extent, inspect_either};
-use crate::history::records::quoted;
 use crate::ids::ServerId;
 use crate::storage::directory::{VERSION_DIR, check_log_dir};
 use crate::storage::space::Measurement;

@@ -8,11 +8,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Args;
 
 use super::{INVALID_INVOCATION, examine};
+use crate::commands::server_files::ServerFiles;
 use crate::config::Config;
 use crate::console;
-use crate::storage::directory::{self, VERSION_DIR};
+use crate::storage::directory;
 use crate::storage::kept_history::KeptHistory;
-use crate::storage::{FileSystem, FilesLock, RealFileSystem, Retention, purge as purge_files};
+use crate::storage::{FileSystem, FilesLock, RealFileSystem, RecoveryOptions, Retention, purge as purge_files};
 use crate::times::{Times, now_ms};
 
 /// The smallest number of snapshots to keep, as in ZooKeeper.
@@ -33,7 +34,7 @@ and keeps one day of history (paddock.historyAge).";
 #[derive(Args, Clone, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Purge {
-    /// dataDir; or dataLogDir and dataDir, if they differ; or a zoo.cfg, as with --config.
+    /// The dataDir of one server; or its dataLogDir and dataDir; or its zoo.cfg, as with --config.
     #[arg(value_name = "DIRECTORY", num_args = 0..=2, required_unless_present = "config")]
     pub(super) directories: Vec<PathBuf>,
     /// The server's zoo.cfg, for its directories; DIRECTORY takes precedence.
@@ -63,21 +64,24 @@ pub fn purge(arguments: &Purge) -> ExitCode {
         return ExitCode::from(INVALID_INVOCATION);
     }
     let mut history_age_ms = Config::new(Path::new("."), 0).storage.history_age_ms;
-    let (log_dir, data_dir) = match (arguments.zoo_cfg(), &arguments.directories[..]) {
-        (Some(file), _) => match examine(file) {
-            Some(examined) => {
-                history_age_ms = examined.config.storage.history_age_ms;
-                (examined.config.storage.data_log_dir, examined.config.storage.data_dir)
-            }
-            None => return ExitCode::FAILURE,
-        },
-        (None, [both]) => (both.clone(), both.clone()),
-        (None, [log_dir, data_dir, ..]) => (log_dir.clone(), data_dir.clone()),
+    let opened = match (arguments.zoo_cfg(), &arguments.directories[..]) {
+        (Some(file), _) => {
+            let Some(storage) = examine(file).map(|examined| examined.config.storage) else { return ExitCode::FAILURE };
+            history_age_ms = storage.history_age_ms;
+            ServerFiles::open(&storage.data_dir, Some(&storage.data_log_dir))
+        }
+        (None, [data_dir]) => ServerFiles::open(data_dir, None),
+        (None, [log_dir, data_dir, ..]) => ServerFiles::open(data_dir, Some(log_dir)),
         (None, []) => return ExitCode::from(INVALID_INVOCATION),
     };
-    let history_start = || KeptHistory::since(&RealFileSystem, &data_dir.join(VERSION_DIR), &log_dir.join(VERSION_DIR)).ok();
+    let server = match opened.and_then(ServerFiles::require_log_dir) {
+        Ok(server) => server,
+        Err(why) => return console::fail(why, ExitCode::FAILURE),
+    };
+    let options = server.options();
+    let history_start = || KeptHistory::since(&RealFileSystem, &options.snap_dir, &options.log_dir).ok();
     let before = history_start();
-    let removed = match remove(&log_dir, &data_dir, arguments.count) {
+    let removed = match remove(&server, arguments.count) {
         Ok(removed) => removed,
         Err(why) => return console::fail(why, ExitCode::FAILURE),
     };
@@ -106,13 +110,15 @@ fn history_warning(start_ms: Option<i64>, age_ms: u64) -> Option<String> {
 }
 
 /// Purges the files, and returns a line of output for each removed file.
-fn remove(log_dir: &Path, data_dir: &Path, count: usize) -> Result<String, String> {
-    let log_dir = log_dir.join(VERSION_DIR);
-    let snap_dir = data_dir.join(VERSION_DIR);
-    for dir in [&log_dir, &snap_dir] {
-        directory::require(dir, format!("{} does not exist: give the dataDir of a server, not a directory in it", dir.display()))?;
-    }
+fn remove(server: &ServerFiles, count: usize) -> Result<String, String> {
+    let RecoveryOptions { snap_dir, log_dir, .. } = server.options();
+    let data_dir = &server.data_dir;
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
+    let is_running = |dir| directory::is_in_use(fs.as_ref(), dir).ok();
+    if snap_dir != log_dir && is_running(&server.data_log_dir) == Some(true) && is_running(data_dir) == Some(false) {
+        let [log, data] = [&server.data_log_dir, data_dir].map(|dir| dir.display());
+        return Err(format!("{log} is the dataLogDir of a running server, whose dataDir is not {data}. Give that server's zoo.cfg"));
+    }
     let files = FilesLock::new(Arc::clone(&fs), snap_dir.clone());
     let excludes_processes = files.lock().map_err(|error| error.to_string())?.excludes_processes();
     if !excludes_processes && directory::is_in_use(fs.as_ref(), data_dir).map_err(|error| error.to_string())? {

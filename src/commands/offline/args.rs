@@ -47,7 +47,7 @@ member runs. Acknowledged writes that only the absent members have are lost:
 If most hosts are permanently lost, stop a surviving member and continue with its data alone. Keep the lost hosts off afterwards:
   paddock repair --config zoo.cfg --force-new-ensemble
 
-Exit codes: 0 a server can start on these files, 1 it cannot, 2 wrong arguments, 3 a file cannot be read or written.";
+Exit codes: 0 a server can start on these files, 1 it cannot or would not serve, 2 wrong arguments, 3 a file cannot be read or written.";
 
 /// Prints and checks transaction logs.
 #[derive(Args, Clone, Debug)]
@@ -254,7 +254,7 @@ pub struct RepairArguments {
     /// The data directory of a stopped server (`dataDir`).
     #[arg(value_name = "DIR", required_unless_present = "config", conflicts_with = "config")]
     pub(crate) data_dir: Option<PathBuf>,
-    /// The transaction log directory, if it is separate (`dataLogDir`).
+    /// The transaction log directory (`dataLogDir`) [default: the one of the server's last run].
     #[arg(long, value_name = "DIR", conflicts_with = "config")]
     pub(crate) log_dir: Option<PathBuf>,
     /// Take both directories from the server's zoo.cfg.
@@ -273,16 +273,16 @@ pub struct RepairArguments {
     /// Accept data loss, so that this ensemble member (running or stopped) stops waiting for absent members. The most up-to-date running
     /// replica becomes leader. Acknowledged writes that no running member can read are lost. A diverged member loses its own data instead,
     /// and copies the data of the other members.
-    #[arg(id = "give_up", long = "give-up", requires = "config", conflicts_with_all = ["refetch", "data_dir"])]
+    #[arg(id = "give_up", long = "give-up", requires = "config", conflicts_with_all = ["refetch", "data_dir", "log_dir"])]
     pub(crate) stop_waiting: bool,
     /// Make this stopped server the only member, because most hosts of its ensemble are permanently lost. Rewrites the server lines in
     /// zoo.cfg. Acknowledged writes that this server lacks are lost, and all sessions end. Refuses while a quorum is reachable.
-    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up"])]
+    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "log_dir", "give_up"])]
     pub(crate) force_new_ensemble: bool,
     /// Let this server (running or stopped) serve with the server lines in zoo.cfg, although other voters wrote its data. Acknowledged
     /// writes that only the removed servers have are lost. Changes no configuration file. Refuses while a quorum of removed servers
     /// is reachable.
-    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "give_up", "force_new_ensemble"])]
+    #[arg(long, requires = "config", conflicts_with_all = ["refetch", "data_dir", "log_dir", "give_up", "force_new_ensemble"])]
     pub(crate) accept_membership: bool,
     /// Print the report as JSON.
     #[arg(long)]

@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 use super::args::SnapshotTake;
 use super::failure::{OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
+use crate::commands::server_files::ServerFiles;
 use crate::config;
 use crate::database::{DatabaseSettings, Extent, inspect_either, write_tree};
 use crate::ids::Zxid;
-use crate::storage::directory::{log_dir_of_last_run, open_one, require_latest_log};
+use crate::storage::directory::open_one;
 use crate::storage::snapshot_request::{RequestError, SNAPSHOTS};
 use crate::storage::space::DiskSpace;
 use crate::storage::{
@@ -22,27 +23,26 @@ use crate::storage::{
 use crate::tree::disk::Head;
 
 pub(super) fn take(fs: &dyn FileSystem, arguments: &SnapshotTake, printer: &mut Printer<'_>) -> Result<u8, ToolError> {
-    let (data_dir, data_log_dir, settings) = match (&arguments.config, &arguments.data_dir) {
+    let (files, settings) = match (&arguments.config, &arguments.data_dir) {
         (Some(file), _) => {
             let settings = config::load(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?.config;
-            let database = crate::server::database_settings(&settings);
-            (settings.storage.data_dir, settings.storage.data_log_dir, database)
+            let files = ServerFiles::open(&settings.storage.data_dir, Some(&settings.storage.data_log_dir))?;
+            (files, crate::server::database_settings(&settings))
         }
-        (None, Some(dir)) => (dir.clone(), log_dir_of_last_run(fs, dir)?, DatabaseSettings::for_tools(false)),
+        (None, Some(dir)) => (ServerFiles::open(dir, None)?, DatabaseSettings::for_tools(false)),
         (None, None) => return Err(ToolError::Arguments("a data directory is missing".to_owned())),
     };
-    let options = RecoveryOptions::new(&data_dir, &data_log_dir, false);
+    let options = files.options();
     let store = store_dir(fs, &options)?;
     let none = |reason: &str| StorageError::store(&store, "the server took no snapshot", reason);
     let question: &[u8] = if arguments.discard_history { b"discard-history" } else { &[] };
-    let zxid = match SNAPSHOTS.ask(fs, &data_dir, question, Duration::MAX) {
+    let zxid = match SNAPSHOTS.ask(fs, &files.data_dir, question, Duration::MAX) {
         Ok(answer) => answer.parse().map(Zxid).map_err(|_| none(&answer))?,
         Err(RequestError::NotRunning) => {
             let real: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-            require_latest_log(fs, &data_dir, &data_log_dir).map_err(ToolError::Unfit)?;
             let _no_server = open_one(fs, &options.snap_dir, false)?;
-            let files = FilesLock::new(Arc::clone(&real), options.snap_dir.clone());
-            let _no_purge = files.lock()?;
+            let purge_lock = FilesLock::new(Arc::clone(&real), options.snap_dir.clone());
+            let _no_purge = purge_lock.lock()?;
             write_stopped(&real, &options, &settings)?
         }
         Err(RequestError::Storage(error)) => return Err(error.into()),
@@ -92,7 +92,7 @@ fn write_stopped(fs: &Arc<dyn FileSystem>, options: &RecoveryOptions, settings: 
 /// Reads every znode of the store, and compares their digest with the log. Returns whether the store is intact, and the report as text and
 /// as JSON.
 pub(super) fn verify(fs: &dyn FileSystem, data_dir: &Path) -> Result<(bool, String, Value), ToolError> {
-    let options = RecoveryOptions::new(data_dir, &log_dir_of_last_run(fs, data_dir)?, false);
+    let options = ServerFiles::open(data_dir, None)?.options();
     let store = store_dir(fs, &options)?;
     let name = store.to_string_lossy();
     let found = inspect_either(fs, &options, &DatabaseSettings::for_tools(false), Extent::Store)?;

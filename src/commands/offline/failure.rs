@@ -4,6 +4,7 @@ use std::io;
 
 use thiserror::Error;
 
+use crate::commands::server_files::ServerFilesError;
 use crate::storage::StorageError;
 
 /// Success.
@@ -30,6 +31,15 @@ pub(crate) enum ToolError {
     /// The output cannot be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
+}
+
+impl From<ServerFilesError> for ToolError {
+    fn from(error: ServerFilesError) -> Self {
+        match error {
+            ServerFilesError::Missing(why) => Self::Arguments(why),
+            ServerFilesError::Mismatch(why) => Self::Unfit(why),
+        }
+    }
 }
 
 impl ToolError {

@@ -9,11 +9,12 @@ use super::disk_store;
 use super::failure::{CORRUPT, OK, ToolError};
 use super::outline::Outline;
 use super::printer::{Printer, json_line, one_line};
+use crate::commands::server_files::ServerFiles;
 use crate::database::logged_digest;
 use crate::ids::Zxid;
 use crate::proto::records::data::StatPersisted;
 use crate::proto::txn::Txn;
-use crate::storage::directory::{VERSION_DIR, log_dir_of_last_run};
+use crate::storage::directory::VERSION_DIR;
 use crate::storage::{
     FileSystem, LogEnd, LogEntry, LogReader, LogStep, Sections, SnapshotVisitor, StorageError, compression_of, parse_log_name,
     parse_snapshot_name, read_snapshot, torn_batch, walk_log,
@@ -160,7 +161,7 @@ pub fn snapshot(fs: &dyn FileSystem, path: &Path) -> Result<SnapshotFacts, Stora
 fn digest_in_log(fs: &dyn FileSystem, snapshot: &Path, zxid: Zxid) -> Option<u64> {
     let snapshot = std::path::absolute(snapshot).ok()?;
     let data_dir = snapshot.parent().filter(|dir| dir.ends_with(VERSION_DIR))?.parent()?;
-    logged_digest(fs, &log_dir_of_last_run(fs, data_dir).ok()?.join(VERSION_DIR), zxid)
+    logged_digest(fs, &ServerFiles::open_for_diagnosis(data_dir, None).ok()?.options().log_dir, zxid)
 }
 
 /// The zxid in the name of a snapshot.

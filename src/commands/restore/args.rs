@@ -42,7 +42,7 @@ pub struct RestoreArguments {
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// With --data-dir: the directory of the transaction log (dataLogDir), if it is separate.
-    #[arg(long, value_name = "DIR", requires = "data_dir")]
+    #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with = "config")]
     pub(crate) data_log_dir: Option<PathBuf>,
     /// Leaves out every transaction after this one: hexadecimal with 0x, else decimal.
     #[arg(long, value_name = "ZXID", conflicts_with = "to_time")]
@@ -57,11 +57,11 @@ pub struct RestoreArguments {
     /// Lets clients resume the backup's sessions, and skips no epochs. This is safe only if the servers were stopped before the backup and
     /// have not run since, as in a move to new hosts. By default all sessions end, so that clients notice lost locks. The members still
     /// wait for every voter.
-    #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid", "path"])]
+    #[arg(long, conflicts_with_all = ["to_time", "to_zxid", "before_zxid"])]
     pub(crate) keep_sessions: bool,
     /// Lets a majority of restored members discard the newer writes of the other members. --to-time and --before-zxid imply this if they
     /// leave out a transaction. Otherwise restored members serve only after every voter has answered, and none has newer writes.
-    #[arg(long, conflicts_with_all = ["keep_sessions", "path"])]
+    #[arg(long, conflicts_with = "keep_sessions")]
     pub(crate) rollback: bool,
     /// Prints the result as JSON.
     #[arg(long)]

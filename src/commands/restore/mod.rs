@@ -22,7 +22,7 @@ pub(super) fn restore(arguments: &RestoreArguments) -> Result<BackupReport> {
     let limit = arguments.moment()?;
     match (&arguments.subtree.path, &arguments.backup) {
         (Some(path), _) => subtree::restore(arguments, path, limit),
-        (None, Some(source)) if !arguments.subtree.session.connect.has_server_option() => data_dir::restore(arguments, source, limit),
-        _ => Err(BackupError::Arguments("--server needs --path: only a subtree is restored into running servers".to_owned())),
+        (None, Some(source)) => data_dir::restore(arguments, source, limit),
+        (None, None) => Err(BackupError::Arguments("give the SOURCE to restore".to_owned())),
     }
 }

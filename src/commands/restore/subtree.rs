@@ -1,7 +1,6 @@
 //! `paddock restore --path`: restores an earlier state of one subtree into a live ensemble, using ordinary client requests.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -10,7 +9,7 @@ use serde_json::json;
 use super::RestoreArguments;
 use crate::client::connect_args::SessionArguments;
 use crate::commands::backup::args::DataPaths;
-use crate::commands::history::live_ensemble::{LISTED_MAX, Servers, ask_user, in_session, past_znode, servers_of};
+use crate::commands::history::live_ensemble::{LISTED_MAX, Servers, confirm, in_session, past_znode, servers_of};
 use crate::commands::history::options::znode_path;
 use crate::commands::history::past::{Past, place_of};
 use crate::commands::locate::{ADMIN_VARIABLE, IsServerFromVariable, check_restore_target};
@@ -23,40 +22,44 @@ use crate::proto::path::is_within;
 use crate::shell::subtree::restore::{Options, PastZnode, Plan, RestoreCounts};
 use crate::times::{self, now_ms};
 
+/// The options of a restore of all data. clap waives `requires = "path"` beside an option that conflicts with `--path`, so each option
+/// that needs `--path` must conflict with these too.
+const WHOLE_RESTORE: [&str; 4] = ["data_dir", "data_log_dir", "keep_sessions", "rollback"];
+
 // No doc comment: clap would show it as the description of the command.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "One subtree into a live ensemble")]
 pub(crate) struct SubtreeArguments {
     /// Restores only this subtree, into the running servers of --server or else --config. Data and ACLs written after the restore point are
     /// overwritten.
-    #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = ["data_dir", "data_log_dir"])]
+    #[arg(long, value_name = "PATH", value_parser = znode_path, conflicts_with_all = WHOLE_RESTORE)]
     pub(crate) path: Option<String>,
     /// Reads the log of the first of these members that can be reached. Without SOURCE and --config, defaults to PADDOCK_ADMIN_SERVER.
-    #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup")]
+    #[arg(long, value_name = "URL,…", requires = "path", conflicts_with = "backup", conflicts_with_all = WHOLE_RESTORE)]
     admin_server: Option<String>,
     /// Restores the subtree to this path instead, overwriting the data and ACLs of matching znodes there.
-    #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path")]
+    #[arg(long, value_name = "PATH", value_parser = znode_path, requires = "path", conflicts_with_all = WHOLE_RESTORE)]
     into: Option<String>,
     /// Also deletes the znodes created after the restore point, with their data. Ephemeral znodes and their ancestors are kept.
-    #[arg(long, requires = "path")]
+    #[arg(long, requires = "path", conflicts_with_all = WHOLE_RESTORE)]
     prune: bool,
     /// Lists all changes, checks that they could be written, and writes nothing.
-    #[arg(long, requires = "path")]
+    #[arg(long, requires = "path", conflicts_with_all = WHOLE_RESTORE)]
     dry_run: bool,
-    /// Overwrites (and with --prune deletes) znodes without confirmation. Without a terminal, it is required only if the changes do not fit
-    /// in one transaction.
-    #[arg(short, long, requires = "path")]
+    /// Overwrites (and with --prune deletes) znodes without confirmation. Without a terminal, nothing is overwritten or deleted
+    /// unless it is given.
+    #[arg(short, long, requires = "path", conflicts_with_all = WHOLE_RESTORE)]
     yes: bool,
     /// Saves the current subtree to this new file before anything is overwritten or deleted [default: paddock-replaced-TIME.json].
-    #[arg(long, value_name = "FILE", requires = "path")]
+    #[arg(long, value_name = "FILE", requires = "path", conflicts_with_all = WHOLE_RESTORE)]
     save: Option<PathBuf>,
     /// Leaves the counters of sequential znodes as they are, so new ones may sort before the restored ones.
-    #[arg(long, requires = "path")]
+    #[arg(long, requires = "path", conflicts_with_all = WHOLE_RESTORE)]
     skip_counters: bool,
     #[command(flatten)]
     is_server_from_variable: IsServerFromVariable,
     #[command(flatten)]
-    pub(crate) session: SessionArguments,
+    session: SessionArguments,
 }
 
 /// Returns the znodes keyed by their paths relative to `root`, and the number of ephemeral znodes that were omitted.
@@ -73,25 +76,10 @@ fn to_restore(subtree: Subtree, root: &str) -> (BTreeMap<String, PastZnode>, usi
     (znodes, ephemerals)
 }
 
-fn confirm(plan: &Plan) -> Result<()> {
-    let steps = "the changes do not fit in one transaction, so clients will see a partly restored subtree";
-    if !io::stdin().is_terminal() {
-        return if plan.is_atomic() {
-            Ok(())
-        } else {
-            Err(BackupError::new(format!(
-                "nothing was written: {steps}. Add --yes to proceed, overwriting any later changes to the restored znodes"
-            )))
-        };
-    }
-    ask_user(&if plan.is_atomic() { "Write this".to_owned() } else { format!("Write this ({steps})") })
-}
-
 /// Confirms and executes the plan. If the plan overwrites or deletes znodes, first saves them to a file, and returns its path.
 fn write(plan: &Plan, own: &SubtreeArguments, servers: &Servers) -> Result<Option<PathBuf>> {
-    if !own.yes {
-        confirm(plan)?;
-    }
+    let steps = " (the changes do not fit in one transaction, so clients will see a partly restored subtree)";
+    confirm(plan, &format!("Write this{}?", if plan.is_atomic() { "" } else { steps }), own.yes)?;
     let name = || format!("paddock-replaced-{}-{}.json", times::utc(now_ms()).replace([':', '-'], ""), std::process::id()).into();
     let saved = plan.replaces().then(|| own.save.clone().unwrap_or_else(name));
     if let Some(file) = &saved {

@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::config::StorageSettings;
+use crate::console::quoting::quoted;
 use crate::findings::{self, Code};
-use crate::history::records::quoted;
 use crate::storage::inventory::{GENERATION, REPLACED_STORE, Treatment, VERSION};
 
 const OTHERS_READ: u32 = 0o004;

@@ -110,7 +110,7 @@ impl Repairs {
     /// The shell-quoted path of this server's configuration file, for the commands that messages show.
     pub(super) fn config_argument(&self) -> String {
         let file = self.config_file.as_deref().filter(|file| file.is_file()).unwrap_or(Path::new("FILE"));
-        shlex::try_quote(&file.to_string_lossy()).unwrap_or_default().into_owned()
+        crate::console::quoting::quoted(&file.to_string_lossy())
     }
 
     /// Registers signal handlers so that a restart cannot swallow SIGTERM or SIGINT.

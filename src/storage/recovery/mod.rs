@@ -236,7 +236,7 @@ fn require_empty_logs(fs: &dyn FileSystem, options: &RecoveryOptions, logs: &[(Z
 }
 
 /// Fails if a log file is in the snapshot directory or vice versa, which suggests that `dataDir` and `dataLogDir` were swapped.
-fn check_misplaced_files(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
+pub(crate) fn check_misplaced_files(fs: &dyn FileSystem, options: &RecoveryOptions) -> Result<(), StorageError> {
     if options.snap_dir == options.log_dir {
         return Ok(());
     }

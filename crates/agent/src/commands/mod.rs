@@ -172,6 +172,9 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn execute(arguments: &Arguments, file: &Path, author: Option<User>) -> Result<String, Failure> {
+    if arguments.json && matches!(arguments.command, None | Some(Command::Hooks { .. } | Command::Powerdns(_))) {
+        return Err(Failure::Invalid("this command has no result in JSON; remove --json".to_owned()));
+    }
     let config = || Config::load(file).map_err(Failure::Invalid);
     let Some(command) = &arguments.command else {
         return daemon::run(validation::load(file).map_err(Failure::Invalid)?).map(|()| String::new());

@@ -75,10 +75,10 @@ struct Queue {
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// The exit status if another client still holds the lock after --wait. An unreachable ensemble always gives 75.
-    #[arg(long, value_name = "N", default_value_t = NOT_ACQUIRED)]
+    #[arg(long, value_name = "N", default_value_t = NOT_ACQUIRED, requires = "wait")]
     conflict_exit_code: u8,
     /// Kills child processes that outlive the program by this time. The default is 10s for lock, and 1s for elect.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", requires = "program", value_parser = parse_duration)]
     child_timeout: Option<Duration>,
     /// Lets only this identity use the lock, such as sasl:web1 or x509:CN=web1. Repeat it for every contender, including this one.
     ///

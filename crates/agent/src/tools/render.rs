@@ -44,13 +44,13 @@ pub struct Arguments {
     #[arg(long, requires = "to", value_parser = parse_mode)]
     mode: Option<u32>,
     /// The timeout for each check or reload command.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "30s", requires = "to", value_parser = parse_duration)]
     timeout: Duration,
     /// Keeps the file up to date until stopped by a signal.
     #[arg(long, requires = "to")]
     watch: bool,
     /// The minimum time between two updates of the file.
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1s", requires = "watch", value_parser = parse_duration)]
     interval: Duration,
     /// What to do with the file when no quorum is reachable. The default is keep; remove deletes the file.
     #[arg(long, requires = "watch", value_parser = WhenStale::WORDS)]

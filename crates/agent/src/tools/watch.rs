@@ -39,7 +39,7 @@ pub struct Arguments {
     #[arg(long)]
     once: bool,
     /// Kills the program if a run takes longer than this.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10m", requires = "program", value_parser = parse_duration)]
     timeout: Duration,
     #[command(flatten)]
     connection: Connection,

@@ -17,8 +17,8 @@ use crate::commands::backup::{Completeness, SourceDetails};
 use crate::commands::outcome::{BackupError, Result};
 use crate::config::Members;
 use crate::ids::{Epoch, Zxid};
-use crate::storage::directory::{check_log_dir, require_latest_log};
-use crate::storage::{FileSystem, LOCK_NAME, RealFileSystem, StorageError, list_logs, list_snapshots};
+use crate::storage::directory::check_log_dir;
+use crate::storage::{LOCK_NAME, RealFileSystem, StorageError, list_logs, list_snapshots};
 
 /// Attempts to read a directory.
 const ATTEMPTS: usize = 20;
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 pub(crate) fn read(directories: &DataPaths, access: &Access) -> Result<SourceDetails> {
     let currency = if directories.is_of_member() { in_step::check(directories, access)? } else { Currency::Reaches(Zxid::ZERO) };
-    check_place(directories)?;
+    require_known_log(directories)?;
     let options = directories.options();
     let state = load(directories, if let Currency::Reaches(needed) = currency { needed } else { Zxid::ZERO })?;
     let last = state.summary().last;
@@ -96,25 +96,18 @@ fn load(directories: &DataPaths, needed: Zxid) -> Result<LoadedState> {
     }
 }
 
-/// Rejects wrong directory arguments that would produce a stale or empty backup.
-fn check_place(directories: &DataPaths) -> Result<()> {
+/// Rejects a directory whose log may be elsewhere, which would produce a stale backup. ZooKeeper does not record its `dataLogDir`.
+fn require_known_log(directories: &DataPaths) -> Result<()> {
     let options = directories.options();
-    let data_dir = &directories.data_dir;
-    for dir in [&options.snap_dir, &options.log_dir] {
-        if !RealFileSystem.exists(dir).map_err(|error| BackupError::io("look for", dir, &error))? {
-            let hint = if data_dir.ends_with("version-2") { ": give the directory above version-2" } else { "" };
-            return Err(BackupError::new(format!("{} does not exist, so this is not the data directory of a server{hint}", dir.display())));
-        }
-    }
     if !directories.is_log_dir_given && list_logs(&RealFileSystem, &options.log_dir)?.is_empty() {
         return Err(BackupError::new(format!(
             "there is no transaction log in {}. If the server has a dataLogDir, give it with --data-log-dir, or use --config; without the \
              log the newest transactions would be missing. If it has none yet, give --data-log-dir {}",
             options.log_dir.display(),
-            data_dir.display()
+            directories.data_log_dir.display()
         )));
     }
-    require_latest_log(&RealFileSystem, data_dir, &directories.data_log_dir).map_err(BackupError::new)
+    Ok(())
 }
 
 /// Warns of a source without a log, unless the lock files show that the server has not written a log yet. ZooKeeper has no lock files.

@@ -12,13 +12,14 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, IsTerminal, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
 
 use crate::console;
+use crate::console::consent::{self, NoConsent};
 use crate::console::guarded;
 use installation::Installation;
 use scripts::Paddock;
@@ -97,9 +98,10 @@ fn run(arguments: &Switch) -> io::Result<String> {
     if arguments.dry_run {
         return Ok("Nothing was changed.".to_owned());
     }
-    if !arguments.yes {
-        confirm()?;
-    }
+    consent::ask("Make these changes?", arguments.yes).map_err(|refusal| match refusal {
+        NoConsent::NoTerminal => io::Error::other("nothing was changed: without a terminal, add --yes"),
+        NoConsent::Declined => io::Error::other("nothing was changed"),
+    })?;
     // Debian's init script would not detect a running Paddock server, and ZooKeeper's scripts would not wait for it to exit. Two servers
     // could then use the same data.
     if let Some(pid) = installation.running_paddock().filter(|_| arguments.to == Target::Java) {
@@ -123,14 +125,6 @@ fn check_protections(installation: &Installation, accepted: &[String]) -> io::Re
         return Ok(lost.iter().flat_map(|text| ["Warning: ", text, ".\n"]).collect());
     }
     Err(io::Error::other(format!("nothing was changed: {}", lost.join(". "))))
-}
-
-fn confirm() -> io::Result<()> {
-    if !io::stdin().is_terminal() {
-        return Err(io::Error::other("nothing was changed: without a terminal, add --yes"));
-    }
-    write!(io::stderr(), "Make these changes? [y/N] ")?;
-    if console::read_confirmation()? { Ok(()) } else { Err(io::Error::other("nothing was changed")) }
 }
 
 /// Adds the path to an error.

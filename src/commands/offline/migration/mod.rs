@@ -18,6 +18,7 @@ use clap::{Args, Subcommand};
 
 use super::failure::{OK, ToolError};
 use super::printer::{Printer, one_line};
+use crate::commands::server_files::ServerFiles;
 use crate::config::{self, NetworkSettings};
 use crate::database::{self, DatabaseSettings, write_tree};
 use crate::migrate::{self, Release, Target};
@@ -25,7 +26,7 @@ use crate::proto::records::data::StatPersisted;
 use crate::storage::rewrite::translate_log;
 use crate::storage::{
     Compression, Directories, EachStat, FileSystem, IoContext, MARK_NAME, RealFileSystem, RecoveryOptions, Sections, SnapshotName,
-    SnapshotWriter, StorageError, StoreLink, WITNESS_NAME, copy_snapshot_with_owners, directory, list_logs, list_snapshots, read_snapshot,
+    SnapshotWriter, StorageError, StoreLink, WITNESS_NAME, copy_snapshot_with_owners, list_logs, list_snapshots, read_snapshot,
     remove_if_there, torn_batch,
 };
 use crate::tree::data_tree::DataTree;
@@ -89,11 +90,8 @@ fn adapt(arguments: &FilesArguments, printer: &mut Printer<'_>) -> Result<u8, To
     let FilesArguments { config: file, release, to } = arguments;
     let examined = config::examine(file, &config::environment()).map_err(|error| ToolError::Arguments(error.to_string()))?;
     let storage = &examined.config.storage;
-    let options = RecoveryOptions::new(&storage.data_dir, &storage.data_log_dir, false);
-    let if_missing = format!("there is no directory {}: run this on the member itself", options.snap_dir.display());
-    directory::require(&options.snap_dir, if_missing).map_err(ToolError::Arguments)?;
+    let options = ServerFiles::open(&storage.data_dir, Some(&storage.data_log_dir))?.options();
     let fs: Arc<dyn FileSystem> = Arc::new(RealFileSystem);
-    directory::require_latest_log(fs.as_ref(), &storage.data_dir, &storage.data_log_dir).map_err(ToolError::Unfit)?;
     let settings = crate::server::database_settings(&examined.config);
     let changed = match to {
         Target::Paddock if release.may_lack_snapshot() => write_first_snapshot(&fs, &options, &settings)?.into_iter().collect(),

@@ -10,11 +10,11 @@ use super::RepairReport;
 use super::diagnosis::{FileAction, RepairStep};
 use super::new_ensemble::{accepts_connections, names};
 use crate::commands::offline::failure::{OK, ToolError};
+use crate::commands::server_files::ServerFiles;
 use crate::config::{Config, EnsembleSettings, Member, MemberAddress, Members};
 use crate::ids::ServerId;
 use crate::replica::configuration;
 use crate::storage::FileSystem;
-use crate::storage::directory::{self, VERSION_DIR};
 use crate::storage::membership_file::{self, MembershipFile};
 
 pub(super) fn run(
@@ -22,9 +22,7 @@ pub(super) fn run(
     Config { storage, ensemble, .. }: &Config,
     report: &mut RepairReport<'_, '_>,
 ) -> Result<u8, ToolError> {
-    let snap_dir = storage.data_dir.join(VERSION_DIR);
-    let if_missing = format!("there is no directory {}: check dataDir and its mount", snap_dir.display());
-    directory::require(&snap_dir, if_missing).map_err(ToolError::Arguments)?;
+    let snap_dir = ServerFiles::open_for_diagnosis(&storage.data_dir, Some(&storage.data_log_dir))?.options().snap_dir;
     let path = snap_dir.join(membership_file::NAME);
     let Some(((members, _), file)) = membership_file::read(fs, &snap_dir).and_then(|file| Some((Members::parse(&file.lines).ok()?, file)))
     else {

@@ -10,7 +10,7 @@ mod new_ensemble;
 mod stop_waiting;
 mod wrong_tree;
 
-use std::io::{self, IsTerminal};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,7 +20,9 @@ use serde_json::{Value, json};
 use super::args::RepairArguments;
 use super::failure::{CORRUPT, OK, ToolError};
 use super::printer::{Printer, json_line, one_line};
+use crate::commands::server_files::ServerFiles;
 use crate::config::{self, Config};
+use crate::console::consent::{self, NoConsent};
 use crate::console::{guarded, identity, named_files};
 use crate::database::{self, DatabaseSettings, RestoredDatabase};
 use crate::storage::directory::{self, check_log_dir, is_of_member};
@@ -50,11 +52,17 @@ pub(super) struct DataDirectories {
 
 impl DataDirectories {
     fn new(arguments: &RepairArguments, configured: Option<&Config>) -> Result<Self, ToolError> {
-        let (data_dir, data_log_dir) = match (configured, &arguments.data_dir) {
-            (Some(Config { storage, .. }), _) => (storage.data_dir.clone(), storage.data_log_dir.clone()),
-            (None, Some(dir)) => (dir.clone(), arguments.log_dir.clone().unwrap_or_else(|| dir.clone())),
+        let open = if arguments.refetch { ServerFiles::open } else { ServerFiles::open_for_diagnosis };
+        let files = match (configured, &arguments.data_dir) {
+            (Some(Config { storage, .. }), _) => open(&storage.data_dir, Some(&storage.data_log_dir))?,
+            (None, Some(dir)) => open(dir, arguments.log_dir.as_deref())?,
             (None, None) => return Err(ToolError::Arguments("a data directory is missing".to_owned())),
         };
+        // A replaced log disk has no `version-2` directory. Accept that here, so that the diagnosis can offer a remedy.
+        let is_log_needed = configured.is_none() || arguments.refetch;
+        let ServerFiles { data_dir, data_log_dir } = if is_log_needed { files.require_log_dir()? } else { files };
+        let if_missing = format!("there is no directory {}: check dataLogDir and its mount", data_log_dir.display());
+        directory::require(&data_log_dir, if_missing).map_err(ToolError::Arguments)?;
         let is_member = configured.map_or_else(|| is_of_member(&data_dir), |settings| settings.ensemble.is_member);
         let settings = DatabaseSettings {
             is_member,
@@ -64,12 +72,6 @@ impl DataDirectories {
         };
         let store_dir = configured.map(|settings| settings.storage.store_dir());
         let options = RecoveryOptions { is_member, ..RecoveryOptions::new(&data_dir, &data_log_dir, false) };
-        // A replaced log disk has no `version-2` directory. Accept that here, so that the diagnosis can offer a remedy.
-        let is_log_needed = configured.is_none() || arguments.refetch;
-        for dir in [&options.snap_dir, if is_log_needed { &options.log_dir } else { &data_log_dir }] {
-            let if_missing = format!("there is no directory {}: give dataDir, which holds version-2", dir.display());
-            directory::require(dir, if_missing).map_err(ToolError::Arguments)?;
-        }
         let has_other_voters = configured.map_or_else(|| ran_with_other_voters(&options.snap_dir), lists_other_voters);
         let is_synced = configured.is_none_or(|settings| settings.storage.force_sync);
         Ok(Self { data_dir, data_log_dir, options, settings, store_dir, has_other_voters, is_synced })
@@ -164,6 +166,15 @@ impl RepairReport<'_, '_> {
         }
     }
 
+    /// Ends the report about files that a server can load, and returns the exit status.
+    fn finish_usable(&mut self, text: &str, wait: Option<&str>, copies: Option<&Path>) -> Result<u8, ToolError> {
+        match wait {
+            Some(wait) => self.finish(false, &format!("The files need no further repair, but {wait}"), copies)?,
+            None => self.finish(true, text, copies)?,
+        }
+        Ok(if wait.is_some() { CORRUPT } else { OK })
+    }
+
     fn finish(&mut self, can_start: bool, last: &str, copies: Option<&Path>) -> io::Result<()> {
         self.say(last)?;
         if self.is_json {
@@ -193,13 +204,16 @@ pub(super) fn run(fs: &dyn FileSystem, arguments: &RepairArguments, printer: &mu
     if arguments.refetch {
         return refetch(fs, arguments, &mut change, &mut report);
     }
-    repair_files(fs, arguments, change, report)
+    let wait = configured.zip(arguments.config.as_ref()).and_then(|(settings, file)| crate::server::membership_warning(&settings, file));
+    repair_files(fs, arguments, wait.as_deref(), change, report)
 }
 
-/// Diagnoses and repairs until a server can start, or the operator declines a step.
+/// Diagnoses and repairs until a server can start, or the operator declines a step. `wait` explains why the server would not serve with its
+/// configuration, even on intact files.
 fn repair_files(
     fs: &dyn FileSystem,
     arguments: &RepairArguments,
+    wait: Option<&str>,
     mut change: FileEditor<'_>,
     mut report: RepairReport<'_, '_>,
 ) -> Result<u8, ToolError> {
@@ -220,16 +234,14 @@ fn repair_files(
                     count => format!(" {count} earlier digests do not match, but the last one does."),
                 };
                 let text = format!("A server can start on these files: {znodes} znodes, the last transaction is {last}.{digests}");
-                report.finish(true, &text, change.copies.as_deref())?;
-                return Ok(OK);
+                return report.finish_usable(&text, wait, change.copies.as_deref());
             }
             Diagnosis::Salvageable(problem, last) => {
                 report.say(&format!("Problem: {problem}"))?;
                 let text = format!(
                     "A server with paddock.selfRepair can start on these files: it continues with the readable data, up to {last}."
                 );
-                report.finish(true, &text, change.copies.as_deref())?;
-                return Ok(OK);
+                return report.finish_usable(&text, wait, change.copies.as_deref());
             }
             Diagnosis::Hopeless(text) => {
                 report.finish(false, &format!("No server can start on these files: {text}"), change.copies.as_deref())?;
@@ -243,9 +255,12 @@ fn repair_files(
         }
         report.step(&step, place.remark(fs, &step))?;
         if let Some(refusal) = refusal(arguments, step.loss.is_some(), &mut report)? {
-            let can_start = if step.is_optional { " A Paddock server can start on these files without this repair." } else { "" };
-            report.finish(step.is_optional, &format!("{refusal}{can_start}"), change.copies.as_deref())?;
-            return Ok(if step.is_optional { OK } else { CORRUPT });
+            if step.is_optional {
+                let text = format!("{refusal} A Paddock server can start on these files without this repair.");
+                return report.finish_usable(&text, wait, change.copies.as_deref());
+            }
+            report.finish(false, refusal, change.copies.as_deref())?;
+            return Ok(CORRUPT);
         }
         if step.discards_txns() {
             has_discarded = true;
@@ -260,24 +275,23 @@ fn repair_files(
 
 /// Gets consent for a step from the flags or a prompt. Returns the message to print if consent is missing.
 fn refusal(arguments: &RepairArguments, is_lossy: bool, report: &mut RepairReport<'_, '_>) -> Result<Option<&'static str>, ToolError> {
-    if arguments.yes {
-        return Ok((is_lossy && !arguments.accept_loss).then_some(
+    let question = if is_lossy { "Acknowledged writes can be lost. Repair it?" } else { "Repair it?" };
+    if !arguments.yes {
+        report.printer.flush()?;
+    }
+    // With --json, the step has not been shown yet, so it cannot be confirmed.
+    let answer = if arguments.json && !arguments.yes { Err(NoConsent::NoTerminal) } else { consent::ask(question, arguments.yes) };
+    Ok(match answer {
+        Ok(()) if is_lossy && arguments.yes && !arguments.accept_loss => Some(
             "Nothing more was changed: this repair can lose acknowledged writes, as reported above. To accept the loss, add --accept-loss.",
-        ));
-    }
-    if !io::stdin().is_terminal() || arguments.json {
-        return Ok(Some(match is_lossy {
-            true => {
-                "Nothing was changed: this repair can lose acknowledged writes, as reported above. To accept the loss, add \
-                 --yes --accept-loss."
-            }
-            false => "Nothing was changed: to repair it, add --yes.",
-        }));
-    }
-    report.printer.print(if is_lossy { "Acknowledged writes can be lost. Repair it? [y/N] " } else { "Repair it? [y/N] " })?;
-    report.printer.flush()?;
-    let is_yes = paddock_console::read_confirmation()?;
-    Ok((!is_yes).then_some("Nothing more was changed."))
+        ),
+        Ok(()) => None,
+        Err(NoConsent::NoTerminal) if is_lossy => Some(
+            "Nothing was changed: this repair can lose acknowledged writes, as reported above. To accept the loss, add --yes --accept-loss.",
+        ),
+        Err(NoConsent::NoTerminal) => Some("Nothing was changed: to repair it, add --yes."),
+        Err(NoConsent::Declined) => Some("Nothing more was changed."),
+    })
 }
 
 /// Moves everything away but the epochs, so that the member gets its data from the leader (docs/operating/backup.md).

@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use crate::config::{Config, Members};
+use crate::console::quoting::quoted;
 use crate::findings::{self, Code};
 use crate::ids::Epoch;
 use crate::replica::{self, Input, READER};
@@ -47,7 +48,7 @@ pub(in crate::server::ensemble) fn pass_on_consent(node: &Node, snap_dir: &Path)
 /// What a server without other voters would say instead of serving with these settings.
 pub(crate) fn startup_warning(settings: &Config, config_file: &Path) -> Option<String> {
     let IsolatedStart { wait, is_standalone } = IsolatedStart::check(&mut settings.clone())?;
-    Some(advice(&wait, is_standalone, &shlex::try_quote(&config_file.to_string_lossy()).ok()?).line)
+    Some(advice(&wait, is_standalone, &quoted(&config_file.to_string_lossy())).line)
 }
 
 /// A server without other voters that must not serve.

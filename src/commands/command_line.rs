@@ -1,0 +1,85 @@
+//! Parses the program's command line, and rejects the slips that clap accepts.
+//!
+//! The checks walk the tree of commands, so they cover a new command or option unless a table here exempts it.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, CommandFactory, Parser};
+
+use super::archive::is_url;
+use super::{ProgramCommand, locate};
+use crate::console::characters::escaped;
+
+/// The commands and IDs of the path arguments that also take a URL.
+const TAKES_URL: [(&str, &str); 6] = [
+    ("archive", "target"),
+    ("archive list", "archive"),
+    ("archive verify", "archive"),
+    ("restore", "backup"),
+    ("history", "from"),
+    ("undo", "from"),
+];
+/// The IDs of the options whose value may be empty. Any other empty value is most likely an unset shell variable.
+const MAY_BE_EMPTY: [&str; 4] = ["value", "tls_password", "tls_ca_password", "sasl_password"];
+
+/// A drop-in replacement for Apache ZooKeeper: the server, a shell, and tools for operators.
+#[derive(Parser)]
+#[command(version)]
+struct Arguments {
+    #[command(subcommand)]
+    command: ProgramCommand,
+}
+
+/// The definition of all commands.
+#[must_use]
+pub fn definition() -> Command {
+    locate::with_config_option(Arguments::command())
+}
+
+/// Parses `words`, which begin with the program's name. `program` is the [`definition`].
+///
+/// # Errors
+/// When the words are invalid, or ask for help.
+pub fn parse(program: &mut Command, words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let all = program.try_get_matches_from_mut(words)?;
+    let mut command = program;
+    let mut matches = &all;
+    let mut names = Vec::new();
+    while let Some((name, inner)) = matches.subcommand() {
+        command = command.find_subcommand_mut(name).expect("clap has matched this command");
+        matches = inner;
+        names.push(name);
+        let name = names.join(" ");
+        let slip = command.get_arguments().find_map(|argument| slip(&name, argument, matches));
+        if let Some(slip) = slip {
+            return Err(command.error(ErrorKind::ValueValidation, slip));
+        }
+    }
+    Ok(all)
+}
+
+/// Explains what is wrong with one argument of the command `name`.
+fn slip(name: &str, argument: &Arg, matches: &ArgMatches) -> Option<String> {
+    let id = argument.get_id().as_str();
+    let mut values = matches.try_get_raw(id).ok()??;
+    let is_typed = matches.value_source(id) == Some(ValueSource::CommandLine);
+    // These words belong to another program, or to the shell's own parser.
+    let is_passed_on = argument.is_last_set() || argument.is_trailing_var_arg_set();
+    if is_typed && !is_passed_on && !MAY_BE_EMPTY.contains(&id) && values.clone().any(|value| value.is_empty()) {
+        return Some(format!("the value for '{argument}' is empty. If it comes from a shell variable, check that the variable is set"));
+    }
+    let is_path = matches.try_get_many::<PathBuf>(id).is_ok() || (name, id) == ("server", "arguments");
+    if is_path && !TAKES_URL.contains(&(name, id)) {
+        let url = values.find(|value| is_url(&value.to_string_lossy()))?.to_string_lossy();
+        let archive = if (name, id) == ("backup", "folder") { " Only `paddock archive` writes to object stores." } else { "" };
+        let url = escaped(&url, false);
+        return Some(format!("'{argument}' takes a local path, but {url} is a URL.{archive} If it is meant as a path, put ./ before it"));
+    }
+    // clap's `requires` cannot express this, because it would also apply to the variables, which are often exported for all commands.
+    let is_connection_option = argument.get_env().is_some() || id == "session_timeout";
+    (name == "restore" && is_typed && is_connection_option && !matches.contains_id("path"))
+        .then(|| format!("'{argument}' needs --path, because only a subtree is restored into running servers"))
+}
