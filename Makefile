@@ -319,7 +319,7 @@ hosts-long: build ## 50 agents under 20 changes a second; locks under ROUNDS (20
 
 AGENT_TESTS = AGENT_FAULTS=$(AGENT_FAULTS) compat-tests/pytest compat-tests/agent --long
 # The busy pair requires an agent to restart within 2 s, which two cores cannot ensure beside 17 other tests.
-agent-faults: build ## AGENT_FAULTS (200) faults on MariaDB and MySQL 8.4, fewer on MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
+agent-faults: build ## AGENT_FAULTS (200) faults on MariaDB and MySQL 8.4, fewer on MariaDB 11.8 and MySQL 9; PostgreSQL; as root, 45 minutes; AGENT=--help
 	$(AGENT_TESTS) -n 18 -k "(survives_faults and mariadb and not busy_pair) or postgresql or elections or idle_agents or java_servers \
 		or last_resort or replaced or special_cases" $(AGENT)
 	$(if $(AGENT),,$(AGENT_TESTS) -n 2 -k 'busy_pair and mariadb')

@@ -9,7 +9,7 @@ import time
 
 from testkit import servers, stage
 from testkit.deployment import programs
-from testkit.machines.application import Pool, Watcher, Writer, overlaps, resolve
+from testkit.machines.application import NOTE, Pool, Watcher, Writer, overlaps, resolve
 from testkit.machines.mariadb import SHOP, Database
 from testkit.machines.network import PATIENCE, ROUTER, Host, active, assert_terms_grow, send, wait
 
@@ -122,6 +122,8 @@ class Pair:
         lost = acknowledged - rows - (set() if self.lossless else self.named)
         assert not lost, f"ACKNOWLEDGED ROWS ARE LOST: {sorted(lost)}"
         wait("equal tables", lambda: rows <= self.standby.rows() <= self.master.rows())
+        for host in self.both:
+            assert host.sql("SELECT DISTINCT HEX(note) FROM shop.numbers WHERE note IS NOT NULL") == NOTE.hex().upper()
         self.figures["acknowledged rows"], self.acknowledged = len(acknowledged) - self.acknowledged, len(acknowledged)
         assert_terms_grow(self.both)
 

@@ -99,8 +99,9 @@ def login_from_home(host: Database) -> None:
 def run(network: Network, kind: str) -> None:
     both = servers(network, kind)
     db1, db2 = both
-    db1.load("CREATE USER admin@localhost IDENTIFIED BY 'first'; GRANT ALL ON *.* TO admin@localhost WITH GRANT OPTION")
     set_up(db1, db2)
+    db1.sql("CREATE USER admin@localhost IDENTIFIED BY 'first'; GRANT ALL ON *.* TO admin@localhost WITH GRANT OPTION")
+    wait("the account", lambda: "GRANT OPTION" in db2.sql("SHOW GRANTS FOR admin@localhost", code=None))
     watchers = [Watcher(host) for host in both]
     refused_reloads(db1)
     for host in both:

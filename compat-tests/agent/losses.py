@@ -2,7 +2,9 @@
 import contextlib
 import signal
 
-from testkit.machines.mariadb import Database
+import pymysql
+import pytest
+from testkit.machines.mariadb import Database, connect
 from testkit.machines.network import ROUTER, Network, active, wait
 
 from .recipes import edit, lead, restart_agent, servers, set_up
@@ -30,9 +32,10 @@ def privileged_account(network: Network, kind: str) -> None:
     for host in (db1, db2):
         edit(host, "password_file", 'rebuild = "auto"\nadministrators = ["dba@%"]\npassword_file')
     db1.sql("CREATE USER dba, deputy, retired ACCOUNT LOCK; ALTER USER dba, deputy ACCOUNT UNLOCK; GRANT ALL ON *.* TO dba;"
-            "CREATE ROLE boss; GRANT READ_ONLY ADMIN ON *.* TO boss; GRANT boss TO deputy, retired")
+            "CREATE ROLE boss; GRANT READ_ONLY ADMIN ON *.* TO boss; GRANT boss TO deputy, retired;"
+            "GRANT ALL ON *.* TO blog@localhost IDENTIFIED BY 'word'")
     said = db1.command("setup", "db", code=1)
-    assert "deputy@%" in said and "dba" not in said and "retired" not in said, said
+    assert "blog@localhost, deputy@% can write" in said and not any(name in said for name in ("dba", "retired", "root")), said
     db1.sql(said.split("on each database: ")[1])
     set_up(db1, db2)
     db1.sql(f"GRANT ALL ON *.* TO shop@'{ROUTER}'")
@@ -41,14 +44,27 @@ def privileged_account(network: Network, kind: str) -> None:
     said = db1.command("switch", "db", "--force", code=1)
     assert db2.insert(-1)
     db2.says("is not rebuilt automatically")
-    for host in (db1, db2):
-        host.sql(said.split("on each database: ")[1])
+    db1.sql(said.split("on each database: ")[1])
+    assert "REVOKE" not in db1.command("switch", "db", "--dry-run", code=1).split("db2 is diverged")[0]
+    db2.sql(said.split("on each database: ")[1])
     wait("the end of the problem", lambda: "REVOKE" not in db1.get("/state")[1] + db2.get("/state")[1])
     restart_agent(db2)
     db2.says("is not rebuilt automatically")
     assert -1 in db2.rows()
     db2.command("rebuild", "db")
     lead(db2, db1)
+
+
+def statement_limit(network: Network, kind: str) -> None:
+    """Unlike KILL QUERY, `max_statement_time` does not end a commit's wait for the standby, so it needs no check."""
+    db1, db2 = servers(network, kind, "max-statement-time=0.5\n")
+    set_up(db1, db2)
+    assert "max_statement_time exceeded" in db1.sql("SELECT SLEEP(5) FROM (SELECT 1) AS one", code=1)
+    with connect(db1.ip, seconds=30) as link:
+        link.begin()
+        link.query("INSERT INTO shop.numbers VALUES (1)")
+        with network.cut(db1), pytest.raises(pymysql.OperationalError, match=r"Lost connection|Connection was killed"):
+            link.commit()
 
 
 def filtered_standby(network: Network, kind: str) -> None:

@@ -166,7 +166,7 @@ def adopt(admin: Administrator, slip: str | None) -> None:
 def add_host(admin: Administrator, slip: str | None) -> None:
     """The new host has no TLS keys and starts writable."""
     old = list(admin.hosts)
-    lines = re.sub(r".*(read-only|event-scheduler).*\n", "", NEEDED[admin.recipe])
+    lines = re.sub(r".*read-only.*\n", "", NEEDED[admin.recipe])
     is_prepared = slip == "interrupted"
     new = admin.install_host(3, f"{lines}server-id=3\n", has_ca=is_prepared or admin.flip("the new host has the CA"))
     admin.start_database(new, "its-own" if slip != "stale password" and admin.flip("another administrator password") else PASSWORD)

@@ -21,7 +21,7 @@ BALLAST = ("CREATE TABLE shop.ballast (id INT AUTO_INCREMENT PRIMARY KEY, stuff 
 def servers(network: Network, kind: str, options: str = "", user: int = 0) -> tuple[Database, Database]:
     """Two servers with the options of the tutorial, which are not set up. The first has the application's schema."""
     network.start_ensemble(1)
-    needed = NEEDED[kind.split("-")[0]].replace("event-scheduler=ON\n", "")
+    needed = NEEDED[kind.split("-")[0]]
     db1, db2 = (Database(network, number, f"{needed}server-id={number}\n{options}", kind) for number in (1, 2))
     for host, peer in ((db1, db2), (db2, db1)):
         if user:
@@ -86,7 +86,9 @@ def exact(network: Network, kind: str) -> None:
     original = samples.describe(db1)
     assert "1234567" in original
     said = db1.command("setup", "db")
-    assert "shop.beat" in said and "shop.retired" not in said and "warning" not in said, said
+    assert "shop.beat" in said and "shop.retired" not in said, said
+    has_myisam = db1.recipe == "mariadb"
+    assert said.count("warning") == said.count("not InnoDB: shop.plain") == has_myisam, said
     assert "physical copy" in set_up(db1, db2)
     assert samples.describe(db2) == original
     # Replication parks a disabled event as it parks an enabled one.
@@ -102,13 +104,16 @@ def exact(network: Network, kind: str) -> None:
     beats_only_on(db1, db2)
     assert samples.describe(db1) == samples.describe(db2) == original
     assert writer.acknowledged and {row for row, _ in writer.acknowledged} <= db1.rows() == db2.rows() and -1 not in db1.rows()
-    assert db1.state()["problems"] == db2.state()["problems"] == []
+    for host in (db1, db2):
+        assert ["not InnoDB: shop.plain" in problem for problem in host.state()["problems"]] == [True] * has_myisam
 
 
 def crashed_events(network: Network, kind: str) -> None:
-    """A master that has crashed, and has no agent when it starts, runs no event."""
-    db1, db2 = servers(network, kind)
+    """A master that has crashed, and has no agent when it starts, runs no event, even if my.cnf used to start the scheduler."""
+    db1, db2 = servers(network, kind, "event-scheduler=ON\n")
     db1.load(f"CREATE TABLE shop.beats (id INT AUTO_INCREMENT PRIMARY KEY, server INT); {BEAT}")
+    for host in (db1, db2) if db1.recipe == "mariadb" else ():
+        host.cnf.write_text(host.cnf.read_text() + host.command("setup", "db", code=1).split("the server can keep running:\n")[1])
     set_up(db1, db2)
     beats_only_on(db1, db2)
     send(db1.processes(), signal.SIGKILL)
@@ -118,6 +123,21 @@ def crashed_events(network: Network, kind: str) -> None:
     active([db2])
     wait("the event runs on the new master", lambda: db2.sql("SELECT MAX(server) FROM shop.beats") == "2", pause=0.5)
     assert db1.sql("SELECT COUNT(*) FROM shop.beats") == before
+
+
+def completed_event(network: Network, kind: str) -> None:
+    """After a failover, a one-time event that has just completed does not run again, and one that became due without a master runs."""
+    db1, db2 = servers(network, kind)
+    set_up(db1, db2)
+    event = "CREATE EVENT e{0} ON SCHEDULE AT NOW() + INTERVAL {0} SECOND ON COMPLETION PRESERVE DO INSERT INTO runs VALUES ({0});"
+    db1.sql(f"USE shop; CREATE TABLE runs (n INT); {event.format(6)} {event.format(16)}")
+    wait("the first run", lambda: db1.sql("SELECT n FROM shop.runs"), pause=0.5)
+    time.sleep(3)
+    send(db1.processes(), signal.SIGKILL)
+    active([db2])
+    pending = "SELECT COUNT(*) FROM information_schema.events WHERE event_schema = 'shop' AND status <> 'DISABLED'"
+    wait("the second run", lambda: db2.sql(pending) == "0" and "16" in db2.sql("SELECT n FROM shop.runs"), pause=0.5)
+    assert db2.sql("SELECT n FROM shop.runs ORDER BY n").split() == ["6", "16"]
 
 
 def dump(network: Network) -> None:
@@ -368,6 +388,8 @@ def upgrade(network: Network, program: str) -> None:
     active([db1.start_agent()])
     wait("AFTER_SYNC", lambda: db1.sql("SELECT @@rpl_semi_sync_master_wait_point") == "AFTER_SYNC")
     assert db1.state()["roles"]["db"]["term"]["term"] == term
+    for host in (db1, db2):
+        host.cnf.write_text(host.cnf.read_text().replace("event-scheduler=ON\n", ""))
     assert all(host.command("setup", "db").startswith("This database is set up.") for host in (db1, db2))
     diverge(db2)
     db2.command("rebuild", "db")

@@ -90,7 +90,7 @@ def test_the_recipe_copies_exactly(network, database):
 
 @pytest.mark.long
 @pytest.mark.parametrize("scenario", [recipes.interrupted, recipes.adoption, recipes.mistakes, recipes.waiting_commits,
-                                      recipes.crashed_events])
+                                      recipes.crashed_events, recipes.completed_event])
 @pytest.mark.parametrize("database", KINDS)
 def test_the_recipe_keeps_the_data(network, database, scenario):
     scenario(network, database)
@@ -115,7 +115,7 @@ def test_special_cases_of_mariadb_are_handled(network, scenario):
 @pytest.mark.long
 @pytest.mark.parametrize(("database", "scenario"), [
     *itertools.product(KINDS, [losses.weak_options, losses.filtered_standby, losses.crash_with_myisam]),
-    *itertools.product(KINDS[:2], [losses.privileged_account, losses.full_log_volume]),
+    *itertools.product(KINDS[:2], [losses.privileged_account, losses.full_log_volume, losses.statement_limit]),
 ])
 def test_the_recipe_distrusts_a_standby_that_may_lack_rows(network, database, scenario):
     scenario(network, database)
@@ -145,6 +145,7 @@ def test_a_lock_on_java_servers_has_one_holder(network):
 @pytest.mark.long
 @pytest.mark.parametrize(("database", "kind", "mode", "names"), [
     *setups("mariadb", COUNT, 6, java=2), *setups("mysql-8.4", COUNT, 6, java=2), *setups("mysql-9", COUNT // 4, 3, java=0),
+    *setups("mariadb-11.8", COUNT // 4, 3, java=0),
 ])
 def test_a_pair_survives_faults(network, database, kind, mode, names):
     faults.run(network, database, kind, mode, *names)

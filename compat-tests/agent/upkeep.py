@@ -11,7 +11,7 @@ import time
 from testkit import labelled_blocks, stage
 from testkit.machines.application import Pool, Watcher, Writer, overlaps
 from testkit.machines.mariadb import NEEDED, SHOP, Database
-from testkit.machines.network import Network, active, sh, wait
+from testkit.machines.network import Network, active, send, sh, wait
 
 from .recipes import diverge, edit, lead, servers, set_up
 from .tutorial import execute
@@ -177,7 +177,7 @@ def hosts_come_and_go(network: Network, kind: str) -> None:
     db2.end_agent(signal.SIGTERM)
     db2.kill_server()
     db1.says("no agent of 10.0.0.12:3306 is connected")
-    db3 = Database(network, 3, f"{NEEDED[db1.recipe].replace('event-scheduler=ON', '')}server-id=3\n", kind)
+    db3 = Database(network, 3, f"{NEEDED[db1.recipe]}server-id=3\n", kind)
     db3.configure(db3.role(db1)).start_server()
     assert "run `paddock agent setup db` there first" in db3.command("setup", "db", code=1)
     edit(db1, db2.ip, db3.ip)
@@ -208,7 +208,7 @@ def hung_log(network: Network, kind: str) -> None:
     for number in (1, 2):
         logs = network.folder / f"logs{number}"
         logs.mkdir()
-        needed = NEEDED[kind.split("-")[0]].replace("event-scheduler=ON\n", "")
+        needed = NEEDED[kind.split("-")[0]]
         hosts.append(Database(network, number, f"{needed}server-id={number}\nlog-bin={logs}/bin\n", kind))
         hosts[-1].environment["LD_PRELOAD"] = str(library)
     db1, db2 = hosts
@@ -286,20 +286,37 @@ def upgrade_and_roll_back(network: Network, kind: str, program: str) -> None:
 
 
 def upgrade_to_lossless(network: Network, program: str) -> None:
-    """A released pair without the key `lossless` becomes lossless, and asynchronous again by a reload, all in its first term."""
+    """A released pair without the key `lossless` becomes lossless, and asynchronous again by a reload. Neither ends a term.
+
+    While only one host is upgraded, either can take over from the other.
+    """
     db1, db2 = servers(network, "mariadb")
     for host in (db1, db2):
         host.run(program, "agent", "setup", "db")
         host.start_agent(program)
     lead(db1, db2)
-    for host in (db2, db1):
-        host.end_agent(signal.SIGUSR2)
-        host.start_agent()
-        lead(db1, db2)
+    db1.end_agent(signal.SIGUSR2)
+    db1.start_agent().says("db1 is configured for lossless failover, but db2 is not")
+    lead(db1, db2)
+    assert db1.state()["roles"]["db"]["term"]["term"] == 1
+    db2.run(program, "agent", "switch", "db")
+    lead(db2, db1)
+    lead(db1, db2)
+    assert db1.insert(2)
+    wait("replication", db2.rows)
+    send(db1.processes(), signal.SIGKILL)
+    db1.server.wait()
+    assert active([db2]).rows() == {2}
+    db1.start_server()
+    db1.start_agent()
+    lead(db1, db2)
+    term = db1.state()["roles"]["db"]["term"]["term"]
+    db2.end_agent(signal.SIGUSR2)
+    lead(db1, db2.start_agent())
     wait("waiting commits", lambda: db1.own().get("synchronous") and db2.is_ready())
     for host in (db1, db2):
         edit(host, "password_file", "lossless = false\npassword_file")
         host.agent.send_signal(signal.SIGHUP)
     wait("asynchronous commits", lambda: db1.sql("SELECT @@rpl_semi_sync_master_enabled") == "0")
     lead(db1, db2)
-    assert db1.state()["roles"]["db"]["term"]["term"] == 1 and db1.insert(1)
+    assert db1.state()["roles"]["db"]["term"]["term"] == term and db1.insert(1)

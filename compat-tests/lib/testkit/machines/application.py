@@ -13,7 +13,12 @@ from .mariadb import connect
 NUMBERS = itertools.count(1000)
 DUPLICATE_ENTRY = 1062
 PAUSE = 0.1
-COMMENT = "/* thanks \N{GRINNING FACE} */"
+EMOJI = "\N{GRINNING FACE}".encode()
+NOT_UTF8 = b"\xff\xfe\x80\xc3"
+COMMENT = b"/* thanks %b */" % EMOJI
+# Each row gets this note, from an expression that has the raw bytes in the statement's text.
+NOTE = NOT_UTF8 + EMOJI
+NOTE_SQL = b"CONCAT(_binary'%b', '%b')" % (NOT_UTF8, EMOJI)
 ERRORS = (pymysql.MySQLError, OSError, LookupError)
 
 
@@ -31,8 +36,9 @@ def resolve(server, name):
 
 def insert(link: pymysql.Connection, number: int) -> None:
     """A row that is there already counts as written, in the two ways that applications have for that."""
+    statement = b"%b INSERT INTO shop.numbers (n, note) VALUES (%d, %b)" % (COMMENT, number, NOTE_SQL)
     try:
-        link.query(f"{COMMENT} INSERT INTO shop.numbers VALUES ({number})" + (" ON DUPLICATE KEY UPDATE n = n" if number % 2 else ""))
+        link.query(statement + (b" ON DUPLICATE KEY UPDATE n = n" if number % 2 else b""))
     except pymysql.IntegrityError as error:
         if error.args[0] != DUPLICATE_ENTRY:
             raise
@@ -83,7 +89,8 @@ class Pool(Writer):
                     link.begin()
                     for number in numbers:
                         insert(link, number)
-                        time.sleep(PAUSE)
+                        # The server pauses, so that the agent nearly always finds such a text in the process list.
+                        link.query(b"%b DO %b, SLEEP(%f)" % (COMMENT, NOTE_SQL, PAUSE))
                     link.commit()
                     self.acknowledged.extend([(number, time.monotonic()) for number in numbers])
             time.sleep(PAUSE)

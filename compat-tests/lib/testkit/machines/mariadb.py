@@ -14,7 +14,7 @@ from testkit.deployment import programs
 from .network import ROUTER, SUBNET, Host, wait
 
 NEEDED = {
-    "mariadb": "log-bin\nlog-slave-updates=1\ngtid-strict-mode=1\nread-only=1\nevent-scheduler=ON\nsync-binlog=1\n",
+    "mariadb": "log-bin\nlog-slave-updates=1\ngtid-strict-mode=1\nread-only=1\nsync-binlog=1\n",
     "mysql": "gtid-mode=ON\nenforce-gtid-consistency=ON\nsuper-read-only=1\nplugin-load-add=semisync_source.so\n"
              "plugin-load-add=semisync_replica.so\nplugin-load-add=mysql_clone.so\n",
 }
@@ -24,8 +24,8 @@ OWN = {
     "mysql": "innodb-redo-log-capacity=8M\nmysqlx=OFF\nsecure-file-priv=NULL\n"
              "performance-schema-digests-size=0\nperformance-schema-error-size=0\n",
 }
-# Without a password, since PyMySQL needs a further package for that of MySQL.
-SHOP = f"""CREATE DATABASE shop; CREATE TABLE shop.numbers (n BIGINT PRIMARY KEY);
+# Without a password, since PyMySQL needs a further package for that of MySQL. `note` is invisible, so that an INSERT needs only a number.
+SHOP = f"""CREATE DATABASE shop; CREATE TABLE shop.numbers (n BIGINT PRIMARY KEY, note VARBINARY(16) INVISIBLE);
     CREATE USER shop@'{ROUTER}'; GRANT ALL ON shop.* TO shop@'{ROUTER}'"""
 
 
@@ -152,9 +152,9 @@ class Database(Host):
             server, first, last = re.fullmatch(r"only this host has: 0-(\d+)-(\d+) to 0-\d+-(\d+)", reason).groups()
             # After a full disk a file ends in the middle of an event.
             events = "\n".join(self.sql(f"SHOW BINLOG EVENTS IN '{file}'", code=None) for file in files)
-            logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*((?:\n.*VALUES \(\d+\).*)+)", events)
+            logged = re.findall(rf"BEGIN GTID 0-{server}-(\d+).*((?:\n.*VALUES \(\d+[,)].*)+)", events)
             named = "".join(statements for sequence, statements in logged if int(first) <= int(sequence) <= int(last))
-            return set(map(int, re.findall(r"VALUES \((\d+)\)", named)))
+            return set(map(int, re.findall(r"VALUES \((\d+)[,)]", named)))
         named = f"--include-gtids={reason.removeprefix('only this host has: ')}"
         events = "\n".join(self.run("mysqlbinlog", "--no-defaults", "-v", named, self.disk / file, code=None) for file in files)
         return set(map(int, re.findall(r"### +@1=(\d+)", events)))

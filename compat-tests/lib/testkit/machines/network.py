@@ -142,7 +142,7 @@ class Host:
 
     def run(self, *command, code=0):
         done = subprocess.run([*self.prefix, *command], env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              timeout=2 * PATIENCE)
+                              errors="surrogateescape", timeout=2 * PATIENCE)
         assert code in (None, done.returncode), f"{self.name}: {command} ended with {done.returncode}\n{done.stdout}{done.stderr}"
         return done.stdout + done.stderr
 
