@@ -172,14 +172,16 @@ pub(super) fn load(store: &ObjectStore, line: LineId, base: &Base, target: &mut 
     }
     let parts = parts.ok_or_else(|| store.corrupt(&manifest, "the manifest lists no snapshot parts"))?;
     let names = &mut (0..parts).map(|index| line.part(base.snapshot, index));
+    let same_names = &mut names.clone();
     let mut reader = PartReader { store, names, part: io::Cursor::default(), failure: None };
+    let mut again = PartReader { store, names: same_names, part: io::Cursor::default(), failure: None };
     let corrupt =
         |why: &dyn std::fmt::Display| store.corrupt(&manifest, format_args!("its parts do not form the expected snapshot: {why}"));
     target.reset(true);
-    let read = read_snapshot_from(&mut reader, target);
+    let read = read_snapshot_from(&mut reader, &mut again, target);
     // The manifest may list parts beyond the snapshot's end.
     let read = read.and_then(|sections| io::copy(&mut reader, &mut io::sink()).map(|_| sections).map_err(|error| error.to_string()));
-    let sections = reader.failure.map_or_else(|| read.map_err(|why| corrupt(&why)), Err)?;
+    let sections = reader.failure.or(again.failure).map_or_else(|| read.map_err(|why| corrupt(&why)), Err)?;
     if let Some(other) = sections.last_zxid.filter(|last| *last != base.snapshot.zxid) {
         return Err(corrupt(&format_args!("they belong to a snapshot at transaction {other}")));
     }

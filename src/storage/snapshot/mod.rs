@@ -199,12 +199,12 @@ pub trait SnapshotVisitor {
 }
 
 /// Reads a file from front to back.
-struct FileReader {
-    file: Box<dyn File>,
+struct FileReader<'a> {
+    file: &'a dyn File,
     position: u64,
 }
 
-impl Read for FileReader {
+impl Read for FileReader<'_> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let n = self.file.read_at(buf, self.position)?;
         self.position += n as u64;
@@ -282,17 +282,36 @@ pub(super) fn read_copied(
     copier: Option<Copier<'_>>,
 ) -> Result<Sections, StorageError> {
     let file = fs.open(path).context("open", path)?;
-    let source = decoder(compression, FileReader { file, position: 0 });
+    let decode = || decoder(compression, FileReader { file: file.as_ref(), position: 0 });
     let corrupt = |offset, reason| StorageError::SnapshotCorrupt { path: path.to_path_buf(), offset, reason };
-    let source = source.map_err(|error| corrupt(0, error.to_string()))?;
-    let mut body = ChecksummedStream::new(source, copier);
+    let source = decode().map_err(|error| corrupt(0, error.to_string()))?;
+    let mut body = ChecksummedStream::new(source, copier, Lengths::Unverified(Box::new(decode)));
     body.read_all(visitor).map_err(|reason| corrupt(body.consumed, reason))
 }
 
-/// Like [`read_snapshot`], for a snapshot that is not in a file. The error is the reason why the bytes are not a snapshot.
-pub(crate) fn read_snapshot_from(source: &mut (dyn io::BufRead + Send), visitor: &mut impl SnapshotVisitor) -> Result<Sections, String> {
+/// Like [`read_snapshot`], for a snapshot that is not in a file. `again` has the same bytes as `source`, and is rarely read. The error is
+/// the reason why the bytes are not a snapshot.
+pub(crate) fn read_snapshot_from<'a>(
+    source: &'a mut (dyn io::BufRead + Send),
+    again: &'a mut (dyn io::BufRead + Send),
+    visitor: &mut impl SnapshotVisitor,
+) -> Result<Sections, String> {
     let compression = codec::compression_of_head(source.fill_buf().map_err(|error| error.to_string())?).unwrap_or_default();
-    ChecksummedStream::new(decoder(compression, source).map_err(|error| error.to_string())?, None).read_all(visitor)
+    let lengths = Lengths::Unverified(Box::new(move || decoder(compression, again)));
+    ChecksummedStream::new(decoder(compression, source).map_err(|error| error.to_string())?, None, lengths).read_all(visitor)
+}
+
+/// A field, or the sessions and ACLs together, may take this much memory before the checksums have confirmed their lengths.
+const UNVERIFIED_BYTES_MAX: usize = 8 << 20;
+
+/// Whether large lengths and counts can be believed. A corrupt one would buffer the rest of the file, and gzip can expand a file a
+/// thousandfold. No fixed limit can tell corrupt values from valid ones, because the writer may have had any `jute.maxbuffer`.
+enum Lengths<'a> {
+    /// The function opens the snapshot a second time, for a pass that verifies it.
+    Unverified(Box<dyn FnOnce() -> io::Result<Box<dyn Read + Send + 'a>> + 'a>),
+    /// This is the verifying pass, which skips large fields and keeps nothing.
+    Verifying,
+    Verified,
 }
 
 /// The uncompressed stream with its running checksum.
@@ -306,17 +325,47 @@ struct ChecksummedStream<'a, 'b> {
     consumed: u64,
     adler: simd_adler32::Adler32,
     copier: Option<Copier<'a>>,
+    lengths: Lengths<'b>,
 }
 
 const FILL_BYTES: usize = 64 << 10;
 
 impl<'a, 'b> ChecksummedStream<'a, 'b> {
-    fn new(source: Box<dyn Read + Send + 'b>, copier: Option<Copier<'a>>) -> Self {
+    fn new(source: Box<dyn Read + Send + 'b>, copier: Option<Copier<'a>>, lengths: Lengths<'b>) -> Self {
         let chunk = vec![0; FILL_BYTES];
-        Self { source, chunk, buffer: Vec::new(), start: 0, hashed: 0, consumed: 0, adler: simd_adler32::Adler32::new(), copier }
+        Self { source, chunk, buffer: Vec::new(), start: 0, hashed: 0, consumed: 0, adler: simd_adler32::Adler32::new(), copier, lengths }
     }
 
-    /// Consumes `n` bytes. The buffer grows only as data is read, so a corrupt length cannot allocate more than the file contains.
+    /// Verifies the whole snapshot in constant memory, unless that has been done.
+    fn verify(&mut self) -> Result<(), String> {
+        if matches!(self.lengths, Lengths::Unverified(_))
+            && let Lengths::Unverified(reopen) = std::mem::replace(&mut self.lengths, Lengths::Verified)
+        {
+            ChecksummedStream::new(reopen().map_err(|error| error.to_string())?, None, Lengths::Verifying).read_all(&mut Nothing)?;
+        }
+        Ok(())
+    }
+
+    /// Call this for each session, ACL and ACL entry, which the reader or its visitor collects.
+    fn check_count(&mut self) -> Result<(), String> {
+        if self.consumed > UNVERIFIED_BYTES_MAX as u64 { self.verify() } else { Ok(()) }
+    }
+
+    /// Consumes a field whose length was read from the file.
+    fn field(&mut self, length: usize) -> Result<&[u8], String> {
+        if length > UNVERIFIED_BYTES_MAX {
+            self.verify().map_err(|reason| format!("{reason} after a field of {length} bytes"))?;
+            if matches!(self.lengths, Lengths::Verifying) {
+                for skipped in (0..length).step_by(FILL_BYTES) {
+                    self.take(FILL_BYTES.min(length - skipped))?;
+                }
+                return Ok(&[]);
+            }
+        }
+        self.take(length)
+    }
+
+    /// Consumes `n` bytes. The buffer grows only as data is read.
     fn take(&mut self, n: usize) -> Result<&[u8], String> {
         while self.buffer.len() - self.start < n {
             self.fill()?;
@@ -363,7 +412,7 @@ impl<'a, 'b> ChecksummedStream<'a, 'b> {
 
     fn string(&mut self) -> Result<Option<String>, String> {
         let Some(length) = self.length()? else { return Ok(None) };
-        Ok(Some(decode_written(self.take(length)?).into_owned()))
+        Ok(Some(decode_written(self.field(length)?).into_owned()))
     }
 
     fn read_all(&mut self, visitor: &mut impl SnapshotVisitor) -> Result<Sections, String> {
@@ -371,11 +420,13 @@ impl<'a, 'b> ChecksummedStream<'a, 'b> {
             return Err("the file does not begin with ZKSN".to_owned());
         }
         for _ in 0..self.int()?.max(0) {
+            self.check_count()?;
             let id = self.long()?;
             let timeout_ms = self.int()?;
             visitor.session(id, timeout_ms);
         }
         for _ in 0..self.int()?.max(0) {
+            self.check_count()?;
             let id = self.long()?;
             let entries = self.acl_entries()?;
             visitor.acl(id, entries)?;
@@ -390,7 +441,11 @@ impl<'a, 'b> ChecksummedStream<'a, 'b> {
     fn acl_entries(&mut self) -> Result<Vec<SnapshotAclEntry>, String> {
         let mut entries = Vec::new();
         for _ in 0..self.int()?.max(0) {
-            entries.push((self.int()?, self.string()?, self.string()?));
+            self.check_count()?;
+            let entry = (self.int()?, self.string()?, self.string()?);
+            if !matches!(self.lengths, Lengths::Verifying) {
+                entries.push(entry);
+            }
         }
         Ok(entries)
     }
@@ -401,14 +456,14 @@ impl<'a, 'b> ChecksummedStream<'a, 'b> {
         loop {
             let length = self.length()?.ok_or("a znode without a path")?;
             path.clear();
-            path.push_str(&decode_written(self.take(length)?));
+            path.push_str(&decode_written(self.field(length)?));
             if path == "/" {
                 return Ok(());
             }
             data.clear();
             let has_data = match self.length()? {
                 Some(length) => {
-                    data.extend_from_slice(self.take(length)?);
+                    data.extend_from_slice(self.field(length)?);
                     true
                 }
                 None => false,
@@ -481,3 +536,6 @@ impl<'a, 'b> ChecksummedStream<'a, 'b> {
         Ok((self.buffer.len() - self.start).min(most + 1))
     }
 }
+
+#[cfg(test)]
+mod tests;
