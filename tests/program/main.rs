@@ -3,6 +3,7 @@
 mod bench;
 mod copied_queues;
 mod dev;
+mod endless_files;
 mod failed_login;
 mod findings;
 mod host;

@@ -3,13 +3,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::io::{self, Read};
+use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use paddock_console::bounded::{self, SETTINGS_BYTES_MAX};
 use paddock_console::{guarded, identity};
 use paddock_proto::ids::ServerId;
 
@@ -19,8 +20,6 @@ use super::members::{HostPort, Member, MemberError, Members, Role};
 use super::properties;
 use super::text::{decode, trim};
 
-/// Only the first bytes of a `myid` are read.
-const MYID_BYTES_MAX: u64 = 4096;
 const MYID_WAIT: Duration = Duration::from_secs(5);
 /// How many characters of an invalid `myid` line an error message shows.
 const SHOWN_CHARACTERS_MAX: usize = 64;
@@ -32,8 +31,8 @@ const SHOWN_CHARACTERS_MAX: usize = 64;
 pub(super) fn read_myid(data_dir: &Path) -> Result<ServerId, Reason> {
     let path = data_dir.join("myid");
     let unreadable = |error: io::Error| Reason::MyIdUnreadable { path: path.clone(), error: error.to_string() };
-    let mut bytes = Vec::new();
-    identity::as_caller(|| guarded::open(&path)).and_then(|file| file.take(MYID_BYTES_MAX).read_to_end(&mut bytes)).map_err(unreadable)?;
+    let bytes =
+        identity::as_caller(|| guarded::open(&path)).and_then(|file| bounded::read(file, SETTINGS_BYTES_MAX)).map_err(unreadable)?;
     let text = String::from_utf8_lossy(&decode(&bytes)).into_owned();
     let line = text.split(['\r', '\n']).map(trim).find(|line| !line.is_empty() && !is_comment(line)).unwrap_or_default();
     let (number, rest) = line.split_at(line.find(|c: char| !c.is_ascii_digit() && c != '+').unwrap_or(line.len()));

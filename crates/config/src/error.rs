@@ -20,16 +20,6 @@ pub enum ConfigError {
         /// The I/O error.
         source: io::Error,
     },
-    /// A file exceeds the size limit for configuration files.
-    #[error("{}: the configuration file is too large: {size} bytes, the limit is {limit}", .file.display())]
-    TooLarge {
-        /// The file.
-        file: PathBuf,
-        /// Its size in bytes.
-        size: u64,
-        /// The limit in bytes.
-        limit: u64,
-    },
     /// The configuration contains invalid or unsupported settings.
     #[error("{0}")]
     Refused(Refusal),

@@ -6,6 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use paddock_console::bounded;
 use thiserror::Error;
 
 use super::directories::{absolute, has_data};
@@ -125,7 +126,7 @@ fn dirs_with_files(data_dir: &Path, log_dir: &Path) -> Vec<PathBuf> {
 
 /// Whether a running Paddock server has locked `directory`, or its `myid` differs from the one in `data_dir`.
 fn belongs_to_another(directory: &Path, data_dir: &Path) -> bool {
-    let id = |dir: &Path| fs::read_to_string(dir.join("myid")).ok()?.trim().parse::<i64>().ok();
+    let id = |dir: &Path| str::from_utf8(&bounded::read_file(dir.join("myid")).ok()?).ok()?.trim().parse::<i64>().ok();
     let has_other_id =
         directory != data_dir && directory.parent().and_then(id).zip(id(data_dir)).is_some_and(|(theirs, own)| theirs != own);
     let lock = fs::File::open(directory.join("paddock.lock"));

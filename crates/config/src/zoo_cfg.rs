@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use paddock_console::bounded::SETTINGS_BYTES_MAX;
 use paddock_console::duration;
 use paddock_console::named_files;
 
@@ -17,8 +18,6 @@ use super::text::{Visible, as_typed, decode, is_invisible, trim};
 use super::values::{Fault, property_bool, strict_bool};
 use super::{directories, ensemble, jvm_flags, keys, memory, memory_plan, properties, sasl, spelling, store, tenants};
 
-/// The maximum size of a configuration file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The maximum number of unknown keys that get a spelling suggestion, so that a large file of the wrong kind does not delay startup.
 const SUGGESTIONS_MAX: usize = 50;
 
@@ -133,12 +132,7 @@ pub fn remark(key: &str, value: &str) -> Option<String> {
 }
 
 fn read(file: &Path) -> Result<Vec<u8>, ConfigError> {
-    let unreadable = |source| ConfigError::Unreadable { file: file.to_owned(), source };
-    let size = named_files::metadata(file).map_err(unreadable)?.len();
-    if size > FILE_BYTES_MAX {
-        return Err(ConfigError::TooLarge { file: file.to_owned(), size, limit: FILE_BYTES_MAX });
-    }
-    named_files::read_settings(file, u64::MAX).map_err(unreadable)
+    named_files::read_settings(file, SETTINGS_BYTES_MAX).map_err(|source| ConfigError::Unreadable { file: file.to_owned(), source })
 }
 
 fn take_text(text: &[u8], file: &Path, environment: &[(String, String)]) -> Result<Builder, ConfigError> {
@@ -373,11 +367,7 @@ impl Builder {
     /// Reads the members from the dynamic file. The membership version comes from the file's name, not its content.
     fn take_dynamic_file(&mut self, named: &Value) {
         let file = Path::new(&named.text);
-        let text = match named_files::metadata(file).map(|found| found.len() <= FILE_BYTES_MAX) {
-            Ok(true) => named_files::read_settings(file, u64::MAX).map_err(|error| Reason::FileUnreadable(error.to_string())),
-            Ok(false) => Err(Reason::FileUnreadable(format!("it has more than {FILE_BYTES_MAX} bytes"))),
-            Err(error) => Err(Reason::FileUnreadable(error.to_string())),
-        };
+        let text = named_files::read_settings(file, SETTINGS_BYTES_MAX).map_err(|error| Reason::FileUnreadable(error.to_string()));
         let entries = text.and_then(|text| properties::parse(&decode(&text)).map_err(|_| Reason::BadUnicodeEscape));
         let entries = match entries {
             Ok(entries) => entries,

@@ -8,7 +8,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata, OpenOptions};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown};
@@ -18,6 +18,7 @@ use rustix::fs::{CWD, Mode, OFlags, PROC_SUPER_MAGIC, fstatfs, openat, readlinka
 use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
+use crate::bounded::{self, FILE_BYTES_MAX};
 use crate::identity::{self, User};
 use crate::trust::{untrusted_owner, untrusted_writer};
 
@@ -273,15 +274,14 @@ pub fn create_new(path: impl AsRef<Path>, mode: u32) -> io::Result<File> {
     File::options().read(true).write(true).create_new(true).mode(mode).open(pin(path)?)
 }
 
-/// [`fs::read`].
+/// [`fs::read`], up to [`FILE_BYTES_MAX`].
 pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    open(path)?.read_to_end(&mut bytes).map(|_| bytes)
+    bounded::read(open(path)?, FILE_BYTES_MAX)
 }
 
-/// [`fs::read_to_string`].
+/// [`fs::read_to_string`], up to [`FILE_BYTES_MAX`].
 pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
-    io::read_to_string(open(path)?)
+    bounded::read_text(open(path)?, FILE_BYTES_MAX)
 }
 
 /// [`fs::write`].

@@ -3,6 +3,7 @@
 
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+pub mod bounded;
 pub mod characters;
 pub mod consent;
 pub mod duration;

@@ -4,13 +4,13 @@
 //! wrote must not make root read a secret and send it as a password.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use crate::identity::{self, User, as_caller, as_user};
-use crate::{guarded, trust};
+use crate::{bounded, guarded, trust};
 
 /// The user other than root who controls the command's settings.
 static AUTHOR: OnceLock<User> = OnceLock::new();
@@ -95,10 +95,30 @@ fn open_for(path: &Path, author: Option<User>) -> io::Result<File> {
     })
 }
 
-/// Reads at most `bytes_max` of a file that may name further files. If root named and wrote it, root has named those too.
+/// Opens a file that may be read again later, and so cannot be a pipe.
 ///
 /// # Errors
-/// As for [`open`], and when another user has replaced root's configuration file.
+/// As for [`open`], and when it is not a regular file.
+pub fn open_regular(path: &Path) -> io::Result<File> {
+    // Check the file type first, because opening a FIFO would block.
+    if !metadata(path)?.is_file() {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    open(path)
+}
+
+/// Reads a file that [`open_regular`] accepts.
+///
+/// # Errors
+/// As for [`open_regular`] and [`bounded::read`].
+pub fn read_regular(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    bounded::read(open_regular(path)?, bytes_max)
+}
+
+/// Reads a file or pipe that may name further files. If root named and wrote it, root has named those too.
+///
+/// # Errors
+/// As for [`open`] and [`bounded::read`], and when another user has replaced root's configuration file.
 pub fn read_settings(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let piped = || PIPED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, bytes)) = piped().iter().find(|(pipe, _)| pipe == path) {
@@ -109,8 +129,7 @@ pub fn read_settings(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     if ROOTS_CONFIG.get().is_some_and(|config| config == path) && !is_roots() {
         return Err(io::Error::other("another user replaced the file while the command ran"));
     }
-    let mut bytes = Vec::new();
-    (&file).take(bytes_max).read_to_end(&mut bytes)?;
+    let bytes = bounded::read(&file, bytes_max)?;
     if AUTHOR.get().is_some() && author_of(path).is_none() && is_roots() && as_caller(|| guarded::metadata(path)).is_ok() {
         trust_paths_in(&String::from_utf8_lossy(&bytes));
     }

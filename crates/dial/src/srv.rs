@@ -66,7 +66,7 @@ impl Resolver {
     /// The settings of this machine.
     #[must_use]
     pub fn of_system() -> Self {
-        Self::parse(&String::from_utf8_lossy(&std::fs::read("/etc/resolv.conf").unwrap_or_default()))
+        Self::parse(&String::from_utf8_lossy(&paddock_console::bounded::read_file("/etc/resolv.conf").unwrap_or_default()))
     }
 
     /// Parses resolv.conf. The name server defaults to localhost.

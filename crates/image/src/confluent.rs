@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use paddock_console::guarded;
+
 use crate::Stop;
 use crate::container::Container;
 use crate::translation::{DataDirs, Demand, EXTRA, Translation, words};
@@ -205,7 +207,7 @@ fn template_lines(container: &Container) -> Result<Vec<String>, Stop> {
     if !file.exists() {
         return Ok(Vec::new());
     }
-    let text = fs::read_to_string(&file).map_err(|error| Stop::configuration(format!("cannot read {TEMPLATE}: {error}")))?;
+    let text = guarded::read_to_string(&file).map_err(|error| Stop::configuration(format!("cannot read {TEMPLATE}: {error}")))?;
     if ["{{", "{%", "{#"].iter().any(|tag| text.contains(tag)) {
         return Err(Stop::configuration(format!(
             "{TEMPLATE} has Jinja tags, which this image does not support: keep only KEY=VALUE lines in the file, or move them to {EXTRA}"

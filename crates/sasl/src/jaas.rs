@@ -43,9 +43,8 @@ impl Jaas {
     /// When it cannot be read or parsed.
     pub fn read(file: &Path, properties: &Options) -> Result<Self, Error> {
         let name = file.display().to_string();
-        match paddock_console::named_files::read_settings(file, FILE_BYTES_MAX + 1) {
-            Ok(bytes) if bytes.len() as u64 <= FILE_BYTES_MAX => Self::parse(&bytes, &name, properties),
-            Ok(_) => Err(Error::new(format!("{name} is not a JAAS file: it has more than {FILE_BYTES_MAX} bytes"))),
+        match paddock_console::named_files::read_settings(file, FILE_BYTES_MAX) {
+            Ok(bytes) => Self::parse(&bytes, &name, properties),
             Err(error) => Err(Error::new(format!("cannot read the JAAS file {name}: {error}"))),
         }
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use paddock_client::session::Options;
+use paddock_console::bounded::SETTINGS_BYTES_MAX;
 use paddock_properties::file::{Entry, parse};
 
 use super::failure::Failure;
@@ -15,7 +16,7 @@ use super::failure::Failure;
 /// When the file cannot be read or parsed, or a numeric property has an invalid value.
 pub(crate) fn apply(file: &Path, options: &mut Options) -> Result<Vec<(String, String)>, Failure> {
     let wrong = |why: String| Failure::Message(format!("--client-configuration {}: {why}", file.display()));
-    let text = paddock_console::named_files::read_settings(file, u64::MAX).map_err(|error| wrong(error.to_string()))?;
+    let text = paddock_console::named_files::read_settings(file, SETTINGS_BYTES_MAX).map_err(|error| wrong(error.to_string()))?;
     let entries = parse(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text)).map_err(|error| wrong(error.to_string()))?;
     for Entry { line, key, value, .. } in &entries {
         set(key, value.trim(), options).map_err(|why| wrong(format!("line {line}: {key}={value}: {why}")))?;

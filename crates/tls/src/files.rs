@@ -1,9 +1,9 @@
 //! Reads all files that the TLS options refer to in one pass.
 
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use paddock_console::{named_files, size};
+use paddock_console::named_files;
 use paddock_properties::secret;
 
 use crate::options::{Error, Options, Store};
@@ -61,7 +61,7 @@ impl File {
         };
         let password_key = format!("{group}.password{}", if store.password_file.is_some() { "Path" } else { "" });
         let password = match &store.password_file {
-            Some(path) => open_regular(path).and_then(secret::read).map_err(|error| unreadable(&password_key, path, error))?,
+            Some(path) => named_files::open_regular(path).and_then(secret::read).map_err(|error| unreadable(&password_key, path, error))?,
             None => store.password.unwrap_or_default(),
         };
         let bytes = read_bounded(&store.path).map_err(|error| unreadable(key, &store.path, error))?;
@@ -107,18 +107,6 @@ fn encoding_remedy(path: &Path) -> Option<String> {
     Some(format!("as in ZooKeeper, the configuration file is read as ISO 8859-1, so write {typed} as {escaped}"))
 }
 
-fn open_regular(path: &Path) -> io::Result<std::fs::File> {
-    // Check the file type first, because opening a FIFO would block.
-    if !named_files::metadata(path)?.is_file() {
-        return Err(io::Error::other("it is not a regular file"));
-    }
-    named_files::open(path)
-}
-
 pub(crate) fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    if open_regular(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("it has over {}", size::format(FILE_BYTES_MAX))));
-    }
-    Ok(bytes)
+    named_files::read_regular(path, FILE_BYTES_MAX)
 }

@@ -37,8 +37,6 @@ impl FormatVersion {
 pub(crate) const NAME: &str = "backup.json";
 /// Version of the layout of a backup.
 const FORMAT: i64 = 1;
-/// Maximum size of a manifest, in bytes.
-const BYTES_MAX: u64 = 64 << 20;
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -154,9 +152,7 @@ impl Manifest {
     /// Reads the manifest of a backup, and checks that it is one that this version can restore.
     pub(crate) fn read(backup: &Path) -> Result<Self> {
         let path = backup.join(NAME);
-        let mut text = String::new();
-        let read = guarded::open(&path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
-        read.map_err(|error| BackupError::io("read", &path, &error))?;
+        let text = guarded::read_to_string(&path).map_err(|error| BackupError::io("read", &path, &error))?;
         let corrupt = |why: &str| BackupError::new(format!("{} is corrupt: {why}. Restore another backup", path.display()));
         let value: Value = serde_json::from_str(&text).map_err(|error| corrupt(&error.to_string()))?;
         match FormatVersion::of(&value) {

@@ -3,6 +3,7 @@
 //! The process executes a shell, which sources the files and then executes the same command. This preserves the process id, lets `ulimit`
 //! and `umask` take effect, and gives configuration checks the same settings as a real startup.
 
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::{Command, ExitCode};
 
 use crate::console;
+use crate::console::bounded::{self, SETTINGS_BYTES_MAX};
 
 const NAMES: [&str; 3] = [DEBIANS, "zookeeper-env.sh", "java.env"];
 const DEBIANS: &str = "environment";
@@ -30,8 +32,18 @@ pub(super) fn names_in(dir: &Path) -> Vec<&'static str> {
     let sets_main =
         |text: Vec<u8>| String::from_utf8_lossy(&text).lines().any(|line| line.trim_start_matches("export ").starts_with("ZOOMAIN="));
     let counts = |name: &str, text: Vec<u8>| if name == DEBIANS { sets_main(text) } else { !super::switch::is_only_hook(&text) };
-    let is_read = |name: &&str| dir.join(name).is_file() && std::fs::read(dir.join(name)).map_or(true, |text| counts(name, text));
+    let is_read = |name: &&str| dir.join(name).is_file() && read(&dir.join(name)).map_or(true, |text| counts(name, text));
     NAMES.into_iter().filter(is_read).collect()
+}
+
+fn read(file: &Path) -> io::Result<Vec<u8>> {
+    bounded::read(File::open(file)?, SETTINGS_BYTES_MAX)
+}
+
+/// Fails if a file in `dir` is too large for the shell, which loads a file whole. The shell itself reports a file that it cannot read.
+pub(super) fn check_sizes(dir: &Path) -> io::Result<()> {
+    let mut errors = names_in(dir).into_iter().filter_map(|name| read(&dir.join(name)).err());
+    errors.find(|error| error.kind() == ErrorKind::FileTooLarge).map_or(Ok(()), Err)
 }
 
 /// A server's environment files that this process has not applied yet.
@@ -56,7 +68,7 @@ impl EnvFiles {
 
     /// Sources the files in a shell, which then re-executes this command. Returns only if that fails.
     pub fn exec(&self) -> ExitCode {
-        let error = self.check_owners().err().unwrap_or_else(|| self.exec_shell());
+        let error = self.check_owners().and_then(|()| check_sizes(&self.dir)).err().unwrap_or_else(|| self.exec_shell());
         let names = names_in(&self.dir).join(" and ");
         console::fail(format_args!("cannot read {names} in {}: {error}", self.dir.display()), super::INVALID_INVOCATION)
     }

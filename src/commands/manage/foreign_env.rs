@@ -13,7 +13,7 @@ use std::{env, thread};
 
 use rustix::fs::Mode;
 
-use super::env_files::{SHELLS, names_in};
+use super::env_files::{SHELLS, check_sizes, names_in};
 use super::foreign_settings::{self, CLIENT_FLAGS, EnvVariables, StoreVariable, is_client_setting, is_server_setting, withheld_in};
 use crate::console::identity::{self, User};
 use crate::console::{self, guarded, trust};
@@ -70,6 +70,7 @@ fn assignments(file: &Path) -> io::Result<String> {
     let Some(user) = users.into_iter().flatten().next() else { return Ok(String::new()) };
     let remedy = format!("Run the command as that user, or set {}=true if you trust that user", trust::VARIABLE);
     let failed = |why: String| io::Error::other(format!("it must run as user {}, who controls it, {why}. {remedy}", user.uid));
+    check_sizes(&dir)?;
     let roots: EnvVariables = crate::config::environment().into_iter().collect();
     let inputs = foreign_settings::inputs(&roots);
     let scripts = names_in(&dir).into_iter().filter_map(|name| guarded::read_to_string(dir.join(name)).ok());

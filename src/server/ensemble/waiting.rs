@@ -182,7 +182,7 @@ fn recovery_advice(awaited: &[ServerId], estimate: &LossEstimate, accept_loss: &
 /// Whether an operator has forced recovery with `paddock repair --give-up`, which writes the file `accept_loss`. If the command ran before
 /// this server's data was found to have diverged, it does not count as consent to discard that data.
 fn is_recovery_forced(accept_loss: &Path, reason: &str) -> bool {
-    std::fs::read_to_string(accept_loss).is_ok_and(|text| reason != DIVERGED || text.trim() != KEEPS_HISTORY)
+    crate::console::guarded::read_to_string(accept_loss).is_ok_and(|text| reason != DIVERGED || text.trim() != KEEPS_HISTORY)
 }
 
 /// Writes or removes the files that explain the wait. The loss is written first, so that a reader of the line finds it.

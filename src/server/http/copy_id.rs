@@ -15,7 +15,7 @@ const NAME: &str = inventory::COPY_ID;
 /// Returns the id that tells this data directory from its copies. Creates the id file if missing or truncated. Calls must not overlap.
 pub(super) fn of(snap_dir: &Path) -> io::Result<String> {
     let path = snap_dir.join(NAME);
-    let stored = match fs::read(&path) {
+    let stored = match crate::console::bounded::read_file(&path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         read => read.ok().and_then(|text| u64::from_str_radix(str::from_utf8(&text).ok()?.strip_suffix('\n')?, 16).ok()),
     };

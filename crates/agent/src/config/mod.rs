@@ -110,10 +110,7 @@ pub(crate) struct Config {
 
 /// Reads a UTF-8 file of at most 1 MiB, and strips any byte order mark.
 pub(crate) fn read_text(file: &Path) -> Result<String, String> {
-    let bytes = named_files::read_settings(file, FILE_BYTES_MAX + 1).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("{} has more than {FILE_BYTES_MAX} bytes", file.display()));
-    }
+    let bytes = named_files::read_settings(file, FILE_BYTES_MAX).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
     let text = String::from_utf8(bytes).map_err(|_| format!("{} is not UTF-8; save it in that encoding", file.display()))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

@@ -10,13 +10,12 @@ use std::process::{Command, Stdio};
 use paddock_console::identity::{self, User};
 pub(crate) use paddock_console::trust::author;
 use paddock_console::trust::{VARIABLE, is_enforced};
-use paddock_console::{guarded, named_files};
+use paddock_console::{bounded, guarded, named_files};
 
 /// Reads a state file that contains commands. Also returns the other user who can write it, as whom those commands must run.
 pub(crate) fn read(path: &Path) -> io::Result<(Vec<u8>, Option<User>)> {
-    let mut file = guarded::open(path)?;
-    let mut bytes = Vec::new();
-    io::copy(&mut file, &mut bytes)?;
+    let file = guarded::open(path)?;
+    let bytes = bounded::read(&file, bounded::FILE_BYTES_MAX)?;
     Ok((bytes, User::writing(&file.metadata()?).filter(|_| is_enforced())))
 }
 

@@ -5,7 +5,7 @@
 mod words;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::path::Path;
 
 use paddock_console::named_files;
 
@@ -230,18 +230,8 @@ fn is_option(word: &str) -> bool {
 }
 
 fn read_file(file: &str) -> Result<String, String> {
-    let read = || {
-        // Check the file type first, because opening a FIFO would block.
-        if !named_files::metadata(file)?.is_file() {
-            return Err(io::Error::other("it is not a regular file"));
-        }
-        let mut bytes = Vec::new();
-        if named_files::open(file)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-            return Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
-        }
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    read().map_err(|error| format!("the JVM options file {file:?} cannot be read: {error}"))
+    let read = named_files::read_regular(Path::new(file), FILE_BYTES_MAX).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    read.map_err(|error| format!("the JVM options file {file:?} cannot be read: {error}"))
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ fn a_message_has_key_file_cause_and_remedy() {
         ("scrypt", "the key derivation 1.3.6.1.4.1.11591.4.11 is not"),
         ("md5", "key derivation with the hash 1.2.840.113549.2.6 is not"),
         ("jceks", "the format JCEKS is not supported"),
-        ("huge", "cannot read the file: it has over 16 MiB"),
+        ("huge", "cannot read the file: it has more than 16 MiB"),
         ("fifo", "cannot read the file: it is not a regular file"),
     ] {
         let expected = format!("ssl.keyStore.location: {}: {expected}", dir.path(name).display());

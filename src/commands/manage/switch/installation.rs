@@ -12,7 +12,7 @@ use super::{at, dpkg, exists, read, scripts, step};
 use crate::commands::manage::env_files;
 use crate::config;
 use crate::console::identity::{self, User};
-use crate::console::{guarded, trust};
+use crate::console::{bounded, guarded, trust};
 use crate::migrate::Release;
 
 /// The usual ZooKeeper directories of Bigtop, Ambari's stacks, Debian, and the ZooKeeper and Kafka tarballs.
@@ -196,13 +196,12 @@ impl Installation {
 
 /// Reads the list of directories. If another user can write the list, root accepts only that user's directories and `given`.
 fn earlier_confs(list: &Path, given: Option<&Path>) -> io::Result<Vec<PathBuf>> {
-    let mut file = match guarded::open_with(list, fs::File::options().read(true)) {
+    let file = match guarded::open_with(list, fs::File::options().read(true)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened.map_err(at(list))?,
     };
     let author = trust::untrusted_writer(&file.metadata()?).filter(|_| identity::is_protected());
-    let mut bytes = Vec::new();
-    io::Read::read_to_end(&mut file, &mut bytes).map_err(at(list))?;
+    let bytes = bounded::read(&file, bounded::SETTINGS_BYTES_MAX).map_err(at(list))?;
     let check = |path: &Path| {
         let dir = guarded::canonicalize(path).map_err(at(path))?;
         let owner = User::owning(&guarded::metadata(&dir)?).map(|owner| owner.uid);
